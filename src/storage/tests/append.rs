@@ -10,18 +10,18 @@ use crate::support::{
 crate::suite! {
     appends_in_order,
     counts_messages_and_bytes,
-    needs_a_stream,
-    needs_the_streams_media_type,
+    append_to_missing_stream_fails,
+    append_with_other_media_type_fails,
     closes_and_appends_in_one_step,
-    refuses_appends_to_a_closed_stream,
-    closes_again_without_a_change,
-    reports_the_close_before_the_content_type,
-    ignores_the_content_type_of_a_plain_close,
+    append_to_closed_stream_fails,
+    repeated_close_changes_nothing,
+    closed_error_precedes_content_type_error,
+    plain_close_ignores_content_type,
     keeps_stream_seq_increasing,
     compares_stream_seq_by_bytes,
-    a_refused_append_keeps_stream_seq,
-    refuses_to_pass_the_largest_offset,
-    remembers_when_it_was_written,
+    refused_append_keeps_stream_seq,
+    offset_overflow_is_refused,
+    append_advances_updated_at,
 }
 
 fn appends_in_order(store: &mut Store) {
@@ -44,12 +44,12 @@ fn counts_messages_and_bytes(store: &mut Store) {
     assert_eq!(head.next_offset, offset(12));
 }
 
-fn needs_a_stream(store: &mut Store) {
+fn append_to_missing_stream_fails(store: &mut Store) {
     assert_eq!(store.append("a", text("x")), Err(AppendError::NotFound));
     assert_eq!(store.close_stream("a"), Err(AppendError::NotFound));
 }
 
-fn needs_the_streams_media_type(store: &mut Store) {
+fn append_with_other_media_type_fails(store: &mut Store) {
     store.created("a", stream("text/plain; charset=utf-8"));
     let mismatch = Err(AppendError::ContentTypeMismatch(content_type(
         "text/plain; charset=utf-8",
@@ -74,7 +74,7 @@ fn closes_and_appends_in_one_step(store: &mut Store) {
     assert_eq!(store.texts("a"), ["last"]);
 }
 
-fn refuses_appends_to_a_closed_stream(store: &mut Store) {
+fn append_to_closed_stream_fails(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
     store.close_stream("a").unwrap();
     let closed = Err(AppendError::Closed { next_offset: offset(1) });
@@ -85,14 +85,14 @@ fn refuses_appends_to_a_closed_stream(store: &mut Store) {
     assert_eq!(store.texts("a"), ["x"]);
 }
 
-fn closes_again_without_a_change(store: &mut Store) {
+fn repeated_close_changes_nothing(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
     let first = store.close_stream("a").unwrap();
     assert_eq!(store.close_stream("a"), Ok(first));
     assert_eq!(first.next_offset, offset(1));
 }
 
-fn reports_the_close_before_the_content_type(store: &mut Store) {
+fn closed_error_precedes_content_type_error(store: &mut Store) {
     store.created("a", text_stream().closed());
     let wrong_type = append("text/html", message("x")).seq("1");
     assert_eq!(
@@ -101,7 +101,7 @@ fn reports_the_close_before_the_content_type(store: &mut Store) {
     );
 }
 
-fn ignores_the_content_type_of_a_plain_close(store: &mut Store) {
+fn plain_close_ignores_content_type(store: &mut Store) {
     store.created("a", json_stream());
     let close = append("text/html", Payload::empty()).closing();
     assert!(store.append("a", close).unwrap().closed);
@@ -140,7 +140,7 @@ fn compares_stream_seq_by_bytes(store: &mut Store) {
     );
 }
 
-fn a_refused_append_keeps_stream_seq(store: &mut Store) {
+fn refused_append_keeps_stream_seq(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("x").by("p", 0, 0)).unwrap();
     // Repeated writes and gaps are detected before `Stream-Seq` is checked.
@@ -153,7 +153,7 @@ fn a_refused_append_keeps_stream_seq(store: &mut Store) {
     assert_eq!(store.texts("a"), ["x", "y"]);
 }
 
-fn refuses_to_pass_the_largest_offset(store: &mut Store) {
+fn offset_overflow_is_refused(store: &mut Store) {
     // No test can append that much. A fork with such a sub-offset shows that the sum is checked.
     store.created("a", text_stream().with(message("x")));
     let beyond = crate::support::fork("a", Some(1), u64::MAX);
@@ -163,7 +163,7 @@ fn refuses_to_pass_the_largest_offset(store: &mut Store) {
     );
 }
 
-fn remembers_when_it_was_written(store: &mut Store) {
+fn append_advances_updated_at(store: &mut Store) {
     store.created("a", text_stream());
     let created = store.now;
     store.pass_seconds(5);

@@ -198,7 +198,7 @@ impl Model {
             let head = store.storage().head_described(&name(&path), store.at()).ok();
             assert_eq!(head.is_some(), self.streams.contains_key(&path), "{path}");
             if let Some((head, stream)) = head.zip(self.streams.get_mut(&path)) {
-                // How far the age limit trims is the matter of the other model.
+                // The tests in `model/` check how far the age limit trims.
                 assert!(policy.delete_when_empty || head.window.earliest.position() == stream.earliest);
                 stream.earliest = head.window.earliest.position();
                 stream.snapshot.take_if(|snapshot| *snapshot < stream.earliest);
@@ -226,7 +226,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_store_answers_as_the_model_does(steps in steps()) {
+    fn store_matches_model(steps in steps()) {
         let mut model = Model::default();
         model.groups.push(Tiered::new(RulesVersion::NEWEST));
         for step in &steps {

@@ -13,17 +13,17 @@ use crate::support::{
 
 crate::suite! {
     later_commands_see_earlier_ones,
-    a_stream_lives_and_dies_in_one_batch,
-    forks_read_what_the_batch_appended,
-    a_cascade_in_one_batch,
-    a_refusal_does_not_end_the_batch,
-    a_deadline_within_the_batch,
-    one_sweep_after_another_in_one_batch,
-    reports_what_changed,
-    keeps_the_applied_mark,
-    what_is_not_durable_is_visible,
-    an_empty_batch_is_nothing,
-    time_is_each_commands_own,
+    create_and_delete_in_one_batch,
+    fork_inherits_appends_of_same_batch,
+    delete_cascades_in_one_batch,
+    refusal_does_not_end_batch,
+    expire_sees_deadlines_of_same_batch,
+    consecutive_expires_in_one_batch,
+    apply_returns_tail_events,
+    applied_position_survives_reopen,
+    non_durable_batch_is_visible,
+    empty_batch_has_no_outcomes,
+    each_command_uses_its_own_time,
     large_batches,
 }
 
@@ -85,7 +85,7 @@ fn later_commands_see_earlier_ones(store: &mut Store) {
     assert_eq!(store.head("a").unwrap().message_count, 4);
 }
 
-fn a_stream_lives_and_dies_in_one_batch(store: &mut Store) {
+fn create_and_delete_in_one_batch(store: &mut Store) {
     let responses = store.apply(vec![
         create("a", text_stream().with(message("x"))),
         append("a", text("y").by("p", 0, 0)),
@@ -109,7 +109,7 @@ fn a_stream_lives_and_dies_in_one_batch(store: &mut Store) {
     assert_eq!(store.head("gone"), Err(HeadError::NotFound));
 }
 
-fn forks_read_what_the_batch_appended(store: &mut Store) {
+fn fork_inherits_appends_of_same_batch(store: &mut Store) {
     store.created("a", text_stream().with(message("stored")));
     let responses = store.apply(vec![
         append("a", text("staged")),
@@ -126,7 +126,7 @@ fn forks_read_what_the_batch_appended(store: &mut Store) {
     assert_eq!(store.texts("c"), ["stored", "sta", "!"]);
 }
 
-fn a_cascade_in_one_batch(store: &mut Store) {
+fn delete_cascades_in_one_batch(store: &mut Store) {
     store.created("a", text_stream());
     let responses = store.apply(vec![
         create("b", fork("a", None, 0)),
@@ -146,7 +146,7 @@ fn a_cascade_in_one_batch(store: &mut Store) {
     assert_eq!(store.texts("a"), ["new"]);
 }
 
-fn a_refusal_does_not_end_the_batch(store: &mut Store) {
+fn refusal_does_not_end_batch(store: &mut Store) {
     let responses = store.apply(vec![
         create("a", text_stream()),
         create("b", fork("none", None, 0)),
@@ -165,7 +165,7 @@ fn a_refusal_does_not_end_the_batch(store: &mut Store) {
     assert_eq!(store.texts("a"), ["x"]);
 }
 
-fn a_deadline_within_the_batch(store: &mut Store) {
+fn expire_sees_deadlines_of_same_batch(store: &mut Store) {
     let sweep = Op::Expire {
         cutoff: store.now.plus_seconds(10).into(),
         limit: 10,
@@ -182,7 +182,7 @@ fn a_deadline_within_the_batch(store: &mut Store) {
     assert_eq!(words(&responses.outcomes), expected);
 }
 
-fn one_sweep_after_another_in_one_batch(store: &mut Store) {
+fn consecutive_expires_in_one_batch(store: &mut Store) {
     for stream in ["a", "b", "c"] {
         store.created(stream, text_stream().lasting(Lifetime::Ttl(1)));
     }
@@ -197,7 +197,7 @@ fn one_sweep_after_another_in_one_batch(store: &mut Store) {
     assert_eq!(responses.outcomes, expected);
 }
 
-fn reports_what_changed(store: &mut Store) {
+fn apply_returns_tail_events(store: &mut Store) {
     let changes = store.apply(vec![
         create("a", text_stream().lasting(Lifetime::Ttl(60))),
         create("a", text_stream().lasting(Lifetime::Ttl(60))),
@@ -220,7 +220,7 @@ fn reports_what_changed(store: &mut Store) {
     assert_eq!(changes.changes, expected);
 }
 
-fn keeps_the_applied_mark(store: &mut Store) {
+fn applied_position_survives_reopen(store: &mut Store) {
     assert_eq!(store.storage().applied().unwrap(), None);
     let mark = |store: &Store, mark: &'static [u8], ops| {
         let batch = Batch {
@@ -242,7 +242,7 @@ fn keeps_the_applied_mark(store: &mut Store) {
     assert_eq!(store.storage().applied().unwrap().as_deref(), Some(&b""[..]));
 }
 
-fn what_is_not_durable_is_visible(store: &mut Store) {
+fn non_durable_batch_is_visible(store: &mut Store) {
     for number in 0..20 {
         let batch = Batch {
             durable: false,
@@ -263,12 +263,12 @@ fn what_is_not_durable_is_visible(store: &mut Store) {
     assert!(store.head("19").is_ok());
 }
 
-fn an_empty_batch_is_nothing(store: &mut Store) {
+fn empty_batch_has_no_outcomes(store: &mut Store) {
     let applied = store.storage().apply(Batch::default()).unwrap();
     assert!(applied.outcomes.is_empty() && applied.changes.is_empty());
 }
 
-fn time_is_each_commands_own(store: &mut Store) {
+fn each_command_uses_its_own_time(store: &mut Store) {
     let at = |seconds: u64, op: Op| Command {
         at: Timestamp::from_millis(store.now.as_millis() + seconds * 1000).into(),
         op,

@@ -69,7 +69,7 @@ fn with_fork(retained: &Retained) -> Store {
 }
 
 #[test]
-fn a_source_is_kept_until_its_reference_is_released() {
+fn retain_keeps_source_until_release() {
     let (mut store, retained) = kept();
     assert_eq!(retained.base, Offset::new(2).unwrap());
     assert_eq!(references(&store), std::slice::from_ref(&retained.reference));
@@ -125,7 +125,7 @@ fn a_source_is_kept_until_its_reference_is_released() {
 }
 
 #[test]
-fn a_retain_is_refused_as_its_create_would_be() {
+fn retain_fails_with_errors_of_create() {
     let (store, _) = kept();
     assert_eq!(
         retain(&store, request("none", None, 0), 1),
@@ -148,7 +148,7 @@ fn a_retain_is_refused_as_its_create_would_be() {
 }
 
 #[test]
-fn a_fork_that_goes_leaves_a_release_behind() {
+fn removing_fork_queues_release() {
     let (_, retained) = kept();
     let mut store = with_fork(&retained);
     assert_eq!(store.replica().outbox(10), Ok(Vec::new()));
@@ -185,7 +185,7 @@ fn a_fork_that_goes_leaves_a_release_behind() {
 }
 
 #[test]
-fn an_expired_fork_leaves_a_release_behind() {
+fn expiring_fork_queues_release() {
     let (_, mut retained) = kept();
     retained.lifetime = Lifetime::Ttl(1);
     for makes_anew in [false, true] {
@@ -207,7 +207,7 @@ fn an_expired_fork_leaves_a_release_behind() {
 }
 
 #[test]
-fn a_fork_is_not_made_too_late() {
+fn fork_after_retain_timeout_is_refused() {
     let (_, retained) = kept();
     for (late_ms, is_made) in [(RETAINED_FOR_MS, true), (RETAINED_FOR_MS + 1, false)] {
         let mut store = Store::new(Kind::Redb);
@@ -231,7 +231,7 @@ fn a_fork_is_not_made_too_late() {
 }
 
 #[test]
-fn what_a_fork_inherited_is_elsewhere() {
+fn read_of_inherited_part_reports_elsewhere() {
     let (_, retained) = kept();
     let store = with_fork(&retained);
     one(&store, Op::Create(name("branch"), fork("fork", Some(3), 0)));

@@ -7,17 +7,17 @@ use crate::support::{
 };
 
 crate::suite! {
-    makes_a_stream,
-    keeps_the_body,
+    creates_empty_stream,
+    create_stores_body,
     defaults_to_octet_stream,
-    confirms_the_same_request,
-    refuses_another_content_type,
-    refuses_another_lifetime,
-    compares_the_current_closed_state,
-    ignores_the_body_of_a_confirmation,
+    repeated_create_succeeds,
+    repeated_create_with_other_content_type_fails,
+    repeated_create_with_other_lifetime_fails,
+    repeated_create_compares_current_closed_state,
+    repeated_create_ignores_body,
 }
 
-fn makes_a_stream(store: &mut Store) {
+fn creates_empty_stream(store: &mut Store) {
     let created = store.created("a/b", text_stream());
     assert_eq!(created.next_offset.position(), 0);
     assert_eq!(created.content_type, content_type("text/plain"));
@@ -28,7 +28,7 @@ fn makes_a_stream(store: &mut Store) {
     assert_eq!(head.updated_at, store.now);
 }
 
-fn keeps_the_body(store: &mut Store) {
+fn create_stores_body(store: &mut Store) {
     let created = store.created("a", json_stream().with(json_messages(&["1", "[2]"])).closed());
     assert_eq!(created.next_offset.position(), 6);
     assert!(created.closed);
@@ -51,7 +51,7 @@ fn defaults_to_octet_stream(store: &mut Store) {
     );
 }
 
-fn confirms_the_same_request(store: &mut Store) {
+fn repeated_create_succeeds(store: &mut Store) {
     let request = stream("Text/Plain; charset=utf-8").lasting(Lifetime::Ttl(60));
     store.created("a", request.clone());
     store.append("a", text("x")).unwrap();
@@ -67,7 +67,7 @@ fn confirms_the_same_request(store: &mut Store) {
     );
 }
 
-fn refuses_another_content_type(store: &mut Store) {
+fn repeated_create_with_other_content_type_fails(store: &mut Store) {
     store.created("a", text_stream());
     assert_eq!(
         store.create("a", json_stream()),
@@ -83,7 +83,7 @@ fn refuses_another_content_type(store: &mut Store) {
     );
 }
 
-fn refuses_another_lifetime(store: &mut Store) {
+fn repeated_create_with_other_lifetime_fails(store: &mut Store) {
     let at = Lifetime::ExpiresAt(Timestamp::from_millis(store.now.as_millis() + 60_000));
     store.created("ttl", text_stream().lasting(Lifetime::Ttl(60)));
     store.created("at", text_stream().lasting(at));
@@ -100,7 +100,7 @@ fn refuses_another_lifetime(store: &mut Store) {
     );
 }
 
-fn compares_the_current_closed_state(store: &mut Store) {
+fn repeated_create_compares_current_closed_state(store: &mut Store) {
     store.created("a", text_stream());
     assert_eq!(
         store.create("a", text_stream().closed()),
@@ -116,7 +116,7 @@ fn compares_the_current_closed_state(store: &mut Store) {
     assert!(again.closed);
 }
 
-fn ignores_the_body_of_a_confirmation(store: &mut Store) {
+fn repeated_create_ignores_body(store: &mut Store) {
     store.created("a", text_stream().with(message("first")));
     let again = store.create("a", text_stream().with(message("second"))).unwrap();
     assert_eq!(again.status, CreateStreamResult::AlreadyExists);

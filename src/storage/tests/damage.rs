@@ -111,7 +111,7 @@ fn export(store: &dyn Storage) -> Result<Bytes, StorageError> {
     Ok(store.require_replica()?.export()?.piece(&Bytes::new(), usize::MAX)?.0)
 }
 
-/// Checks that nothing wrong is returned, and that the scrub finds whatever reads meet. Returns whether they met damage.
+/// Checks that nothing wrong is returned, and that the scrub finds damage if a read does. Returns whether a read failed.
 fn check(store: &dyn Storage, intact: &Bytes, case: &str) -> bool {
     let mut has_failed = false;
     for number in (0..STREAMS).step_by(7) {
@@ -161,7 +161,7 @@ fn flips(file: &[u8]) -> Vec<(usize, usize)> {
 }
 
 #[test]
-fn bits_that_flip_under_an_open_store_fail_only_the_reads_that_meet_them() {
+fn bit_flips_in_open_store_fail_only_affected_reads() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     let store = open(&path);
@@ -178,7 +178,7 @@ fn bits_that_flip_under_an_open_store_fail_only_the_reads_that_meet_them() {
 }
 
 #[test]
-fn bits_that_flip_in_a_closed_store_are_found() {
+fn bit_flips_in_closed_store_are_detected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     fill(&open(&path));
@@ -200,7 +200,7 @@ fn bits_that_flip_in_a_closed_store_are_found() {
 }
 
 #[test]
-fn a_scrub_reads_the_file_behind_the_cache() {
+fn scrub_bypasses_cache() {
     for (needle, stream) in [("payload 007", Some(name("stream/7"))), ("the-producer", None)] {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("store");
@@ -213,7 +213,7 @@ fn a_scrub_reads_the_file_behind_the_cache() {
 }
 
 #[test]
-fn damaged_payload_affects_neither_its_neighbours_nor_writes() {
+fn damaged_payload_spares_other_streams_and_writes() {
     for is_reopened in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("store");
@@ -241,7 +241,7 @@ fn damaged_payload_affects_neither_its_neighbours_nor_writes() {
 }
 
 #[test]
-fn a_write_does_not_build_on_a_damaged_table() {
+fn write_fails_on_damaged_table() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     let store = open(&path);
@@ -255,7 +255,7 @@ fn a_write_does_not_build_on_a_damaged_table() {
 }
 
 #[test]
-fn damaged_payload_is_not_copied_and_a_patch_restores_it() {
+fn damaged_payload_is_not_copied_until_patched() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     let other = open(&dir.path().join("other"));
@@ -295,7 +295,7 @@ fn damaged_payload_is_not_copied_and_a_patch_restores_it() {
 }
 
 #[test]
-fn compaction_gives_a_damaged_row_no_new_checksum() {
+fn compaction_does_not_checksum_damaged_row_again() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     let store = open(&path);
@@ -313,7 +313,7 @@ fn compaction_gives_a_damaged_row_no_new_checksum() {
 }
 
 #[test]
-fn an_import_refuses_damaged_and_missing_records() {
+fn import_refuses_damaged_and_missing_records() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir.path().join("store"));
     fill(&store);
@@ -341,7 +341,7 @@ fn an_import_refuses_damaged_and_missing_records() {
 }
 
 #[test]
-fn the_file_backend_is_scrubbed_too() {
+fn scrub_detects_damage_in_file_backend() {
     let dir = tempfile::tempdir().unwrap();
     let store = FileStorage::open(&FileOptions {
         dir: dir.path().to_owned(),
@@ -362,7 +362,7 @@ fn the_file_backend_is_scrubbed_too() {
 }
 
 #[test]
-fn a_copy_that_is_larger_than_estimated_is_not_shrunk_again() {
+fn shrink_is_not_repeated_if_copy_exceeds_estimate() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir.path().join("store"));
     // Each row is just over a power of two, and takes twice its size.
@@ -381,7 +381,7 @@ fn a_copy_that_is_larger_than_estimated_is_not_shrunk_again() {
 }
 
 #[test]
-fn a_trim_past_damaged_rows_makes_the_store_whole_again() {
+fn trim_past_damaged_rows_clears_damage() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     let store = open(&path);

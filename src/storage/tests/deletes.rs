@@ -5,17 +5,17 @@ use weir_protocol::{AppendError, CreateError, DeleteError, HeadError, ReadError,
 use crate::support::{ALL, CreateWords as _, Store, fork, message, text, text_stream};
 
 crate::suite! {
-    deletes_a_stream,
-    a_name_can_be_used_again,
-    a_source_is_gone_but_kept_for_its_forks,
-    a_kept_source_takes_no_new_forks,
-    the_last_fork_takes_its_source_along,
-    a_chain_ends_from_its_last_fork,
-    a_live_source_outlives_its_forks,
-    frees_what_deleted_streams_held,
+    delete_removes_stream,
+    create_reuses_deleted_name,
+    delete_of_source_leaves_tombstone,
+    fork_of_tombstone_fails,
+    delete_of_last_fork_removes_tombstone,
+    delete_of_last_fork_cascades_through_chain,
+    delete_of_fork_keeps_live_source,
+    maintain_frees_deleted_streams,
 }
 
-fn deletes_a_stream(store: &mut Store) {
+fn delete_removes_stream(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
     assert_eq!(store.delete("a"), Ok(()));
     store.reopen();
@@ -25,7 +25,7 @@ fn deletes_a_stream(store: &mut Store) {
     assert_eq!(store.append("a", text("x")), Err(AppendError::NotFound));
 }
 
-fn a_name_can_be_used_again(store: &mut Store) {
+fn create_reuses_deleted_name(store: &mut Store) {
     store.created("a", text_stream().with(message("old")));
     store.delete("a").unwrap();
     store.created("a", text_stream().with(message("new")));
@@ -35,7 +35,7 @@ fn a_name_can_be_used_again(store: &mut Store) {
     assert_eq!(store.texts("a"), ["new"]);
 }
 
-fn a_source_is_gone_but_kept_for_its_forks(store: &mut Store) {
+fn delete_of_source_leaves_tombstone(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
     store.created("b", fork("a", None, 0));
     assert_eq!(store.delete("a"), Ok(()));
@@ -50,14 +50,14 @@ fn a_source_is_gone_but_kept_for_its_forks(store: &mut Store) {
     assert_eq!(store.texts("b"), ["x"]);
 }
 
-fn a_kept_source_takes_no_new_forks(store: &mut Store) {
+fn fork_of_tombstone_fails(store: &mut Store) {
     store.created("a", text_stream());
     store.created("b", fork("a", None, 0));
     store.delete("a").unwrap();
     assert_eq!(store.create("c", fork("a", None, 0)), Err(CreateError::SourceGone));
 }
 
-fn the_last_fork_takes_its_source_along(store: &mut Store) {
+fn delete_of_last_fork_removes_tombstone(store: &mut Store) {
     store.created("a", text_stream());
     store.created("b", fork("a", None, 0));
     store.created("c", fork("a", None, 0));
@@ -70,7 +70,7 @@ fn the_last_fork_takes_its_source_along(store: &mut Store) {
     store.created("a", text_stream());
 }
 
-fn a_chain_ends_from_its_last_fork(store: &mut Store) {
+fn delete_of_last_fork_cascades_through_chain(store: &mut Store) {
     store.created("a", text_stream().with(message("a")));
     store.created("b", fork("a", None, 0).with(message("b")));
     store.created("c", fork("b", None, 0).with(message("c")));
@@ -90,7 +90,7 @@ fn a_chain_ends_from_its_last_fork(store: &mut Store) {
     );
 }
 
-fn a_live_source_outlives_its_forks(store: &mut Store) {
+fn delete_of_fork_keeps_live_source(store: &mut Store) {
     store.created("a", text_stream().with(message("a")));
     store.created("b", fork("a", None, 0));
     store.delete("b").unwrap();
@@ -103,7 +103,7 @@ fn a_live_source_outlives_its_forks(store: &mut Store) {
     );
 }
 
-fn frees_what_deleted_streams_held(store: &mut Store) {
+fn maintain_frees_deleted_streams(store: &mut Store) {
     let large = "0123456789".repeat(100_000);
     for number in 0..8 {
         store.created(&number.to_string(), text_stream().with(message(&large)));

@@ -1,4 +1,4 @@
-//! Dropped bytes leave the files, the exports and the objects, and all others stay.
+//! Erasure removes dropped bytes from files, exports and objects, and keeps all other bytes.
 
 use std::ops::Range;
 
@@ -35,7 +35,7 @@ fn erase(store: &Store, erased: Dropped, mut meanwhile: impl FnMut()) -> (Droppe
 }
 
 #[test]
-fn what_is_deleted_trimmed_or_expired_leaves_the_files() {
+fn erase_removes_deleted_trimmed_and_expired_bytes() {
     for kind in [Kind::File, Kind::Redb] {
         let mut store = Store::new(kind);
         store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
@@ -87,7 +87,7 @@ fn what_is_deleted_trimmed_or_expired_leaves_the_files() {
 }
 
 #[test]
-fn a_deleted_subscription_leaves_the_files() {
+fn erase_removes_deleted_subscription() {
     let command = |action| {
         Op::Subscription(Command {
             key: GONE.to_owned(),
@@ -115,7 +115,7 @@ fn a_deleted_subscription_leaves_the_files() {
 }
 
 #[test]
-fn an_erasure_that_is_abandoned_or_overtaken_leaves_no_copy() {
+fn abandoned_or_superseded_erasure_leaves_no_copy() {
     let store = Store::new(Kind::Redb);
     store.created("large", text_stream().with(message(&"x".repeat(3 << 20))));
     store.apply(past_streams().collect());
@@ -136,7 +136,7 @@ fn an_erasure_that_is_abandoned_or_overtaken_leaves_no_copy() {
 }
 
 #[test]
-fn an_export_has_nothing_that_was_dropped() {
+fn export_omits_dropped_data() {
     let mut tiered = with_text(&[("a", GONE), ("deleted", GONE)]);
     tiered.apply(Op::Append(name("deleted"), text("more").by(GONE, 0, 0)));
     tiered.apply(Op::Append(name("a"), text("<rest>")));
@@ -156,7 +156,7 @@ fn is_in_objects(tiered: &Tiered, marker: &str) -> bool {
 }
 
 #[test]
-fn a_block_is_cut_to_what_its_stream_and_a_fork_need() {
+fn cut_keeps_only_ranges_of_stream_and_fork() {
     let mut tiered = with_text(&[("a", "<forked>"), ("deleted", GONE), ("other", "<other>")]);
     tiered.apply(Op::Create(name("fork"), fork("a", None, 0)));
     tiered.apply(Op::Append(name("a"), text(GONE)));
@@ -200,7 +200,7 @@ fn a_block_is_cut_to_what_its_stream_and_a_fork_need() {
 }
 
 #[test]
-fn token_deltas_shrink_fivefold_and_are_found_without_the_objects_index() {
+fn token_deltas_compress_fivefold_and_salvage_without_index() {
     let words = Vec::from_iter(include_str!("../contract.rs").split_whitespace());
     let mut tiered = Tiered::new(RulesVersion::NEWEST);
     for (number, reply) in words.chunks_exact(300).enumerate() {
@@ -233,7 +233,7 @@ fn token_deltas_shrink_fivefold_and_are_found_without_the_objects_index() {
 }
 
 #[test]
-fn what_the_pieces_of_a_block_lack_is_lost_until_it_is_found() {
+fn gaps_between_block_pieces_are_lost_until_salvaged() {
     let mut tiered = with_text(&[("a", "<one>"), ("b", "<other>")]);
     for message in ["<two>", "<six>", "<ten>"] {
         tiered.apply(Op::Append(name("a"), text(message)));
@@ -263,7 +263,7 @@ fn what_the_pieces_of_a_block_lack_is_lost_until_it_is_found() {
     assert_eq!(tiered.state().payload_bytes, 20 + 7);
     assert!(tiered.read(&name("a"), ReadFrom::Start, ALL).is_err());
 
-    // The whole block's checksum proves a copy of a gap.
+    // The checksum of the original block verifies a copy of a gap.
     let mut salvage = Salvage::in_store(&**tiered.store.storage(), &gaps[1..]).unwrap();
     salvage.offer_object(whole.object, &tiered.bucket[&whole.object]);
     tiered.put_back(&mut salvage);
@@ -280,7 +280,7 @@ fn what_the_pieces_of_a_block_lack_is_lost_until_it_is_found() {
 }
 
 #[test]
-fn all_objects_are_in_doubt_once_the_suspects_have_no_room() {
+fn full_suspect_list_makes_all_objects_suspect() {
     let mut tiered = with_text(&[("a", "<one>")]);
     tiered.offload();
     let id = |random| ObjectId { epoch: 0, random };
@@ -292,7 +292,7 @@ fn all_objects_are_in_doubt_once_the_suspects_have_no_room() {
 }
 
 #[test]
-fn only_ancestors_that_had_a_block_can_have_cut_it() {
+fn shares_history_only_with_ancestors_holding_block() {
     let mut tiered = with_text(&[("a", "<one>")]);
     tiered.offload();
     for lineage in [7, 7, 3] {

@@ -6,7 +6,7 @@ use weir_protocol::{Append, ContentType, Create, Lifetime, Payload, ReadFrom, St
 use weir_storage::{FileOptions, FileStorage, MemoryStorage, Moment, RedbOptions, RedbStorage, Storage};
 
 #[test]
-fn the_backends_are_interchangeable() -> Result<(), Box<dyn Error>> {
+fn backends_are_interchangeable() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
     let file = FileOptions {
         dir: dir.path().join("streams"),

@@ -9,23 +9,23 @@ use weir_storage::{Expired, Op, Outcome};
 use crate::support::{ALL, AppendWords as _, CreateWords as _, Store, fork, message, name, text, text_stream};
 
 crate::suite! {
-    is_gone_from_its_deadline_on,
-    a_write_renews_a_ttl,
-    a_touch_renews_a_ttl,
-    whatever_succeeds_renews_a_ttl,
-    what_only_looks_does_not_renew,
-    a_deadline_stays,
-    a_ttl_of_zero_is_over_at_once,
-    an_expired_name_is_free,
-    an_expired_source_is_kept_for_its_forks,
-    an_expired_name_with_forks_is_held,
-    the_last_fork_takes_an_expired_source_along,
-    a_tombstone_does_not_expire,
-    the_sweep_removes_what_is_due,
-    the_sweep_keeps_what_was_renewed,
-    the_sweep_stops_at_its_limit,
-    the_sweep_waits_for_the_cutoff,
-    the_far_end_of_time_is_no_deadline,
+    stream_is_not_found_from_deadline_on,
+    append_renews_ttl,
+    touch_renews_ttl,
+    duplicate_and_close_renew_ttl,
+    head_read_and_refused_append_do_not_renew_ttl,
+    expires_at_is_not_renewed,
+    zero_ttl_expires_immediately,
+    create_reuses_expired_name,
+    expired_source_is_kept_for_forks,
+    create_over_expired_source_with_forks_fails,
+    expiry_of_last_fork_removes_expired_source,
+    tombstone_does_not_expire,
+    sweep_removes_due_streams,
+    sweep_keeps_renewed_streams,
+    sweep_stops_at_limit,
+    sweep_keeps_streams_due_after_cutoff,
+    maximum_ttl_never_expires,
 }
 
 fn ttl(seconds: u64) -> weir_protocol::Create {
@@ -45,7 +45,7 @@ fn sweep(store: &Store, cutoff: Timestamp, limit: usize) -> Expired {
     }
 }
 
-fn is_gone_from_its_deadline_on(store: &mut Store) {
+fn stream_is_not_found_from_deadline_on(store: &mut Store) {
     store.created("a", ttl(10));
     store.now = Timestamp::from_millis(store.now.as_millis() + 9_999);
     assert!(store.head("a").is_ok());
@@ -71,7 +71,7 @@ fn is_gone_from_its_deadline_on(store: &mut Store) {
     );
 }
 
-fn a_write_renews_a_ttl(store: &mut Store) {
+fn append_renews_ttl(store: &mut Store) {
     store.created("a", ttl(10));
     for _ in 0..3 {
         store.pass_seconds(9);
@@ -88,7 +88,7 @@ fn a_write_renews_a_ttl(store: &mut Store) {
     assert_eq!(store.head("a"), Err(HeadError::NotFound));
 }
 
-fn a_touch_renews_a_ttl(store: &mut Store) {
+fn touch_renews_ttl(store: &mut Store) {
     store.created("a", ttl(10));
     store.pass_seconds(9);
     store.apply(vec![Op::Touch(name("a")), Op::Touch(name("none"))]);
@@ -100,7 +100,7 @@ fn a_touch_renews_a_ttl(store: &mut Store) {
     assert_eq!(store.head("a"), Err(HeadError::NotFound), "the end comes once");
 }
 
-fn whatever_succeeds_renews_a_ttl(store: &mut Store) {
+fn duplicate_and_close_renew_ttl(store: &mut Store) {
     store.created("a", ttl(10));
     store.append("a", text("x").by("p", 0, 0)).unwrap();
     let mut renewed = |append| {
@@ -114,7 +114,7 @@ fn whatever_succeeds_renews_a_ttl(store: &mut Store) {
     renewed(weir_protocol::Append::close());
 }
 
-fn what_only_looks_does_not_renew(store: &mut Store) {
+fn head_read_and_refused_append_do_not_renew_ttl(store: &mut Store) {
     store.created("a", ttl(10).closed());
     store.pass_seconds(9);
     store.head("a").unwrap();
@@ -124,7 +124,7 @@ fn what_only_looks_does_not_renew(store: &mut Store) {
     assert_eq!(store.head("a"), Err(HeadError::NotFound));
 }
 
-fn a_deadline_stays(store: &mut Store) {
+fn expires_at_is_not_renewed(store: &mut Store) {
     let deadline = store.now.plus_seconds(10);
     store.created("a", text_stream().lasting(Lifetime::ExpiresAt(deadline)));
     store.pass_seconds(9);
@@ -135,13 +135,13 @@ fn a_deadline_stays(store: &mut Store) {
     assert_eq!(store.head("a"), Err(HeadError::NotFound));
 }
 
-fn a_ttl_of_zero_is_over_at_once(store: &mut Store) {
+fn zero_ttl_expires_immediately(store: &mut Store) {
     assert_eq!(store.create("a", ttl(0)).unwrap().status, CreateStreamResult::Created);
     assert_eq!(store.head("a"), Err(HeadError::NotFound));
     assert_eq!(store.create("a", ttl(0)).unwrap().status, CreateStreamResult::Created);
 }
 
-fn an_expired_name_is_free(store: &mut Store) {
+fn create_reuses_expired_name(store: &mut Store) {
     store.created("a", ttl(10).with(message("old")));
     store.append("a", text("x").by("p", 0, 0)).unwrap();
     store.pass_seconds(10);
@@ -153,7 +153,7 @@ fn an_expired_name_is_free(store: &mut Store) {
     assert_eq!(store.texts("a"), ["new", "y"]);
 }
 
-fn an_expired_source_is_kept_for_its_forks(store: &mut Store) {
+fn expired_source_is_kept_for_forks(store: &mut Store) {
     store.created("a", ttl(10).with(message("x")));
     store.created("b", fork("a", None, 0).lasting(Lifetime::Ttl(100)));
     store.pass_seconds(10);
@@ -167,7 +167,7 @@ fn an_expired_source_is_kept_for_its_forks(store: &mut Store) {
     assert_eq!(sweep(store, store.now, 10).removed, 0);
 }
 
-fn an_expired_name_with_forks_is_held(store: &mut Store) {
+fn create_over_expired_source_with_forks_fails(store: &mut Store) {
     store.created("a", ttl(10));
     store.created("b", fork("a", None, 0).lasting(Lifetime::Ttl(100)));
     store.pass_seconds(10);
@@ -177,7 +177,7 @@ fn an_expired_name_with_forks_is_held(store: &mut Store) {
     assert_eq!(store.create("c", fork("a", None, 0)), Err(CreateError::SourceNotFound));
 }
 
-fn the_last_fork_takes_an_expired_source_along(store: &mut Store) {
+fn expiry_of_last_fork_removes_expired_source(store: &mut Store) {
     store.created("a", ttl(10));
     store.created("b", fork("a", None, 0).lasting(Lifetime::Ttl(100)));
     store.pass_seconds(10);
@@ -187,7 +187,7 @@ fn the_last_fork_takes_an_expired_source_along(store: &mut Store) {
     store.created("a", text_stream());
 }
 
-fn a_tombstone_does_not_expire(store: &mut Store) {
+fn tombstone_does_not_expire(store: &mut Store) {
     store.created("a", ttl(10));
     store.created("b", fork("a", None, 0).lasting(Lifetime::Ttl(100)));
     store.delete("a").unwrap();
@@ -196,7 +196,7 @@ fn a_tombstone_does_not_expire(store: &mut Store) {
     assert_eq!(store.head("a"), Err(HeadError::Gone));
 }
 
-fn the_sweep_removes_what_is_due(store: &mut Store) {
+fn sweep_removes_due_streams(store: &mut Store) {
     for seconds in 1..=5 {
         store.created(&seconds.to_string(), ttl(seconds));
     }
@@ -208,7 +208,7 @@ fn the_sweep_removes_what_is_due(store: &mut Store) {
     assert!(store.head("4").is_ok() && store.head("ever").is_ok());
 }
 
-fn the_sweep_keeps_what_was_renewed(store: &mut Store) {
+fn sweep_keeps_renewed_streams(store: &mut Store) {
     store.created("a", ttl(10));
     store.pass_seconds(9);
     store.append("a", text("x")).unwrap();
@@ -226,7 +226,7 @@ fn the_sweep_keeps_what_was_renewed(store: &mut Store) {
     assert_eq!(sweep(store, store.now, 10).removed, 1);
 }
 
-fn the_sweep_stops_at_its_limit(store: &mut Store) {
+fn sweep_stops_at_limit(store: &mut Store) {
     for number in 0..7 {
         store.created(&number.to_string(), ttl(1));
     }
@@ -249,7 +249,7 @@ fn the_sweep_stops_at_its_limit(store: &mut Store) {
     );
 }
 
-fn the_sweep_waits_for_the_cutoff(store: &mut Store) {
+fn sweep_keeps_streams_due_after_cutoff(store: &mut Store) {
     store.created("a", ttl(10));
     let deadline = store.now.plus_seconds(10);
     store.pass_seconds(60);
@@ -258,7 +258,7 @@ fn the_sweep_waits_for_the_cutoff(store: &mut Store) {
     assert_eq!(sweep(store, deadline, 10).removed, 1);
 }
 
-fn the_far_end_of_time_is_no_deadline(store: &mut Store) {
+fn maximum_ttl_never_expires(store: &mut Store) {
     store.created("a", ttl(u64::MAX));
     store.pass_seconds(1_000_000_000);
     store.reopen();

@@ -8,26 +8,26 @@ use crate::support::{
 };
 
 crate::suite! {
-    inherits_up_to_the_offset,
-    leaves_at_the_tail_by_default,
-    goes_its_own_way,
-    keeps_its_own_body,
-    forks_of_forks_stitch_their_shares,
-    a_fork_before_its_sources_fork_skips_it,
+    fork_inherits_up_to_offset,
+    fork_offset_defaults_to_tail,
+    fork_and_source_append_independently,
+    fork_stores_initial_body,
+    read_spans_chain_of_forks,
+    fork_within_inherited_part_skips_source_bytes,
     sub_offset_counts_json_messages,
-    sub_offset_counts_bytes_up_to_the_message_end,
-    sub_offset_on_an_empty_source_overshoots,
-    cuts_a_message_for_the_fork_only,
-    cuts_a_message_that_spans_rows,
-    json_offsets_are_boundaries,
-    takes_the_sources_content_type,
-    inherits_a_lifetime_by_the_table,
-    begins_open_and_without_writers,
-    confirms_the_same_fork,
-    refuses_another_origin,
-    needs_a_source,
-    never_sees_what_its_source_gets_later,
-    counts_its_own_messages_only,
+    sub_offset_counts_bytes_up_to_message_end,
+    sub_offset_on_empty_source_overshoots,
+    sub_offset_cuts_message_for_fork_only,
+    sub_offset_cuts_message_spanning_rows,
+    json_fork_offset_must_be_message_boundary,
+    fork_inherits_content_type,
+    fork_inherits_lifetime_unless_given,
+    fork_begins_open_and_without_producers,
+    repeated_fork_succeeds,
+    repeated_fork_with_other_origin_fails,
+    fork_of_missing_source_fails,
+    fork_excludes_later_appends_to_source,
+    head_of_fork_excludes_inherited_messages,
 }
 
 fn three(store: &Store, stream: &str) {
@@ -37,7 +37,7 @@ fn three(store: &Store, stream: &str) {
     }
 }
 
-fn inherits_up_to_the_offset(store: &mut Store) {
+fn fork_inherits_up_to_offset(store: &mut Store) {
     three(store, "a");
     assert_eq!(store.created("b", fork("a", Some(6), 0)).next_offset, offset(6));
     assert_eq!(store.texts("b"), ["one", "two"]);
@@ -51,13 +51,13 @@ fn inherits_up_to_the_offset(store: &mut Store) {
     assert_eq!(head.fork, Some((name("a"), offset(6))));
 }
 
-fn leaves_at_the_tail_by_default(store: &mut Store) {
+fn fork_offset_defaults_to_tail(store: &mut Store) {
     three(store, "a");
     assert_eq!(store.created("b", fork("a", None, 0)).next_offset, offset(11));
     assert_eq!(store.texts("b"), ["one", "two", "three"]);
 }
 
-fn goes_its_own_way(store: &mut Store) {
+fn fork_and_source_append_independently(store: &mut Store) {
     three(store, "a");
     store.created("b", fork("a", Some(3), 0));
     store.append("b", text("B")).unwrap();
@@ -69,7 +69,7 @@ fn goes_its_own_way(store: &mut Store) {
     assert_eq!(texts(&store.read("b", at(1), 3).unwrap()), ["ne", "B"]);
 }
 
-fn keeps_its_own_body(store: &mut Store) {
+fn fork_stores_initial_body(store: &mut Store) {
     three(store, "a");
     let created = store.created("b", fork("a", Some(3), 0).with(message("body")).closed());
     assert_eq!(created.next_offset, offset(7));
@@ -77,7 +77,7 @@ fn keeps_its_own_body(store: &mut Store) {
     assert_eq!(store.texts("b"), ["one", "body"]);
 }
 
-fn forks_of_forks_stitch_their_shares(store: &mut Store) {
+fn read_spans_chain_of_forks(store: &mut Store) {
     store.created("0", text_stream().with(message("0")));
     for depth in 1..12 {
         let source = (depth - 1).to_string();
@@ -91,7 +91,7 @@ fn forks_of_forks_stitch_their_shares(store: &mut Store) {
     assert_eq!(texts(&store.read("11", at(5), 3).unwrap()), ["5", "6", "7"]);
 }
 
-fn a_fork_before_its_sources_fork_skips_it(store: &mut Store) {
+fn fork_within_inherited_part_skips_source_bytes(store: &mut Store) {
     three(store, "a");
     store.created("b", fork("a", Some(6), 0).with(message("B")));
     store.created("c", fork("b", Some(3), 0).with(message("C")));
@@ -128,7 +128,7 @@ fn sub_offset_counts_json_messages(store: &mut Store) {
     );
 }
 
-fn sub_offset_counts_bytes_up_to_the_message_end(store: &mut Store) {
+fn sub_offset_counts_bytes_up_to_message_end(store: &mut Store) {
     three(store, "a");
     assert_eq!(store.created("b", fork("a", Some(3), 2)).next_offset, offset(5));
     assert_eq!(store.texts("b"), ["one", "tw"]);
@@ -148,7 +148,7 @@ fn sub_offset_counts_bytes_up_to_the_message_end(store: &mut Store) {
     );
 }
 
-fn sub_offset_on_an_empty_source_overshoots(store: &mut Store) {
+fn sub_offset_on_empty_source_overshoots(store: &mut Store) {
     store.created("bytes", text_stream());
     store.created("json", json_stream());
     for source in ["bytes", "json"] {
@@ -163,7 +163,7 @@ fn sub_offset_on_an_empty_source_overshoots(store: &mut Store) {
     }
 }
 
-fn cuts_a_message_for_the_fork_only(store: &mut Store) {
+fn sub_offset_cuts_message_for_fork_only(store: &mut Store) {
     store.created("a", text_stream().with(message("hello world")));
     store.created("b", fork("a", Some(0), 5));
     store.append("b", text("!")).unwrap();
@@ -180,7 +180,7 @@ fn cuts_a_message_for_the_fork_only(store: &mut Store) {
     );
 }
 
-fn cuts_a_message_that_spans_rows(store: &mut Store) {
+fn sub_offset_cuts_message_spanning_rows(store: &mut Store) {
     let large = "0123456789".repeat(40_000);
     store.created("a", text_stream().with(message("x")));
     store.append("a", text(&large)).unwrap();
@@ -193,7 +193,7 @@ fn cuts_a_message_that_spans_rows(store: &mut Store) {
     assert_eq!(store.texts("b"), ["x", &large[..250_003], "end"]);
 }
 
-fn json_offsets_are_boundaries(store: &mut Store) {
+fn json_fork_offset_must_be_message_boundary(store: &mut Store) {
     store.created("a", json_stream().with(json_messages(&["11", "22"])));
     assert_eq!(
         store.create("b", fork("a", Some(1), 0)),
@@ -211,7 +211,7 @@ fn json_offsets_are_boundaries(store: &mut Store) {
     assert_eq!(store.texts("c"), ["11,", "3,"]);
 }
 
-fn takes_the_sources_content_type(store: &mut Store) {
+fn fork_inherits_content_type(store: &mut Store) {
     store.created("a", stream("text/plain; charset=utf-8"));
     assert_eq!(
         store.created("b", fork("a", None, 0)).content_type,
@@ -228,7 +228,7 @@ fn takes_the_sources_content_type(store: &mut Store) {
     assert_eq!(store.create("d", typed), Err(mismatch));
 }
 
-fn inherits_a_lifetime_by_the_table(store: &mut Store) {
+fn fork_inherits_lifetime_unless_given(store: &mut Store) {
     let absolute = |seconds: u64| Lifetime::ExpiresAt(Timestamp::from_millis(store.now.as_millis() + seconds * 1000));
     let sources = [Lifetime::Forever, Lifetime::Ttl(60), absolute(60)];
     let requests = [Lifetime::Forever, Lifetime::Ttl(90), absolute(90)];
@@ -249,7 +249,7 @@ fn inherits_a_lifetime_by_the_table(store: &mut Store) {
     }
 }
 
-fn begins_open_and_without_writers(store: &mut Store) {
+fn fork_begins_open_and_without_producers(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("x").by("p", 3, 0).seq("9")).unwrap();
     store.append("a", text("y").by("p", 3, 1).closing()).unwrap();
@@ -260,7 +260,7 @@ fn begins_open_and_without_writers(store: &mut Store) {
     assert_eq!(store.texts("b"), ["x", "z"]);
 }
 
-fn confirms_the_same_fork(store: &mut Store) {
+fn repeated_fork_succeeds(store: &mut Store) {
     three(store, "a");
     store.created("at", fork("a", Some(3), 1));
     store.created("named", fork("a", Some(3), 0));
@@ -282,7 +282,7 @@ fn confirms_the_same_fork(store: &mut Store) {
     confirmed("tail", fork("a", Some(11), 0));
 }
 
-fn refuses_another_origin(store: &mut Store) {
+fn repeated_fork_with_other_origin_fails(store: &mut Store) {
     three(store, "a");
     three(store, "b");
     store.created("f", fork("a", Some(3), 0));
@@ -296,7 +296,7 @@ fn refuses_another_origin(store: &mut Store) {
     assert_eq!(store.create("a", fork("a", Some(3), 0)), mismatch);
 }
 
-fn needs_a_source(store: &mut Store) {
+fn fork_of_missing_source_fails(store: &mut Store) {
     assert_eq!(store.create("b", fork("a", None, 0)), Err(CreateError::SourceNotFound));
     assert_eq!(store.create("b", fork("b", None, 0)), Err(CreateError::SourceNotFound));
     store.created("a", text_stream().lasting(Lifetime::Ttl(1)));
@@ -305,7 +305,7 @@ fn needs_a_source(store: &mut Store) {
     assert!(store.head("b").is_err());
 }
 
-fn never_sees_what_its_source_gets_later(store: &mut Store) {
+fn fork_excludes_later_appends_to_source(store: &mut Store) {
     store.created("a", text_stream());
     store.created("b", fork("a", None, 0));
     store.append("a", text("later")).unwrap();
@@ -313,7 +313,7 @@ fn never_sees_what_its_source_gets_later(store: &mut Store) {
     assert!(result.is_empty() && result.at_tail);
 }
 
-fn counts_its_own_messages_only(store: &mut Store) {
+fn head_of_fork_excludes_inherited_messages(store: &mut Store) {
     three(store, "a");
     store.created("b", fork("a", Some(6), 0).with(message("B")));
     store.append("b", text("C")).unwrap();

@@ -12,7 +12,7 @@ use crate::support::*;
 
 /// The keys of several tables begin with a stream's id, and some ids make their pages look like those of `rows`.
 #[test]
-fn a_trim_is_no_damage_whatever_the_id_of_its_stream() {
+fn trim_reports_no_damage_for_any_stream_id() {
     let mut store = Store::new(Kind::Redb);
     store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
     for number in 0..40 {
@@ -61,7 +61,7 @@ fn churn(store: &dyn Storage, round: u64) {
 }
 
 #[test]
-fn scrubs_beside_writes_and_housekeeping_find_nothing() {
+fn scrub_during_writes_and_housekeeping_finds_no_damage() {
     let dir = tempfile::tempdir().unwrap();
     let options = RedbOptions {
         path: dir.path().join("store"),

@@ -12,15 +12,15 @@ use crate::support::{
 };
 
 crate::suite! {
-    what_changes_nothing_writes_nothing,
+    no_op_commands_write_nothing,
     reopening_keeps_everything,
     housekeeping_changes_nothing,
-    readers_see_whole_batches,
-    readers_and_housekeeping_run_beside_a_writer,
-    one_process_at_a_time,
+    readers_see_batches_atomically,
+    reads_and_housekeeping_run_during_writes,
+    second_open_is_refused,
 }
 
-fn what_changes_nothing_writes_nothing(store: &mut Store) {
+fn no_op_commands_write_nothing(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("x").by("p", 1, 0).seq("5")).unwrap();
     store.created("b", fork("a", None, 0));
@@ -149,7 +149,7 @@ fn housekeeping_changes_nothing(store: &mut Store) {
     assert_eq!(store.texts("a").len(), 401);
 }
 
-fn readers_see_whole_batches(store: &mut Store) {
+fn readers_see_batches_atomically(store: &mut Store) {
     let both = |store: &Store, text_of: &str| {
         store.apply(vec![
             Op::Append(name("a"), text(text_of)),
@@ -181,7 +181,7 @@ fn readers_see_whole_batches(store: &mut Store) {
     assert_eq!(store.texts("a").len(), 60);
 }
 
-fn readers_and_housekeeping_run_beside_a_writer(store: &mut Store) {
+fn reads_and_housekeeping_run_during_writes(store: &mut Store) {
     store.created("a", text_stream());
     let done = AtomicBool::new(false);
     let store = &*store;
@@ -217,7 +217,7 @@ fn readers_and_housekeeping_run_beside_a_writer(store: &mut Store) {
     assert_eq!(store.texts("a").len(), 1_500);
 }
 
-fn one_process_at_a_time(store: &mut Store) {
+fn second_open_is_refused(store: &mut Store) {
     if store.kind.is_persistent() {
         let error = store.kind.open(store.dir.path()).err().expect("opened twice");
         assert!(error.to_string().contains("in use by another process"), "{error}");

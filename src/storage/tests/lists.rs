@@ -6,10 +6,10 @@ use crate::support::{CreateWords as _, Store, fork, message, text_stream};
 
 crate::suite! {
     lists_by_name_in_pages,
-    a_prefix_is_of_bytes_not_of_segments,
-    begins_after_a_name_that_need_not_exist,
-    leaves_out_what_clients_cannot_see,
-    describes_each_stream,
+    prefix_matches_bytes_not_segments,
+    list_continues_after_missing_name,
+    list_omits_deleted_and_expired_streams,
+    list_includes_metadata,
 }
 
 fn list(store: &Store, prefix: &str, after: Option<&str>, limit: usize) -> ListPage {
@@ -43,7 +43,7 @@ fn lists_by_name_in_pages(store: &mut Store) {
     assert!(list(store, "", Some("é"), 2).streams.is_empty());
 }
 
-fn a_prefix_is_of_bytes_not_of_segments(store: &mut Store) {
+fn prefix_matches_bytes_not_segments(store: &mut Store) {
     for name in ["a", "ab", "a/b", "b"] {
         store.created(name, text_stream());
     }
@@ -54,7 +54,7 @@ fn a_prefix_is_of_bytes_not_of_segments(store: &mut Store) {
     assert!(list(store, "zz", None, 10).streams.is_empty());
 }
 
-fn begins_after_a_name_that_need_not_exist(store: &mut Store) {
+fn list_continues_after_missing_name(store: &mut Store) {
     for name in ["a", "b", "c"] {
         store.created(name, text_stream());
     }
@@ -63,7 +63,7 @@ fn begins_after_a_name_that_need_not_exist(store: &mut Store) {
     assert!(list(store, "b", Some("c"), 10).streams.is_empty());
 }
 
-fn leaves_out_what_clients_cannot_see(store: &mut Store) {
+fn list_omits_deleted_and_expired_streams(store: &mut Store) {
     store.created("deleted", text_stream());
     store.created("fork", fork("deleted", None, 0));
     store.delete("deleted").unwrap();
@@ -75,7 +75,7 @@ fn leaves_out_what_clients_cannot_see(store: &mut Store) {
     assert_eq!((names(&page), page.more), (vec!["fork"], false));
 }
 
-fn describes_each_stream(store: &mut Store) {
+fn list_includes_metadata(store: &mut Store) {
     store.created("a", text_stream().with(message("xyz")).closed());
     let page = list(store, "", None, 1);
     assert_eq!(page.streams[0].metadata, store.head("a").unwrap());

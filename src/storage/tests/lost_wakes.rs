@@ -1,4 +1,4 @@
-//! No wake is lost when the commands between groups are delayed, reordered and repeated while streams come and go.
+//! No wake is lost when the commands between groups are delayed, reordered and repeated while streams are created and deleted.
 
 use std::collections::BTreeSet;
 
@@ -132,7 +132,7 @@ impl World {
         self.run("s", Action::Match(found));
     }
 
-    /// Sends what the leaders find to do.
+    /// Sends the commands that the groups' leaders would send now.
     fn lead(&mut self) {
         let notifications = notes(&**self.store.storage(), 9, 9, |_| true).unwrap();
         self.in_flight.extend(notifications.into_iter().map(InFlight::Notify));
@@ -294,7 +294,7 @@ fn history(version: u32, seed: u64) -> World {
 }
 
 #[test]
-fn no_interleaving_loses_a_wake() {
+fn no_interleaving_loses_wakes() {
     let is_release = std::env::var("WEIR_TESTS").is_ok_and(|profile| profile == "release");
     for seed in 0..if is_release { 10_000 } else { 1500 } {
         assert_eq!(
@@ -306,7 +306,7 @@ fn no_interleaving_loses_a_wake() {
 }
 
 #[test]
-fn the_upgrade_recovers_what_version_4_lost() {
+fn upgrade_recovers_wakes_lost_by_version_4() {
     let mut losses = BTreeSet::new();
     for seed in 0..600 {
         let mut world = history(4, seed);
@@ -318,12 +318,12 @@ fn the_upgrade_recovers_what_version_4_lost() {
 }
 
 #[test]
-fn the_repair_covers_every_page() {
+fn repair_covers_every_page() {
     let mut world = World::new(4);
     for number in 0..40 {
         world.run(&format!("before-{number}"), Action::Create(Create::default()));
     }
-    // These links count on watches that do not exist.
+    // These links are recorded as watched, but their watches do not exist.
     let names = (0..300).map(|number| format!("named/{number}"));
     let set: StreamPositions = names.map(|name| (name, StreamPosition::default())).collect();
     world.names.extend(set.streams.clone());
@@ -343,7 +343,7 @@ fn the_repair_covers_every_page() {
 }
 
 #[test]
-fn naming_a_new_stream_does_not_skip_what_its_pattern_owes() {
+fn link_to_new_matching_stream_keeps_pending_bytes() {
     let mut world = World::new(5);
     world.store.created(MATCHED, text_stream().with(message("first")));
     world.link(MATCHED);

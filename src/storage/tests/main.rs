@@ -9,7 +9,7 @@
 //! | `trims` | what trims free and keep, and the precision of age limits |
 //! | `tier` | the cold tier's index, compared with a store that has none |
 //! | `tier_loss` | what a store records about its bucket; reading and repairing lost extents |
-//! | `erasure` | dropped bytes leave files, exports and objects; compression |
+//! | `erasure` | removal of dropped bytes from files, exports and objects; compression |
 //! | `subscriptions` | what stores keep for subscriptions |
 //! | `lost_wakes` | delayed and reordered notifications, and the repair after an upgrade |
 //! | `many_links` | what commands of a subscription with many links cost |

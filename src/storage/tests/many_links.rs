@@ -114,7 +114,7 @@ fn times(kind: Kind, links: usize) -> [Duration; 3] {
 }
 
 #[test]
-fn a_command_costs_the_same_however_many_streams_are_linked() {
+fn command_cost_is_independent_of_link_count() {
     for kind in [Kind::Memory, Kind::Redb] {
         let [few, many] = [10, 10_000].map(|links| times(kind, links));
         for (few, many) in few.into_iter().zip(many) {
@@ -127,7 +127,7 @@ fn a_command_costs_the_same_however_many_streams_are_linked() {
 }
 
 #[test]
-fn answers_have_a_bounded_number_of_links() {
+fn responses_have_bounded_link_count() {
     let store = Store::new(Kind::Memory);
     store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
     let links = |from: usize, to: usize| -> SeenStreams {

@@ -5,15 +5,15 @@ use weir_protocol::{Append, AppendError, Appended, ProducerAck};
 use crate::support::{AppendWords as _, Store, offset, text, text_stream};
 
 crate::suite! {
-    answers_by_the_table,
-    keeps_producers_apart,
-    answers_an_old_duplicate_with_the_highest_number,
-    a_duplicate_stores_nothing,
-    the_closing_write_may_come_again,
-    a_close_without_a_body_is_deduplicated,
-    a_plain_close_has_no_producer,
-    survives_reopening,
-    a_new_life_forgets_producers,
+    append_checks_epoch_and_sequence,
+    state_is_per_stream_and_producer,
+    old_duplicate_returns_highest_sequence,
+    duplicate_stores_nothing,
+    closing_append_is_deduplicated,
+    close_without_body_is_deduplicated,
+    plain_close_refuses_later_producer_writes,
+    producer_state_survives_reopen,
+    recreated_stream_has_no_producers,
 }
 
 fn accepted(next: u64, epoch: u64, seq: u64) -> Result<Appended, AppendError> {
@@ -36,7 +36,7 @@ fn acked(next: u64, epoch: u64, highest_seq: u64, duplicate: bool) -> Result<App
     })
 }
 
-fn answers_by_the_table(store: &mut Store) {
+fn append_checks_epoch_and_sequence(store: &mut Store) {
     store.created("a", text_stream());
     let gap = |expected, received| Err(AppendError::SequenceGap { expected, received });
     let fenced = |current_epoch| Err(AppendError::EpochFenced { current_epoch });
@@ -69,7 +69,7 @@ fn answers_by_the_table(store: &mut Store) {
     assert_eq!(store.texts("a").len(), 5);
 }
 
-fn keeps_producers_apart(store: &mut Store) {
+fn state_is_per_stream_and_producer(store: &mut Store) {
     store.created("a", text_stream());
     store.created("b", text_stream());
     assert_eq!(store.append("a", text("x").by("p", 0, 0)), accepted(1, 0, 0));
@@ -79,7 +79,7 @@ fn keeps_producers_apart(store: &mut Store) {
     assert_eq!(store.append("a", text("x").by("q", 0, 0)), duplicate(3, 0, 0));
 }
 
-fn answers_an_old_duplicate_with_the_highest_number(store: &mut Store) {
+fn old_duplicate_returns_highest_sequence(store: &mut Store) {
     store.created("a", text_stream());
     for seq in 0..4 {
         store.append("a", text("x").by("p", 3, seq)).unwrap();
@@ -87,7 +87,7 @@ fn answers_an_old_duplicate_with_the_highest_number(store: &mut Store) {
     assert_eq!(store.append("a", text("x").by("p", 3, 1)), duplicate(4, 3, 3));
 }
 
-fn a_duplicate_stores_nothing(store: &mut Store) {
+fn duplicate_stores_nothing(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("first").by("p", 0, 0)).unwrap();
     store.append("a", text("second").by("p", 0, 0).closing()).unwrap();
@@ -95,7 +95,7 @@ fn a_duplicate_stores_nothing(store: &mut Store) {
     assert!(!store.head("a").unwrap().closed);
 }
 
-fn the_closing_write_may_come_again(store: &mut Store) {
+fn closing_append_is_deduplicated(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("x").by("p", 0, 0)).unwrap();
     let close = || text("y").by("p", 0, 1).closing();
@@ -126,14 +126,14 @@ fn the_closing_write_may_come_again(store: &mut Store) {
     assert_eq!(store.texts("a"), ["x", "y"]);
 }
 
-fn a_close_without_a_body_is_deduplicated(store: &mut Store) {
+fn close_without_body_is_deduplicated(store: &mut Store) {
     store.created("a", text_stream());
     let close = || Append::close().by("p", 4, 0);
     assert!(!store.append("a", close()).unwrap().producer.unwrap().duplicate);
     assert!(store.append("a", close()).unwrap().producer.unwrap().duplicate);
 }
 
-fn a_plain_close_has_no_producer(store: &mut Store) {
+fn plain_close_refuses_later_producer_writes(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("x").by("p", 0, 0)).unwrap();
     store.close_stream("a").unwrap();
@@ -142,7 +142,7 @@ fn a_plain_close_has_no_producer(store: &mut Store) {
     assert_eq!(store.append("a", text("x").by("p", 0, 0)), closed);
 }
 
-fn survives_reopening(store: &mut Store) {
+fn producer_state_survives_reopen(store: &mut Store) {
     store.created("a", text_stream());
     for seq in 0..3 {
         store.append("a", text("x").by("p", 2, seq)).unwrap();
@@ -157,7 +157,7 @@ fn survives_reopening(store: &mut Store) {
     assert_eq!(store.append("a", text("x").by("p", 2, 3)), accepted(7, 2, 3));
 }
 
-fn a_new_life_forgets_producers(store: &mut Store) {
+fn recreated_stream_has_no_producers(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("x").by("p", 5, 0).seq("9")).unwrap();
     store.delete("a").unwrap();

@@ -8,24 +8,24 @@ use crate::support::{
 };
 
 crate::suite! {
-    reads_from_anywhere,
-    stops_at_the_limit,
-    returns_one_message_whatever_the_limit,
-    reaches_the_tail_and_says_so,
-    begins_inside_a_message_of_a_byte_stream,
-    begins_only_between_messages_of_a_json_stream,
-    refuses_what_lies_past_the_tail,
-    an_empty_stream_is_read_to_its_tail,
+    read_begins_at_any_offset,
+    read_stops_at_limit,
+    read_returns_at_least_one_message,
+    read_reports_tail_and_close,
+    byte_read_may_begin_inside_message,
+    json_read_must_begin_at_message_boundary,
+    read_beyond_tail_fails,
+    read_of_empty_stream_is_at_tail,
     reads_messages_larger_than_a_row,
     reads_many_small_messages,
-    reports_the_incarnation_it_read,
-    looks_up_nothing_for_now,
+    read_reports_incarnation,
+    read_from_now_is_empty,
 }
 
 /// Larger than a row.
 const LARGE: usize = 300_000;
 
-fn reads_from_anywhere(store: &mut Store) {
+fn read_begins_at_any_offset(store: &mut Store) {
     store.created("a", text_stream());
     for part in ["one", "two", "three"] {
         store.append("a", text(part)).unwrap();
@@ -39,7 +39,7 @@ fn reads_from_anywhere(store: &mut Store) {
     assert!(read(ReadFrom::Now).is_empty());
 }
 
-fn stops_at_the_limit(store: &mut Store) {
+fn read_stops_at_limit(store: &mut Store) {
     store.created("a", text_stream());
     for part in ["aa", "bb", "cc"] {
         store.append("a", text(part)).unwrap();
@@ -52,7 +52,7 @@ fn stops_at_the_limit(store: &mut Store) {
     }
 }
 
-fn returns_one_message_whatever_the_limit(store: &mut Store) {
+fn read_returns_at_least_one_message(store: &mut Store) {
     store.created("a", text_stream().with(message("message")));
     let result = store.read("a", ReadFrom::Start, 0).unwrap();
     assert_eq!(texts(&result), ["message"]);
@@ -64,7 +64,7 @@ fn returns_one_message_whatever_the_limit(store: &mut Store) {
     }
 }
 
-fn reaches_the_tail_and_says_so(store: &mut Store) {
+fn read_reports_tail_and_close(store: &mut Store) {
     store.created("a", text_stream().with(message("x")).closed());
     store.created("b", text_stream().with(message("x")));
     let result = store.read("a", ReadFrom::Start, ALL).unwrap();
@@ -79,7 +79,7 @@ fn reaches_the_tail_and_says_so(store: &mut Store) {
     assert!(result.is_empty() && result.at_end());
 }
 
-fn begins_inside_a_message_of_a_byte_stream(store: &mut Store) {
+fn byte_read_may_begin_inside_message(store: &mut Store) {
     store.created("a", text_stream());
     store.append("a", text("hello")).unwrap();
     store.append("a", text("world")).unwrap();
@@ -92,7 +92,7 @@ fn begins_inside_a_message_of_a_byte_stream(store: &mut Store) {
     assert_eq!(texts(&store.read("a", at(4), 6).unwrap()), ["o", "world"]);
 }
 
-fn begins_only_between_messages_of_a_json_stream(store: &mut Store) {
+fn json_read_must_begin_at_message_boundary(store: &mut Store) {
     store.created("a", json_stream());
     store.append("a", json(&["11", "22"])).unwrap();
     store.append("a", json(&["33"])).unwrap();
@@ -108,13 +108,13 @@ fn begins_only_between_messages_of_a_json_stream(store: &mut Store) {
     }
 }
 
-fn refuses_what_lies_past_the_tail(store: &mut Store) {
+fn read_beyond_tail_fails(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
     assert_eq!(store.read("a", at(2), ALL), Err(ReadError::OffsetBeyondTail));
     assert_eq!(store.read("b", at(0), ALL), Err(ReadError::NotFound));
 }
 
-fn an_empty_stream_is_read_to_its_tail(store: &mut Store) {
+fn read_of_empty_stream_is_at_tail(store: &mut Store) {
     store.created("a", json_stream());
     for from in [ReadFrom::Start, ReadFrom::Now, at(0)] {
         let result = store.read("a", from, ALL).unwrap();
@@ -171,7 +171,7 @@ fn reads_many_small_messages(store: &mut Store) {
     assert_eq!(found, framed);
 }
 
-fn reports_the_incarnation_it_read(store: &mut Store) {
+fn read_reports_incarnation(store: &mut Store) {
     store.created("a", text_stream().with(message("x")));
     let first = store.read("a", at(0), ALL).unwrap();
     store.delete("a").unwrap();
@@ -184,7 +184,7 @@ fn reports_the_incarnation_it_read(store: &mut Store) {
     assert_eq!(store.read("a", at(0), ALL).unwrap().incarnation, second.incarnation);
 }
 
-fn looks_up_nothing_for_now(store: &mut Store) {
+fn read_from_now_is_empty(store: &mut Store) {
     store.created("a", text_stream().with(message("xyz")));
     let result = store.read("a", ReadFrom::Now, ALL).unwrap();
     assert!(result.is_empty() && result.at_tail);

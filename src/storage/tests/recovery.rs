@@ -159,7 +159,7 @@ fn length(history: &History, path: &str) -> usize {
 const LOGS: [&str; 3] = ["streams/1.log", "streams/3.log", "streams/4.log"];
 
 #[test]
-fn a_torn_redo_log_ends_with_its_last_whole_batch() {
+fn torn_redo_log_ends_at_last_complete_batch() {
     let history = History::waiting();
     let whole = length(&history, "redo.log");
     let mut found = Vec::new();
@@ -175,7 +175,7 @@ fn a_torn_redo_log_ends_with_its_last_whole_batch() {
 }
 
 #[test]
-fn zeros_at_the_end_of_the_redo_log_are_a_torn_end() {
+fn trailing_zeros_in_redo_log_are_torn_end() {
     let history = History::waiting();
     let whole = length(&history, "redo.log") as u64;
     let opened = history.open_changed(|dir| {
@@ -186,7 +186,7 @@ fn zeros_at_the_end_of_the_redo_log_are_a_torn_end() {
 }
 
 #[test]
-fn a_batch_that_was_not_synced_ends_the_redo_log_when_it_cannot_be_read() {
+fn unreadable_unsynced_batch_ends_redo_log() {
     let history = History::waiting();
     let whole = length(&history, "redo.log");
     let mut found = Vec::new();
@@ -199,7 +199,7 @@ fn a_batch_that_was_not_synced_ends_the_redo_log_when_it_cannot_be_read() {
 }
 
 #[test]
-fn a_synced_batch_that_cannot_be_read_is_damage() {
+fn unreadable_synced_batch_is_damage() {
     let history = History::new();
     for at in (0..length(&history, "redo.log")).step_by(11) {
         let what = damage(history.open_changed(|dir| flip(&dir.join("redo.log"), at)));
@@ -216,7 +216,7 @@ fn a_synced_batch_that_cannot_be_read_is_damage() {
 }
 
 #[test]
-fn the_redo_log_repairs_what_never_reached_the_logs() {
+fn redo_replay_repairs_stream_logs() {
     let history = History::new();
     for log in LOGS {
         for at in (0..length(&history, log)).step_by(17) {
@@ -235,7 +235,7 @@ fn the_redo_log_repairs_what_never_reached_the_logs() {
 }
 
 #[test]
-fn any_changed_byte_of_a_log_is_found() {
+fn changed_byte_in_stream_log_is_detected() {
     let history = History::settled();
     assert_eq!(history.open_changed(|_| ()), Ok(history.last()));
     for log in LOGS {
@@ -250,7 +250,7 @@ fn any_changed_byte_of_a_log_is_found() {
 }
 
 #[test]
-fn a_log_that_lost_its_end_is_found() {
+fn truncated_stream_log_is_detected() {
     let history = History::settled();
     let log = "streams/3.log";
     let whole = length(&history, log);
@@ -263,7 +263,7 @@ fn a_log_that_lost_its_end_is_found() {
 }
 
 #[test]
-fn what_lies_behind_a_log_is_damage() {
+fn trailing_bytes_in_stream_log_are_damage() {
     let history = History::settled();
     let whole = length(&history, "streams/3.log");
     let what = damage(history.open_changed(|dir| cut(&dir.join("streams/3.log"), whole as u64 + 100)));
@@ -271,7 +271,7 @@ fn what_lies_behind_a_log_is_damage() {
 }
 
 #[test]
-fn missing_and_swapped_files_are_found() {
+fn missing_and_swapped_files_are_detected() {
     let history = History::settled();
     let what = damage(history.open_changed(|dir| std::fs::remove_file(dir.join("redo.log")).unwrap()));
     assert_eq!(what, "redo.log is missing, but not streams/1.log");
@@ -284,7 +284,7 @@ fn missing_and_swapped_files_are_found() {
 }
 
 #[test]
-fn leftovers_of_a_crash_are_cleared_away() {
+fn open_tolerates_leftover_files() {
     let history = History::settled();
     let opened = history.open_changed(|dir| {
         std::fs::write(dir.join("streams/3.new"), b"half a copy").unwrap();
@@ -343,7 +343,7 @@ fn make(dir: &Path, paths: &[String], (file, change): &(prop::sample::Index, Cha
 }
 
 #[test]
-fn whatever_the_files_hold_it_opens_whole_or_not_at_all() {
+fn open_after_random_damage_is_consistent_or_fails() {
     let histories = [History::new(), History::settled()];
     let config = ProptestConfig {
         cases: 96,

@@ -71,7 +71,7 @@ fn create(storage: &dyn Storage) -> Created {
 }
 
 #[test]
-fn the_defaults_call_the_methods_of_a_custom_backend() {
+fn default_methods_call_custom_backend() {
     let storage = Custom(MemoryStorage::new());
     let range = RemoteRange {
         source: name("s"),
@@ -90,7 +90,7 @@ fn the_defaults_call_the_methods_of_a_custom_backend() {
 }
 
 #[test]
-fn the_moved_methods_reach_redb() {
+fn moved_methods_forward_to_redb() {
     let mut store = Store::new(Kind::Redb);
     create(&**store.storage());
     store.close();

@@ -94,7 +94,7 @@ impl Child {
     }
 }
 
-/// Takes a parent up to where it begins to drop what has left. Returns the child.
+/// Runs a split until the parent begins to drop the moved data. Returns the child.
 pub(crate) fn split(parent: &mut Tiered) -> Tiered {
     prepare(parent);
     finish_phase(parent, Phase::Converting);
@@ -142,7 +142,7 @@ fn used(group: &Tiered) -> Totals {
 }
 
 #[test]
-fn every_replica_builds_the_same_child_whenever_it_copies() {
+fn child_is_identical_whenever_copied() {
     let mut parent = Tiered::new(RulesVersion::NEWEST);
     let [grows, trimmed, deleted, tiered, large] = ["g", "t", "d", "c", "l"].map(|prefix| named(prefix, true));
     let (stays, chunk) = (named("s", false), "x".repeat(1 << 20));
@@ -167,7 +167,7 @@ fn every_replica_builds_the_same_child_whenever_it_copies() {
     fence(&mut parent);
     let (mut child, _) = early.finish(&parent);
 
-    // The parent goes on with what stays.
+    // The parent keeps serving its remaining slots.
     parent.apply(Op::Delete(name(&stays)));
     create(&mut parent, &stays, "again");
     let (late, _) = Child::begin().finish(&parent);
@@ -203,7 +203,7 @@ fn every_replica_builds_the_same_child_whenever_it_copies() {
 }
 
 #[test]
-fn a_fence_refuses_the_leaving_slots_until_the_split_is_aborted() {
+fn fence_refuses_leaving_slots_until_abort() {
     let mut parent = Tiered::new(RulesVersion::NEWEST);
     let (leaves, stays) = (named("a", true), named("a", false));
     create(&mut parent, &leaves, "one");
@@ -253,7 +253,7 @@ fn a_fence_refuses_the_leaving_slots_until_the_split_is_aborted() {
 }
 
 #[test]
-fn forks_across_the_cut_keep_their_sources_and_dropping_releases_none() {
+fn separated_forks_keep_sources_and_drop_releases_none() {
     let mut parent = Tiered::new(RulesVersion::NEWEST);
     let (source, across, back, new) = (named("s", false), named("a", true), named("b", false), named("n", true));
     create(&mut parent, &source, "one");
@@ -299,7 +299,7 @@ fn forks_across_the_cut_keep_their_sources_and_dropping_releases_none() {
 }
 
 #[test]
-fn a_quota_counts_each_stream_in_one_group_from_the_drop_on() {
+fn quota_counts_each_stream_once_from_drop_on() {
     let mut parent = Tiered::new(RulesVersion::NEWEST);
     let policies = vec![Policy {
         prefix: "q".to_owned(),
@@ -327,7 +327,7 @@ fn a_quota_counts_each_stream_in_one_group_from_the_drop_on() {
 }
 
 #[test]
-fn forks_with_short_names_and_near_ids_get_different_references() {
+fn fork_ids_differ_for_short_names_and_close_stream_ids() {
     let mut parent = Tiered::new(RulesVersion::NEWEST);
     let source = named("s", false);
     create(&mut parent, &source, "one");
@@ -344,7 +344,7 @@ fn forks_with_short_names_and_near_ids_get_different_references() {
 }
 
 #[test]
-fn the_pause_of_an_aborted_split_does_not_count_against_a_ttl() {
+fn abort_extends_ttls_by_pause() {
     let mut parent = Tiered::new(RulesVersion::NEWEST);
     let pass = |parent: &mut Tiered, seconds: u64| {
         parent.store.now = Timestamp::from_millis(parent.store.now.as_millis() + seconds * 1000);

@@ -19,7 +19,7 @@ const STREAMS: [&str; 5] = ["a", "b", "in/a", "in/b", "wakes"];
 /// Replicas that apply the same log by different rules diverge. If this test fails because a rule or a stored record changed,
 /// the change needs a new version. It also fails if only the random steps changed.
 #[test]
-fn the_rules_of_subscriptions_are_those_of_their_version() {
+fn released_subscription_rules_are_unchanged() {
     for (version, expected) in [
         (3, 13_960_089_329_484_135_551),
         (4, 8_944_753_868_154_173_270),
@@ -40,7 +40,7 @@ fn the_rules_of_subscriptions_are_those_of_their_version() {
 /// Version 4 reads and writes fewer links per command, and adds what these histories do not use. It has other rules for
 /// streams that are gone or unlinked, and other pauses after releases and failed events, so none of these happens here.
 #[test]
-fn version_4_does_what_version_3_does() {
+fn version_4_matches_version_3() {
     for seed in 0..100 {
         let [mut old, mut new] = [3, 4].map(|version| History {
             keeps_to_common_rules: true,
@@ -63,7 +63,7 @@ fn version_4_does_what_version_3_does() {
     }
 }
 
-/// A store, and those who use it at random.
+/// A store, and simulated clients and leaders that send it random commands.
 struct History {
     store: Store,
     /// SplitMix64: the same on every machine and with every release of the crates.
@@ -74,7 +74,7 @@ struct History {
     records: Vec<u8>,
     /// Why commands were refused.
     refusals: Vec<Code>,
-    /// Whether it leaves out what version 4 does otherwise.
+    /// Whether it skips the steps in which version 4 differs from version 3.
     keeps_to_common_rules: bool,
 }
 
@@ -166,7 +166,7 @@ impl History {
         self.store.now = Timestamp::from_millis(self.store.now.as_millis() + self.pick(&pause));
     }
 
-    /// A stream as those who look at it see it; now and then as it was a while ago.
+    /// A stream's position as a reader sees it. Sometimes it is stale.
     fn seen(&mut self, stream: &str) -> Seen {
         let seen = match self.store.storage().head(&name(stream), self.store.at()) {
             Ok(head) => Seen {
@@ -201,7 +201,7 @@ impl History {
         get(&**self.store.storage(), id).unwrap()
     }
 
-    /// Notes as leaders read them when version 3 came: each with the first `limit` watchers, whatever these know.
+    /// Notifications as leaders of version 3 read them: each with the first `limit` watchers, whatever their positions.
     fn notes(&self, limit: usize) -> Vec<Note> {
         let entries = |from: &str, until: &str, limit| self.store.storage().entries(from, until, limit).unwrap();
         let note = |(key, value): (String, Bytes)| {

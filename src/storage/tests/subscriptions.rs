@@ -13,14 +13,14 @@ use weir_subscription::{
 use crate::support::{CreateWords as _, Store, name, text, text_stream};
 
 crate::suite! {
-    they_are_refused_before_their_version,
-    an_append_leaves_one_note_for_those_who_watch,
-    all_of_many_watchers_are_told_once,
-    a_new_stream_is_told_to_patterns,
-    a_stream_that_goes_and_comes_is_told,
-    a_stream_that_may_still_be_renewed_is_there,
-    all_of_it_survives,
-    a_link_is_there_while_it_becomes_quiet,
+    subscriptions_are_refused_before_version_3,
+    append_stores_one_notification_for_all_watchers,
+    many_watchers_are_each_notified_once,
+    create_notifies_matching_patterns,
+    expiry_and_recreate_notify_watchers,
+    watch_treats_renewable_stream_as_existing,
+    subscription_state_survives_reopen,
+    get_sees_link_while_becoming_quiet,
 }
 
 fn run(store: &Store, key: &str, action: Action) -> Result<Response, Refusal> {
@@ -73,14 +73,14 @@ fn create(streams: &[&str]) -> Action {
     })
 }
 
-fn they_are_refused_before_their_version(store: &mut Store) {
+fn subscriptions_are_refused_before_version_3(store: &mut Store) {
     store.apply(vec![Op::Upgrade(RulesVersion::new(2).unwrap())]);
     let refusal = run(store, "a", create(&["x"])).unwrap_err();
     assert_eq!(refusal.code, Code::NotSupported);
     assert_eq!(get(&**store.storage(), "a"), Ok(None));
 }
 
-fn an_append_leaves_one_note_for_those_who_watch(store: &mut Store) {
+fn append_stores_one_notification_for_all_watchers(store: &mut Store) {
     upgrade(store);
     store.created("x", text_stream());
     let before = seen(store, "x");
@@ -95,12 +95,12 @@ fn an_append_leaves_one_note_for_those_who_watch(store: &mut Store) {
     assert_eq!((note.stream.as_str(), note.seen.tail, note.is_whole), ("x", 3, true));
     let ids: Vec<_> = note.watchers.iter().map(|watcher| watcher.id.as_str()).collect();
     assert_eq!(ids, ["a", "b"]);
-    // Who comes late learns at once that there was more.
+    // A watch at an outdated position returns the current position at once.
     assert_eq!(
         run(store, "x", watcher("c", before)),
         Ok(Response::Moved(seen(store, "x")))
     );
-    // One of them watches again before the note is settled.
+    // One subscription sets a new watch before the notification is settled.
     let now = seen(store, "x");
     run(store, "x", watcher("a", now)).unwrap();
     run(store, "x", Action::Settle(note)).unwrap();
@@ -110,7 +110,7 @@ fn an_append_leaves_one_note_for_those_who_watch(store: &mut Store) {
     assert_eq!((note.watchers.len(), note.watchers[0].id.as_str()), (1, "a"));
 }
 
-fn all_of_many_watchers_are_told_once(store: &mut Store) {
+fn many_watchers_are_each_notified_once(store: &mut Store) {
     upgrade(store);
     store.created("x", text_stream());
     let before = seen(store, "x");
@@ -124,14 +124,14 @@ fn all_of_many_watchers_are_told_once(store: &mut Store) {
     };
     store.apply(ids.clone().map(|id| watch(&id, before)).collect());
     store.append("x", text("one")).unwrap();
-    // Of this one there is no note.
+    // This append stores no notification.
     store.append("x", text("two")).unwrap();
     let now = seen(store, "x");
     let mut told = Vec::new();
     while let Some(note) = notes(&**store.storage(), 10, 100, |_| true).unwrap().pop() {
         let those: Vec<String> = note.watchers.iter().map(|watcher| watcher.id.clone()).collect();
         run(store, "x", Action::Settle(note)).unwrap();
-        // They watch again at once, and know more than the note says.
+        // They set new watches at once, at a later position than the notification's.
         store.apply(those.iter().map(|id| watch(id, now)).collect());
         told.extend(those);
         assert!(told.len() <= 1100, "some are told again");
@@ -139,7 +139,7 @@ fn all_of_many_watchers_are_told_once(store: &mut Store) {
     assert!(ids.eq(told));
 }
 
-fn a_new_stream_is_told_to_patterns(store: &mut Store) {
+fn create_notifies_matching_patterns(store: &mut Store) {
     upgrade(store);
     let pattern = |id: &str, pattern: &str| Pattern {
         id: id.to_owned(),
@@ -169,7 +169,7 @@ fn a_new_stream_is_told_to_patterns(store: &mut Store) {
     assert_eq!(matched(store, "events/a/b"), ["any"]);
 }
 
-fn a_stream_that_goes_and_comes_is_told(store: &mut Store) {
+fn expiry_and_recreate_notify_watchers(store: &mut Store) {
     upgrade(store);
     let told = |store: &Store| {
         notes(&**store.storage(), 10, 10, |_| true)
@@ -194,14 +194,14 @@ fn a_stream_that_goes_and_comes_is_told(store: &mut Store) {
     assert!(told(store).unwrap().incarnation > first.incarnation);
 }
 
-fn a_stream_that_may_still_be_renewed_is_there(store: &mut Store) {
+fn watch_treats_renewable_stream_as_existing(store: &mut Store) {
     store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
     store.created("x", text_stream().lasting(Lifetime::Ttl(10)));
     let known = seen(store, "x");
     store.pass_seconds(9);
     let read_at = store.at();
     store.pass_seconds(2);
-    // Clients no longer see it, and the renewal is still on its way.
+    // Clients no longer see the stream, and the renewal is still in flight.
     assert!(store.head("x").is_err());
     assert_eq!(run(store, "x", watcher("a", known)), Ok(Response::Done(Nothing {})));
     store.storage().apply_one(Op::Touch(name("x")), read_at).unwrap();
@@ -210,7 +210,7 @@ fn a_stream_that_may_still_be_renewed_is_there(store: &mut Store) {
     assert_eq!((note.seen.tail, note.seen.gone, note.watchers.len()), (4, false, 1));
 }
 
-fn all_of_it_survives(store: &mut Store) {
+fn subscription_state_survives_reopen(store: &mut Store) {
     upgrade(store);
     run(store, "a", create(&["x", "y"])).unwrap();
     run(store, "", Action::KeepSecrets(Secrets::new([1; 32], [2; 32]))).unwrap();
@@ -253,7 +253,7 @@ fn all_of_it_survives(store: &mut Store) {
     assert_eq!(queued(&**store.storage(), Queue::Upkeep, 9, |_| true), Ok(Vec::new()));
 }
 
-fn a_link_is_there_while_it_becomes_quiet(store: &mut Store) {
+fn get_sees_link_while_becoming_quiet(store: &mut Store) {
     store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
     run(store, "a", create(&["x"])).unwrap();
     let watching = Action::Watching(Watching {

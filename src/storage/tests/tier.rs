@@ -457,13 +457,13 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn readers_cannot_tell_where_payload_is(version in 5..=6_u32, steps in prop::collection::vec(step(), 1..60)) {
+    fn tiered_reads_match_local_reads(version in 5..=6_u32, steps in prop::collection::vec(step(), 1..60)) {
         run(RulesVersion::new(version).unwrap(), steps);
     }
 }
 
 #[test]
-fn a_tier_whose_streams_are_deleted_leaves_no_entry() {
+fn deleting_all_streams_leaves_no_tier_entry() {
     run(
         RulesVersion::NEWEST,
         vec![Step::Append(0, vec![1]), Step::Offload, Step::Delete(0)],
@@ -485,7 +485,7 @@ fn earlier_rules_have_no_tier() {
 }
 
 #[test]
-fn rows_leave_the_file_and_a_wrong_block_is_not_taken() {
+fn offload_frees_rows_and_wrong_block_is_rejected() {
     let mut tiered = with_text(&[("a", &"x".repeat(500_000)), ("b", &"x".repeat(500_000))]);
     tiered.offload();
     tiered.store.reopen();
@@ -507,7 +507,7 @@ fn rows_leave_the_file_and_a_wrong_block_is_not_taken() {
 }
 
 #[test]
-fn an_upload_is_not_published_after_a_fence_or_for_another_incarnation() {
+fn publish_is_ignored_after_fence_or_recreate() {
     let mut tiered = with_text(&[("a", "first")]);
     let publish = tiered.upload(1000);
     tiered.command(|command| (command.fence, command.publish) = (true, publish));

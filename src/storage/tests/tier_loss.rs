@@ -46,7 +46,7 @@ fn lose(tiered: &mut Tiered, extents: &[Extent]) {
     tiered.update(|update| update.lost = extents.to_vec());
 }
 
-/// Where a read that meets lost data says that it begins, and where to go on.
+/// The start of the lost data and the position to resume at, as a failed read reports them.
 fn damage(tiered: &Tiered, stream: &str, from: u64) -> (u64, u64) {
     match tiered.read(&name(stream), at(from), ALL) {
         Err(ReadError::Fault(Fault::Damaged { from, resume, .. })) => {
@@ -67,7 +67,7 @@ fn report(tiered: &Tiered) -> Vec<String> {
 }
 
 #[test]
-fn version_5_records_nothing_about_its_bucket() {
+fn version_5_records_no_bucket_state() {
     let mut tiered = with_messages(version(5), 1);
     tiered.offload();
     assert_eq!(
@@ -80,7 +80,7 @@ fn version_5_records_nothing_about_its_bucket() {
 
 /// Objects and checksums outlive releases, and a repair builds blocks again that an earlier release has cut.
 #[test]
-fn the_format_of_objects_is_fixed() {
+fn object_format_is_unchanged() {
     let mut tiered = with_text(&[("a", "hello")]);
     tiered.offload();
     let (id, object) = tiered.bucket.first_key_value().unwrap();
@@ -109,7 +109,7 @@ fn the_format_of_objects_is_fixed() {
 }
 
 #[test]
-fn an_index_does_not_make_an_object_of_tiny_blocks_sparse() {
+fn index_does_not_make_object_of_tiny_blocks_sparse() {
     let names = Vec::from_iter((0..100).map(|number| format!("s{number}")));
     let mut tiered = with_text(&Vec::from_iter(names.iter().map(|name| (name.as_str(), "x"))));
     tiered.offload();
@@ -122,7 +122,7 @@ fn an_index_does_not_make_an_object_of_tiny_blocks_sparse() {
 }
 
 #[test]
-fn the_location_lasts_from_the_first_object_to_the_last() {
+fn location_is_recorded_while_objects_exist() {
     let mut tiered = with_text(&[("a", "first")]);
     tiered.offload();
     assert_eq!(bucket(&tiered).location, LOCATION);
@@ -141,7 +141,7 @@ fn the_location_lasts_from_the_first_object_to_the_last() {
 }
 
 #[test]
-fn a_new_lineage_fences_uploads_and_survives_fences() {
+fn new_lineage_fences_uploads_and_survives_fences() {
     let mut tiered = with_text(&[("a", "first")]);
     let publish = tiered.upload(1000);
     tiered.update(|update| (update.begin_lineage, update.publish) = (Some(7), publish));
@@ -163,7 +163,7 @@ fn a_new_lineage_fences_uploads_and_survives_fences() {
 }
 
 #[test]
-fn a_reader_of_lost_extents_learns_the_next_intact_message() {
+fn read_of_lost_extent_reports_next_intact_message() {
     let mut tiered = with_messages(version(6), 1);
     tiered.offload();
     let (extents, tail) = (tiered.extents(), 16 * MESSAGE_BYTES);
@@ -203,7 +203,7 @@ fn a_reader_of_lost_extents_learns_the_next_intact_message() {
 }
 
 #[test]
-fn trims_and_deletes_end_a_loss() {
+fn trim_and_delete_clear_lost_extents() {
     let mut tiered = with_messages(version(6), 1);
     tiered.apply(Op::Create(name("b"), text_stream().with(message("neighbour"))));
     tiered.offload();
@@ -246,7 +246,7 @@ fn export(tiered: &Tiered) -> Bytes {
 }
 
 #[test]
-fn lost_blocks_are_rebuilt_from_rows_and_objects_that_are_cut_differently() {
+fn salvage_rebuilds_from_differently_cut_rows_and_objects() {
     // The backups have the stream as rows, half in an object of either format, and with other content.
     let half_tiered = |rules| {
         let mut source = with_messages(rules, 5);
@@ -288,8 +288,8 @@ fn lost_blocks_are_rebuilt_from_rows_and_objects_that_are_cut_differently() {
 }
 
 #[test]
-fn blocks_are_found_in_an_object_without_a_usable_index() {
-    // Equal sizes, so that only the checksums tell them apart.
+fn salvage_finds_blocks_without_usable_index() {
+    // Equal sizes, so that only the checksums distinguish the blocks.
     let names = Vec::from_iter((100..400).map(|number| format!("s{number}")));
     // The second is the count of entries, and the third in an entry.
     for (rules, flipped) in [(5, None), (6, Some(9)), (6, Some(30))] {

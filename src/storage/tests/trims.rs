@@ -10,11 +10,11 @@ use crate::suite;
 use crate::support::*;
 
 suite!(
-    only_the_ranges_of_forks_stay_stored,
-    forks_of_earlier_versions_keep_their_prefix,
-    rolling_forks_beyond_the_examined_ones_free_their_ranges,
-    age_limits_keep_their_period_and_little_more,
-    a_delayed_sweep_follows_the_later_policy,
+    trim_keeps_only_pinned_ranges,
+    trim_keeps_prefix_of_earlier_version_forks,
+    sweep_frees_ranges_with_more_pins_than_examined,
+    age_limit_keeps_period_with_small_excess,
+    delayed_sweep_follows_later_policy,
 );
 
 fn upgrade(store: &Store) {
@@ -85,7 +85,7 @@ fn fill(store: &Store) -> Vec<String> {
     messages
 }
 
-fn only_the_ranges_of_forks_stay_stored(store: &mut Store) {
+fn trim_keeps_only_pinned_ranges(store: &mut Store) {
     upgrade(store);
     let messages = fill(store);
     store.created("early", fork("s", Some(7), 0));
@@ -116,7 +116,7 @@ fn only_the_ranges_of_forks_stay_stored(store: &mut Store) {
     assert_eq!((stored(store), store.texts("s")), (11, vec!["more".to_owned()]));
 }
 
-fn forks_of_earlier_versions_keep_their_prefix(store: &mut Store) {
+fn trim_keeps_prefix_of_earlier_version_forks(store: &mut Store) {
     let messages = fill(store);
     store.created("old", fork("s", Some(100_000), 0));
     assert_eq!(
@@ -132,7 +132,7 @@ fn forks_of_earlier_versions_keep_their_prefix(store: &mut Store) {
     assert_eq!(stored(store), 50_000);
 }
 
-fn rolling_forks_beyond_the_examined_ones_free_their_ranges(store: &mut Store) {
+fn sweep_frees_ranges_with_more_pins_than_examined(store: &mut Store) {
     upgrade(store);
     store.created("s", text_stream());
     let fork_name = |number: u64| format!("fork/{number}");
@@ -155,7 +155,7 @@ fn rolling_forks_beyond_the_examined_ones_free_their_ranges(store: &mut Store) {
 }
 
 /// One byte every 10 seconds. One stream has the limit from its creation, the other from a later policy.
-fn age_limits_keep_their_period_and_little_more(store: &mut Store) {
+fn age_limit_keeps_period_with_small_excess(store: &mut Store) {
     upgrade(store);
     let retention = Retention {
         bytes: None,
@@ -191,7 +191,7 @@ fn age_limits_keep_their_period_and_little_more(store: &mut Store) {
     assert_eq!(retention::due(&**store.storage(), Timestamp::MAX, 1).unwrap(), []);
 }
 
-fn a_delayed_sweep_follows_the_later_policy(store: &mut Store) {
+fn delayed_sweep_follows_later_policy(store: &mut Store) {
     upgrade(store);
     set_policy(store, 1, Some(50_000), None);
     fill(store);
@@ -217,7 +217,7 @@ fn a_delayed_sweep_follows_the_later_policy(store: &mut Store) {
 }
 
 #[test]
-fn exports_and_hashes_do_not_depend_on_the_removal_of_rows() {
+fn export_and_digest_are_independent_of_row_removal() {
     let mut store = Store::new(Kind::Redb);
     upgrade(&store);
     fill(&store);
@@ -250,7 +250,7 @@ fn exports_and_hashes_do_not_depend_on_the_removal_of_rows() {
 }
 
 #[test]
-fn a_reader_that_outlives_its_remote_fork_reports_no_damage() {
+fn fetch_after_release_reports_no_damage() {
     let mut store = Store::new(Kind::Redb);
     upgrade(&store);
     fill(&store);

@@ -6,17 +6,17 @@ use weir_storage::{Expired, MAX_FORK_DEPTH, Moment, Op, Outcome, RulesVersion, S
 use crate::support::{BEGIN, CreateWords as _, Kind, Store, fork, name, text, text_stream};
 
 crate::suite! {
-    a_store_begins_with_the_first_version,
-    an_upgrade_is_kept_and_never_taken_back,
-    a_confirming_create_renews_from_version_2_on,
-    a_wall_clock_that_was_wrong_leaves_nothing_behind,
-    a_create_keeps_what_a_wrong_clock_ends,
-    a_create_replaces_what_has_certainly_expired,
-    a_sweep_removes_what_has_lived_its_life_from_version_7_on,
-    each_deadline_is_due_on_its_own_clock,
-    ttls_from_before_the_upgrade_end,
-    a_ttl_that_never_ends_holds_up_no_other,
-    a_long_chain_of_forks_goes_in_several_commands,
+    new_store_has_first_version,
+    upgrade_persists_and_never_downgrades,
+    repeated_create_renews_ttl_from_version_2,
+    wrong_wall_clock_has_no_lasting_effect,
+    create_keeps_stream_with_unconfirmed_expiry,
+    create_replaces_stream_with_confirmed_expiry,
+    sweep_uses_elapsed_lifetime_from_version_7,
+    ttl_uses_steady_clock_and_expires_at_wall_clock,
+    ttls_from_before_upgrade_expire,
+    endless_ttl_does_not_block_sweep,
+    long_fork_chain_is_removed_over_several_commands,
 }
 
 fn upgrade(store: &Store, version: u32) {
@@ -36,11 +36,11 @@ fn sweep(store: &Store) -> usize {
     }
 }
 
-fn a_store_begins_with_the_first_version(store: &mut Store) {
+fn new_store_has_first_version(store: &mut Store) {
     assert_eq!(store.storage().rules(), Ok(RulesVersion::FIRST));
 }
 
-fn an_upgrade_is_kept_and_never_taken_back(store: &mut Store) {
+fn upgrade_persists_and_never_downgrades(store: &mut Store) {
     upgrade(store, 2);
     upgrade(store, 1);
     store.created("a", text_stream());
@@ -52,7 +52,7 @@ fn an_upgrade_is_kept_and_never_taken_back(store: &mut Store) {
     assert_eq!(store.texts("a"), ["x"]);
 }
 
-fn a_confirming_create_renews_from_version_2_on(store: &mut Store) {
+fn repeated_create_renews_ttl_from_version_2(store: &mut Store) {
     for (version, lasts) in [(1, false), (2, true)] {
         upgrade(store, version);
         store.created("a", ttl(10));
@@ -65,7 +65,7 @@ fn a_confirming_create_renews_from_version_2_on(store: &mut Store) {
     }
 }
 
-fn a_wall_clock_that_was_wrong_leaves_nothing_behind(store: &mut Store) {
+fn wrong_wall_clock_has_no_lasting_effect(store: &mut Store) {
     let day_ms = 24 * 3600 * 1000;
     upgrade(store, 2);
     store.created("old", ttl(60));
@@ -86,7 +86,7 @@ fn a_wall_clock_that_was_wrong_leaves_nothing_behind(store: &mut Store) {
     assert_eq!(store.texts("old"), ["x"]);
 }
 
-fn a_create_keeps_what_a_wrong_clock_ends(store: &mut Store) {
+fn create_keeps_stream_with_unconfirmed_expiry(store: &mut Store) {
     let until = |seconds| text_stream().lasting(Lifetime::ExpiresAt(BEGIN.plus_seconds(seconds)));
     let unsettled = Err(CreateError::Fault(Fault::Unavailable(UNSETTLED_END)));
     upgrade(store, 4);
@@ -110,10 +110,10 @@ fn a_create_keeps_what_a_wrong_clock_ends(store: &mut Store) {
     );
 }
 
-fn a_create_replaces_what_has_certainly_expired(store: &mut Store) {
+fn create_replaces_stream_with_confirmed_expiry(store: &mut Store) {
     let until = |seconds| text_stream().lasting(Lifetime::ExpiresAt(BEGIN.plus_seconds(seconds)));
     upgrade(store, 4);
-    // A server that has just started cannot confirm its clock, but has seen the stream's whole life.
+    // A server that has just started cannot confirm its clock, but the stream's lifetime has elapsed on its steady clock.
     store.doubt_ms = 1_700_000_000_000;
     store.created("short", until(10));
     store.pass_seconds(10);
@@ -125,7 +125,7 @@ fn a_create_replaces_what_has_certainly_expired(store: &mut Store) {
     store.created("short", text_stream());
 }
 
-fn a_sweep_removes_what_has_lived_its_life_from_version_7_on(store: &mut Store) {
+fn sweep_uses_elapsed_lifetime_from_version_7(store: &mut Store) {
     let until = |seconds| text_stream().lasting(Lifetime::ExpiresAt(BEGIN.plus_seconds(seconds)));
     // No time of day is confirmed.
     let sweep = |store: &Store, limit| {
@@ -146,7 +146,7 @@ fn a_sweep_removes_what_has_lived_its_life_from_version_7_on(store: &mut Store) 
     assert_eq!(sweep(store, 9), (0, false));
     upgrade(store, 7);
     assert_eq!(sweep(store, 9), (1, false));
-    // A wrong clock removes nothing, and holds up nothing.
+    // A wrong wall clock removes no stream, and does not block the removal of others.
     store.wall_ahead = 86_400_000;
     store.pass_seconds(10);
     assert_eq!([sweep(store, 1), sweep(store, 1)], [(1, true), (0, false)]);
@@ -154,7 +154,7 @@ fn a_sweep_removes_what_has_lived_its_life_from_version_7_on(store: &mut Store) 
     assert!(store.head("hour").is_ok());
 }
 
-fn each_deadline_is_due_on_its_own_clock(store: &mut Store) {
+fn ttl_uses_steady_clock_and_expires_at_wall_clock(store: &mut Store) {
     upgrade(store, 2);
     store.created("ttl", ttl(10));
     store.created(
@@ -179,7 +179,7 @@ fn each_deadline_is_due_on_its_own_clock(store: &mut Store) {
     assert_eq!((sweep(store), store.head("ttl")), (1, Err(HeadError::NotFound)));
 }
 
-fn ttls_from_before_the_upgrade_end(store: &mut Store) {
+fn ttls_from_before_upgrade_expire(store: &mut Store) {
     store.created("a", ttl(10));
     store.created("b", ttl(20));
     upgrade(store, 2);
@@ -194,7 +194,7 @@ fn ttls_from_before_the_upgrade_end(store: &mut Store) {
     assert!(!store.storage().has_due(Timestamp::MAX.into()).unwrap());
 }
 
-fn a_ttl_that_never_ends_holds_up_no_other(store: &mut Store) {
+fn endless_ttl_does_not_block_sweep(store: &mut Store) {
     // A Java program's longest duration.
     let endless = || ttl(i64::MAX.cast_unsigned() / 1000);
     upgrade(store, 3);
@@ -218,7 +218,7 @@ fn a_ttl_that_never_ends_holds_up_no_other(store: &mut Store) {
     assert!(store.head("before").is_ok() && store.head("after").is_ok());
 }
 
-fn a_long_chain_of_forks_goes_in_several_commands(store: &mut Store) {
+fn long_fork_chain_is_removed_over_several_commands(store: &mut Store) {
     const LENGTH: usize = 2500;
     upgrade(store, 2);
     let names: Vec<String> = (0..LENGTH).map(|number| number.to_string()).collect();
@@ -243,8 +243,8 @@ fn a_long_chain_of_forks_goes_in_several_commands(store: &mut Store) {
 }
 
 #[test]
-fn a_chain_of_forks_ends_somewhere_from_version_4_on() {
-    // The backend on files syncs one for each stream, which takes half a minute here.
+fn fork_depth_is_limited_from_version_4() {
+    // The file backend syncs one file for each stream, which takes half a minute here.
     let mut store = Store::new(Kind::Redb);
     let longest = MAX_FORK_DEPTH as usize;
     upgrade(&store, 4);
@@ -262,7 +262,7 @@ fn a_chain_of_forks_ends_somewhere_from_version_4_on() {
 }
 
 #[test]
-fn a_redb_file_of_a_newer_version_is_refused_as_such() {
+fn open_refuses_redb_file_of_newer_version() {
     let mut store = Store::new(Kind::Redb);
     store.close();
     let meta: ::redb::TableDefinition<'_, &str, &[u8]> = ::redb::TableDefinition::new("meta");
@@ -280,7 +280,7 @@ fn a_redb_file_of_a_newer_version_is_refused_as_such() {
 }
 
 #[test]
-fn a_redo_log_of_a_newer_layout_is_refused_as_such() {
+fn open_refuses_redo_log_of_newer_layout() {
     let mut store = Store::new(Kind::File);
     store.close();
     let mut head = b"weirred\x09".to_vec();

@@ -11,7 +11,7 @@ use crate::support::{
     text_stream,
 };
 
-/// Streams that get appends. Their forks come and go.
+/// Streams that get appends. Their forks are created and deleted at random.
 const STREAMS: [&str; 4] = ["text", "json", "chatty", "big"];
 
 /// Every batch appends this much to the stream that is trimmed.
@@ -62,7 +62,7 @@ pub(crate) fn batch(seed: u64, round: u64, number: u64) -> Batch {
     }
 }
 
-/// Appends to a stream, trims it and forks it, under a quota that comes and goes.
+/// Appends to a stream, trims it and forks it, under a quota that is set and removed at random.
 fn retention_ops(number: u64, dice: &mut Dice) -> Vec<Op> {
     let mut ops = Vec::new();
     if number == 0 {

@@ -29,17 +29,17 @@ const CASES: u32 = 40;
 const CASES_IN_MEMORY: u32 = 10 * CASES;
 
 #[test]
-fn memory_answers_as_the_model_does() {
+fn memory_matches_model() {
     compare_runs(Kind::Memory, CASES_IN_MEMORY);
 }
 
 #[test]
-fn file_answers_as_the_model_does() {
+fn file_matches_model() {
     compare_runs(Kind::File, CASES);
 }
 
 #[test]
-fn redb_answers_as_the_model_does() {
+fn redb_matches_model() {
     compare_runs(Kind::Redb, CASES);
 }
 
@@ -69,7 +69,7 @@ fn compare_runs_by(rules: RulesVersion, kind: Kind, cases: u32, steps: &impl Str
 /// Replicas that apply the same log by different rules diverge, so the rules of a released version must never change. If
 /// this test fails because a rule changed, the change needs a new version. It also fails if only the random steps changed.
 #[test]
-fn the_rules_are_those_of_their_version() {
+fn released_rules_are_unchanged() {
     for (version, expected) in [
         (1, 1_041_529_621_594_844_045),
         (2, 12_074_146_133_104_418_725),
@@ -83,7 +83,7 @@ fn the_rules_are_those_of_their_version() {
 }
 
 #[test]
-fn the_rules_of_retention_are_those_of_their_version() {
+fn released_retention_rules_are_unchanged() {
     assert_eq!(digest_of_rules(5, &steps_with_retention()), 17_271_012_040_190_554_442);
 }
 
