@@ -18,7 +18,7 @@ pub(crate) async fn receive(app: &App, body: &mut Incoming) -> Result<(Bytes, Re
     if !body.is_empty() {
         app.check_bytes()?;
     }
-    Ok(body.receive(app.allowance()).await?)
+    Ok(body.receive(app.body_limits()).await?)
 }
 
 /// Parses a body. Large ones are parsed off the async workers, a few at a time.
@@ -31,7 +31,7 @@ pub(crate) async fn parse<T: Send + 'static>(
         return Ok((parse(&body), reservation));
     }
     // The semaphore is never closed, so this always returns a permit.
-    let permit = Arc::clone(&app.splits).acquire_owned().await;
+    let permit = Arc::clone(&app.json_parse_permits).acquire_owned().await;
     let parsed = tokio::task::spawn_blocking(move || {
         // Permit and reservation are held until the work is done, even if the client is gone.
         let _permit = permit;
@@ -42,8 +42,8 @@ pub(crate) async fn parse<T: Send + 'static>(
         .map_err(|_| Problem::new(Code::Internal, "the body could not be parsed"))
 }
 
-/// Counts a response that is in memory as a whole. A read is refused if there is no room. A write has taken effect, so its
-/// response is sent in any case.
+/// Charges a fully buffered response to the memory budget. A read is refused if the budget is exhausted. A write has taken
+/// effect, so its response is sent in any case.
 pub(crate) async fn respond(app: &App, request: &Parts, response: Response) -> Result<Response, Problem> {
     let (head, body) = response.into_parts();
     let body = axum::body::to_bytes(body, usize::MAX).await;

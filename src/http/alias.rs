@@ -8,11 +8,10 @@ pub(crate) const STREAM_ALIAS: &str = "/v1/streams/";
 
 /// Rewrites a target below [`STREAM_ALIAS`]. This precedes routing, so that rights, limits and metrics know only one path.
 pub(crate) fn resolve(uri: &Uri) -> Option<Uri> {
-    let rest = uri
-        .path_and_query()?
-        .as_str()
-        .strip_prefix(STREAM_ALIAS)
-        .filter(|_| uri.path() != STREAM_ALIAS)?;
+    if uri.path() == STREAM_ALIAS {
+        return None;
+    }
+    let rest = uri.path_and_query()?.as_str().strip_prefix(STREAM_ALIAS)?;
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(format!("{STREAM_ROOT}/{rest}").try_into().ok()?);
     Uri::from_parts(parts).ok()

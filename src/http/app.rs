@@ -11,14 +11,14 @@ use weir_auth::{Right, Use};
 use weir_protocol::{Clock, Create, Fault, StreamName, Streams, cursor};
 use weir_subscription::Subscriptions;
 
-use crate::body::Allowance;
+use crate::body::BodyLimits;
 use crate::budget::Budget;
 use crate::catch_up::{DamagedStreams, ResponseLimit};
 use crate::compat::Compat;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::cors::Cors;
 use crate::guard::{self, Guard};
-use crate::limits::{COMPRESSOR_SHARES, JSON_SPLITS};
+use crate::limits::{COMPRESSOR_SHARES, MAX_JSON_SPLITS};
 use crate::live::broadcast::SubscriberGroups;
 use crate::live::read_cache::ReadCache;
 use crate::login::Session;
@@ -28,7 +28,7 @@ use crate::settings::Settings;
 use crate::subscription_guard::SubscriptionGuard;
 use crate::token_lease::TokenLease;
 
-/// What a request works with: the streams as far as its login allows, and the state shared by all requests.
+/// The state of one request: the streams that its login may access, and the state shared by all requests.
 pub(crate) struct App {
     pub(crate) streams: Arc<dyn Streams>,
     /// `None` without logins.
@@ -40,7 +40,7 @@ pub(crate) struct App {
 pub(crate) struct Common {
     /// All streams, whatever the login.
     all_streams: Arc<dyn Streams>,
-    /// All subscriptions, whatever the login. Nothing where they are not served.
+    /// All subscriptions, whatever the login. Unset where they are not served.
     all_subscriptions: OnceLock<Arc<dyn Subscriptions>>,
     /// Unset if simple tokens may be stale for any time.
     pub(crate) token_lease: OnceLock<TokenLease>,
@@ -50,23 +50,23 @@ pub(crate) struct Common {
     pub(crate) console_url: OnceLock<String>,
     /// Unset if none is declared.
     pub(crate) roots: OnceLock<crate::Roots>,
-    reads: OnceLock<(ResponseLimit, Compat)>,
+    read_settings: OnceLock<(ResponseLimit, Compat)>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) settings: Settings,
     pub(crate) shutdown: ShutdownSignal,
     pub(crate) damaged_streams: DamagedStreams,
     pub(crate) read_cache: ReadCache,
     pub(crate) subscriber_groups: SubscriberGroups,
-    pub(crate) meters: RequestMetrics,
+    pub(crate) request_metrics: RequestMetrics,
     body_budget: Arc<Budget>,
     pub(crate) response_budget: Arc<Budget>,
     pub(crate) compressor_budget: Arc<Budget>,
     /// Permits to parse large JSON bodies.
-    pub(crate) splits: Arc<Semaphore>,
+    pub(crate) json_parse_permits: Arc<Semaphore>,
     pub(crate) cors: Cors,
     pub(crate) public_url: Option<PublicUrl>,
     jitter: RandomState,
-    draws: AtomicU64,
+    jitter_counter: AtomicU64,
 }
 
 /// The handle on [`App`] that handlers get.
@@ -97,21 +97,21 @@ impl App {
             on_admin_port: OnceLock::new(),
             console_url: OnceLock::new(),
             roots: OnceLock::new(),
-            reads: OnceLock::new(),
+            read_settings: OnceLock::new(),
             token_lease: OnceLock::new(),
             clock,
             shutdown,
-            meters: RequestMetrics::default(),
+            request_metrics: RequestMetrics::default(),
             body_budget: Budget::new(settings.max_inflight_body_bytes),
             compressor_budget: Budget::new(response_budget.limit() / COMPRESSOR_SHARES),
             response_budget,
-            splits: Arc::new(Semaphore::new(JSON_SPLITS)),
+            json_parse_permits: Arc::new(Semaphore::new(MAX_JSON_SPLITS)),
             // [`Settings::validate`] has refused invalid values.
             cors: Cors::parse(&settings.cors_allow_origin).unwrap_or(Cors::Only(Vec::new())),
             public_url: PublicUrl::parse(&settings.public_url),
             settings,
             jitter: RandomState::new(),
-            draws: AtomicU64::new(0),
+            jitter_counter: AtomicU64::new(0),
         };
         Arc::new(Self {
             streams,
@@ -120,7 +120,7 @@ impl App {
         })
     }
 
-    /// The same state for a request with this login.
+    /// The state for a request with this login. It reaches the streams only through a [`Guard`].
     pub(crate) fn for_session(&self, session: Session) -> Shared {
         let session = Arc::new(session);
         let guard = Guard {
@@ -134,8 +134,8 @@ impl App {
         })
     }
 
-    /// The same state for a task that serves several clients, each of which has its own login and leaves when that ends.
-    pub(crate) fn for_many(&self) -> Shared {
+    /// Unguarded state, for a task that serves several clients. Each client has its own login, and leaves when that ends.
+    pub(crate) fn without_session(&self) -> Shared {
         Arc::new(Self {
             streams: Arc::clone(&self.all_streams),
             session: None,
@@ -143,24 +143,24 @@ impl App {
         })
     }
 
-    /// The state for the rest of a response whose extent the guard has admitted. It may outlast the login's expiry, or a slow
-    /// client with short-lived logins could never finish. A revocation ends it. The token lease is not needed here:
-    /// all of the data was stored before [`App::confirm_login`] let the headers pass.
+    /// The state for the rest of a response whose extent the guard has admitted. It stays valid after the login expires,
+    /// or a slow client with short-lived logins could never finish. A revocation ends it. The token lease is not
+    /// needed here: all of the data was stored before [`App::confirm_login`] let the headers pass.
     pub(crate) fn for_admitted_read(&self) -> Result<Shared, Fault> {
         if self.session.as_ref().is_some_and(|session| session.is_revoked()) {
             return Err(Fault::LoginNeeded);
         }
-        Ok(self.for_many())
+        Ok(self.without_session())
     }
 
-    /// Whether the login has ended only because its time is over.
+    /// Whether the login has ended only because it has expired.
     pub(crate) fn login_has_expired(&self) -> bool {
         self.session
             .as_ref()
             .is_some_and(|session| session.has_ended() && !session.is_revoked())
     }
 
-    /// The subscriptions as far as the request's login allows. `None` where they are not served.
+    /// The subscriptions that the request's login may access. `None` where they are not served.
     pub(crate) fn subscriptions(&self) -> Option<Arc<dyn Subscriptions>> {
         let subscriptions = Arc::clone(self.all_subscriptions.get()?);
         Some(match &self.session {
@@ -172,33 +172,44 @@ impl App {
         })
     }
 
-    /// Asks the guard about a create before its body arrives. The create itself asks again.
+    /// Checks the permissions for a create before its body arrives. The create itself checks them again.
     pub(crate) fn check_create(&self, name: &StreamName, create: &Create) -> Result<(), Fault> {
-        let session = self.session.as_ref();
-        session.map_or(Ok(()), |session| guard::check_create(session, name, create))
+        match self.session() {
+            Some(session) => guard::check_create(session, name, create),
+            None => Ok(()),
+        }
     }
 
-    /// As [`App::check_create`], for an append.
+    /// Checks the permission for an append before its body arrives.
     pub(crate) fn check_append(&self, name: &StreamName) -> Result<(), Fault> {
-        let session = self.session.as_ref();
-        session.map_or(Ok(()), |session| guard::check_append(session, name))
+        match self.session() {
+            Some(session) => guard::check_append(session, name),
+            None => Ok(()),
+        }
     }
 
-    /// As [`App::check_create`], for a trim.
+    /// Checks the permission for a trim before its body arrives.
     pub(crate) fn check_delete(&self, name: &StreamName) -> Result<(), Fault> {
-        let session = self.session.as_ref();
-        session.map_or(Ok(()), |session| guard::check_delete(session, name))
+        match self.session() {
+            Some(session) => guard::check_delete(session, name),
+            None => Ok(()),
+        }
     }
 
-    /// As [`App::check_create`], for an operation on a subscription.
+    /// Checks the permission for an operation on a subscription before its body arrives.
     pub(crate) fn check_subscribe(&self, id: &str) -> Result<(), Fault> {
-        self.session()
-            .map_or(Ok(()), |session| session.require(Right::Subscribe, id))
+        match self.session() {
+            Some(session) => session.require(Right::Subscribe, id),
+            None => Ok(()),
+        }
     }
 
     /// Refuses a client that is beyond its byte limit, before any work is done for it.
     pub(crate) fn check_bytes(&self) -> Result<(), Fault> {
-        self.session().map_or(Ok(()), Session::check_bytes)
+        match self.session() {
+            Some(session) => session.check_bytes(),
+            None => Ok(()),
+        }
     }
 
     /// Checks that the login still holds, by tokens that are recent enough. Data may be sent only if this succeeds after it
@@ -218,14 +229,19 @@ impl App {
 
     /// Counts the creation of a subscription, and refuses it beyond the limit.
     pub(crate) fn spend_create(&self) -> Result<(), Fault> {
-        self.session().map_or(Ok(()), |session| session.spend(Use::Create))
+        match self.session() {
+            Some(session) => session.spend(Use::Create),
+            None => Ok(()),
+        }
     }
 
-    /// Counts the messages of a response, once per request, and refuses them beyond the limit. Nobody knows before the
-    /// read how much there is.
+    /// Counts the messages of a response, once per request, and refuses them beyond the limit. Their size is unknown before
+    /// the read.
     pub(crate) fn spend(&self, bytes: u64) -> Result<(), Fault> {
-        let session = self.session.as_ref();
-        session.map_or(Ok(()), |session| session.spend(Use::Bytes(bytes)))
+        match self.session() {
+            Some(session) => session.spend(Use::Bytes(bytes)),
+            None => Ok(()),
+        }
     }
 
     /// Counts messages that the client gets in any case.
@@ -236,9 +252,9 @@ impl App {
     }
 
     /// How long the client has to wait until it may read again.
-    pub(crate) fn pause(&self) -> Duration {
+    pub(crate) fn read_delay(&self) -> Duration {
         let session = self.session.as_ref();
-        session.map_or(Duration::ZERO, |session| session.pause())
+        session.map_or(Duration::ZERO, |session| session.read_delay())
     }
 
     /// Whether a live read has to end: the server shuts down, or the login has ended.
@@ -263,29 +279,31 @@ impl App {
 }
 
 impl Common {
-    /// Sets how reads are served. The first call counts.
+    /// Sets how reads are served. Only the first call has an effect.
     pub(crate) fn serve_reads(&self, limit: ResponseLimit, compat: Compat) {
-        let _ = self.reads.set((limit, compat));
+        let _ = self.read_settings.set((limit, compat));
     }
 
     pub(crate) fn response_limit(&self) -> ResponseLimit {
-        self.reads.get().copied().unwrap_or_default().0
+        let (limit, _) = self.read_settings.get().copied().unwrap_or_default();
+        limit
     }
 
     pub(crate) fn compat(&self) -> Compat {
-        self.reads.get().copied().unwrap_or_default().1
+        let (_, compat) = self.read_settings.get().copied().unwrap_or_default();
+        compat
     }
 
-    /// Serves these subscriptions. The first ones stay.
+    /// Serves these subscriptions. Only the first call has an effect.
     pub(crate) fn serve_subscriptions(&self, subscriptions: Arc<dyn Subscriptions>) {
         let _ = self.all_subscriptions.set(subscriptions);
     }
 
     /// Limits for one request's body.
-    pub(crate) fn allowance(&self) -> Allowance<'_> {
-        Allowance {
+    pub(crate) fn body_limits(&self) -> BodyLimits<'_> {
+        BodyLimits {
             max_bytes: self.settings.max_body_bytes,
-            silence: self.settings.request_timeout,
+            idle_timeout: self.settings.request_timeout,
             budget: &self.body_budget,
             shutdown: &self.shutdown,
         }
@@ -294,7 +312,7 @@ impl Common {
     /// The cursor for a live response that is sent now (protocol section 10.1).
     pub(crate) fn cursor(&self, client: Option<u64>) -> u64 {
         let now = self.clock.now();
-        let draw = self.draws.fetch_add(1, Ordering::Relaxed);
+        let draw = self.jitter_counter.fetch_add(1, Ordering::Relaxed);
         cursor::next(now, client, self.jitter.hash_one((now, draw)))
     }
 }

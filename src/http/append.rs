@@ -31,8 +31,8 @@ pub(crate) async fn handle(app: &App, request: Request) -> Response {
 
 async fn append(app: &App, parts: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let name = request::stream_name(&parts.uri)?;
-    match append_to(app, &name, parts, body).await {
-        // Tell a writer that lost to another one where the stream ends now, so that it can read on from there.
+    let result = match append_to(app, &name, parts, body).await {
+        // A writer that lost to another one gets the stream's tail, so that it can continue reading from there.
         Err(problem) if problem.is(Code::StreamSeqRegression) => {
             let stream = app.streams.head(&name, Consistency::Linearizable).await;
             Err(match stream {
@@ -41,20 +41,21 @@ async fn append(app: &App, parts: &mut Parts, body: &mut Incoming) -> Result<Res
             })
         }
         result => result,
-    }
-    .map_err(|problem| ending_producer(problem, &parts.headers).about(&name))
+    };
+    result.map_err(|problem| with_producer_sequence(problem, &parts.headers).about(&name))
 }
 
 /// Official clients take every 409 for a gap in a producer's sequence. Without these headers they wait for earlier
 /// batches, which are done, and send the refused one again for ever. With them, their `flush` fails.
-fn ending_producer(problem: Problem, headers: &HeaderMap) -> Problem {
+fn with_producer_sequence(problem: Problem, headers: &HeaderMap) -> Problem {
     let sequence = request::header(headers, headers::PRODUCER_SEQ).ok().flatten();
     let sequence = sequence.and_then(|text| text.parse::<u64>().ok());
-    match sequence.filter(|_| problem.status() == StatusCode::CONFLICT && !problem.is(Code::ProducerGap)) {
-        Some(sequence) => problem
+    let is_other_conflict = problem.status() == StatusCode::CONFLICT && !problem.is(Code::ProducerGap);
+    match sequence {
+        Some(sequence) if is_other_conflict => problem
             .with_text(headers::PRODUCER_EXPECTED_SEQ, &sequence)
             .with_text(headers::PRODUCER_RECEIVED_SEQ, &sequence),
-        None => problem,
+        _ => problem,
     }
 }
 
@@ -83,13 +84,13 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
                 Code::EmptyBody,
                 "only a request with Stream-Closed: true may have no body",
             );
-            return Err(sooner(app, name, &parts.headers, problem).await);
+            return Err(preferred_error(app, name, &parts.headers, problem).await);
         }
     } else {
         let framed = frame(app, fields, received).await;
         let (content_type, payload) = match framed {
             Ok(framed) => framed,
-            Err(problem) => return Err(sooner(app, name, &parts.headers, problem).await),
+            Err(problem) => return Err(preferred_error(app, name, &parts.headers, problem).await),
         };
         append.content_type = Some(content_type);
         append.payload = payload;
@@ -145,7 +146,7 @@ async fn frame(app: &App, headers: Fields<'_>, body: (Bytes, Reservation)) -> Re
 /// Chooses the error to report when a body is invalid. It is framed before the stream is looked up, as the write
 /// itself checks the stream. But the protocol puts other errors first (section 5.2): the stream does not exist, is
 /// closed, or has another type.
-async fn sooner(app: &App, name: &StreamName, headers: &HeaderMap, problem: Problem) -> Problem {
+async fn preferred_error(app: &App, name: &StreamName, headers: &HeaderMap, problem: Problem) -> Problem {
     let stream = match app.streams.head(name, Consistency::Linearizable).await {
         Ok(stream) => stream,
         Err(error) => return error.into(),

@@ -1,7 +1,7 @@
 //! Unsent responses: how much memory they take, and whether their clients read them.
 //!
 //! Responses are read chunk by chunk. With many slow clients the chunks shrink, and the responses keep their length. Only
-//! a single large message, which cannot shrink, may find no room. Reads in progress take none from it.
+//! a single large message, which cannot shrink, can be refused. Reads in progress never cause that.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,39 +13,40 @@ use tokio::time::sleep;
 
 use crate::budget::{Budget, OverBudget, Reservation, hold};
 use crate::limits::{
-    CHUNK_SHARES, CONNECTION_SHARES, LEAST_TAKEN_BYTES, MAX_CHUNK_BYTES, MIN_CHUNK_BYTES, SCARCE_CHUNK_SHARES,
+    CHUNK_SHARES, CONNECTION_SHARES, MAX_CHUNK_BYTES, MIN_CHUNK_BYTES, MIN_PROGRESS_BYTES, SCARCE_CHUNK_SHARES,
 };
 
 /// Unsent responses of one connection. It is an extension of the requests that read.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     /// Number of unsent responses.
-    held: AtomicU64,
-    /// Their bytes, without those shared with other connections.
+    unsent_responses: AtomicU64,
+    /// Size of the unsent responses, without bytes that are shared with other connections.
     bytes: AtomicU64,
-    /// How often `held` fell to 0.
-    emptied: AtomicU64,
+    /// How often `unsent_responses` fell to 0.
+    times_emptied: AtomicU64,
     /// Bytes written to the socket.
-    taken: AtomicU64,
+    written_bytes: AtomicU64,
 }
 
 impl Backlog {
     /// Counts bytes written to the socket.
-    pub(crate) fn took(&self, bytes: usize) {
-        self.taken.fetch_add(bytes as u64, Ordering::Relaxed);
+    pub(crate) fn record_written(&self, bytes: usize) {
+        self.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Returns once unsent responses have waited for a whole `pause` while the client took less than
-    /// [`LEAST_TAKEN_BYTES`]. It checks once per pause, so it may notice after nearly two. HTTP/2 needs this: a client
+    /// Returns once unsent responses have waited for a full `interval` while the client read less than
+    /// [`MIN_PROGRESS_BYTES`]. It checks once per interval, so it may notice after nearly two. HTTP/2 needs this: a client
     /// may read none of its responses and still reply to pings.
-    pub(crate) async fn stalled(&self, pause: Duration) {
+    pub(crate) async fn stalled(&self, interval: Duration) {
         loop {
-            let before = (self.emptied.load(Ordering::Relaxed), self.taken.load(Ordering::Relaxed));
-            let has_some = self.held.load(Ordering::Relaxed) > 0;
-            sleep(pause).await;
-            let was_never_empty = has_some && self.emptied.load(Ordering::Relaxed) == before.0;
-            let taken = self.taken.load(Ordering::Relaxed) - before.1;
-            if was_never_empty && taken < LEAST_TAKEN_BYTES {
+            let emptied_before = self.times_emptied.load(Ordering::Relaxed);
+            let written_before = self.written_bytes.load(Ordering::Relaxed);
+            let had_unsent = self.unsent_responses.load(Ordering::Relaxed) > 0;
+            sleep(interval).await;
+            let was_never_empty = had_unsent && self.times_emptied.load(Ordering::Relaxed) == emptied_before;
+            let written = self.written_bytes.load(Ordering::Relaxed) - written_before;
+            if was_never_empty && written < MIN_PROGRESS_BYTES {
                 return;
             }
         }
@@ -54,9 +55,9 @@ impl Backlog {
 
 /// The memory of one chunk of a response, counted for the node and for the connection.
 pub(crate) struct ResponsePermit {
-    room: Reservation,
+    reservation: Reservation,
     backlog: Option<Arc<Backlog>>,
-    most_on_connection: u64,
+    connection_limit: u64,
     /// Whether the chunk waits for the client.
     is_unsent: bool,
 }
@@ -65,29 +66,29 @@ impl ResponsePermit {
     /// A permit for bytes that are in memory already, even beyond the budget.
     pub(crate) fn forced(budget: &Arc<Budget>, extensions: &Extensions, bytes: u64) -> Self {
         let mut permit = Self {
-            room: Reservation::new(budget),
+            reservation: Reservation::new(budget),
             backlog: extensions.get::<Arc<Backlog>>().cloned(),
-            most_on_connection: budget.limit() / CONNECTION_SHARES,
+            connection_limit: budget.limit() / CONNECTION_SHARES,
             is_unsent: false,
         };
         permit.force(bytes);
         permit
     }
 
-    /// A permit to read a chunk of at most `most` bytes. A few clients get large chunks, which are cheaper to read.
-    pub(crate) fn for_read(budget: &Arc<Budget>, extensions: &Extensions, most: u64) -> Self {
+    /// A permit to read a chunk of at most `max_bytes` bytes. A few clients get large chunks, which are cheaper to read.
+    pub(crate) fn for_read(budget: &Arc<Budget>, extensions: &Extensions, max_bytes: u64) -> Self {
         let mut permit = Self::forced(budget, extensions, 0);
         let free = budget.free();
-        let plenty = permit.most_on_connection.saturating_sub(budget.limit() - free);
-        let bytes = (plenty / CHUNK_SHARES).max(free / SCARCE_CHUNK_SHARES);
+        let left_of_share = permit.connection_limit.saturating_sub(budget.limit() - free);
+        let bytes = (left_of_share / CHUNK_SHARES).max(free / SCARCE_CHUNK_SHARES);
         // The store's buffers come in powers of two.
         let bytes = 1 << bytes.clamp(MIN_CHUNK_BYTES, MAX_CHUNK_BYTES).ilog2();
-        permit.room.expect(most.min(bytes));
+        permit.reservation.expect(max_bytes.min(bytes));
         permit
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.room.bytes()
+        self.reservation.bytes()
     }
 
     /// Adjusts the permit to what was read. That is more only for a single large message.
@@ -102,18 +103,18 @@ impl ResponsePermit {
             .as_ref()
             .map_or(0, |backlog| backlog.bytes.load(Ordering::Relaxed));
         let others = on_connection.saturating_sub(before);
-        if others > self.most_on_connection / 2 && others.saturating_add(bytes) > self.most_on_connection {
+        if others > self.connection_limit / 2 && others.saturating_add(bytes) > self.connection_limit {
             return Err(OverBudget);
         }
-        self.room.overdraw(bytes)?;
+        self.reservation.overdraw(bytes)?;
         self.count_change(before);
         Ok(())
     }
 
-    /// As [`ResponsePermit::resize`], even beyond the budget.
+    /// Sets the permit to `bytes`, even beyond the budget.
     pub(crate) fn force(&mut self, bytes: u64) {
-        let before = self.room.held_bytes();
-        self.room.force(bytes);
+        let before = self.reservation.held_bytes();
+        self.reservation.force(bytes);
         self.count_change(before);
     }
 
@@ -126,19 +127,19 @@ impl ResponsePermit {
         }
     }
 
-    /// As [`ResponsePermit::resize`], for a read that several connections may share.
+    /// Resizes the permit, and turns it into a reservation that counts for no connection, as several may share the read.
     pub(crate) fn share(mut self, bytes: u64) -> Result<Reservation, OverBudget> {
         self.resize(bytes)?;
-        let mut room = self.room.another();
-        room.force(bytes);
-        Ok(room)
+        let mut reservation = self.reservation.another();
+        reservation.force(bytes);
+        Ok(reservation)
     }
 
     /// Holds the permit until the last of these pieces is sent.
     pub(crate) fn held_by(mut self, pieces: &mut [Bytes]) {
         if let Some(last) = pieces.last_mut() {
             if let Some(backlog) = &self.backlog {
-                backlog.held.fetch_add(1, Ordering::Relaxed);
+                backlog.unsent_responses.fetch_add(1, Ordering::Relaxed);
             }
             self.is_unsent = true;
             *last = hold(std::mem::take(last), self);
@@ -151,9 +152,9 @@ impl Drop for ResponsePermit {
         self.force(0);
         if let Some(backlog) = &self.backlog
             && self.is_unsent
-            && backlog.held.fetch_sub(1, Ordering::Relaxed) == 1
+            && backlog.unsent_responses.fetch_sub(1, Ordering::Relaxed) == 1
         {
-            backlog.emptied.fetch_add(1, Ordering::Relaxed);
+            backlog.times_emptied.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
@@ -174,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_become_smaller_as_room_runs_out() {
+    fn chunks_shrink_as_budget_fills() {
         let budget = Budget::new(512 * MIB);
         let none = Extensions::new();
         let mut permits: Vec<_> = (0..8000)
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn one_connection_leaves_room_for_others() {
+    fn connection_limit_leaves_room_for_others() {
         let budget = Budget::new(64 * MIB);
         let mut own = Extensions::new();
         let backlog = Arc::<Backlog>::default();
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_takes_nothing_is_noticed_and_one_that_takes_some_is_not() {
+    async fn stall_detected_only_without_progress() {
         let pause = Duration::from_secs(60);
         let budget = Budget::new(1 << 20);
         let backlog = Arc::<Backlog>::default();
@@ -231,7 +232,7 @@ mod tests {
         let taking = async {
             loop {
                 sleep(Duration::from_secs(20)).await;
-                backlog.took(64 * 1024);
+                backlog.record_written(64 * 1024);
             }
         };
         tokio::select! {

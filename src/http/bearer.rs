@@ -17,14 +17,14 @@ pub fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     })
 }
 
-/// What `WWW-Authenticate` tells a refused client (RFC 6750 section 3.1).
+/// The reason that `WWW-Authenticate` gives a refused client (RFC 6750 section 3.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Challenge {
     /// The request has no credentials.
     Missing,
     /// The credentials are not valid.
     InvalidToken,
-    /// They are valid, and do not allow the request.
+    /// The credentials are valid, but do not allow the request.
     InsufficientScope,
 }
 
@@ -40,14 +40,14 @@ impl Challenge {
             Self::InsufficientScope => "insufficient_scope",
         };
         // The grammar has no escapes.
-        let allowed = |char| {
+        let sanitize = |char| {
             if matches!(char, ' ' | '!' | '#'..='[' | ']'..='~') {
                 char
             } else {
                 '?'
             }
         };
-        let description: String = reason.chars().take(MAX_DESCRIPTION_CHARS).map(allowed).collect();
+        let description: String = reason.chars().take(MAX_DESCRIPTION_CHARS).map(sanitize).collect();
         HeaderValue::try_from(format!(r#"Bearer error="{error}", error_description="{description}""#)).unwrap_or(bare)
     }
 }
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_stays_within_its_quotes() {
+    fn challenge_sanitizes_and_truncates_reason() {
         let header = Challenge::InvalidToken.issue("a\", x=\\\r\nä");
         assert_eq!(
             header,

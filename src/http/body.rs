@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::budget::{Budget, OverBudget, Reservation};
 use crate::connection::shutdown::ShutdownSignal;
-use crate::limits::{CONTINUE_PATIENCE, LINGER_BYTES, LINGER_TIMEOUT, LONGEST_BODY, SLOW_BODY_BYTES, SLOW_BODY_SHARE};
+use crate::limits::{BODY_TIMEOUT, CONTINUE_TIMEOUT, LINGER_BYTES, LINGER_TIMEOUT, SLOW_BODY_BYTES, SLOW_BODY_SHARE};
 
 /// Why a body was not received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -28,20 +28,20 @@ pub(crate) enum BodyError {
         limit: u64,
     },
     /// Nothing arrived for too long, or a large body grew too slowly.
-    #[error("it stalled for {} s, or arrived too slowly for its size", silence.as_secs_f32())]
+    #[error("it stalled for {} s, or arrived too slowly for its size", idle_timeout.as_secs_f32())]
     TimedOut {
         /// How long the body may pause.
-        silence: Duration,
+        idle_timeout: Duration,
     },
     /// Over HTTP/2, the client waits for `100 Continue`, which cannot be sent there.
     #[error("send the request again without Expect: this server cannot send 100 Continue over HTTP/2")]
-    HeldBack,
+    ContinueUnsupported,
     /// The connection broke, or the framing is invalid.
     #[error("the connection broke, or the body is shorter than announced")]
     Incomplete,
     /// The time for requests in flight ended during shutdown.
     #[error("the server shut down before the whole body arrived; nothing was changed")]
-    Late,
+    ShuttingDown,
     /// Other requests' bodies use up the memory budget.
     #[error("the memory budget for request bodies is exhausted")]
     OverBudget,
@@ -55,10 +55,10 @@ impl From<OverBudget> for BodyError {
 
 /// Limits for one body.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Allowance<'a> {
+pub(crate) struct BodyLimits<'a> {
     pub(crate) max_bytes: u64,
     /// How long the body may pause.
-    pub(crate) silence: Duration,
+    pub(crate) idle_timeout: Duration,
     pub(crate) budget: &'a Arc<Budget>,
     pub(crate) shutdown: &'a ShutdownSignal,
 }
@@ -68,46 +68,51 @@ pub(crate) struct Incoming {
     body: Body,
     announced: Option<u64>,
     /// The client waits for `100 Continue`. On HTTP/1.1 the first poll sends it.
-    held_back: bool,
-    /// Over HTTP/2 it cannot be sent.
+    expects_continue: bool,
+    /// `100 Continue` cannot be sent over HTTP/2.
     is_h2: bool,
 }
 
 /// Enforces a body's minimum rate. A body that is written while it is sent, such as a language model's output, may take
-/// long and pause often. But it must not hold much memory for next to nothing: the larger it is, the faster it has to
+/// long and pause often. But it must not hold much memory while it barely grows: the larger it is, the faster it has to
 /// grow.
-struct Pace {
-    silence: Duration,
+struct RateCheck {
+    idle_timeout: Duration,
     /// Deadline for the whole body.
     end: Instant,
-    /// Start of the current measuring interval, and the bytes received before it.
-    since: (Instant, u64),
+    /// Start of the current measuring interval.
+    interval_start: Instant,
+    /// Bytes received before that interval.
+    bytes_before: u64,
 }
 
-impl Pace {
-    fn new(silence: Duration) -> Self {
+impl RateCheck {
+    fn new(idle_timeout: Duration) -> Self {
         let now = Instant::now();
         Self {
-            silence,
-            end: now + LONGEST_BODY.max(silence),
-            since: (now, 0),
+            idle_timeout,
+            end: now + BODY_TIMEOUT.max(idle_timeout),
+            interval_start: now,
+            bytes_before: 0,
         }
     }
 
     /// Deadline for the next chunk.
     fn deadline(&self) -> Instant {
-        (Instant::now() + self.silence).min(self.end)
+        (Instant::now() + self.idle_timeout).min(self.end)
     }
 
     /// Whether the body grew fast enough, given that `total` bytes have arrived.
-    fn holds(&mut self, total: u64) -> bool {
+    fn is_fast_enough(&mut self, total: u64) -> bool {
         let now = Instant::now();
-        let (since, before) = self.since;
-        if now < since + self.silence {
+        if now < self.interval_start + self.idle_timeout {
             return true;
         }
-        self.since = (now, total);
-        total - before >= before.saturating_sub(SLOW_BODY_BYTES) / SLOW_BODY_SHARE
+        let growth = total - self.bytes_before;
+        let min_growth = self.bytes_before.saturating_sub(SLOW_BODY_BYTES) / SLOW_BODY_SHARE;
+        self.interval_start = now;
+        self.bytes_before = total;
+        growth >= min_growth
     }
 }
 
@@ -120,7 +125,7 @@ impl Incoming {
             .and_then(|value| value.parse().ok());
         Self {
             announced,
-            held_back: parts.headers.contains_key(EXPECT) && !body.is_end_stream(),
+            expects_continue: parts.headers.contains_key(EXPECT) && !body.is_end_stream(),
             is_h2: parts.version == Version::HTTP_2,
             body,
         }
@@ -132,19 +137,19 @@ impl Incoming {
     }
 
     /// Receives the whole body. Its bytes count against the budget until the [`Reservation`] is dropped.
-    pub(crate) async fn receive(&mut self, allowance: Allowance<'_>) -> Result<(Bytes, Reservation), BodyError> {
+    pub(crate) async fn receive(&mut self, limits: BodyLimits<'_>) -> Result<(Bytes, Reservation), BodyError> {
         let announced = self.announced;
-        let mut reservation = Reservation::new(allowance.budget);
+        let mut reservation = Reservation::new(limits.budget);
         let mut received = Bytes::new();
         // Most bodies arrive in one chunk and need no copy. The second chunk makes one necessary.
         let mut pieces: Option<BytesMut> = None;
-        let keep = |data: Bytes, total: u64| {
+        let collect_chunk = |data: Bytes, total: u64| {
             reservation.resize(total)?;
             match &mut pieces {
                 Some(pieces) => pieces.extend_from_slice(&data),
                 None if received.is_empty() => received = data,
                 None => {
-                    let expected = announced.unwrap_or(total * 2).clamp(total, allowance.max_bytes);
+                    let expected = announced.unwrap_or(total * 2).clamp(total, limits.max_bytes);
                     let mut first = BytesMut::with_capacity(usize::try_from(expected).unwrap_or(0));
                     first.extend_from_slice(&received);
                     first.extend_from_slice(&data);
@@ -153,30 +158,31 @@ impl Incoming {
             }
             Ok(())
         };
-        self.read_to_end(allowance, keep).await?;
+        self.read_to_end(limits, collect_chunk).await?;
         Ok((pieces.map_or(received, BytesMut::freeze), reservation))
     }
 
-    /// Waits for the end of a body that is of no use, as only that shows that the request is complete.
-    pub(crate) async fn discard(&mut self, allowance: Allowance<'_>) -> Result<(), BodyError> {
-        self.read_to_end(allowance, |_, _| Ok(())).await
+    /// Reads and drops an unused body, as only its end shows that the request is complete.
+    pub(crate) async fn discard(&mut self, limits: BodyLimits<'_>) -> Result<(), BodyError> {
+        self.read_to_end(limits, |_, _| Ok(())).await
     }
 
     /// Passes each chunk to `on_data`, with the size of the body so far. Succeeds only if the client has ended the body.
     async fn read_to_end(
         &mut self,
-        allowance: Allowance<'_>,
+        limits: BodyLimits<'_>,
         mut on_data: impl FnMut(Bytes, u64) -> Result<(), BodyError>,
     ) -> Result<(), BodyError> {
-        let limit = allowance.max_bytes;
+        let limit = limits.max_bytes;
         if self.announced.is_some_and(|announced| announced > limit) {
             return Err(BodyError::TooLarge { limit });
         }
-        let mut is_awaited = std::mem::take(&mut self.held_back) && self.is_h2;
-        // Begins with the first wait.
-        let mut pace: Option<Pace> = None;
+        let mut awaits_h2_continue = self.expects_continue && self.is_h2;
+        self.expects_continue = false;
+        // The rate is measured from the first wait on.
+        let mut rate: Option<RateCheck> = None;
         let timed_out = BodyError::TimedOut {
-            silence: allowance.silence,
+            idle_timeout: limits.idle_timeout,
         };
         let mut total = 0_u64;
         loop {
@@ -184,21 +190,21 @@ impl Incoming {
             let next = match poll_immediate(self.body.frame()).await {
                 Some(next) => Ok(next),
                 None => {
-                    let pace = pace.get_or_insert_with(|| Pace::new(allowance.silence));
-                    let deadline = match is_awaited {
-                        true => pace.deadline().min(Instant::now() + CONTINUE_PATIENCE),
-                        false => pace.deadline(),
-                    };
-                    let next = Box::pin(timeout_at(deadline, self.body.frame()));
+                    let rate = rate.get_or_insert_with(|| RateCheck::new(limits.idle_timeout));
+                    let mut deadline = rate.deadline();
+                    if awaits_h2_continue {
+                        deadline = deadline.min(Instant::now() + CONTINUE_TIMEOUT);
+                    }
+                    let timed_frame = Box::pin(timeout_at(deadline, self.body.frame()));
                     tokio::select! {
                         biased;
-                        next = next => next,
-                        () = Box::pin(allowance.shutdown.bodies_are_late()) => return Err(BodyError::Late),
+                        next = timed_frame => next,
+                        () = Box::pin(limits.shutdown.bodies_are_late()) => return Err(BodyError::ShuttingDown),
                     }
                 }
             };
             let frame = match next {
-                Err(_) if is_awaited => return Err(BodyError::HeldBack),
+                Err(_) if awaits_h2_continue => return Err(BodyError::ContinueUnsupported),
                 Err(_) => return Err(timed_out),
                 // Only the flag END_STREAM ends a request, whatever the library makes of a reset or a lost connection.
                 Ok(None) if self.is_h2 && !self.body.is_end_stream() => return Err(BodyError::Incomplete),
@@ -209,13 +215,15 @@ impl Incoming {
             let Ok(data) = frame.into_data() else {
                 continue;
             };
-            is_awaited = false;
+            awaits_h2_continue = false;
             total += data.len() as u64;
             if total > limit {
                 return Err(BodyError::TooLarge { limit });
             }
             on_data(data, total)?;
-            if pace.as_mut().is_some_and(|pace| !pace.holds(total)) {
+            if let Some(rate) = &mut rate
+                && !rate.is_fast_enough(total)
+            {
                 return Err(timed_out);
             }
             if self.body.is_end_stream() {
@@ -232,7 +240,7 @@ impl Incoming {
     /// sends, the client's TCP stack would discard the response that explains the refusal.
     pub(crate) fn linger(self) {
         let mut body = self.body;
-        if self.held_back || body.is_end_stream() {
+        if self.expects_continue || body.is_end_stream() {
             return;
         }
         tokio::spawn(async move {

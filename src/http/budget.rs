@@ -63,20 +63,20 @@ impl Reservation {
         Self::new(&self.budget)
     }
 
-    /// As [`Reservation::force`], but fails if the budget would be exceeded. The only reservation in a budget may
+    /// Sets the reservation to `bytes`, or fails if the budget would be exceeded. The only reservation in a budget may
     /// exceed it.
     pub(crate) fn resize(&mut self, bytes: u64) -> Result<(), OverBudget> {
-        self.resize_beside(bytes, 0)
+        self.try_resize(bytes, 0)
     }
 
     /// As [`Reservation::resize`], but may exceed the budget as long as the others hold at most half of it. So a stored
     /// message of any size can be read beside light traffic, and the excess is less than that message.
     pub(crate) fn overdraw(&mut self, bytes: u64) -> Result<(), OverBudget> {
-        self.resize_beside(bytes, self.budget.limit / 2)
+        self.try_resize(bytes, self.budget.limit / 2)
     }
 
     /// Succeeds if `bytes` fit, or if the others hold no more than `negligible` bytes.
-    fn resize_beside(&mut self, bytes: u64, negligible: u64) -> Result<(), OverBudget> {
+    fn try_resize(&mut self, bytes: u64, negligible: u64) -> Result<(), OverBudget> {
         self.force(bytes.min(self.bytes));
         let missing = bytes - self.bytes;
         if missing == 0 {
@@ -92,7 +92,7 @@ impl Reservation {
         Ok(())
     }
 
-    /// As [`Reservation::force`], for bytes that a read has yet to return. Until the next change they lower
+    /// Reserves bytes that a read has yet to return, even beyond the budget. Until the next change they lower
     /// [`Budget::free`], but make no other reservation fail: the read may wait for seconds, on the cold tier or a leader.
     pub(crate) fn expect(&mut self, bytes: u64) {
         self.force(bytes);
@@ -102,7 +102,8 @@ impl Reservation {
 
     /// Sets the reservation to `bytes`, even beyond the budget.
     pub(crate) fn force(&mut self, bytes: u64) {
-        if std::mem::take(&mut self.is_expected) {
+        if self.is_expected {
+            self.is_expected = false;
             self.budget.expected.fetch_sub(self.bytes, Ordering::Relaxed);
         }
         if bytes != self.bytes {
@@ -148,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_taken_is_given_back_by_the_last_who_has_the_bytes() {
+    fn reservation_released_with_last_reference() {
         let budget = Budget::new(10);
         let mut first = Reservation::new(&budget);
         assert_eq!(first.resize(8), Ok(()));
@@ -168,8 +169,9 @@ mod tests {
         assert_eq!(budget.free(), 10);
     }
 
+    /// Only one reservation at a time can overdraw the budget.
     #[test]
-    fn one_reservation_at_a_time_overdraws_a_budget_that_is_half_free() {
+    fn overdraw_needs_half_free_budget() {
         let budget = Budget::new(10);
         let [mut small, mut large, mut second] = [(); 3].map(|()| Reservation::new(&budget));
         small.force(6);
@@ -183,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_alone_may_take_more_than_there_is() {
+    fn sole_reservation_may_exceed_budget() {
         let budget = Budget::new(10);
         let mut alone = Reservation::new(&budget);
         assert_eq!(alone.resize(7), Ok(()));

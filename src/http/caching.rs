@@ -11,7 +11,7 @@ use weir_protocol::headers::STREAM_INCARNATION;
 use weir_protocol::{Consistency, Offset, ReadFrom, ReadResult, StreamName, Timestamp};
 
 use crate::app::App;
-use crate::limits::{KEPT_SECONDS, STALE_SECONDS};
+use crate::limits::{MAX_AGE_SECONDS, STALE_SECONDS};
 use crate::read::ReadRequest;
 use crate::response;
 
@@ -20,14 +20,14 @@ use crate::response;
 pub(crate) enum Range {
     /// The data after a given offset.
     Fixed,
-    /// The whole stream, as `offset` is absent. Many caches answer a HEAD from such a stored GET. Also its last
-    /// messages, which begin elsewhere after every append.
+    /// The whole stream, as `offset` is absent: many caches serve a HEAD from such a stored GET. Also the stream's last
+    /// messages, which begin at another offset after every append.
     Whole,
     /// The data after the current tail: `offset=now`. It has no entity tag.
     Moving,
 }
 
-/// What a response tells caches.
+/// The caching policy of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Caching {
     /// Do not store.
@@ -43,21 +43,24 @@ impl Caching {
     pub(crate) async fn of(app: &App, request: &ReadRequest, result: &ReadResult) -> Self {
         // Caches may share a poll among clients that wait with one cursor. A client that comes back after a while has none.
         let may_end_at_tail = request.cursor.is_some();
-        // A name that was used again after all is read from its beginning, and to its end.
-        let is_within =
-            (may_end_at_tail || !result.at_tail) && result.start > Offset::ZERO && request.from != ReadFrom::Start;
+        // If a name is reused after all, the new stream is read from its beginning and to its end. Those pages are revalidated.
+        let starts_within = result.start > Offset::ZERO && request.from != ReadFrom::Start;
+        let ends_within = may_end_at_tail || !result.at_tail;
+        let is_within = starts_within && ends_within;
         match request.range {
             Range::Moving | Range::Whole => Self::Never,
             Range::Fixed if is_within && app.settings.cache_control == CacheControl::MaxAge => {
-                Self::while_it_lives(app, &request.name, result).await
+                Self::until_expiry(app, &request.name, result).await
             }
             Range::Fixed => Self::Revalidate(app.settings.cache_control),
         }
     }
 
+    /// Lets caches keep a response, but not beyond the stream's expiry.
+    ///
     /// A read returns the deadline of a TTL. Reads from a cache do not renew it, so half of the time that is left has to
-    /// remain for one that does. A fixed expiry needs a lookup, which this node's own replica serves if there is one.
-    async fn while_it_lives(app: &App, name: &StreamName, result: &ReadResult) -> Self {
+    /// remain for a read that does. A fixed expiry needs a lookup, which this node's own replica serves if there is one.
+    async fn until_expiry(app: &App, name: &StreamName, result: &ReadResult) -> Self {
         let seconds_left = |deadline| seconds_until(deadline, app.clock.now());
         if let Some(deadline) = result.ttl_deadline {
             return Self::Keep(Some(seconds_left(deadline) / 2));
@@ -78,9 +81,9 @@ impl Caching {
                 return;
             }
             Self::Keep(Some(0)) => return Self::Revalidate(CacheControl::MaxAge).describe(headers),
-            Self::Keep(seconds) => seconds.unwrap_or(u64::MAX).min(KEPT_SECONDS + STALE_SECONDS),
+            Self::Keep(seconds) => seconds.unwrap_or(u64::MAX).min(MAX_AGE_SECONDS + STALE_SECONDS),
         };
-        let fresh = seconds.min(KEPT_SECONDS);
+        let fresh = seconds.min(MAX_AGE_SECONDS);
         let text = format!("public, max-age={fresh}, stale-while-revalidate={}", seconds - fresh);
         response::set(headers, "cache-control", &text);
         // A cache that does not revalidate would serve this page to a client that requires another incarnation.
@@ -96,12 +99,12 @@ fn seconds_until(deadline: Timestamp, now: Timestamp) -> u64 {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CacheControl {
-    /// Every cache: browsers, proxies, content delivery networks. It asks the server before each use.
+    /// Every cache: browsers, proxies, content delivery networks. It revalidates a response before each use.
     #[default]
     Public,
-    /// Only the reader's own browser, which asks as well, for streams that are not public.
+    /// Only the reader's own browser, which revalidates as well. For streams that are not public.
     Private,
-    /// Every cache, and for a while without asking, where no name is used twice.
+    /// Every cache, and for a while without revalidation. For servers where no name is used twice.
     MaxAge,
 }
 

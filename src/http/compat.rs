@@ -60,11 +60,16 @@ fn offset_slot(message: &[u8]) -> Option<Range<usize>> {
     let headers = members(object.get().as_bytes())?;
     let is_string = |name: &str| headers.get(name).is_some_and(|value| value.get().starts_with('"'));
     let brace = range(object).end - 1;
-    (is_string("operation") || is_string("control"))
-        .then(|| headers.get("offset").map_or(brace..brace, |value| range(value)))
+    if !is_string("operation") && !is_string("control") {
+        return None;
+    }
+    Some(headers.get("offset").map_or(brace..brace, |value| range(value)))
 }
 
 /// The members of a JSON object. Of repeated names the last one counts, as in JavaScript.
 fn members(json: &[u8]) -> Option<BTreeMap<String, &RawValue>> {
-    json.starts_with(b"{").then(|| serde_json::from_slice(json).ok())?
+    if !json.starts_with(b"{") {
+        return None;
+    }
+    serde_json::from_slice(json).ok()
 }

@@ -1,5 +1,6 @@
 //! Which responses may be compressed: catch-up reads and lists, of types that compress well. Live reads are never
-//! compressed, as a compressor would delay their events. A response for whose compressor there is no memory is sent as it is.
+//! compressed, as a compressor would delay their events. If there is no memory for a compressor, the response is sent
+//! uncompressed.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -30,7 +31,10 @@ struct Allowed;
 pub(crate) fn allow(app: &App, request: &HeaderMap, response: Response) -> Response {
     let length = response.body().size_hint().exact();
     let is_large = length.is_none_or(|bytes| bytes >= MIN_COMPRESS_BYTES);
-    let Some(bytes) = compressor_bytes(request).filter(|_| is_large) else {
+    if !is_large {
+        return response;
+    }
+    let Some(bytes) = compressor_bytes(request) else {
         return response;
     };
     let mut compressor = Reservation::new(&app.compressor_budget);

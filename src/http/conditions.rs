@@ -26,7 +26,7 @@ const CONDITIONS: [&str; 5] = [
 /// Checks an append or a delete. `If-Match: *` always holds for those that succeed, as they need an existing stream.
 pub(crate) fn of_change<'a>(headers: impl Into<Fields<'a>>) -> Result<Precondition, Problem> {
     let headers = headers.into();
-    refuse_but(headers, &IF_MATCH)?;
+    refuse_unsupported(headers, &IF_MATCH)?;
     Ok(Precondition {
         incarnation: incarnation(headers)?,
         tail: expected_offset(headers)?,
@@ -44,11 +44,11 @@ pub(crate) fn incarnation<'a>(headers: impl Into<Fields<'a>>) -> Result<Option<I
 }
 
 /// Checks the incarnation that a read found.
-pub(crate) fn check_incarnation(expected: Option<Incarnation>, found: Incarnation) -> Result<(), Unmet> {
-    if expected.is_none_or(|expected| expected == found) {
+pub(crate) fn check_incarnation(expected: Option<Incarnation>, actual: Incarnation) -> Result<(), Unmet> {
+    if expected.is_none_or(|expected| expected == actual) {
         Ok(())
     } else {
-        Err(Unmet::Incarnation(Some(found)))
+        Err(Unmet::Incarnation(Some(actual)))
     }
 }
 
@@ -66,7 +66,7 @@ fn expected_offset(headers: Fields<'_>) -> Result<Option<Offset>, Problem> {
 
 /// A create's precondition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Demand {
+pub(crate) enum CreateCondition {
     /// None: an existing stream with the same configuration is fine.
     Any,
     /// The stream must not exist yet.
@@ -74,45 +74,47 @@ pub(crate) enum Demand {
 }
 
 /// Checks a create. With `If-None-Match: *` it may only make a new stream.
-pub(crate) fn of_create(headers: &HeaderMap) -> Result<Demand, Problem> {
-    refuse_but(headers.into(), &IF_NONE_MATCH)?;
+pub(crate) fn of_create(headers: &HeaderMap) -> Result<CreateCondition, Problem> {
+    refuse_unsupported(headers.into(), &IF_NONE_MATCH)?;
     if headers.contains_key(headers::STREAM_EXPECTED_OFFSET) {
         let detail =
             "a create does not support Stream-Expected-Offset; use 'If-None-Match: *' to create only new streams";
         return Err(Problem::new(Code::UnsupportedCondition, detail));
     }
-    Ok(match headers.contains_key(IF_NONE_MATCH) {
-        true => Demand::New,
-        false => Demand::Any,
-    })
+    if headers.contains_key(IF_NONE_MATCH) {
+        Ok(CreateCondition::New)
+    } else {
+        Ok(CreateCondition::Any)
+    }
 }
 
-/// Checks a write to a subscription, by the same rules.
-pub(crate) fn of_subscription(method: &Method, headers: &HeaderMap) -> Result<Demand, Refusal> {
+/// Checks a write to a subscription, by the same rules as a write to a stream.
+pub(crate) fn of_subscription(method: &Method, headers: &HeaderMap) -> Result<CreateCondition, Refusal> {
     let is_create = method == Method::PUT;
-    let kept = if is_create { IF_NONE_MATCH } else { IF_MATCH };
-    if let Some(name) = first_but(headers.into(), &kept) {
+    let supported = if is_create { IF_NONE_MATCH } else { IF_MATCH };
+    if let Some(name) = first_unsupported(headers.into(), &supported) {
         let text = format!("{name} is not supported here; use 'If-None-Match: *' to create only new subscriptions");
         return Err(Refusal::new(weir_subscription::Code::UnsupportedCondition, text));
     }
-    Ok(match is_create && headers.contains_key(IF_NONE_MATCH) {
-        true => Demand::New,
-        false => Demand::Any,
-    })
+    if is_create && headers.contains_key(IF_NONE_MATCH) {
+        Ok(CreateCondition::New)
+    } else {
+        Ok(CreateCondition::Any)
+    }
 }
 
-/// The first condition that is not `kept` with the value `*`.
-fn first_but(headers: Fields<'_>, kept: &HeaderName) -> Option<&'static str> {
+/// The first conditional header in the request, other than `supported` with the value `*`.
+fn first_unsupported(headers: Fields<'_>, supported: &HeaderName) -> Option<&'static str> {
     CONDITIONS.into_iter().find(|name| {
         headers
             .values(name)
-            .is_some_and(|mut values| *name != kept.as_str() || values.any(|value| value != "*"))
+            .is_some_and(|mut values| *name != supported.as_str() || values.any(|value| value != "*"))
     })
 }
 
-/// Refuses all conditions except `kept` with the value `*`.
-fn refuse_but(headers: Fields<'_>, kept: &HeaderName) -> Result<(), Problem> {
-    match first_but(headers, kept) {
+/// Refuses all conditions except `supported` with the value `*`.
+fn refuse_unsupported(headers: Fields<'_>, supported: &HeaderName) -> Result<(), Problem> {
+    match first_unsupported(headers, supported) {
         None => Ok(()),
         Some(name) => Err(Problem::new(
             Code::UnsupportedCondition,
@@ -124,14 +126,14 @@ fn refuse_but(headers: Fields<'_>, kept: &HeaderName) -> Result<(), Problem> {
     }
 }
 
-impl Demand {
+impl CreateCondition {
     /// Fails if the create found an existing stream but had to make a new one. Nothing was changed then.
     pub(crate) fn check(self, created: WriteResult<Created, CreateError>) -> Result<Written<Created>, Problem> {
-        let found = match &created {
+        let existed = match &created {
             Ok(created) => created.result.status == CreateStreamResult::AlreadyExists,
             Err(error) => matches!(error, WriteError::Failed(CreateError::ConfigMismatch(_))),
         };
-        if self == Self::New && found {
+        if self == Self::New && existed {
             return Err(Problem::new(
                 Code::PreconditionFailed,
                 "If-None-Match: * was sent, but the stream exists",

@@ -17,7 +17,7 @@ use crate::app::App;
 use crate::bearer::bearer_token;
 use crate::body::Incoming;
 use crate::budget::Reservation;
-use crate::conditions::{self, Demand};
+use crate::conditions::{self, CreateCondition};
 use crate::envelope::{ControlError, response};
 use crate::login::Caller;
 use crate::problem::Problem;
@@ -27,16 +27,17 @@ use crate::{admission, reserved, subscription_list};
 
 const UNKNOWN_PATH: &str = "the protocol has no such path; write a slash within a subscription's id as %2F";
 
-/// Verifies a worker's wake token, and names whose limits the request counts against.
+/// Verifies a worker's wake token, and returns the caller whose limits the request counts against.
 pub(crate) async fn authenticate(
     app: &App,
-    (root, id): (Option<&Root>, &str),
+    root: Option<&Root>,
+    id: &str,
     headers: &HeaderMap,
 ) -> Result<Caller, Refusal> {
     let Some(subscriptions) = app.subscriptions() else {
         return Ok(Caller::Public);
     };
-    let id = id_of(root, id)?;
+    let id = parse_id(root, id)?;
     let owner = subscriptions.authenticate(&id, wake_token(headers)?).await?;
     Ok(Caller::Worker(match owner {
         Some(Owner { token: Some(name), .. }) => format!("token {name}"),
@@ -48,7 +49,7 @@ pub(crate) async fn authenticate(
 }
 
 /// Serves a request that `front_end` has authenticated.
-pub(crate) async fn handle(app: &App, (root, resource): (Option<&Root>, &Resource), request: Request) -> Response {
+pub(crate) async fn handle(app: &App, root: Option<&Root>, resource: &Resource, request: Request) -> Response {
     let Some(subscriptions) = app.subscriptions() else {
         return reserved::response();
     };
@@ -83,9 +84,9 @@ impl Call<'_> {
             method => method,
         };
         let headers = &self.parts.headers;
-        let demand = if method == Method::GET {
+        let condition = if method == Method::GET {
             self.app.check_bytes()?;
-            Demand::Any
+            CreateCondition::Any
         } else {
             conditions::of_subscription(method, headers)?
         };
@@ -114,16 +115,16 @@ impl Call<'_> {
                     None => config,
                 };
                 self.app.spend_create()?;
-                Ok(self.create(&id, demand, config).await?)
+                Ok(self.create(&id, condition, config).await?)
             }
             (Resource::Subscription(id), &Method::DELETE) => {
                 let id = self.any_id(id)?;
                 if headers.contains_key(IF_MATCH) {
-                    // Without the condition, deleting what is not there is fine.
+                    // Without the condition, deleting a missing subscription succeeds.
                     self.subscriptions.get(&id).await?;
                 }
                 self.subscriptions.delete(&id).await?;
-                Ok(nothing())
+                Ok(no_content())
             }
             (Resource::Update(id), &Method::POST) => {
                 let id = self.any_id(id)?;
@@ -140,40 +141,47 @@ impl Call<'_> {
                     None => streams,
                 };
                 self.subscriptions.link(&id, streams).await?;
-                Ok(nothing())
+                Ok(no_content())
             }
             (Resource::Link(id, stream), &Method::DELETE) => {
-                self.subscriptions
-                    .unlink(&id_of(self.root, id)?, &self.whole(name_of(stream)?)?)
-                    .await?;
-                Ok(nothing())
+                let id = parse_id(self.root, id)?;
+                let stream = self.full_name(parse_name(stream)?)?;
+                self.subscriptions.unlink(&id, &stream).await?;
+                Ok(no_content())
             }
             (Resource::Claim(id), &Method::POST) => self.claim(&self.authorize(id)?, body).await,
             (Resource::Ack(id) | Resource::Callback(id) | Resource::Release(id), &Method::POST) => {
-                self.acknowledge(resource, &id_of(self.root, id)?, body).await
+                self.acknowledge(resource, &parse_id(self.root, id)?, body).await
             }
             (Resource::Unknown, _) => Err(Refusal::new(Code::UnknownPath, UNKNOWN_PATH).into()),
             _ => Err(Problem::method_not_allowed(resource.methods()).into()),
         }
     }
 
-    /// As [`id_of`]. The top level also takes the whole id of a subscription below a root, as its list shows that, so that
-    /// operators reach it even if the root is no longer declared.
+    /// Decodes an id. The top level also accepts the full id of a subscription below a root, as its list shows it. So
+    /// operators can reach the subscription even if the root is no longer declared.
     fn any_id(&self, raw: &str) -> Result<String, Refusal> {
         let raw = raw.replace("%2F", "/").replace("%2f", "/");
-        match raw.split_once("//").filter(|_| self.root.is_none()) {
-            Some((root, id)) if !root.is_empty() => id_of(Some(&name_of(root)?.into()), id),
-            _ => id_of(self.root, &raw),
+        if self.root.is_none()
+            && let Some((root, id)) = raw.split_once("//")
+            && !root.is_empty()
+        {
+            return parse_id(Some(&parse_name(root)?.into()), id);
         }
+        parse_id(self.root, &raw)
     }
 
-    fn whole(&self, name: StreamName) -> Result<StreamName, Refusal> {
-        self.root.map_or(Ok(name.clone()), |root| root.name(name.as_str()))
+    /// Resolves a stream's name that is relative to the request's root.
+    fn full_name(&self, name: StreamName) -> Result<StreamName, Refusal> {
+        match self.root {
+            Some(root) => root.name(name.as_str()),
+            None => Ok(name),
+        }
     }
 
     /// Decodes an id, and checks the right to it before the body arrives. The operation itself checks again.
     fn authorize(&self, raw: &str) -> Result<String, ControlError> {
-        let id = id_of(self.root, raw)?;
+        let id = parse_id(self.root, raw)?;
         self.app.check_subscribe(&id)?;
         Ok(id)
     }
@@ -190,37 +198,36 @@ impl Call<'_> {
         Ok((parsed?, memory))
     }
 
-    async fn create(&self, id: &str, demand: Demand, config: Config) -> Result<Response, Refusal> {
-        let is_there = || {
-            Refusal::new(
-                Code::PreconditionFailed,
-                "If-None-Match: * was sent, but the subscription exists",
-            )
-        };
-        if demand == Demand::New {
+    async fn create(&self, id: &str, condition: CreateCondition, config: Config) -> Result<Response, Refusal> {
+        if condition == CreateCondition::New {
             match self.subscriptions.get(id).await {
                 Err(refusal) if refusal.code == Code::NotFound => {}
-                found => return Err(found.err().unwrap_or_else(is_there)),
+                Err(refusal) => return Err(refusal),
+                Ok(_) => return Err(already_exists()),
             }
         }
         let base_url = absolute_url(self.app, self.parts, STREAM_ROOT);
         let created = match self.subscriptions.create(id, config, &base_url).await {
-            // Somebody else was faster.
-            Ok(Created { is_new: false, .. }) if demand == Demand::New => return Err(is_there()),
-            Err(refusal) if demand == Demand::New && refusal.code == Code::Exists => return Err(is_there()),
+            // A concurrent request created it first.
+            Ok(Created { is_new: false, .. }) if condition == CreateCondition::New => return Err(already_exists()),
+            Err(refusal) if condition == CreateCondition::New && refusal.code == Code::Exists => {
+                return Err(already_exists());
+            }
             created => created?,
         };
-        let status = match created.is_new {
-            true => StatusCode::CREATED,
-            false => StatusCode::OK,
+        let status = if created.is_new {
+            StatusCode::CREATED
+        } else {
+            StatusCode::OK
         };
         self.describe(status, &created.subscription).await
     }
 
     async fn describe(&self, status: StatusCode, subscription: &Subscription) -> Result<Response, Refusal> {
-        let keys = match subscription.config.is_webhook() {
-            true => self.subscriptions.keys().await?,
-            false => Vec::new(),
+        let keys = if subscription.config.is_webhook() {
+            self.subscriptions.keys().await?
+        } else {
+            Vec::new()
         };
         // A write has taken effect, so its query must not make it fail.
         let max_streams = if self.parts.method.is_safe() {
@@ -228,32 +235,35 @@ impl Call<'_> {
         } else {
             usize::MAX
         };
-        let described = subscription_list::describe(self.subscriptions, (self.root, subscription), &keys, max_streams);
+        let described = subscription_list::describe(self.subscriptions, self.root, subscription, &keys, max_streams);
         Ok(response(status, &described))
     }
 
     async fn claim(&self, id: &str, body: &mut Incoming) -> Result<Response, ControlError> {
         let (worker, _) = self.receive(body, parse_claim).await?;
-        let taken = self.subscriptions.claim(id, worker).await?;
-        let wake = taken.subscription.wake.clone().unwrap_or_default();
+        let claim = self.subscriptions.claim(id, worker).await?;
+        let wake = claim.subscription.wake.clone().unwrap_or_default();
         Ok(response(
             StatusCode::OK,
-            &claimed(&taken.subscription, &wake, &taken.token),
+            &claimed(&claim.subscription, &wake, &claim.token),
         ))
     }
 
     async fn acknowledge(&self, resource: &Resource, id: &str, body: &mut Incoming) -> Result<Response, ControlError> {
         let token = wake_token(&self.parts.headers)?;
-        let (mut said, _memory) = self.receive(body, Acknowledgement::parse).await?;
-        for (stream, _) in &mut said.acks {
-            *stream = self.whole(stream.clone())?;
+        let (mut acknowledgement, _memory) = self.receive(body, Acknowledgement::parse).await?;
+        for (stream, _) in &mut acknowledgement.acks {
+            *stream = self.full_name(stream.clone())?;
         }
         if matches!(resource, Resource::Release(_)) {
-            self.subscriptions.release(id, token, said).await?;
-            return Ok(nothing());
+            self.subscriptions.release(id, token, acknowledgement).await?;
+            return Ok(no_content());
         }
         let is_callback = matches!(resource, Resource::Callback(_));
-        let next = self.subscriptions.acknowledge(id, token, said, is_callback).await?;
+        let next = self
+            .subscriptions
+            .acknowledge(id, token, acknowledgement, is_callback)
+            .await?;
         // Exactly these two: clients compare the whole object.
         Ok(response(StatusCode::OK, &json!({"ok": true, "next_wake": next})))
     }
@@ -268,22 +278,29 @@ impl Call<'_> {
     }
 }
 
+fn already_exists() -> Refusal {
+    Refusal::new(
+        Code::PreconditionFailed,
+        "If-None-Match: * was sent, but the subscription exists",
+    )
+}
+
 fn wake_token(headers: &HeaderMap) -> Result<&str, Refusal> {
     let token = bearer_token(headers).filter(|token| !token.is_empty());
     token.ok_or_else(|| Refusal::new(Code::TokenInvalid, "send the wake's token as Authorization: Bearer"))
 }
 
-fn name_of(raw: &str) -> Result<StreamName, Refusal> {
+fn parse_name(raw: &str) -> Result<StreamName, Refusal> {
     StreamName::from_url_path(raw).map_err(|error| Refusal::new(Code::InvalidRequest, error.to_string()))
 }
 
 /// Ids follow the rules of streams' names.
-fn id_of(root: Option<&Root>, raw: &str) -> Result<String, Refusal> {
+fn parse_id(root: Option<&Root>, raw: &str) -> Result<String, Refusal> {
     let invalid = |error| Refusal::new(Code::InvalidRequest, format!("the subscription's id: {error}"));
     let id = StreamName::from_url_path(raw).map_err(invalid)?;
     Ok(root.map_or_else(|| id.to_string(), |root| root.id(id.as_str())))
 }
 
-fn nothing() -> Response {
+fn no_content() -> Response {
     StatusCode::NO_CONTENT.into_response()
 }

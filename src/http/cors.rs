@@ -45,31 +45,26 @@ impl Cors {
         if text.trim() == "*" {
             return Some(Self::Any);
         }
-        // Browsers send their origin in lower case and compare it exactly.
-        let origin = |origin: &str| {
-            let origin = origin.trim().to_ascii_lowercase();
-            let is_one = !origin.is_empty() && origin != "*" && !origin.contains(char::is_whitespace);
-            is_one.then(|| HeaderValue::try_from(origin).ok())?
-        };
-        text.split(',').map(origin).collect::<Option<_>>().map(Self::Only)
+        text.split(',').map(parse_origin).collect::<Option<_>>().map(Self::Only)
     }
 
     /// The value of `Access-Control-Allow-Origin` for this request.
-    pub(crate) fn allows(&self, request: &HeaderMap) -> Option<HeaderValue> {
+    pub(crate) fn allowed_origin(&self, request: &HeaderMap) -> Option<HeaderValue> {
         match self {
             Self::Any => Some(const { HeaderValue::from_static("*") }),
             Self::Only(origins) => match origins.as_slice() {
                 [origin] if !is_pattern(origin) => Some(origin.clone()),
                 origins => {
-                    let fits = |origin: &&HeaderValue| origins.iter().any(|allowed| covers(allowed, origin));
-                    request.get(ORIGIN).filter(fits).cloned()
+                    let origin = request.get(ORIGIN)?;
+                    let is_allowed = origins.iter().any(|allowed| origin_matches(allowed, origin));
+                    is_allowed.then(|| origin.clone())
                 }
             },
         }
     }
 
     /// Adds the CORS headers to a response.
-    pub(crate) fn guard(&self, allowed: Option<HeaderValue>, headers: &mut HeaderMap) {
+    pub(crate) fn add_headers(&self, allowed: Option<HeaderValue>, headers: &mut HeaderMap) {
         headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED_HEADERS);
         let policy = match self {
             Self::Any => const { HeaderValue::from_static("cross-origin") },
@@ -89,12 +84,22 @@ impl Cors {
     }
 }
 
+/// Parses one origin of a list.
+fn parse_origin(text: &str) -> Option<HeaderValue> {
+    // Browsers send their origin in lower case and compare it exactly.
+    let origin = text.trim().to_ascii_lowercase();
+    if origin.is_empty() || origin == "*" || origin.contains(char::is_whitespace) {
+        return None;
+    }
+    HeaderValue::try_from(origin).ok()
+}
+
 fn is_pattern(origin: &HeaderValue) -> bool {
     origin.as_bytes().contains(&b'*')
 }
 
-/// Whether an origin is the allowed one, or fits it as a pattern.
-fn covers(allowed: &HeaderValue, origin: &HeaderValue) -> bool {
+/// Whether an origin equals the allowed one, or matches it as a pattern.
+fn origin_matches(allowed: &HeaderValue, origin: &HeaderValue) -> bool {
     let allowed = allowed.as_bytes();
     let origin = origin.as_bytes();
     let Some(star) = allowed.iter().position(|byte| *byte == b'*') else {
@@ -122,10 +127,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stands_for_subdomains_or_any_port() {
+    fn wildcard_matches_subdomains_or_any_port() {
         let allows = |allowed: &str, origin: &'static str| {
             let request = HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static(origin))]);
-            Cors::parse(allowed).unwrap().allows(&request).is_some()
+            Cors::parse(allowed).unwrap().allowed_origin(&request).is_some()
         };
         for (allowed, origin, fits) in [
             ("https://*.example.org", "https://app.example.org", true),
@@ -143,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn origins_are_a_star_or_a_list() {
+    fn parse_accepts_star_or_origin_list() {
         let only = |origins: &[&'static str]| {
             Some(Cors::Only(
                 origins.iter().map(|origin| HeaderValue::from_static(origin)).collect(),

@@ -37,8 +37,8 @@ async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
     let created = created.map_err(|problem| problem.about(&name))?;
     if created.result.status == CreateStreamResult::Created && name.as_str().contains("/__ds/subscriptions/") {
         tracing::warn!(
-        stream = %name,
-        "created a stream, not a subscription: the application's base URL must end with {STREAM_ROOT}, or with one of stream_roots"
+            stream = %name,
+            "created a stream, not a subscription: the application's base URL must end with {STREAM_ROOT}, or with one of stream_roots"
         );
     }
     let mut response = respond(app, parts, &name, &created.result);
@@ -54,7 +54,7 @@ async fn create_at(
 ) -> Result<Written<Created>, Problem> {
     trim::refuse(&parts.headers)?;
     request::refuse_snapshot((&parts.headers).into())?;
-    let demand = conditions::of_create(&parts.headers)?;
+    let condition = conditions::of_create(&parts.headers)?;
     let precondition = Precondition {
         incarnation: conditions::incarnation(&parts.headers)?,
         tail: None,
@@ -65,7 +65,7 @@ async fn create_at(
     let received = admission::receive(app, body).await?;
     let source = request.fork.as_ref().map(|fork| fork.source.clone());
     let created = match frame(app, name, request, received).await {
-        Ok(create) => demand.check(app.streams.create_if(name, create, retention, precondition).await),
+        Ok(create) => condition.check(app.streams.create_if(name, create, retention, precondition).await),
         Err(problem) => Err(problem),
     };
     created.map_err(|problem| problem.about_source(source.as_ref()))
@@ -123,18 +123,19 @@ fn parse_source(app: &App, fork: &StreamName, text: &str) -> Result<StreamName, 
         let detail = "Stream-Forked-From: give only the path of the stream's URL, such as /v1/stream/a";
         return Err(Problem::new(Code::InvalidFork, detail));
     }
-    let text = app.public_url.as_ref().map_or(text, |url| url.own_path(text));
+    let text = app.public_url.as_ref().map_or(text, |url| url.local_path(text));
     let below_root = text.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
     let invalid =
         |cause: &dyn std::fmt::Display| Problem::new(Code::InvalidFork, format!("Stream-Forked-From: {cause}"));
     let root_of = |name: &StreamName| app.roots.get()?.of(name.as_str());
-    let source = match (below_root.or_else(|| text.strip_prefix(STREAM_ALIAS)), root_of(fork)) {
-        (None, Some(root)) => StreamName::from_url_path(&format!(
-            "{}/{}",
-            root.path().to_url_path(),
-            text.strip_prefix('/').unwrap_or(text)
-        )),
-        (whole, _) => StreamName::from_url_path(whole.unwrap_or(text)),
+    let full_name = below_root.or_else(|| text.strip_prefix(STREAM_ALIAS));
+    let source = match (full_name, root_of(fork)) {
+        (Some(full_name), _) => StreamName::from_url_path(full_name),
+        (None, Some(root)) => {
+            let relative = text.strip_prefix('/').unwrap_or(text);
+            StreamName::from_url_path(&format!("{}/{relative}", root.path().to_url_path()))
+        }
+        (None, None) => StreamName::from_url_path(text),
     };
     let source = source.map_err(|error| invalid(&error))?;
     if root_of(&source) != root_of(fork) {
@@ -158,11 +159,14 @@ fn parse_fork_offset(text: &str) -> Result<Offset, Problem> {
     }
 }
 
+/// Parses a decimal number without a sign or leading zeros.
 pub(crate) fn parse_integer(text: &str) -> Option<u64> {
-    let plain = !text.is_empty()
-        && text.bytes().all(|byte| byte.is_ascii_digit())
-        && (text.len() == 1 || !text.starts_with('0'));
-    plain.then(|| text.parse().ok()).flatten()
+    let is_digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let has_leading_zero = text.len() > 1 && text.starts_with('0');
+    if !is_digits || has_leading_zero {
+        return None;
+    }
+    text.parse().ok()
 }
 
 fn parse_sub_offset(text: &str) -> Result<u64, Problem> {
@@ -195,14 +199,14 @@ async fn frame(
     };
     match framing::frame(app, &content_type, body).await {
         Ok(payload) => create.payload = payload,
-        Err(problem) => return Err(sooner(app, name, &content_type, problem).await),
+        Err(problem) => return Err(preferred_error(app, name, &content_type, problem).await),
     }
     Ok(create)
 }
 
 /// Chooses the error to report when framing fails. A stream of another type, or a deleted one that still holds the
 /// name, comes before an invalid body.
-async fn sooner(app: &App, name: &StreamName, content_type: &ContentType, problem: Problem) -> Problem {
+async fn preferred_error(app: &App, name: &StreamName, content_type: &ContentType, problem: Problem) -> Problem {
     match app.streams.head(name, Consistency::Linearizable).await {
         Ok(stream) if !stream.content_type.same_media_type(content_type) => {
             CreateError::ConfigMismatch("content type").into()
@@ -216,7 +220,7 @@ async fn sooner(app: &App, name: &StreamName, content_type: &ContentType, proble
 /// The content type that a fork of `source` inherits. If the source is gone, this request may still repeat an earlier
 /// create; then `name` is that fork and has the type.
 async fn inherited_type(app: &App, name: &StreamName, source: &StreamName) -> Result<ContentType, Problem> {
-    let lost = match app.streams.head(source, Consistency::Linearizable).await {
+    let source_error = match app.streams.head(source, Consistency::Linearizable).await {
         Ok(metadata) => return Ok(metadata.content_type),
         Err(HeadError::NotFound) => CreateError::SourceNotFound,
         Err(HeadError::Gone) => CreateError::SourceGone,
@@ -224,7 +228,7 @@ async fn inherited_type(app: &App, name: &StreamName, source: &StreamName) -> Re
     };
     match app.streams.head(name, Consistency::Linearizable).await {
         Ok(metadata) => Ok(metadata.content_type),
-        Err(HeadError::NotFound | HeadError::Gone) => Err(lost.into()),
+        Err(HeadError::NotFound | HeadError::Gone) => Err(source_error.into()),
         Err(HeadError::Fault(fault)) => Err(fault.into()),
     }
 }

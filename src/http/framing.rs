@@ -20,8 +20,8 @@ pub(crate) async fn frame(
         return Ok(Payload::empty());
     }
     let payload = if content_type.is_json() {
-        let (payload, kept) = admission::parse(app, (body, reservation), json::split).await?;
-        reservation = kept;
+        let (payload, returned) = admission::parse(app, (body, reservation), json::split).await?;
+        reservation = returned;
         payload?
     } else {
         Payload::single(body).ok_or_else(|| Problem::new(Code::BodyTooLarge, "the message is too large"))?

@@ -74,9 +74,9 @@ impl FrontEnd {
     #[must_use]
     pub fn with_logins(self, logins: Logins) -> Self {
         // Until a request is admitted, it has no permissions.
-        let nobody = self.app.for_session(Session::of_nobody(&self.app.clock));
+        let unprivileged = self.app.for_session(Session::of_nobody(&self.app.clock));
         Self {
-            app: nobody,
+            app: unprivileged,
             logins: Some(logins),
         }
     }
@@ -88,7 +88,7 @@ impl FrontEnd {
         self
     }
 
-    /// Honours simple tokens and their links only while `lease` holds. The first lease stays.
+    /// Honours simple tokens and their links only while `lease` holds. Only the first call has an effect.
     #[must_use]
     pub fn with_token_lease(self, lease: TokenLease) -> Self {
         let _ = self.app.token_lease.set(lease);
@@ -121,7 +121,7 @@ impl FrontEnd {
         // The handlers of all other writes receive their bodies.
         if parts.method == Method::DELETE && !body.is_end_stream() {
             let mut unused = Incoming::new(&parts, std::mem::take(&mut body));
-            if let Err(error) = Box::pin(unused.discard(app.allowance())).await {
+            if let Err(error) = Box::pin(unused.discard(app.body_limits())).await {
                 unused.linger();
                 return route.refuse(error.into());
             }
@@ -140,7 +140,8 @@ impl FrontEnd {
         if matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
             && let Some(problem) = session.denial()
         {
-            response = route.refuse(if is_producer { problem.for_producer() } else { problem });
+            let problem = if is_producer { problem.for_producer() } else { problem };
+            response = route.refuse(problem);
         }
         session.make_private(&mut response);
         response
@@ -150,19 +151,18 @@ impl FrontEnd {
     async fn authenticate(&self, route: &Route, request: &Parts) -> Result<Caller, Box<Response>> {
         match (route.access(&request.method), &self.logins) {
             (Access::Wake(root, id), _) => {
-                let worker = control::authenticate(&self.app, (root, id), &request.headers).await;
+                let worker = control::authenticate(&self.app, root, id, &request.headers).await;
                 worker.map_err(|refusal| ControlError::from(refusal).into_response().into())
             }
             (Access::Login, Some(logins)) => {
                 let login = login::authenticate(&logins.policies, &*self.app.clock, request);
-                login
-                    .inspect(|login| note_login(&request.extensions, login))
-                    .map(if is_producer(route, request) {
-                        Caller::Producer
-                    } else {
-                        Caller::Client
-                    })
-                    .map_err(|problem| route.refuse(problem).into())
+                let login = login.map_err(|problem| Box::new(route.refuse(problem)))?;
+                note_login(&request.extensions, &login);
+                if is_producer(route, request) {
+                    Ok(Caller::Producer(login))
+                } else {
+                    Ok(Caller::Client(login))
+                }
             }
             (Access::Public, _) | (Access::Login, None) => Ok(Caller::Public),
         }
@@ -178,7 +178,11 @@ impl FrontEnd {
         let open = |caller| Session::open(logins, &self.app.clock, caller, request).map_err(refuse);
         let session = match caller {
             Ok(caller) => open(caller)?,
-            Err(refusal) => return open(Caller::Refused).and(Err(refusal)),
+            Err(refusal) => {
+                // A failed login counts against a limit too. Beyond it, the client gets the limit's error.
+                open(Caller::Refused)?;
+                return Err(refusal);
+            }
         };
         if let Some(delay) = session.delay() {
             // A shutdown ends the wait, so that the write is not lost.
@@ -193,7 +197,7 @@ impl FrontEnd {
 
 /// Calls the handler of `route`.
 async fn dispatch(app: &Shared, route: &Route, request: Request) -> Response {
-    // The others are boxed, so that they do not enlarge the future of an append.
+    // The other handlers are boxed, so that they do not enlarge the future of an append.
     let mut response = match route {
         Route::Append => return append::handle(app, request).await,
         Route::Read => {
@@ -204,7 +208,7 @@ async fn dispatch(app: &Shared, route: &Route, request: Request) -> Response {
         Route::Head => Box::pin(head::handle(app, request)).await.into_response(),
         Route::Create => Box::pin(create::handle(app, request)).await,
         Route::Delete => Box::pin(delete::handle(app, request)).await.into_response(),
-        Route::Control(resource, root) => Box::pin(control::handle(app, (root.as_ref(), resource), request)).await,
+        Route::Control(resource, root) => Box::pin(control::handle(app, root.as_ref(), resource, request)).await,
         Route::OpenApi => openapi::handle(request.method()),
         Route::Welcome => welcome::handle(app),
         Route::WrongMethod(allowed) => Problem::method_not_allowed(allowed).into_response(),
@@ -256,8 +260,8 @@ impl FrontEnd {
         mut request: http::Request<Body>,
     ) -> Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>> {
         let app = Shared::clone(&self.app);
-        if let Some(own) = app.public_url.as_ref().and_then(|url| url.own_target(request.uri())) {
-            *request.uri_mut() = own;
+        if let Some(local) = app.public_url.as_ref().and_then(|url| url.local_target(request.uri())) {
+            *request.uri_mut() = local;
         }
         if let Some(canonical) = alias::resolve(request.uri()) {
             *request.uri_mut() = canonical;

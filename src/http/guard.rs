@@ -20,7 +20,7 @@ use crate::login::Session;
 /// Any one of these permissions shows a stream's metadata. Writers learn it from the responses to their writes as well.
 const METADATA: [Right; 3] = [Right::Read, Right::Append, Right::Create];
 
-/// The streams as far as a session's permissions allow.
+/// The streams, restricted to what a session's permissions allow.
 pub(crate) struct Guard {
     pub(crate) streams: Arc<dyn Streams>,
     pub(crate) session: Arc<Session>,
@@ -52,10 +52,10 @@ impl StreamService for Guard {
         create: Create,
         options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
-        check_create(&self.session, name, &create)
-            .and_then(|()| self.session.spend(Use::Create))
-            .and_then(|()| self.session.spend(Use::Bytes(create.payload.stored_bytes())))
-            .map_err(CreateError::from)?;
+        check_create(&self.session, name, &create).map_err(CreateError::from)?;
+        self.session.spend(Use::Create).map_err(CreateError::from)?;
+        let bytes = create.payload.stored_bytes();
+        self.session.spend(Use::Bytes(bytes)).map_err(CreateError::from)?;
         self.streams
             .create_if(name, create, options.retention, options.precondition)
             .await
@@ -67,9 +67,9 @@ impl StreamService for Guard {
         append: Append,
         options: WriteOptions,
     ) -> WriteResult<Appended, AppendError> {
-        check_append(&self.session, name)
-            .and_then(|()| self.session.spend(Use::Bytes(append.payload.stored_bytes())))
-            .map_err(AppendError::from)?;
+        check_append(&self.session, name).map_err(AppendError::from)?;
+        let bytes = append.payload.stored_bytes();
+        self.session.spend(Use::Bytes(bytes)).map_err(AppendError::from)?;
         self.streams.append_with(name, append, options).await
     }
 
@@ -116,11 +116,11 @@ impl StreamService for Guard {
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
         self.session.require(Right::Read, name.as_str())?;
         let session = Arc::clone(&self.session);
-        let counted = session.begin_live_read()?;
+        let live_read = session.begin_live_read()?;
         Ok(Box::new(GuardedWatch {
             watch: self.streams.watch(name).await?,
             end: Some(Box::pin(async move { session.ended().await })),
-            _counted: counted,
+            _live_read: live_read,
         }))
     }
 
@@ -140,7 +140,7 @@ impl StreamService for Guard {
         let mut page = ListPage::default();
         for range in ranges {
             if let ListFilter::Updated(updated_at) = filter {
-                let part = self.updated(&request, &range, *updated_at, consistency).await?;
+                let part = self.list_by_update(&request, &range, *updated_at, consistency).await?;
                 merge_by_update(&mut page, part, request.limit);
                 continue;
             }
@@ -148,14 +148,14 @@ impl StreamService for Guard {
             let Some(part) = within(&request, &range, left.max(1)) else {
                 continue;
             };
-            let mut found = self.streams.list_filtered(part, filter, consistency).await?;
+            let mut listed = self.streams.list_filtered(part, filter, consistency).await?;
             if let Range::Name(name) = &range {
-                found.streams.retain(|stream| stream.name.as_str() == name);
-                found.more = false;
+                listed.streams.retain(|stream| stream.name.as_str() == name);
+                listed.more = false;
             }
-            page.more = found.more || (left == 0 && !found.streams.is_empty());
+            page.more = listed.more || (left == 0 && !listed.streams.is_empty());
             if left > 0 {
-                page.streams.extend(found.streams);
+                page.streams.extend(listed.streams);
             }
             if page.more {
                 break;
@@ -180,18 +180,18 @@ impl StreamService for Guard {
 
 impl Guard {
     /// The part of a page by last update that lies in `range`.
-    async fn updated(
+    async fn list_by_update(
         &self,
         request: &ListRequest,
         range: &Range,
         updated_at: Option<Timestamp>,
         consistency: Consistency,
     ) -> Result<ListPage, ListError> {
-        let whole = ListRequest {
+        let from_start = ListRequest {
             after: None,
             ..request.clone()
         };
-        let Some(mut part) = within(&whole, range, request.limit) else {
+        let Some(mut part) = within(&from_start, range, request.limit) else {
             return Ok(ListPage::default());
         };
         let Range::Name(name) = range else {
@@ -223,12 +223,15 @@ pub(crate) fn within(request: &ListRequest, range: &Range, limit: usize) -> Opti
             with_expired: request.with_expired,
         }),
         Range::Prefix(_) if !start.starts_with(prefix) && !prefix.starts_with(start) => None,
-        Range::Prefix(_) => Some(ListRequest {
-            prefix: if prefix.len() > start.len() { prefix } else { start }.to_owned(),
-            after: request.after.clone(),
-            limit,
-            with_expired: request.with_expired,
-        }),
+        Range::Prefix(_) => {
+            let longer_prefix = if prefix.len() > start.len() { prefix } else { start };
+            Some(ListRequest {
+                prefix: longer_prefix.to_owned(),
+                after: request.after.clone(),
+                limit,
+                with_expired: request.with_expired,
+            })
+        }
     }
 }
 
@@ -237,7 +240,7 @@ struct GuardedWatch {
     watch: Box<dyn TailWatch>,
     /// `None` after the session has ended.
     end: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    _counted: Option<LiveRead>,
+    _live_read: Option<LiveRead>,
 }
 
 #[async_trait]

@@ -4,14 +4,14 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `front_end` | all of it as one service, with the short way for appends |
+//! | `front_end` | the front end as one service, with a fast path for appends |
 //! | `route` | which credentials a path needs, and which handler serves it |
 //! | `alias` | the second root of all streams |
 //! | `connection/` | accepts and serves connections, and shuts them down |
 //! | `settings` | what an operator may set |
-//! | `limits` | what nobody may set |
+//! | `limits` | fixed limits |
 //! | `app` | what every handler shares |
-//! | `login` | logs requests in |
+//! | `login` | authenticates requests, and counts them against their client's limits |
 //! | `bearer` | the headers `Authorization` and `WWW-Authenticate` |
 //! | `token_lease` | bounds how stale the simple tokens may be |
 //! | `admission` | counts bodies and JSON responses against limits and budgets |
@@ -23,26 +23,26 @@
 //! | `compat` | what `--compat reference` changes in readers' bytes |
 //! | `message_boundary` | reads from inside a message |
 //! | `live/long_poll`, `live/sse` | the live modes of `read` |
-//! | `live/read_cache` | reads and encodings shared by everybody who waits on one stream |
-//! | `live/broadcast`, `live/socket_writer` | many SSE clients of one stream served by one task, past hyper |
+//! | `live/read_cache` | reads and encodings shared by all clients that wait on one stream |
+//! | `live/broadcast`, `live/socket_writer` | many SSE clients of one stream served by one task, bypassing hyper |
 //! | `live/text` | where text may be cut into events |
 //! | `live/ttl_keep_alive` | renews the TTL of a stream while clients wait for it |
 //! | `response` | a read's result as a response: entity tag, the protocol's headers |
-//! | `caching` | for how long caches may keep an answer |
-//! | `conditions` | what `If-Match` and its kin mean for writes |
+//! | `caching` | for how long caches may keep a response |
+//! | `conditions` | what `If-Match` and other conditional headers mean for writes |
 //! | `request` | names, headers and query parameters, parsed strictly |
 //! | `framing` | a body as messages of its content type |
-//! | `body` | receiving a body under a limit, a pace and a budget |
-//! | `budget` | memory that many requests take together |
-//! | `backlog` | how much of the answers is in memory, and whether their clients take them |
+//! | `body` | receiving a body under a size limit, a minimum rate and a memory budget |
+//! | `budget` | memory budgets shared by all requests |
+//! | `backlog` | the memory of unsent responses, and whether their clients read them |
 //! | `chunks` | sending stored bytes without copying them |
-//! | `problem` | every error answer: status, stable type, headers |
-//! | `refusal` | which of them an operation's error is, and its words |
+//! | `problem` | every error response: status, stable type, headers |
+//! | `refusal` | maps the errors of operations to problems and their details |
 //! | `control` | the `__ds` control paths: subscriptions |
 //! | `roots` | the paths that have a `__ds` of their own |
-//! | `envelope` | their responses and errors |
-//! | `subscription_list` | their list |
-//! | `reserved` | the same where they are not served |
+//! | `envelope` | the responses and errors of control paths |
+//! | `subscription_list` | the list of subscriptions |
+//! | `reserved` | the response of control paths where subscriptions are not served |
 //! | `openapi` | serves `openapi.json`, the description of all routes |
 //! | `welcome` | serves `welcome.html` to a browser at `/` |
 //! | `observe/` | request ids, the access log and the spans of requests, for both ports |
@@ -50,7 +50,7 @@
 //! | `public_url` | the address under which clients know the server |
 //! | `middleware` | around every request: limits, CORS, security headers, metrics |
 //! | `request_metrics` | the metrics of every request |
-//! | `compression` | which answers may be compressed |
+//! | `compression` | which responses may be compressed |
 //!
 //! Invariants:
 //! - A request reaches [`weir_protocol::Streams`] only after all of it was parsed and its body has arrived completely.

@@ -29,11 +29,11 @@ pub(crate) const H2_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 pub(crate) const H2_PING_INTERVAL: Duration = Duration::from_secs(20);
 pub(crate) const H2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long a client may read next to nothing of its responses before its connection is cut.
+/// How long a client may read almost nothing of its responses before its connection is cut.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How much a client must read of its waiting responses within that time, over all its requests, in bytes.
-pub(crate) const LEAST_TAKEN_BYTES: u64 = 64 * 1024;
+pub(crate) const MIN_PROGRESS_BYTES: u64 = 64 * 1024;
 
 /// The sizes of the chunks in which a response is read, in bytes. A larger single message is read whole.
 pub(crate) const MIN_CHUNK_BYTES: u64 = 16 * 1024;
@@ -65,7 +65,7 @@ pub(crate) const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// At shutdown, the time for handshakes that the kernel is completing on another processor. It is short, because a client
 /// that connects meanwhile loses a second.
 pub(crate) const LAST_HANDSHAKES_TIME: Duration = Duration::from_micros(200);
-/// At shutdown, how long an idle connection waits for a request that is on its way, and how often it checks.
+/// At shutdown, how long an idle connection waits for a request that is still arriving, and how often it checks.
 pub(crate) const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
 pub(crate) const LAST_REQUEST_PAUSE: Duration = Duration::from_millis(5);
 /// After the drain timeout, the time to refuse requests whose bodies are still arriving.
@@ -76,13 +76,13 @@ pub(crate) const MAX_REFUSALS: usize = 32;
 pub(crate) const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a request's body may take in total, however steadily it arrives.
-pub(crate) const LONGEST_BODY: Duration = Duration::from_secs(3600);
+pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(3600);
 /// A body's minimum rate. Within each `request_timeout`, a body beyond `SLOW_BODY_BYTES` must grow by one part in
 /// `SLOW_BODY_SHARE` of the excess: 8 MiB by 128 KiB, which a bad phone connection achieves.
 pub(crate) const SLOW_BODY_BYTES: u64 = 64 * 1024;
 pub(crate) const SLOW_BODY_SHARE: u64 = 64;
 /// How long an HTTP/2 client may wait for `100 Continue`. Most clients give up after 1 s and send the body.
-pub(crate) const CONTINUE_PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const CONTINUE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How much of a refused body is still read, so that the client can receive the response, in bytes.
 pub(crate) const LINGER_BYTES: u64 = 64 * 1024 * 1024;
@@ -94,7 +94,7 @@ pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const OFFLOAD_JSON_BYTES: usize = 64 * 1024;
 /// How many large bodies are split at a time. The memory of their messages is not counted until the split is done. It
 /// is up to seven times the body's, with single digits as messages.
-pub(crate) const JSON_SPLITS: usize = 4;
+pub(crate) const MAX_JSON_SPLITS: usize = 4;
 
 /// The most stored bytes in one SSE data event, and in one read that waiting clients share. A larger single message is
 /// sent whole.
@@ -107,24 +107,24 @@ pub(crate) const READ_CACHE_RETENTION: Duration = Duration::from_secs(2);
 
 /// The largest event that is broadcast, in stored bytes. What a client does not read of a larger one is kept for it
 /// alone, and has to be counted.
-pub(crate) const BROADCAST_MOST_BYTES: u64 = 16 * 1024;
+pub(crate) const MAX_BROADCAST_BYTES: u64 = 16 * 1024;
 /// The fewest SSE clients of one stream that share a broadcast.
-pub(crate) const BROADCAST_LEAST: usize = 2;
+pub(crate) const MIN_BROADCAST_CLIENTS: usize = 2;
 /// How many SSE clients one broadcast task serves before another task starts, up to the number of cores. Writing to
 /// that many takes about 8 ms of a core. Smaller shards only take the other cores from other work: with 64, and the
 /// clients on the same two cores, the last of 1,000 clients received its event later (p99 13.5 ms instead of 11.8).
-pub(crate) const BROADCAST_SHARD: usize = 1024;
+pub(crate) const BROADCAST_SHARD_CLIENTS: usize = 1024;
 /// After how many writes in a row a broadcast task yields.
-pub(crate) const BROADCAST_TURN: usize = 64;
+pub(crate) const BROADCAST_WRITES_PER_YIELD: usize = 64;
 /// How often a broadcast task drops disconnected clients while nothing is appended.
-pub(crate) const BROADCAST_PRUNING: Duration = Duration::from_secs(30);
+pub(crate) const BROADCAST_PRUNE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The shortest pause between two TTL renewals by the same waiting client.
-pub(crate) const LEAST_RENEWAL_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const MIN_RENEWAL_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long caches may keep a response that never changes, and how much longer they may use it while they revalidate
 /// it.
-pub(crate) const KEPT_SECONDS: u64 = 60;
+pub(crate) const MAX_AGE_SECONDS: u64 = 60;
 pub(crate) const STALE_SECONDS: u64 = 300;
 
 /// Responses below this size are not worth compressing, in bytes.
@@ -143,5 +143,5 @@ pub(crate) const MAX_LIST_LIMIT: usize = 1000;
 /// `Retry-After` of 429 and 503, in seconds.
 pub(crate) const RETRY_AFTER_SECONDS: u16 = 1;
 
-/// How often a read of the last messages starts again when a trim overtakes it.
+/// How often a read of the last messages starts again after a concurrent trim.
 pub(crate) const TAIL_ATTEMPTS: usize = 4;

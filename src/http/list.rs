@@ -18,7 +18,7 @@ pub(crate) const PATH: &str = "/v1/streams";
 
 #[derive(Serialize)]
 struct Page {
-    streams: Vec<Line>,
+    streams: Vec<Entry>,
     #[serde(skip_serializing_if = "Option::is_none")]
     prefixes: Option<Vec<String>>,
     more: bool,
@@ -31,11 +31,11 @@ impl Page {
     fn new(page: ListPage, filter: &ListFilter) -> Self {
         let mut streams = Vec::new();
         let mut prefixes = Vec::new();
-        let last = page
-            .streams
-            .last()
-            .filter(|_| page.more && matches!(filter, ListFilter::Updated(_)));
-        let next = last.map(|last| format!("{}:{}", last.metadata.updated_at.as_millis(), last.name));
+        let needs_next = page.more && matches!(filter, ListFilter::Updated(_));
+        let next = match page.streams.last() {
+            Some(last) if needs_next => Some(format!("{}:{}", last.metadata.updated_at.as_millis(), last.name)),
+            _ => None,
+        };
         for stream in page.streams {
             match filter.folder(stream.name.as_str()) {
                 Some(folder) => prefixes.push(folder.to_owned()),
@@ -52,7 +52,7 @@ impl Page {
 }
 
 #[derive(Serialize)]
-struct Line {
+struct Entry {
     name: String,
     content_type: String,
     next_offset: String,
@@ -71,7 +71,7 @@ struct Line {
     fork_offset: Option<String>,
 }
 
-impl From<StreamSummary> for Line {
+impl From<StreamSummary> for Entry {
     fn from(summary: StreamSummary) -> Self {
         let StreamSummary { name, metadata } = summary;
         let (forked_from, fork_offset) = metadata

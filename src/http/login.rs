@@ -1,4 +1,4 @@
-//! Logs requests in, and ends what outlives its login.
+//! Authenticates requests, and ends those whose login expires or is revoked.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, OnceLock};
@@ -20,8 +20,8 @@ use crate::request::{self, Query};
 /// The policy in force, which may change at any time.
 pub type Policies = watch::Receiver<Arc<Policy>>;
 
-/// How long a live read may go without a look at its login, unless the policy changes.
-const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
+/// The longest interval between checks of a live read's login. A change of the policy triggers a check as well.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// How requests log in, and how much each client may do.
 #[derive(Clone)]
@@ -36,7 +36,7 @@ pub struct Logins {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ClientAddress(pub(crate) IpAddr);
 
-/// A request's login, and the means to tell whether it still holds.
+/// A request's login, and the state needed to check that it is still valid.
 pub(crate) struct Session {
     login: Login,
     policies: Policies,
@@ -44,7 +44,7 @@ pub(crate) struct Session {
     limiter: Option<Arc<Limiter>>,
     /// The client's name for the limiter.
     client: String,
-    /// The first check that failed. A [`Fault`] has no room for the reason.
+    /// The first check that failed. A [`Fault`] cannot carry the reason.
     denial: OnceLock<Denial>,
     /// For a producer's write, how long the limits delay it. They do not refuse it after that.
     delay: Option<Duration>,
@@ -60,9 +60,9 @@ pub(crate) enum Caller {
     /// A worker with a valid wake token, named by the subscription's owner. It is counted apart from the owner's other
     /// requests, so that reading a large backlog does not cost it its lease.
     Worker(String),
-    /// Anybody, on a public path.
+    /// Any client on a public path.
     Public,
-    /// Somebody whose credentials were refused.
+    /// A client whose credentials were refused.
     Refused,
 }
 
@@ -150,7 +150,7 @@ impl Session {
         }
     }
 
-    /// How long the request must wait for its turn, if at all.
+    /// How long the request must wait for the rate limiter, if at all.
     pub(crate) fn delay(&self) -> Option<Duration> {
         self.delay.filter(|delay| !delay.is_zero())
     }
@@ -165,17 +165,19 @@ impl Session {
         self.require_any(&[right], name)
     }
 
-    /// As [`Session::require`], for an operation that any of these rights allows.
+    /// Checks whether the login holds and has at least one of `rights` on the stream `name`.
     pub(crate) fn require_any(&self, rights: &[Right], name: &str) -> Result<(), Fault> {
         self.check()?;
-        match rights {
-            _ if rights.iter().any(|right| self.login.grants.allow(*right, name)) => Ok(()),
-            [right, ..] => Err(self.deny(Denial::Lacks(*right))),
-            [] => Err(Fault::LoginNeeded),
+        if rights.iter().any(|right| self.login.grants.allow(*right, name)) {
+            return Ok(());
+        }
+        match rights.first() {
+            Some(right) => Err(self.deny(Denial::Lacks(*right))),
+            None => Err(Fault::LoginNeeded),
         }
     }
 
-    /// As [`Session::require`], for all streams at and below `path`.
+    /// Checks whether the login holds and has `right` on all streams at and below `path`.
     pub(crate) fn require_below(&self, right: Right, path: &str) -> Result<(), Fault> {
         self.check()?;
         if self.login.grants.allow_below(right, path) {
@@ -247,27 +249,27 @@ impl Session {
     }
 
     /// How long the client has to wait until it may read again.
-    pub(crate) fn pause(&self) -> Duration {
+    pub(crate) fn read_delay(&self) -> Duration {
         let limiter = self.limiter.as_ref();
         limiter.map_or(Duration::ZERO, |limiter| limiter.pause(&self.client))
     }
 
     /// Refuses a client that is beyond its byte limit.
     pub(crate) fn check_bytes(&self) -> Result<(), Fault> {
-        match self.pause() {
-            Duration::ZERO => Ok(()),
-            _ if self.delay.is_some() => Ok(()),
-            wait => Err(refused(LimitReached::lasting(wait))),
+        let wait = self.read_delay();
+        // The limits delay a producer's write instead.
+        if wait.is_zero() || self.delay.is_some() {
+            return Ok(());
         }
+        Err(refused(LimitReached::lasting(wait)))
     }
 
     /// Counts a live read for as long as the result exists.
     pub(crate) fn begin_live_read(&self) -> Result<Option<LiveRead>, Fault> {
-        let begun = self
-            .limiter
-            .as_ref()
-            .map(|limiter| limiter.begin_live_read(&self.client));
-        begun.transpose().map_err(refused)
+        match &self.limiter {
+            Some(limiter) => limiter.begin_live_read(&self.client).map(Some).map_err(refused),
+            None => Ok(None),
+        }
     }
 
     /// Whether the login has expired, or was revoked or changed.
@@ -292,8 +294,8 @@ impl Session {
                 .login
                 .expires_at
                 .map(|end| end.saturating_sub(seconds(&*self.clock)));
-            // The cluster's clock may run differently from this machine's, so look again now and then.
-            let left = Duration::from_secs(left.unwrap_or(u64::MAX).max(1)).min(LONGEST_PAUSE);
+            // The cluster's clock may run differently from this machine's, so check again periodically.
+            let left = Duration::from_secs(left.unwrap_or(u64::MAX).max(1)).min(MAX_CHECK_INTERVAL);
             tokio::select! {
                 Ok(()) = policies.changed() => {}
                 () = sleep(left) => {}
@@ -301,19 +303,19 @@ impl Session {
         }
     }
 
-    /// Keeps shared caches from storing a response to somebody who is logged in.
+    /// Keeps shared caches from storing a response to an authenticated client.
     pub(crate) fn make_private(&self, response: &mut Response) {
         if !self.login.is_known() {
             return;
         }
         let headers = response.headers_mut();
-        // Somebody else may log in with the same browser.
+        // Another user may log in with the same browser.
         headers.append(VARY, HeaderValue::from_static("authorization"));
-        let own = headers.get(CACHE_CONTROL).and_then(|value| value.to_str().ok());
-        let private = match own {
-            Some(own) if own.contains("no-store") || own.contains("private") => return,
-            Some(own) if own.starts_with("public") => own.replacen("public", "private", 1),
-            Some(own) => format!("private, {own}"),
+        let current = headers.get(CACHE_CONTROL).and_then(|value| value.to_str().ok());
+        let private = match current {
+            Some(current) if current.contains("no-store") || current.contains("private") => return,
+            Some(current) if current.starts_with("public") => current.replacen("public", "private", 1),
+            Some(current) => format!("private, {current}"),
             None => "private".to_owned(),
         };
         if let Ok(private) = HeaderValue::try_from(private) {
@@ -324,7 +326,8 @@ impl Session {
 
 /// The policy that allows nothing, for ever.
 fn no_policies() -> Policies {
-    watch::channel(Arc::default()).1
+    let (_, policies) = watch::channel(Arc::default());
+    policies
 }
 
 fn refused(limit: LimitReached) -> Fault {
@@ -351,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_has_one_address_or_a_network() {
+    fn network_is_ipv4_address_or_ipv6_prefix() {
         for (address, counted) in [
             ("192.0.2.1", "192.0.2.1"),
             ("::ffff:192.0.2.1", "192.0.2.1"),

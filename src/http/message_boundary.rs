@@ -25,10 +25,10 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Des
         return result;
     };
     let from = match &result {
-        Ok(found) if !found.is_empty() && is_binary(&found.content_type) => {
-            let incarnation = found.incarnation;
+        Ok(data) if !data.is_empty() && is_binary(&data.content_type) => {
+            let incarnation = data.incarnation;
             let history = History { app, name, incarnation };
-            match history.round_down(offset, found.window.earliest).await {
+            match history.round_down(offset, data.window.earliest).await {
                 // The client resumes after a damaged range, or at the offset of a concurrent trim.
                 Err(ReadError::Fault(Fault::Damaged { .. }) | ReadError::OffsetTrimmed(_)) => offset,
                 boundary => boundary?,
@@ -46,7 +46,7 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Des
     }
     let from = ReadFrom::At(from);
     match app.streams.read_described(name, Read { from, ..read }).await {
-        Ok(found) if is_binary(&found.content_type) => Ok(found),
+        Ok(data) if is_binary(&data.content_type) => Ok(data),
         Ok(_) => result,
         Err(error) => Err(error),
     }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::app::App;
 use crate::body::Incoming;
-use crate::connection::fragment::Cut;
+use crate::connection::fragment::FragmentDropped;
 use crate::connection::serve::Excess;
 use crate::limits::MAX_TARGET_BYTES;
 use crate::problem::{Code, Problem};
@@ -27,10 +27,10 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
     let started = Instant::now();
     let operation = Operation::of(&request);
     let is_client_port = app.on_admin_port.get().is_none();
-    let pending = is_client_port.then(|| app.meters.begin(operation, started));
+    let pending = is_client_port.then(|| app.request_metrics.begin(operation, started));
     let is_head = request.method() == Method::HEAD;
     observe::note_operation(&request, operation);
-    let origin = app.cors.allows(request.headers());
+    let origin = app.cors.allowed_origin(request.headers());
     let mut response = match refuse(&request) {
         Some(problem) => {
             let (parts, body) = request.into_parts();
@@ -56,10 +56,10 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
         "answered"
     );
     if is_client_port {
-        app.cors.guard(origin, response.headers_mut());
+        app.cors.add_headers(origin, response.headers_mut());
     }
     if let Some(pending) = pending {
-        pending.answered(status);
+        pending.finish(status);
     }
     response
 }
@@ -68,20 +68,20 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
 fn refuse(request: &Request) -> Option<Problem> {
     if request.extensions().get::<Excess>().is_some() {
         let problem = Problem::new(Code::Unavailable, "this node has reached max_connections");
-        return Some(problem.ending(request.version()).retry_later());
+        return Some(problem.closing_connection(request.version()).retry_later());
     }
     let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
     if target > MAX_TARGET_BYTES {
         let detail = format!("path and query may have at most {MAX_TARGET_BYTES} bytes together");
         return Some(Problem::new(Code::TargetTooLong, detail));
     }
-    if request.extensions().get::<Cut>().is_some() {
+    if request.extensions().get::<FragmentDropped>().is_some() {
         let detail = "it has a '#', which ends a URL's path: send it as %23 where it belongs to a name";
         return Some(Problem::new(Code::InvalidTarget, detail));
     }
     if has_other_coding(request.headers()) {
         let detail = "send the body with Transfer-Encoding: chunked alone, or with a Content-Length";
-        return Some(Problem::new(Code::UnsupportedTransferEncoding, detail).ending(request.version()));
+        return Some(Problem::new(Code::UnsupportedTransferEncoding, detail).closing_connection(request.version()));
     }
     // RFC 9112 section 3.2. HTTP/2 has the host in the target, and HTTP/1.0 may omit it.
     let hosts = request.headers().get_all(HOST).iter().count();

@@ -190,7 +190,7 @@ impl Problem {
         self
     }
 
-    /// To a producer, 403 means a stale epoch (protocol section 5.2.1). The official one would claim the next, for ever.
+    /// To a producer, 403 means a stale epoch (protocol section 5.2.1). The official producer would claim new epochs for ever.
     pub(crate) fn for_producer(mut self) -> Self {
         if self.code == Code::Forbidden {
             self.code = Code::ProducerForbidden;
@@ -229,7 +229,7 @@ impl Problem {
     }
 
     /// Closes the connection after this response. HTTP/2 has no such header.
-    pub(crate) fn ending(self, version: Version) -> Self {
+    pub(crate) fn closing_connection(self, version: Version) -> Self {
         match version {
             Version::HTTP_2 => self,
             _ => self.with(CONNECTION, HeaderValue::from_static("close")),
@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reference_lists_exactly_these_codes_with_their_statuses() {
+    fn reference_lists_all_codes_and_statuses() {
         let reference = include_str!("../docs/reference/errors.md");
         let errors = reference.split("## Streams").nth(1).unwrap();
         let table = errors.split("\n## ").next().unwrap();

@@ -41,7 +41,10 @@ impl PublicUrl {
     /// Parses an `http` or `https` URL. `None` for anything else, or with a user, query or fragment.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let base = text.trim_end_matches('/');
-        let uri: Uri = base.parse().ok().filter(|_| !base.contains(['#', '?', '@']))?;
+        if base.contains(['#', '?', '@']) {
+            return None;
+        }
+        let uri: Uri = base.parse().ok()?;
         let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
         let path = scheme.len() + "://".len() + uri.authority()?.as_str().len();
         Some(Self {
@@ -60,21 +63,22 @@ impl PublicUrl {
     }
 
     /// Removes the proxy's prefix from a path. Any other path stays as it is.
-    pub(crate) fn own_path<'a>(&self, path: &'a str) -> &'a str {
-        let own = path.strip_prefix(self.path());
-        own.filter(|own| own.starts_with(ROOT) || *own == openapi::PATH)
-            .unwrap_or(path)
+    pub(crate) fn local_path<'a>(&self, path: &'a str) -> &'a str {
+        match path.strip_prefix(self.path()) {
+            Some(local) if local.starts_with(ROOT) || local == openapi::PATH => local,
+            _ => path,
+        }
     }
 
-    /// Does the same for a request's target, as some proxies forward the public path. `None` if nothing changes.
-    pub(crate) fn own_target(&self, uri: &Uri) -> Option<Uri> {
+    /// Removes the proxy's prefix from a request's target, as some proxies forward the public path. `None` if nothing changes.
+    pub(crate) fn local_target(&self, uri: &Uri) -> Option<Uri> {
         let target = uri.path_and_query()?.as_str();
-        let own = self.own_path(target);
-        if own.len() == target.len() {
+        let local = self.local_path(target);
+        if local.len() == target.len() {
             return None;
         }
         let mut parts = uri.clone().into_parts();
-        parts.path_and_query = Some(PathAndQuery::try_from(own).ok()?);
+        parts.path_and_query = Some(PathAndQuery::try_from(local).ok()?);
         Uri::from_parts(parts).ok()
     }
 }
@@ -84,27 +88,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_put_on_and_taken_off() {
+    fn path_prefix_is_added_and_removed() {
         let url = PublicUrl::parse("https://example.org:8443/team/ds/").unwrap();
         assert_eq!(
             url.url_of("/v1/stream/a"),
             "https://example.org:8443/team/ds/v1/stream/a"
         );
-        assert_eq!(url.own_path("/team/ds/v1/stream/a"), "/v1/stream/a");
-        assert_eq!(url.own_path("/v1/stream/a"), "/v1/stream/a");
-        assert_eq!(url.own_path("/team/ds/other"), "/team/ds/other");
-        let target = url.own_target(&Uri::from_static("/team/ds/v1/streams?limit=1"));
+        assert_eq!(url.local_path("/team/ds/v1/stream/a"), "/v1/stream/a");
+        assert_eq!(url.local_path("/v1/stream/a"), "/v1/stream/a");
+        assert_eq!(url.local_path("/team/ds/other"), "/team/ds/other");
+        let target = url.local_target(&Uri::from_static("/team/ds/v1/streams?limit=1"));
         assert_eq!(target, Some(Uri::from_static("/v1/streams?limit=1")));
-        let target = url.own_target(&Uri::from_static("/team/ds/v1/subscriptions"));
+        let target = url.local_target(&Uri::from_static("/team/ds/v1/subscriptions"));
         assert_eq!(target, Some(Uri::from_static("/v1/subscriptions")));
-        assert_eq!(url.own_target(&Uri::from_static("/v1/stream/a")), None);
+        assert_eq!(url.local_target(&Uri::from_static("/v1/stream/a")), None);
         let bare = PublicUrl::parse("http://example.org").unwrap();
         assert_eq!(bare.url_of("/v1/stream/a"), "http://example.org/v1/stream/a");
-        assert_eq!(bare.own_target(&Uri::from_static("/v1/stream/a")), None);
+        assert_eq!(bare.local_target(&Uri::from_static("/v1/stream/a")), None);
     }
 
     #[test]
-    fn only_an_address_is_one() {
+    fn parse_rejects_invalid_urls() {
         for text in [
             "",
             "/",

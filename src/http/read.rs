@@ -18,7 +18,7 @@ use crate::limits::TAIL_ATTEMPTS;
 use crate::live::{long_poll, sse};
 use crate::problem::{Code, Problem};
 use crate::request::Query;
-use crate::tail::{self, Counted, Tail};
+use crate::tail::{self, Tail, TailEnd};
 use crate::{conditions, message_boundary, request, response};
 
 /// The `offset` that stands for the stream's snapshot.
@@ -49,17 +49,17 @@ pub(crate) struct ReadRequest {
     pub(crate) consistency: Consistency,
     /// The cursor that the client echoes. Live modes only.
     pub(crate) cursor: Option<u64>,
-    /// After how much silence an SSE client wants an event.
+    /// How long an SSE response may be idle before the client wants a heartbeat event.
     pub(crate) heartbeat: Option<Duration>,
     /// The incarnation that the client requires.
     pub(crate) incarnation: Option<Incarnation>,
 }
 
-/// A request's first read. Only `tail=N` counts.
-pub(crate) type First = (Described<ReadResult>, Option<Counted>);
+/// A request's first read and, with `tail=N`, where the requested messages end.
+pub(crate) type FirstRead = (Described<ReadResult>, Option<TailEnd>);
 
 impl ReadRequest {
-    /// Tells where the messages of `tail=N` begin, which is the `before` of the previous page.
+    /// Reports where the messages of `tail=N` begin, which is the `before` of the previous page.
     pub(crate) fn set_start(&self, headers: &mut HeaderMap, start: Offset) {
         if self.tail.is_some() {
             response::set(headers, headers::STREAM_START_OFFSET, &start);
@@ -67,13 +67,13 @@ impl ReadRequest {
     }
 
     /// Executes the request's first read, which renews the stream's TTL, and checks the precondition.
-    pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<First, Problem> {
-        let first = self.find_and_read(app, max_bytes.min(self.max_bytes)).await?;
-        app.read_cache.make_room(first.0.stored_bytes()).await;
-        Ok(first)
+    pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<FirstRead, Problem> {
+        let (first, tail_end) = self.find_and_read(app, max_bytes.min(self.max_bytes)).await?;
+        app.read_cache.make_room(first.stored_bytes()).await;
+        Ok((first, tail_end))
     }
 
-    async fn find_and_read(&self, app: &App, max_bytes: u64) -> Result<First, Problem> {
+    async fn find_and_read(&self, app: &App, max_bytes: u64) -> Result<FirstRead, Problem> {
         if self.from_snapshot {
             return Ok((Box::pin(self.read_from_snapshot(app, max_bytes)).await?, None));
         }
@@ -87,23 +87,17 @@ impl ReadRequest {
     async fn read_from_snapshot(&self, app: &App, max_bytes: u64) -> Result<Described<ReadResult>, Problem> {
         for _ in 0..TAIL_ATTEMPTS {
             let end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
-            match self
-                .checked_read(app, end.snapshot.map_or(ReadFrom::Start, ReadFrom::At), max_bytes)
-                .await
-            {
-                Ok(mut first)
-                    if first.incarnation == end.incarnation && (end.snapshot.is_some() || first.snapshot.is_none()) =>
-                {
-                    first.snapshot = end.snapshot;
-                    return Ok(first);
-                }
-                // The stream has changed in between.
-                Ok(_) => {}
-                Err(problem)
-                    if [Code::OffsetTrimmed, Code::OffsetBeyondTail, Code::InvalidOffset]
-                        .map(|code| problem.is(code))
-                        .contains(&true) => {}
+            let from = end.snapshot.map_or(ReadFrom::Start, ReadFrom::At);
+            let mut first = match self.checked_read(app, from, max_bytes).await {
+                Ok(first) => first,
+                Err(problem) if is_offset_error(&problem) => continue,
                 Err(problem) => return Err(problem),
+            };
+            // Retry if the stream was recreated between the two reads, or got its first snapshot.
+            let has_new_snapshot = end.snapshot.is_none() && first.snapshot.is_some();
+            if first.incarnation == end.incarnation && !has_new_snapshot {
+                first.snapshot = end.snapshot;
+                return Ok(first);
             }
         }
         Err(Fault::Unavailable("the stream is trimmed faster than its snapshot can be read").into())
@@ -129,7 +123,7 @@ impl ReadRequest {
             read.consistency = Consistency::Linearizable;
             result = Box::pin(message_boundary::read(app, &self.name, read)).await;
         }
-        let found = match &result {
+        let actual = match &result {
             Ok(result) => result.incarnation,
             // An offset of another incarnation need not exist in this one.
             Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid | ReadError::OffsetTrimmed(_)) => {
@@ -138,9 +132,14 @@ impl ReadRequest {
             }
             Err(_) => return Ok(result?),
         };
-        conditions::check_incarnation(self.incarnation, found)?;
+        conditions::check_incarnation(self.incarnation, actual)?;
         Ok(result?)
     }
+}
+
+/// Whether a read failed because its offset is not, or no longer, valid in the stream.
+fn is_offset_error(problem: &Problem) -> bool {
+    problem.is(Code::OffsetTrimmed) || problem.is(Code::OffsetBeyondTail) || problem.is(Code::InvalidOffset)
 }
 
 /// Whether the result of an eventual read may come from a replica that does not have this incarnation yet. An error does not
@@ -157,12 +156,12 @@ pub(crate) async fn handle(app: Shared, request: Request) -> Result<Response, Pr
     let (parts, _) = request.into_parts();
     let (mode, request) = parse(&parts)?;
     let name = request.name.clone();
-    match mode {
+    let result = match mode {
         Mode::CatchUp => catch_up::handle(&app, &request, &parts).await,
         Mode::LongPoll => long_poll::handle(&app, &request, &parts).await,
         Mode::Sse => sse::handle(app, request, parts.extensions).await,
-    }
-    .map_err(|problem| problem.about(&name))
+    };
+    result.map_err(|problem| problem.about(&name))
 }
 
 fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
@@ -186,10 +185,10 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
             "set offset to -1, now, snapshot, or an offset that this server returned",
         ));
     }
-    let from = offset
-        .filter(|offset| *offset != SNAPSHOT)
-        .map_or(Ok(ReadFrom::Start), ReadFrom::parse)
-        .map_err(|error| Problem::of(Code::InvalidOffset, &error))?;
+    let from = match offset {
+        None | Some(SNAPSHOT) => ReadFrom::Start,
+        Some(text) => ReadFrom::parse(text).map_err(|error| Problem::of(Code::InvalidOffset, &error))?,
+    };
     let last_event = match mode {
         Mode::Sse => last_event(&parts.headers)?,
         Mode::CatchUp | Mode::LongPoll => None,
@@ -225,16 +224,17 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         tail,
         from_snapshot,
         heartbeat: positive(&query, "heartbeat")?.map(Duration::from_secs),
-        max_bytes: positive(&query, "max_bytes")?
-            .filter(|_| mode != Mode::Sse)
-            .unwrap_or(u64::MAX),
+        max_bytes: match positive(&query, "max_bytes")? {
+            Some(max_bytes) if mode != Mode::Sse => max_bytes,
+            _ => u64::MAX,
+        },
         range,
         resumes: last_event.is_some(),
         consistency: request::consistency(&parts.headers, &query)?,
-        cursor: query
-            .one("cursor")?
-            .and_then(cursor::parse)
-            .filter(|_| mode != Mode::CatchUp),
+        cursor: match query.one("cursor")? {
+            Some(text) if mode != Mode::CatchUp => cursor::parse(text),
+            _ => None,
+        },
         incarnation: conditions::incarnation(&parts.headers)?,
     };
     Ok((mode, request))

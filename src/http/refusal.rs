@@ -12,9 +12,9 @@ use crate::body::BodyError;
 use crate::budget::OverBudget;
 use crate::problem::{Code, Problem, Subject};
 
-const NOT_THERE: &str = "was never created, was deleted, or has expired";
-const KEPT_FOR_FORKS: &str = "is kept only for its forks";
-const AS_LONG_AS_CAN_BE: &str = "has no room for this append";
+const NOT_FOUND_DETAIL: &str = "was never created, was deleted, or has expired";
+const GONE_DETAIL: &str = "is kept only for its forks";
+const FULL_DETAIL: &str = "has no room for this append";
 
 /// A problem whose detail is about the request's own stream.
 fn stream(code: Code, detail: impl Into<std::borrow::Cow<'static, str>>) -> Problem {
@@ -45,10 +45,10 @@ impl From<BodyError> for Problem {
     fn from(error: BodyError) -> Self {
         match error {
             BodyError::TooLarge { .. } => Self::of(Code::BodyTooLarge, &error),
-            BodyError::HeldBack => Self::of(Code::ExpectationFailed, &error),
+            BodyError::ContinueUnsupported => Self::of(Code::ExpectationFailed, &error),
             BodyError::TimedOut { .. } => Self::of(Code::BodyTimeout, &error),
             BodyError::Incomplete => Self::of(Code::BodyIncomplete, &error),
-            BodyError::Late => Self::of(Code::Unavailable, &error).retry_later(),
+            BodyError::ShuttingDown => Self::of(Code::Unavailable, &error).retry_later(),
             BodyError::OverBudget => Self::of(Code::Overloaded, &error).retry_later(),
         }
     }
@@ -132,10 +132,10 @@ impl From<CreateError> for Problem {
         match error {
             CreateError::ConfigMismatch(what) => stream(Code::StreamExists, format!("has a different {what}")),
             CreateError::NameHeld => stream(Code::NameHeld, "can be created again once its forks are deleted"),
-            CreateError::SourceNotFound => source(Code::ForkSourceNotFound, NOT_THERE),
-            CreateError::SourceGone => source(Code::ForkSourceGone, KEPT_FOR_FORKS),
-            CreateError::SourceTypeMismatch(own) => {
-                Self::new(Code::ForkContentTypeMismatch, format!("has '{own}'")).of_subject(Subject::Source)
+            CreateError::SourceNotFound => source(Code::ForkSourceNotFound, NOT_FOUND_DETAIL),
+            CreateError::SourceGone => source(Code::ForkSourceGone, GONE_DETAIL),
+            CreateError::SourceTypeMismatch(actual) => {
+                Self::new(Code::ForkContentTypeMismatch, format!("has '{actual}'")).of_subject(Subject::Source)
             }
             CreateError::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before that offset"),
             CreateError::ForkOffsetTrimmed(earliest) => trimmed(earliest).of_subject(Subject::Source),
@@ -146,7 +146,7 @@ impl From<CreateError> for Problem {
                 source(Code::ForkSubOffsetOvershoot, "has less data than that after the offset")
             }
             CreateError::ForkTooDeep => source(Code::ForkTooDeep, "is at the maximum fork depth"),
-            CreateError::TooLong => stream(Code::StreamFull, AS_LONG_AS_CAN_BE),
+            CreateError::TooLong => stream(Code::StreamFull, FULL_DETAIL),
             CreateError::Elsewhere => UNROUTED.into(),
             CreateError::Fault(fault) => fault.into(),
         }
@@ -156,13 +156,13 @@ impl From<CreateError> for Problem {
 impl From<AppendError> for Problem {
     fn from(error: AppendError) -> Self {
         match error {
-            AppendError::NotFound => stream(Code::StreamNotFound, NOT_THERE),
-            AppendError::Gone => stream(Code::StreamGone, KEPT_FOR_FORKS),
+            AppendError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            AppendError::Gone => stream(Code::StreamGone, GONE_DETAIL),
             AppendError::Closed { next_offset } => stream(Code::StreamClosed, format!("ends at {next_offset}"))
                 .with_text(headers::STREAM_CLOSED, &"true")
                 .with_text(headers::STREAM_NEXT_OFFSET, &next_offset),
-            AppendError::ContentTypeMismatch(own) => stream(Code::ContentTypeMismatch, format!("has '{own}'")),
-            // The official clients' test suite tells this conflict from others by the word "sequence".
+            AppendError::ContentTypeMismatch(actual) => stream(Code::ContentTypeMismatch, format!("has '{actual}'")),
+            // The official clients' test suite distinguishes this conflict from others by the word "sequence".
             AppendError::StreamSeqRegression => stream(
                 Code::StreamSeqRegression,
                 "has an append with this sequence value or a greater one",
@@ -179,7 +179,7 @@ impl From<AppendError> for Problem {
             .with_text(headers::PRODUCER_EXPECTED_SEQ, &expected)
             .with_text(headers::PRODUCER_RECEIVED_SEQ, &received),
             AppendError::EpochMustStartAtZero => stream(Code::ProducerEpochStart, "has no append in this epoch yet"),
-            AppendError::TooLong => stream(Code::StreamFull, AS_LONG_AS_CAN_BE),
+            AppendError::TooLong => stream(Code::StreamFull, FULL_DETAIL),
             AppendError::Fault(fault) => fault.into(),
         }
     }
@@ -197,7 +197,7 @@ impl<E: Into<Self>> From<WriteError<E>> for Problem {
 impl From<Unmet> for Problem {
     fn from(unmet: Unmet) -> Self {
         match unmet {
-            Unmet::Incarnation(None) => stream(Code::IncarnationMismatch, NOT_THERE),
+            Unmet::Incarnation(None) => stream(Code::IncarnationMismatch, NOT_FOUND_DETAIL),
             Unmet::Incarnation(Some(current)) => stream(
                 Code::IncarnationMismatch,
                 "was re-created or restored: discard its offsets and read it again",
@@ -214,8 +214,8 @@ impl From<Unmet> for Problem {
 impl From<DeleteError> for Problem {
     fn from(error: DeleteError) -> Self {
         match error {
-            DeleteError::NotFound => stream(Code::StreamNotFound, NOT_THERE),
-            DeleteError::Gone => stream(Code::StreamGone, KEPT_FOR_FORKS),
+            DeleteError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            DeleteError::Gone => stream(Code::StreamGone, GONE_DETAIL),
             DeleteError::Fault(fault) => fault.into(),
         }
     }
@@ -236,8 +236,8 @@ impl From<TrimError> for Problem {
 impl From<HeadError> for Problem {
     fn from(error: HeadError) -> Self {
         match error {
-            HeadError::NotFound => stream(Code::StreamNotFound, NOT_THERE),
-            HeadError::Gone => stream(Code::StreamGone, KEPT_FOR_FORKS),
+            HeadError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            HeadError::Gone => stream(Code::StreamGone, GONE_DETAIL),
             HeadError::Fault(fault) => fault.into(),
         }
     }
@@ -246,8 +246,8 @@ impl From<HeadError> for Problem {
 impl From<ReadError> for Problem {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::NotFound => stream(Code::StreamNotFound, NOT_THERE),
-            ReadError::Gone => stream(Code::StreamGone, KEPT_FOR_FORKS),
+            ReadError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
+            ReadError::Gone => stream(Code::StreamGone, GONE_DETAIL),
             ReadError::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before that offset"),
             ReadError::OffsetInvalid => stream(Code::InvalidOffset, "has no message that begins at that offset"),
             ReadError::OffsetTrimmed(earliest) => trimmed(earliest),

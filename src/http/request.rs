@@ -19,7 +19,7 @@ pub(crate) fn stream_name(uri: &Uri) -> Result<StreamName, Problem> {
     Ok(StreamName::from_url_path(raw)?)
 }
 
-/// A request's headers, for many lookups. Most names are absent, and a filter tells that without hashing them.
+/// A request's headers, for many lookups. Most names are absent, and a bit filter rules them out without hashing.
 #[derive(Clone, Copy)]
 pub(crate) struct Fields<'a> {
     headers: &'a HeaderMap,
@@ -50,8 +50,8 @@ impl<'a> Fields<'a> {
     }
 
     fn find(self, name: &str) -> Option<ValueIter<'a, HeaderValue>> {
-        let found = self.headers.keys().find(|key| key.as_str() == name)?;
-        Some(self.headers.get_all(found).into_iter())
+        let header_name = self.headers.keys().find(|key| key.as_str() == name)?;
+        Some(self.headers.get_all(header_name).into_iter())
     }
 }
 
@@ -107,15 +107,15 @@ pub(crate) fn is_snapshot(headers: Fields<'_>) -> Result<bool, Problem> {
     }
 }
 
-/// Refuses that mark on a create or a trim.
+/// Refuses `Weir-Snapshot: true` on a create or a trim.
 pub(crate) fn refuse_snapshot(headers: Fields<'_>) -> Result<(), Problem> {
-    match is_snapshot(headers)? {
-        true => Err(Problem::new(
+    if is_snapshot(headers)? {
+        return Err(Problem::new(
             Code::InvalidHeader,
             "only an append can have Weir-Snapshot",
-        )),
-        false => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 /// Refuses bodies with a content coding: they would be stored as they are, and readers could not decode them.

@@ -58,14 +58,7 @@ impl Operation {
             (&Method::GET, true) => Self::of_read(request.uri().query().unwrap_or_default()),
             (&Method::HEAD, true) => Self::Head,
             (&Method::PUT, true) => Self::Create,
-            (&Method::POST, true)
-                if request
-                    .headers()
-                    .keys()
-                    .any(|name| name.as_str() == headers::WEIR_TRIM_BEFORE) =>
-            {
-                Self::Trim
-            }
+            (&Method::POST, true) if has_trim_header(request) => Self::Trim,
             (&Method::POST, true) => Self::Append,
             (&Method::DELETE, true) => Self::Delete,
             (&Method::GET, false) if matches!(path, "/v1/streams" | "/v1/subscriptions") => Self::List,
@@ -97,6 +90,13 @@ impl Operation {
             Self::Other => "other",
         }
     }
+}
+
+fn has_trim_header(request: &Request) -> bool {
+    request
+        .headers()
+        .keys()
+        .any(|name| name.as_str() == headers::WEIR_TRIM_BEFORE)
 }
 
 /// The statuses of responses, in ascending order. Any other status is counted as well, by a lookup.
@@ -139,7 +139,7 @@ pub(crate) struct PendingRequest<'a> {
 
 impl PendingRequest<'_> {
     /// Records the response.
-    pub(crate) fn answered(mut self, status: StatusCode) {
+    pub(crate) fn finish(mut self, status: StatusCode) {
         self.status = status.as_u16();
     }
 }
@@ -171,7 +171,7 @@ mod tests {
     use crate::problem::Code;
 
     #[test]
-    fn the_statuses_are_in_order_and_hold_every_problem() {
+    fn statuses_are_sorted_and_cover_all_problems() {
         assert!(STATUSES.is_sorted());
         for code in Code::ALL {
             let status = code.row().0.as_u16();

@@ -34,7 +34,7 @@ pub(crate) fn empty(status: StatusCode) -> Response {
     reusing(status, HeaderMap::new())
 }
 
-/// The same in the memory of a request's headers. hyper parses the next request into it again, so neither allocates.
+/// A response without a body that reuses a request's header map. hyper parses the next request into it, so neither allocates.
 pub(crate) fn reusing(status: StatusCode, mut headers: HeaderMap) -> Response {
     headers.clear();
     headers.reserve(HEADERS);
@@ -64,7 +64,9 @@ fn insert(headers: &mut HeaderMap, name: HeaderName, value: &impl Display) {
             *texts = BytesMut::with_capacity(TEXT_BLOCK_BYTES);
         }
         let written = write!(texts, "{value}");
-        written.ok().and(Some(texts.split().freeze()))
+        // Split off even after an error, so that a partial text does not precede the next value.
+        let text = texts.split().freeze();
+        written.is_ok().then_some(text)
     });
     if let Some(value) = text.and_then(|text| HeaderValue::from_maybe_shared(text).ok()) {
         headers.insert(name, value);
@@ -72,8 +74,8 @@ fn insert(headers: &mut HeaderMap, name: HeaderName, value: &impl Display) {
 }
 
 /// Sets a header to `true`, or omits it: the protocol has no `false`.
-pub(crate) fn set_true(headers: &mut HeaderMap, name: &'static str, holds: bool) {
-    if holds {
+pub(crate) fn set_true(headers: &mut HeaderMap, name: &'static str, value: bool) {
+    if value {
         headers.insert(HeaderName::from_static(name), TRUE);
     }
 }
@@ -119,7 +121,9 @@ pub(crate) fn vary(headers: &mut HeaderMap, name: &'static str) {
             let names = format!("{names}, {name}");
             set(headers, "vary", &names);
         }
-        None => drop(headers.insert(VARY, HeaderValue::from_static(name))),
+        None => {
+            headers.insert(VARY, HeaderValue::from_static(name));
+        }
     }
 }
 
@@ -130,8 +134,8 @@ pub(crate) fn position(headers: &mut HeaderMap, next_offset: Offset, at_tail: bo
     set_true(headers, headers::STREAM_CLOSED, at_end);
 }
 
-/// 204 for a client that has everything, for now or for ever.
-pub(crate) fn nothing(incarnation: Incarnation, tail: Offset, closed: bool) -> Response {
+/// 204 for a client that is at the tail of an open or closed stream.
+pub(crate) fn no_content(incarnation: Incarnation, tail: Offset, closed: bool) -> Response {
     let mut response = empty(StatusCode::NO_CONTENT);
     let headers = response.headers_mut();
     no_store(headers);
@@ -168,7 +172,7 @@ pub(crate) fn data(
             ""
         };
         set(headers, "etag", &format_args!("{weak}{etag}"));
-        if is_known(request, etag) {
+        if matches_if_none_match(request, etag) {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
             return response;
         }
@@ -178,7 +182,7 @@ pub(crate) fn data(
     response
 }
 
-fn is_known(request: &HeaderMap, etag: ETag) -> bool {
+fn matches_if_none_match(request: &HeaderMap, etag: ETag) -> bool {
     request
         .get_all(IF_NONE_MATCH)
         .iter()

@@ -17,26 +17,28 @@ pub(crate) fn parse(headers: Fields<'_>) -> Result<Retention, Problem> {
 /// Refuses a POST that names limits which the stream does not have, as its sender expects them to apply. It may repeat
 /// the stream's own: the official clients send the headers of a create with every later request.
 pub(crate) async fn refuse_change(app: &App, name: &StreamName, headers: Fields<'_>) -> Result<(), Problem> {
-    let named = parse(headers)?;
-    if named.bytes.is_none() && named.seconds.is_none() {
+    let requested = parse(headers)?;
+    if requested.bytes.is_none() && requested.seconds.is_none() {
         return Ok(());
     }
     // Boxed, so that it does not enlarge the future of every append.
-    Box::pin(confirm(app, name, named)).await
+    Box::pin(require_limits(app, name, requested)).await
 }
 
-async fn confirm(app: &App, name: &StreamName, named: Retention) -> Result<(), Problem> {
-    let holds = |own: Retention| named.bytes.or(own.bytes) == own.bytes && named.seconds.or(own.seconds) == own.seconds;
+/// Whether the stream has each of the limits that the request names.
+fn has_limits(actual: Retention, requested: Retention) -> bool {
+    let has_bytes = requested.bytes.is_none() || requested.bytes == actual.bytes;
+    let has_seconds = requested.seconds.is_none() || requested.seconds == actual.seconds;
+    has_bytes && has_seconds
+}
+
+async fn require_limits(app: &App, name: &StreamName, requested: Retention) -> Result<(), Problem> {
     let local = app.streams.head_windowed(name, Consistency::Eventual).await;
-    if local.is_ok_and(|stream| holds(stream.window.retention))
-        || holds(
-            app.streams
-                .head_windowed(name, Consistency::Linearizable)
-                .await?
-                .window
-                .retention,
-        )
-    {
+    if local.is_ok_and(|stream| has_limits(stream.window.retention, requested)) {
+        return Ok(());
+    }
+    let stream = app.streams.head_windowed(name, Consistency::Linearizable).await?;
+    if has_limits(stream.window.retention, requested) {
         return Ok(());
     }
     Err(Problem::new(

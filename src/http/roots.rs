@@ -11,17 +11,17 @@ use weir_subscription::Root;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Roots(Vec<StreamName>);
 
-/// Why a list is no [`Roots`].
+/// Why a list of [`Roots`] is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RootsError {
-    /// A root is no stream's name.
+    /// A root is not a valid stream name.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// It has a segment that would hardly do what was meant.
+    /// A root has a segment that is most likely a mistake.
     #[error("a star must be a whole segment, and no segment can be {RESERVED_SEGMENT} or a placeholder")]
     Segment,
-    /// A stream could lie below two.
+    /// A stream could lie below two roots.
     #[error("one root lies below another")]
     Nested,
 }
@@ -30,7 +30,19 @@ fn segments(path: &StreamName) -> impl Iterator<Item = &str> {
     path.as_str().split('/')
 }
 
-/// Separated by commas.
+/// Whether a segment is reserved, or contains a placeholder or a star that is not the whole segment.
+fn is_invalid_segment(segment: &str) -> bool {
+    segment == RESERVED_SEGMENT || (segment != "*" && segment.contains(['*', '{']))
+}
+
+/// Whether a path that matches `inner` can lie below one that matches `outer`.
+fn is_below(inner: &StreamName, outer: &StreamName) -> bool {
+    let mut pairs = segments(inner).zip(segments(outer));
+    let prefixes_match = pairs.all(|(left, right)| left == right || left == "*" || right == "*");
+    prefixes_match && segments(inner).count() > segments(outer).count()
+}
+
+/// Parses roots that are separated by commas.
 impl FromStr for Roots {
     type Err = RootsError;
 
@@ -39,12 +51,7 @@ impl FromStr for Roots {
         let roots: Vec<_> = items
             .map(|item| StreamName::new(item.trim_matches('/')))
             .collect::<Result<_, _>>()?;
-        let is_odd = |segment: &str| segment == RESERVED_SEGMENT || (segment != "*" && segment.contains(['*', '{']));
-        let is_below = |one: &StreamName, other: &StreamName| {
-            let may_be_equal = |(left, right): (&str, &str)| left == right || left == "*" || right == "*";
-            segments(one).count() > segments(other).count() && segments(one).zip(segments(other)).all(may_be_equal)
-        };
-        if roots.iter().flat_map(segments).any(is_odd) {
+        if roots.iter().flat_map(segments).any(is_invalid_segment) {
             Err(RootsError::Segment)
         } else if roots.iter().any(|one| roots.iter().any(|other| is_below(one, other))) {
             Err(RootsError::Nested)
@@ -59,16 +66,21 @@ impl Roots {
     pub(crate) fn of(&self, name: &str) -> Option<Root> {
         self.0.iter().find_map(|root| {
             let (end, _) = name.match_indices('/').nth(segments(root).count() - 1)?;
-            let fits = segments(root)
+            let is_match = segments(root)
                 .zip(name.split('/'))
-                .all(|(wanted, found)| wanted == "*" || wanted == found);
-            fits.then(|| StreamName::new(&name[..end]).ok().map(Root::from))?
+                .all(|(pattern, segment)| pattern == "*" || pattern == segment);
+            if !is_match {
+                return None;
+            }
+            StreamName::new(&name[..end]).ok().map(Root::from)
         })
     }
 
     /// Splits a percent-encoded path below the stream root into a root and a control path, if it is one.
     pub(crate) fn control_path<'a>(&self, path: &'a str) -> Option<(Root, &'a str)> {
-        self.0.first()?;
+        if self.0.is_empty() {
+            return None;
+        }
         let (at, _) = path
             .match_indices('/')
             .find(|(at, _)| crate::reserved::has(&path[at + 1..]))?;
@@ -83,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_lies_below_at_most_one_root() {
+    fn stream_lies_below_at_most_one_root() {
         let roots: Roots = "acme, /teams/*/".parse().unwrap();
         let root = |name| roots.of(name).map(|root| root.path().to_string());
         assert_eq!(root("acme/x/y").unwrap(), "acme");

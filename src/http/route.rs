@@ -38,12 +38,12 @@ pub(crate) enum Route {
 /// What a control path names. Ids and names are still percent-encoded.
 pub(crate) enum Resource {
     Keys,
-    /// All subscriptions, page by page. The protocol has no such thing: it is for operators.
+    /// All subscriptions, page by page. This is Weir's own extension, for operators.
     List,
     Subscription(String),
-    /// Weir's own extension, too.
+    /// Changes a subscription. This is Weir's own extension.
     Update(String),
-    /// So is this.
+    /// The last responses of a subscription's webhook receiver. This is Weir's own extension.
     Answers(String),
     Links(String),
     Link(String, String),
@@ -105,7 +105,7 @@ impl Route {
             Self::Control(Ack(id) | Callback(id) | Release(id), root) if method == Method::POST => {
                 Access::Wake(root.as_ref(), id)
             }
-            // With any other method, a worker's paths only answer 405.
+            // With any other method, a worker's paths only return 405.
             Self::Control(Keys | Ack(_) | Callback(_) | Release(_), _) | Self::OpenApi | Self::Welcome => {
                 Access::Public
             }

@@ -1,7 +1,7 @@
 //! Checks the rights of every operation on subscriptions, as `guard` does for streams.
 //!
-//! A subscription's id counts as a path. What a subscription reaches, its owner must be able to reach as well: otherwise
-//! it would tell of streams, or write to them, that the owner's login does not cover.
+//! A subscription's id counts as a path. The owner needs access to every stream that the subscription uses. Otherwise it
+//! would disclose, or write to, streams that the owner's login does not cover.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use weir_subscription::{
 use crate::guard::within;
 use crate::login::Session;
 
-/// The subscriptions as far as a login allows.
+/// The subscriptions, restricted to what a login allows.
 pub(crate) struct SubscriptionGuard {
     pub(crate) subscriptions: Arc<dyn Subscriptions>,
     pub(crate) session: Arc<Session>,
@@ -48,7 +48,7 @@ impl SubscriptionGuard {
     }
 }
 
-/// What is kept of a login. Operators' logins are part of the nodes' configuration, and never revoked.
+/// The owner that a subscription records for a login. Operators' logins are part of the nodes' configuration, and never revoked.
 fn owner(principal: &Principal) -> Option<Owner> {
     match principal {
         Principal::Token(name, _) => Some(Owner {
@@ -78,10 +78,11 @@ impl Subscriptions for SubscriptionGuard {
 
     /// Redirecting wakes takes the same rights as creating the subscription.
     async fn update(&self, id: &str, update: Update) -> Result<Subscription, Refusal> {
-        let known = self.get(id).await?;
-        self.require_reach(id, &known.config)?;
-        let named = known.links.into_iter().filter(|(_, link)| link.explicit);
-        self.require_streams(&named.map(|(stream, _)| stream).collect::<Vec<_>>())?;
+        let current = self.get(id).await?;
+        self.require_reach(id, &current.config)?;
+        let explicit_links = current.links.into_iter().filter(|(_, link)| link.explicit);
+        let streams: Vec<_> = explicit_links.map(|(stream, _)| stream).collect();
+        self.require_streams(&streams)?;
         let login = owner(&self.session.login().principal);
         self.subscriptions.update(id, Update { login, ..update }).await
     }
@@ -91,10 +92,10 @@ impl Subscriptions for SubscriptionGuard {
         self.subscriptions.delete(id).await
     }
 
-    async fn link(&self, id: &str, named: StreamPositions) -> Result<(), Refusal> {
+    async fn link(&self, id: &str, positions: StreamPositions) -> Result<(), Refusal> {
         self.require(id)?;
-        self.require_streams(&named.streams)?;
-        self.subscriptions.link(id, named).await
+        self.require_streams(&positions.streams)?;
+        self.subscriptions.link(id, positions).await
     }
 
     async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal> {
@@ -119,15 +120,17 @@ impl Subscriptions for SubscriptionGuard {
         &self,
         id: &str,
         token: &str,
-        said: Acknowledgement,
+        acknowledgement: Acknowledgement,
         is_callback: bool,
     ) -> Result<bool, Refusal> {
-        self.subscriptions.acknowledge(id, token, said, is_callback).await
+        self.subscriptions
+            .acknowledge(id, token, acknowledgement, is_callback)
+            .await
     }
 
     /// The wake's token is the login.
-    async fn release(&self, id: &str, token: &str, said: Acknowledgement) -> Result<(), Refusal> {
-        self.subscriptions.release(id, token, said).await
+    async fn release(&self, id: &str, token: &str, acknowledgement: Acknowledgement) -> Result<(), Refusal> {
+        self.subscriptions.release(id, token, acknowledgement).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {
@@ -154,17 +157,17 @@ impl Subscriptions for SubscriptionGuard {
             let Some(part) = within(&request, &range, left.max(1)) else {
                 continue;
             };
-            let found = self
+            let mut listed = self
                 .subscriptions
-                .list_with(&part.prefix, part.after.as_deref(), part.limit, options);
-            let mut found = found.await?;
+                .list_with(&part.prefix, part.after.as_deref(), part.limit, options)
+                .await?;
             if let Range::Name(name) = &range {
-                found.subscriptions.retain(|subscription| subscription.id == *name);
-                found.more = false;
+                listed.subscriptions.retain(|subscription| subscription.id == *name);
+                listed.more = false;
             }
-            page.more = found.more || (left == 0 && !found.subscriptions.is_empty());
+            page.more = listed.more || (left == 0 && !listed.subscriptions.is_empty());
             if left > 0 {
-                page.subscriptions.extend(found.subscriptions);
+                page.subscriptions.extend(listed.subscriptions);
             }
             if page.more {
                 break;
@@ -186,7 +189,7 @@ impl Subscriptions for SubscriptionGuard {
         self.subscriptions.answers(id).await
     }
 
-    /// They are public.
+    /// The keys are public.
     async fn keys(&self) -> Result<Vec<Value>, Refusal> {
         self.subscriptions.keys().await
     }

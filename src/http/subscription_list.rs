@@ -22,7 +22,7 @@ pub async fn page(subscriptions: &dyn Subscriptions, uri: &Uri) -> Result<Value,
     page_below(subscriptions, None, uri).await
 }
 
-/// The same for the clients of a root. The top level lists the subscriptions of all roots too.
+/// The requested page of the subscriptions below `root`. The top level lists the subscriptions of all roots too.
 pub(crate) async fn page_below(
     subscriptions: &dyn Subscriptions,
     root: Option<&Root>,
@@ -42,10 +42,10 @@ pub(crate) async fn page_below(
     if let Some((root, stream)) = root.zip(options.linked_to.as_mut()) {
         *stream = root.name(stream.as_str())?;
     }
-    let whole = |id: &str| root.map_or_else(|| id.to_owned(), |root| root.id(id));
-    let after = one("after")?.map(whole);
+    let full_id = |id: &str| root.map_or_else(|| id.to_owned(), |root| root.id(id));
+    let after = one("after")?.map(full_id);
     let page = subscriptions
-        .list_with(&whole(prefix), after.as_deref(), limit, &options)
+        .list_with(&full_id(prefix), after.as_deref(), limit, &options)
         .await?;
     let keys = match options.consistency {
         Consistency::Linearizable => subscriptions.keys().await?,
@@ -55,7 +55,7 @@ pub(crate) async fn page_below(
     let described = page
         .subscriptions
         .iter()
-        .map(|each| describe(subscriptions, (root, each), &keys, max_streams));
+        .map(|each| describe(subscriptions, root, each, &keys, max_streams));
     Ok(json!({"subscriptions": described.collect::<Value>(), "more": page.more}))
 }
 
@@ -71,13 +71,18 @@ pub(crate) fn max_streams(uri: &Uri) -> Result<usize, Refusal> {
 /// The JSON of a subscription. The first of `keys` signs its webhooks.
 pub(crate) fn describe(
     subscriptions: &dyn Subscriptions,
-    (root, subscription): (Option<&Root>, &Subscription),
+    root: Option<&Root>,
+    subscription: &Subscription,
     keys: &[Value],
     max_streams: usize,
 ) -> Value {
     let key_id = keys.first().and_then(|key| key["kid"].as_str()).unwrap_or_default();
-    let seen = root.map_or(Cow::Borrowed(subscription), |_| subscription.relative());
-    described_within(&seen, key_id, max_streams, |at| {
+    let visible = if root.is_some() {
+        subscription.relative()
+    } else {
+        Cow::Borrowed(subscription)
+    };
+    described_within(&visible, key_id, max_streams, |at| {
         subscriptions.time_of_day_for(&subscription.id, at)
     })
 }

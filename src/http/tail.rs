@@ -1,7 +1,8 @@
 //! `tail=N`: finds the last messages of a stream, or those before an offset.
 //!
-//! A size limit cuts a response on the side from which the client continues. Without `before`, that is the end: the client reads
-//! on from `Stream-Next-Offset`. With `before`, it is the beginning: the client pages backwards from `Stream-Start-Offset`.
+//! A size limit cuts a response on the side from which the client continues. Without `before`, that is the end: the client
+//! continues from `Stream-Next-Offset`. With `before`, it is the beginning: the client pages backwards from
+//! `Stream-Start-Offset`.
 
 use weir_protocol::{Consistency, Described, Fault, Offset, Read, ReadError, ReadFrom, ReadResult};
 
@@ -9,7 +10,7 @@ use crate::app::App;
 use crate::catch_up::{History, Limits};
 use crate::limits::TAIL_ATTEMPTS;
 use crate::problem::Problem;
-use crate::read::{First, ReadRequest};
+use crate::read::{FirstRead, ReadRequest};
 
 /// The parameters `tail` and `before`.
 #[derive(Debug, Clone, Copy)]
@@ -22,7 +23,7 @@ pub(crate) struct Tail {
 /// Where the messages end, and what followed them when they were counted. Later appends would make a response longer than
 /// requested.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Counted {
+pub(crate) struct TailEnd {
     pub(crate) end: Offset,
     pub(crate) at_tail: bool,
     pub(crate) closed: bool,
@@ -31,11 +32,11 @@ pub(crate) struct Counted {
 }
 
 /// Counts the messages, and reads up to `chunk_bytes` of them.
-pub(crate) async fn read(app: &App, request: &ReadRequest, tail: Tail, chunk_bytes: u64) -> Result<First, Problem> {
+pub(crate) async fn read(app: &App, request: &ReadRequest, tail: Tail, chunk_bytes: u64) -> Result<FirstRead, Problem> {
     for _ in 0..TAIL_ATTEMPTS {
         let end = find_end(app, request, tail).await?;
         match read_before(app, request, tail, end, chunk_bytes).await {
-            // A trim has overtaken the count, and may have left some of the messages.
+            // A concurrent trim removed counted messages. Others may remain, so count again.
             Err(ReadError::OffsetTrimmed(_)) => {}
             Err(ReadError::OffsetInvalid) => {
                 return Err(Fault::Unavailable("a node with this stream is too old to support tail").into());
@@ -75,7 +76,7 @@ async fn read_before(
     tail: Tail,
     mut end: Described<ReadResult>,
     chunk_bytes: u64,
-) -> Result<First, ReadError> {
+) -> Result<FirstRead, ReadError> {
     let history = History {
         app,
         name: &request.name,
@@ -95,7 +96,7 @@ async fn read_before(
     } else {
         history.rewind(end.next_offset, tail.messages, earliest).await?
     };
-    let counted = Counted {
+    let tail_end = TailEnd {
         end: end.next_offset,
         at_tail: end.at_tail,
         closed: end.closed,
@@ -103,12 +104,12 @@ async fn read_before(
     };
     let bytes = end.next_offset.position() - start.position();
     if bytes == 0 {
-        return Ok((end, Some(counted)));
+        return Ok((end, Some(tail_end)));
     }
     let mut first = history.read(start.position(), chunk_bytes.min(bytes)).await?;
     first.at_tail = end.at_tail && first.next_offset == end.next_offset;
     first.closed = end.closed;
-    Ok((end.with(first), Some(counted)))
+    Ok((end.with(first), Some(tail_end)))
 }
 
 /// The beginning of as many of the last `messages` before `end` as fit into one response, and of at least one.

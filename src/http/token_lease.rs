@@ -1,7 +1,7 @@
 //! Bounds how stale a node's copy of the simple tokens may be.
 //!
 //! A node that is paused or cut off misses revocations. So it honours simple tokens, and their links, only for a short time
-//! after the cluster last confirmed its copy. The lease is no part of the policy, as each change of that wakes all live reads.
+//! after the cluster last confirmed its copy. The lease is not part of the policy, as each policy change wakes all live reads.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -48,7 +48,10 @@ impl TokenLease {
         // Boxed, so that the rare wait does not enlarge the future of every request.
         let renewed = Box::pin(timeout(RENEWAL_TIMEOUT, periods.wait_for(holds))).await;
         let reason = "this node cannot reach a majority, so it cannot tell whether the token was revoked";
-        renewed.map(drop).map_err(|_| Fault::Unavailable(reason))
+        if renewed.is_err() {
+            return Err(Fault::Unavailable(reason));
+        }
+        Ok(())
     }
 
     /// Whether the lease has held without a gap since `start`.

@@ -1,4 +1,5 @@
-//! POST with `Weir-Trim-Before`. It is no DELETE with a parameter, because a server that ignored that would delete the stream.
+//! POST with `Weir-Trim-Before`. It is not a DELETE with a parameter, because a server that ignored the parameter
+//! would delete the stream.
 
 use axum::response::Response;
 use http::{HeaderMap, StatusCode};
@@ -10,7 +11,7 @@ use crate::problem::{Code, Problem};
 use crate::{admission, conditions, request, response, retention};
 
 /// Headers that only an append or a close honours.
-const OF_APPENDS: [&str; 4] = [
+const APPEND_HEADERS: [&str; 4] = [
     headers::STREAM_SEQ,
     headers::PRODUCER_ID,
     headers::PRODUCER_EPOCH,
@@ -29,8 +30,13 @@ pub(crate) async fn handle(
         .map_err(|error| Problem::new(Code::InvalidOffset, format!("Weir-Trim-Before: {error}")))?;
     app.check_delete(name)?;
     retention::refuse_change(app, name, headers.into()).await?;
-    let appends = request::stream_closed(headers) || OF_APPENDS.iter().any(|name| headers.contains_key(*name));
-    if appends || !admission::receive(app, body).await?.0.is_empty() {
+    let has_append_headers =
+        request::stream_closed(headers) || APPEND_HEADERS.iter().any(|name| headers.contains_key(*name));
+    if has_append_headers {
+        return Err(misplaced());
+    }
+    let (bytes, _) = admission::receive(app, body).await?;
+    if !bytes.is_empty() {
         return Err(misplaced());
     }
     let trimmed = app.streams.trim(name, before, precondition).await?;

@@ -1,4 +1,4 @@
-//! Tells a browser at `/` what this server is. Programs get the same response there as on any unknown path.
+//! The welcome page for a browser at `/`. Programs get the same response there as on any unknown path.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};

@@ -17,13 +17,13 @@ use crate::compat::Compat;
 use crate::limits::{CHUNK_RETRY_PAUSE, CHUNK_TIMEOUT};
 
 /// The body of a response that consists of one read.
-pub(crate) fn whole(compat: Compat, result: &ReadResult, permit: ResponsePermit) -> Body {
+pub(crate) fn buffered(compat: Compat, result: &ReadResult, permit: ResponsePermit) -> Body {
     let pieces = pieces(compat, result, permit);
-    chunks::body(if result.content_type.is_json() {
-        json::array(pieces)
+    if result.content_type.is_json() {
+        chunks::body(json::array(pieces))
     } else {
-        pieces
-    })
+        chunks::body(pieces)
+    }
 }
 
 /// The messages of a read, which hold `permit` until they are sent.
@@ -36,7 +36,7 @@ fn pieces(compat: Compat, result: &ReadResult, mut permit: ResponsePermit) -> Ve
     pieces
 }
 
-/// The body of a response that begins with the messages of `first`, and goes on to the boundary `end`.
+/// The body of a response that begins with the messages of `first`, and continues to the boundary `end`.
 pub(super) fn streamed(
     app: &Shared,
     name: &StreamName,
@@ -46,8 +46,13 @@ pub(super) fn streamed(
     end: Offset,
 ) -> Body {
     let is_json = first.content_type.is_json();
-    // A JSON array has two brackets, and lacks the last comma.
-    let length = end.position() - first.start.position() + u64::from(is_json);
+    let mut length = end.position() - first.start.position();
+    let mut outbox = VecDeque::new();
+    if is_json {
+        // A JSON array has two brackets, and lacks the last comma.
+        length += 1;
+        outbox.push_back(Bytes::from_static(b"["));
+    }
     let mut sender = Sender {
         app: Shared::clone(app),
         name: name.clone(),
@@ -55,7 +60,7 @@ pub(super) fn streamed(
         extensions: extensions.clone(),
         position: first.start,
         end,
-        outbox: is_json.then_some(Bytes::from_static(b"[")).into_iter().collect(),
+        outbox,
     };
     sender.queue(first, permit);
     let pieces = stream::try_unfold(sender, |mut sender| async move {
@@ -85,7 +90,7 @@ struct Sender {
 }
 
 impl Sender {
-    /// The next piece. An error aborts the response, so that no client takes a part of it for the whole.
+    /// The next piece. An error aborts the response, so that no client mistakes a partial response for a complete one.
     async fn pull(&mut self) -> Result<Option<Bytes>, ReadError> {
         if self.outbox.is_empty() && self.position < self.end {
             let left = self.end.position() - self.position.position();

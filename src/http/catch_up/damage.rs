@@ -1,7 +1,7 @@
 //! Keeps the intact part of a damaged stream readable.
 //!
-//! A response that meets damage after its headers is aborted, and so would every retry be. So responses from a stream that is
-//! known to be damaged are verified first, and end before the damage. The next one begins there, and reports it.
+//! A response that hits damage after its headers is aborted, and every retry would be too. So responses from a stream that is
+//! known to be damaged are verified first, and end before the damage. The next response begins there, and reports it.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use moka::future::Cache;
 use weir_protocol::{Incarnation, StreamName};
 
 const MAX_STREAMS: u64 = 4096;
-/// The damage may be repaired by then.
+/// How long a stream stays marked. The damage may be repaired by then.
 const RETENTION: Duration = Duration::from_secs(300);
 
-/// The streams in which this node has recently met a range without an intact copy.
+/// The streams in which this node has recently found a range without an intact copy.
 pub(crate) struct DamagedStreams(Cache<(StreamName, Incarnation), ()>);
 
 impl DamagedStreams {

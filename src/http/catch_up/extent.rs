@@ -8,7 +8,7 @@ use crate::compat::Compat;
 use crate::limits::{AUTO_RESPONSE_BYTES, AUTO_RESPONSE_MESSAGES};
 use crate::problem::Problem;
 use crate::read::ReadRequest;
-use crate::tail::Counted;
+use crate::tail::TailEnd;
 
 /// How long a catch-up response may be.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -54,10 +54,10 @@ pub(super) async fn of(
     app: &App,
     request: &ReadRequest,
     first: &ReadResult,
-    last: Option<Counted>,
+    tail_end: Option<TailEnd>,
     chunk_bytes: u64,
 ) -> Result<ReadResult, Problem> {
-    if let Some(page) = last
+    if let Some(page) = tail_end
         && page.is_backwards
     {
         return Ok(ReadResult {
@@ -71,12 +71,13 @@ pub(super) async fn of(
     let stream = head(app, request, first).await?;
     let limits = Limits::of(app, request, &first.content_type);
     let start = first.start.position();
-    let read = first.next_offset.position();
+    let first_end = first.next_offset.position();
     let tail = stream.next_offset.position();
-    let limit = start.saturating_add(limits.max_bytes);
-    let limit = last
-        .map_or(limit, |last| limit.min(last.end.position()))
-        .clamp(read, tail);
+    let mut limit = start.saturating_add(limits.max_bytes);
+    if let Some(tail_end) = tail_end {
+        limit = limit.min(tail_end.end.position());
+    }
+    let limit = limit.clamp(first_end, tail);
     let uncounted = start.saturating_add(limits.uncounted_bytes);
     // The metadata does not count inherited messages.
     let inherits = stream.fork.as_ref().is_some_and(|(_, base)| first.start < *base);
@@ -89,23 +90,25 @@ pub(super) async fn of(
         name: &request.name,
         incarnation: first.incarnation,
     };
-    let counted: u64 = first.runs.iter().map(|run| run.lengths.len() as u64).sum();
+    let first_messages: u64 = first.runs.iter().map(|run| run.lengths.len() as u64).sum();
     let fits = |number: u64, end: u64| {
-        end <= limit && (end <= uncounted || max_messages.is_none_or(|most| counted + number <= most))
+        end <= limit && (end <= uncounted || max_messages.is_none_or(|most| first_messages + number <= most))
     };
     // Only damage shortens a first chunk into which everything fits.
     let is_damaged = tail - start <= chunk_bytes || app.damaged_streams.contains(&request.name, first.incarnation);
+    let is_known_boundary =
+        limit == tail || limit == first_end || tail_end.is_some_and(|tail_end| tail_end.end.position() == limit);
     let end = if max_messages.is_some() || is_damaged {
-        scan_intact(&history, read, tail, fits).await?
-    } else if limit == tail || limit == read || last.is_some_and(|last| last.end.position() == limit) {
+        scan_intact(&history, first_end, tail, fits).await?
+    } else if is_known_boundary {
         limit
     } else {
         match history.round_down(offset(limit), first.next_offset).await {
             // During a rolling upgrade, an older node cannot find boundaries in JSON.
             Err(ReadError::OffsetInvalid | ReadError::Fault(Fault::Damaged { .. })) => {
-                scan_intact(&history, read, tail, fits).await?
+                scan_intact(&history, first_end, tail, fits).await?
             }
-            Err(ReadError::OffsetTrimmed(_)) => read,
+            Err(ReadError::OffsetTrimmed(_)) => first_end,
             boundary => boundary?.position(),
         }
     };
@@ -113,8 +116,10 @@ pub(super) async fn of(
         runs: Vec::new(),
         content_type: stream.content_type,
         next_offset: offset(end),
-        at_tail: last.map_or(end == tail, |last| last.at_tail && end == last.end.position()),
-        closed: last.map_or(stream.closed, |last| last.closed),
+        at_tail: tail_end.map_or(end == tail, |tail_end| {
+            tail_end.at_tail && end == tail_end.end.position()
+        }),
+        closed: tail_end.map_or(stream.closed, |tail_end| tail_end.closed),
         ..*first
     })
 }
@@ -127,13 +132,13 @@ async fn scan_intact(
     fits: impl Fn(u64, u64) -> bool,
 ) -> Result<u64, ReadError> {
     let mut reached = from;
-    let passes = |number, end| {
+    let accepts = |number, end| {
         if fits(number, end) {
             reached = end;
         }
         reached == end
     };
-    match history.scan(from, tail, passes).await {
+    match history.scan(from, tail, accepts).await {
         Ok(_) | Err(ReadError::Fault(Fault::Damaged { .. })) => Ok(reached),
         // The response ends with what was read already, and the next request reports the trim.
         Err(ReadError::OffsetTrimmed(_)) => Ok(from),
@@ -146,15 +151,15 @@ async fn head(app: &App, request: &ReadRequest, first: &ReadResult) -> Result<St
     let is_recent =
         |stream: &StreamMetadata| stream.incarnation == first.incarnation && stream.next_offset > first.next_offset;
     if request.consistency == Consistency::Eventual
-        && let Some(stream) = app
-            .streams
-            .head(&request.name, Consistency::Eventual)
-            .await
-            .ok()
-            .filter(is_recent)
+        && let Ok(stream) = app.streams.head(&request.name, Consistency::Eventual).await
+        && is_recent(&stream)
     {
         return Ok(stream);
     }
     let stream = app.streams.head(&request.name, Consistency::Linearizable).await?;
-    Ok(Some(stream).filter(is_recent).ok_or(RECREATED)?)
+    if is_recent(&stream) {
+        Ok(stream)
+    } else {
+        Err(RECREATED.into())
+    }
 }

@@ -23,7 +23,7 @@ impl History<'_> {
             from: ReadFrom::At(offset(from)),
             max_bytes,
             consistency: Consistency::Eventual,
-            // A long response may outlast the TTL.
+            // A long response may take longer than the TTL.
             renews: true,
         };
         loop {
@@ -45,13 +45,13 @@ impl History<'_> {
         }
     }
 
-    /// Passes messages between two boundaries while `passes` accepts their number, counted from 1, and their end. Returns
-    /// how many it passed, and the position after them.
+    /// Iterates over the messages between two boundaries while `accepts` returns true for their number, counted from 1, and
+    /// their end. Returns how many were accepted, and the position after them.
     pub(super) async fn scan(
         &self,
         from: u64,
         until: u64,
-        mut passes: impl FnMut(u64, u64) -> bool,
+        mut accepts: impl FnMut(u64, u64) -> bool,
     ) -> Result<(u64, u64), ReadError> {
         let mut count = 0;
         let mut position = from;
@@ -60,17 +60,17 @@ impl History<'_> {
             let chunk = self.read(position, permit.bytes()).await?;
             for length in chunk.runs.iter().flat_map(|run| &run.lengths) {
                 let end = position + u64::from(*length);
-                if !passes(count + 1, end) {
+                if !accepts(count + 1, end) {
                     return Ok((count, position));
                 }
-                count = count + 1;
+                count += 1;
                 position = end;
             }
         }
         Ok((count, position))
     }
 
-    /// The first message boundary at or after `position`. The boundary `floor` is the lowest that counts.
+    /// The first message boundary at or after `position`. The result is at least the boundary `floor`.
     async fn round_up(&self, position: u64, floor: Offset) -> Result<u64, ReadError> {
         if position <= floor.position() {
             return Ok(floor.position());
@@ -78,15 +78,15 @@ impl History<'_> {
         Ok(self.read(position - 1, Read::TO_BOUNDARY).await?.next_offset.position())
     }
 
-    /// The first boundary in this range from which its rest is not in the cold tier, if one is known.
+    /// The first boundary in this range after which no byte of the range is in the cold tier, if one is known.
     async fn local_boundary(&self, from: u64, until: u64) -> Option<u64> {
         let range = offset(from)..offset(until);
-        let found = self
+        let boundary = self
             .app
             .streams
             .local_boundary(self.name, self.incarnation, range)
             .await;
-        found.map(|boundary| boundary.position())
+        boundary.map(|boundary| boundary.position())
     }
 
     /// The last message boundary at or before `position`. Reads nothing before the boundary `floor`.
@@ -96,7 +96,8 @@ impl History<'_> {
             return Ok(position);
         }
         let after = offset(self.round_up(position.position(), floor).await?);
-        self.rewind(after, u64::from(after > position), floor).await
+        let messages = if after > position { 1 } else { 0 };
+        self.rewind(after, messages, floor).await
     }
 
     /// The boundary that lies `messages` before the boundary `end`, or else `floor`.
@@ -104,8 +105,8 @@ impl History<'_> {
         self.rewind_within(end, messages, u64::MAX, floor).await
     }
 
-    /// As [`Self::rewind`], but passes at most `max_bytes`. Looks back in growing windows, so the cost is proportional to the
-    /// size of these messages. A window reaches into the cold tier only if its last message does.
+    /// As [`Self::rewind`], but goes back at most `max_bytes`. Scans backwards in growing windows, so the cost is proportional
+    /// to the size of these messages. A window reaches into the cold tier only if its last message does.
     pub(crate) async fn rewind_within(
         &self,
         end: Offset,
@@ -122,17 +123,19 @@ impl History<'_> {
                 Some(start) => start,
                 None => self.round_up(from, floor).await?,
             };
-            let (found, _) = self.scan(start, end, |_, _| true).await?;
-            if found > messages {
-                let (_, position) = self.scan(start, end, |number, _| number <= found - messages).await?;
+            let (in_window, _) = self.scan(start, end, |_, _| true).await?;
+            if in_window > messages {
+                let (_, position) = self
+                    .scan(start, end, |number, _| number <= in_window - messages)
+                    .await?;
                 return Ok(offset(position));
             }
-            if found == 0 && from == lowest {
+            if in_window == 0 && from == lowest {
                 break;
             }
             end = start;
-            messages -= found;
-            if found == 0 || window < MAX_CHUNK_BYTES {
+            messages -= in_window;
+            if in_window == 0 || window < MAX_CHUNK_BYTES {
                 window *= 2;
             }
         }

@@ -6,7 +6,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `extent` | where a response ends |
-//! | `body` | reads a chunk whenever the client has taken the previous one |
+//! | `body` | reads a chunk whenever the client has received the previous one |
 //! | `damage` | streams whose responses must end before a damaged range |
 //! | `history` | bounded reads of one incarnation; counting messages backwards |
 
@@ -23,10 +23,10 @@ use crate::app::Shared;
 use crate::backlog::ResponsePermit;
 use crate::caching::Caching;
 use crate::problem::Problem;
-use crate::read::{First, ReadRequest};
+use crate::read::{FirstRead, ReadRequest};
 use crate::{compression, response};
 
-pub(crate) use body::whole;
+pub(crate) use body::buffered;
 pub(crate) use damage::DamagedStreams;
 pub(crate) use extent::Limits;
 pub use extent::ResponseLimit;
@@ -34,11 +34,11 @@ pub(crate) use history::History;
 
 pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -> Result<Response, Problem> {
     let permit = ResponsePermit::for_read(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
-    let first = request.first_read(app, permit.bytes()).await?;
-    let compresses = compression::is_worthwhile(&first.0.content_type);
+    let (first, tail_end) = request.first_read(app, permit.bytes()).await?;
+    let compresses = compression::is_worthwhile(&first.content_type);
     // HTTP/1.0, which nginx uses by default, ends a compressed body by closing the connection. An abort would look the same.
-    let hides_abort = parts.version == Version::HTTP_10 && !first.0.at_tail;
-    let mut response = respond(app, request, parts, first, permit).await?;
+    let hides_abort = parts.version == Version::HTTP_10 && !first.at_tail;
+    let mut response = respond(app, request, parts, (first, tail_end), permit).await?;
     if compresses {
         response::vary(response.headers_mut(), "accept-encoding");
         if !hides_abort {
@@ -53,7 +53,7 @@ pub(crate) async fn respond(
     app: &Shared,
     request: &ReadRequest,
     parts: &Parts,
-    (first, counted): First,
+    (first, tail_end): FirstRead,
     mut permit: ResponsePermit,
 ) -> Result<Response, Problem> {
     app.spend(first.stored_bytes())?;
@@ -62,7 +62,7 @@ pub(crate) async fn respond(
     let extent = if first.at_tail || first.is_empty() {
         None
     } else {
-        Some(extent::of(app, request, &first, counted, chunk_bytes).await?)
+        Some(extent::of(app, request, &first, tail_end, chunk_bytes).await?)
     };
     let described = extent.as_ref().unwrap_or(&first);
     let caching = Caching::of(app, request, described).await;
@@ -75,7 +75,7 @@ pub(crate) async fn respond(
             permit,
             extent.next_offset,
         ),
-        None => whole(app.compat(), &first, permit),
+        None => buffered(app.compat(), &first, permit),
     };
     let mut response = response::data(app, described, request.range, caching, &parts.headers, body);
     response::describe(response.headers_mut(), &first);

@@ -12,10 +12,10 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::limits::LAST_HANDSHAKES_TIME;
 
-/// Lets the kernel ignore new connection attempts. These clients retry after a second, when the port is closed, and are
+/// Makes the kernel ignore new connection attempts. These clients retry after a second, when the port is closed, and are
 /// then refused.
 #[cfg(any(target_os = "linux", target_os = "android"))]
-fn let_nobody_in(listener: &net::TcpListener) -> io::Result<()> {
+fn block_handshakes(listener: &net::TcpListener) -> io::Result<()> {
     use socket2::SockFilter;
 
     // Classic BPF, applied to the TCP header. Byte 13 has the flags: the filter drops segments with SYN and without ACK.
@@ -36,7 +36,7 @@ fn let_nobody_in(listener: &net::TcpListener) -> io::Result<()> {
 
 /// Not supported on other systems: a client that connects just before the listener closes is cut off.
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
-fn let_nobody_in(_: &net::TcpListener) -> io::Result<()> {
+fn block_handshakes(_: &net::TcpListener) -> io::Result<()> {
     Ok(())
 }
 
@@ -47,7 +47,7 @@ impl AcceptQueue {
     pub(crate) fn of(listener: TcpListener) -> io::Result<Self> {
         // The runtime's listener would report an empty queue until the runtime has polled the socket.
         let listener = listener.into_std()?;
-        match let_nobody_in(&listener) {
+        match block_handshakes(&listener) {
             // A blocking pause, so that this thread does not start other work, which might take long.
             Ok(()) => thread::sleep(LAST_HANDSHAKES_TIME),
             Err(error) => tracing::debug!(%error, "clients that connect during shutdown may be reset"),

@@ -1,8 +1,8 @@
 //! Lets requests that are still arriving finish during graceful shutdown.
 //!
 //! When hyper shuts a connection down between two requests, it closes the connection at once, even if a request waits in
-//! its socket, or if the client has only just connected. So hyper is told only when no request is arriving, or after a
-//! short time limit.
+//! its socket, or if the client has only just connected. So hyper's shutdown starts only when no request is arriving,
+//! or after a short time limit.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -21,55 +21,55 @@ use crate::live::socket_writer::SocketWriter;
 #[derive(Debug)]
 pub(crate) struct Arrival {
     /// The client has just connected, or has sent the beginning of a request.
-    is_begun: AtomicBool,
-    /// Absent with TLS, where unread bytes may be no request.
+    has_begun: AtomicBool,
+    /// Absent with TLS, where unread bytes need not be a request.
     socket: Option<Arc<SocketWriter>>,
 }
 
 impl Arrival {
     pub(crate) fn new(socket: Option<Arc<SocketWriter>>) -> Self {
         Self {
-            is_begun: AtomicBool::new(true),
+            has_begun: AtomicBool::new(true),
             socket,
         }
     }
 
     /// Records that bytes arrived after the previous response.
     pub(crate) fn begin(&self) {
-        self.is_begun.store(true, Ordering::Relaxed);
+        self.has_begun.store(true, Ordering::Relaxed);
     }
 
     /// Records that the request has arrived, or that the protocol has its own graceful shutdown.
     pub(crate) fn end(&self) {
-        self.is_begun.store(false, Ordering::Relaxed);
+        self.has_begun.store(false, Ordering::Relaxed);
     }
 
     fn is_expected(&self) -> bool {
-        self.is_begun.load(Ordering::Relaxed) || self.socket.as_ref().is_some_and(|socket| socket.has_unread())
+        self.has_begun.load(Ordering::Relaxed) || self.socket.as_ref().is_some_and(|socket| socket.has_unread())
     }
 }
 
-/// Serves a connection until it ends, or returns `None` when `cut` completes. Once `shutdown` has fired, the connection ends
+/// Serves a connection until it ends, or returns `None` when `abort` completes. Once `shutdown` has fired, the connection ends
 /// after the next response.
 pub(crate) async fn drive<C: GracefulConnection>(
     mut connection: Pin<Box<C>>,
     shutdown: ShutdownSignal,
     arrival: Arc<Arrival>,
-    cut: impl Future<Output = ()>,
+    abort: impl Future<Output = ()>,
 ) -> Option<Result<(), C::Error>> {
-    let cut = pin!(cut);
+    let abort = pin!(abort);
     let fired = pin!(shutdown.fired());
     // The set polls these two only when they have been woken, and not whenever the connection is.
-    let mut interruption = FuturesUnordered::from_iter([select(cut, fired)]);
-    let cut = match select(&mut connection, interruption.next()).await {
+    let mut interruption = FuturesUnordered::from_iter([select(abort, fired)]);
+    let abort = match select(&mut connection, interruption.next()).await {
         Either::Left((ended, _)) => return Some(ended),
-        Either::Right((Some(Either::Right(((), cut))), _)) => cut,
+        Either::Right((Some(Either::Right(((), abort))), _)) => abort,
         Either::Right(_) => return None,
     };
     tokio::select! {
         biased;
         ended = finish(connection, &arrival) => Some(ended),
-        () = cut => None,
+        () = abort => None,
     }
 }
 

@@ -16,10 +16,10 @@ use http::{HeaderValue, Request, Version};
 use tower::Service;
 
 /// After this long without a request, all clients know about the shutdown or have nothing to send.
-const QUIET: Duration = Duration::from_millis(200);
+const QUIET_PERIOD: Duration = Duration::from_millis(200);
 /// Time limit, as some clients may never stop sending.
-const LONGEST: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
@@ -52,10 +52,10 @@ impl Drain {
         let begin = Instant::now();
         let is_quiet = || {
             let last = Duration::from_millis(self.0.last_request_ms.load(Ordering::Relaxed));
-            START.elapsed().saturating_sub(last) >= QUIET
+            START.elapsed().saturating_sub(last) >= QUIET_PERIOD
         };
-        while !is_quiet() && begin.elapsed() < LONGEST {
-            tokio::time::sleep(PAUSE).await;
+        while !is_quiet() && begin.elapsed() < DRAIN_TIMEOUT {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -83,7 +83,7 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         self.drain.0.last_request_ms.store(now_ms(), Ordering::Relaxed);
         ResponseFuture {
-            has_header: request.version() < Version::HTTP_2,
+            is_http_1: request.version() < Version::HTTP_2,
             response: self.service.call(request),
             drain: self.drain.clone(),
         }
@@ -94,7 +94,8 @@ where
 #[derive(Debug)]
 pub struct ResponseFuture<F> {
     response: F,
-    has_header: bool,
+    /// HTTP/2 has no `Connection` header.
+    is_http_1: bool,
     drain: Drain,
 }
 
@@ -103,7 +104,7 @@ impl<F: Future<Output = Result<Response, Infallible>> + Unpin> Future for Respon
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let Ok(mut response) = ready!(Pin::new(&mut self.response).poll(cx));
-        if self.has_header && self.drain.0.has_begun.load(Ordering::Relaxed) {
+        if self.is_http_1 && self.drain.0.has_begun.load(Ordering::Relaxed) {
             response
                 .headers_mut()
                 .insert(CONNECTION, HeaderValue::from_static("close"));

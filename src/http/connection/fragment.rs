@@ -2,8 +2,8 @@
 //!
 //! A request target has no fragment (RFC 9112 section 3.2). A client that sends one forgot to percent-encode a stream's
 //! name. The HTTP parser silently drops the fragment, so the request would reach another stream. This module therefore
-//! looks at the request lines in the raw bytes. It follows the framing of the requests, so that it neither misses a line
-//! after a body nor takes one within a body for a request.
+//! inspects the request lines in the raw bytes. It tracks the framing of the requests, so that it neither misses a line
+//! after a body nor mistakes one within a body for a request.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -14,14 +14,14 @@ use crate::limits::MAX_HEAD_BYTES;
 
 /// Marks a request whose target lost its fragment.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Cut;
+pub(crate) struct FragmentDropped;
 
-/// Follows the requests in the bytes of one connection.
+/// Tracks the requests in the bytes of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Scanner {
     next: Next,
     /// The beginning of a line whose end has not arrived.
-    begun: Vec<u8>,
+    partial_line: Vec<u8>,
     /// How many request lines have arrived.
     requests: u64,
     /// How much has arrived of a head that is not complete.
@@ -33,15 +33,15 @@ pub(crate) struct Scanner {
 enum Next {
     #[default]
     RequestLine,
-    /// A header line. Those before it announced this body.
+    /// A header line. The value is the body that the earlier header lines announced.
     Header(Body),
-    /// Data of a body: so many bytes, and whether it is a chunk.
+    /// Data of a body: the number of bytes left, and whether it is a chunk.
     Data(u64, bool),
     ChunkSize,
     /// The line end after a chunk's data.
     ChunkEnd,
     Trailer,
-    /// Nothing that is a request: the parser refuses it and closes the connection.
+    /// Malformed input: the parser refuses it and closes the connection.
     Invalid,
 }
 
@@ -54,17 +54,17 @@ enum Body {
 /// The requests with a `#` on one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Fragments {
-    is_any: AtomicBool,
+    has_any: AtomicBool,
     /// How many requests were served.
     served: AtomicU64,
     /// The numbers of such requests that are still to be served. The parser's buffer bounds them.
-    cut: Mutex<Vec<u64>>,
+    pending: Mutex<Vec<u64>>,
 }
 
 impl Scanner {
     /// The most bytes that the parser may get next. It checks its limit only on incomplete heads, so it would accept a longer
     /// one that a single read completes.
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn max_read_bytes(&self) -> usize {
         let body_bytes = match self.next {
             Next::Data(left, _) => usize::try_from(left).unwrap_or(usize::MAX),
             _ => 0,
@@ -75,7 +75,7 @@ impl Scanner {
     }
 
     /// Scans further bytes.
-    pub(crate) fn scan(&mut self, mut bytes: &[u8], found: &Fragments) {
+    pub(crate) fn scan(&mut self, mut bytes: &[u8], fragments: &Fragments) {
         while !bytes.is_empty() {
             if let Next::Data(left, is_chunk) = self.next {
                 let taken = usize::try_from(left).map_or(bytes.len(), |left| left.min(bytes.len()));
@@ -91,27 +91,27 @@ impl Scanner {
                 self.head_bytes += end.map_or(bytes.len(), |end| end + 1);
             }
             let Some(end) = end else {
-                self.begun.extend_from_slice(bytes);
-                if self.begun.len() > MAX_HEAD_BYTES {
-                    self.begun = Vec::new();
+                self.partial_line.extend_from_slice(bytes);
+                if self.partial_line.len() > MAX_HEAD_BYTES {
+                    self.partial_line = Vec::new();
                     self.next = Next::Invalid;
                 }
                 return;
             };
             let (line, rest) = bytes.split_at(end);
-            if self.begun.is_empty() {
-                self.take(line, found);
+            if self.partial_line.is_empty() {
+                self.scan_line(line, fragments);
             } else {
-                let mut whole = std::mem::take(&mut self.begun);
-                whole.extend_from_slice(line);
-                self.take(&whole, found);
+                let mut complete_line = std::mem::take(&mut self.partial_line);
+                complete_line.extend_from_slice(line);
+                self.scan_line(&complete_line, fragments);
             }
             bytes = rest.get(1..).unwrap_or_default();
         }
     }
 
-    /// Takes a line without its LF.
-    fn take(&mut self, line: &[u8], found: &Fragments) {
+    /// Scans one complete line, without its LF.
+    fn scan_line(&mut self, line: &[u8], fragments: &Fragments) {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         if line.is_empty() && matches!(self.next, Next::Header(_)) {
             self.head_bytes = 0;
@@ -121,7 +121,7 @@ impl Scanner {
             Next::RequestLine if line.is_empty() => Next::RequestLine,
             Next::RequestLine => {
                 if has_fragment(line) {
-                    found.add(self.requests);
+                    fragments.add(self.requests);
                 }
                 self.requests += 1;
                 Next::Header(Body::Sized(0))
@@ -158,19 +158,22 @@ fn after_data(left: u64, is_chunk: bool) -> Next {
 /// The body that the headers up to this line announce. `None` if its length is malformed. A transfer coding overrides
 /// the length (RFC 9112 section 6.3).
 fn announced(line: &[u8], body: Body) -> Option<Body> {
-    // No space may precede the colon. The length tells most other names apart at once.
-    let value_of = |name: &[u8]| {
-        let (start, rest) = line.split_at_checked(name.len())?;
-        rest.strip_prefix(b":").filter(|_| start.eq_ignore_ascii_case(name))
-    };
-    if value_of(b"transfer-encoding").is_some() {
+    if header_value(line, b"transfer-encoding").is_some() {
         return Some(Body::Chunked);
     }
-    let (Body::Sized(_), Some(value)) = (body, value_of(b"content-length")) else {
+    let (Body::Sized(_), Some(value)) = (body, header_value(line, b"content-length")) else {
         return Some(body);
     };
     let digits = value.trim_ascii();
     std::str::from_utf8(digits).ok()?.parse().ok().map(Body::Sized)
+}
+
+/// The value in a header line, if the header has this name.
+fn header_value<'a>(line: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
+    // No space may precede the colon, so its position rules out most other names without a comparison.
+    let (start, rest) = line.split_at_checked(name.len())?;
+    let value = rest.strip_prefix(b":")?;
+    start.eq_ignore_ascii_case(name).then_some(value)
 }
 
 fn chunk_size(line: &[u8]) -> Option<u64> {
@@ -181,8 +184,8 @@ fn chunk_size(line: &[u8]) -> Option<u64> {
 
 impl Fragments {
     fn add(&self, request: u64) {
-        self.cut.lock().push(request);
-        self.is_any.store(true, Ordering::Relaxed);
+        self.pending.lock().push(request);
+        self.has_any.store(true, Ordering::Relaxed);
     }
 
     /// Marks the request if its target had a fragment. Must see each of the connection's requests once, in order.
@@ -191,15 +194,19 @@ impl Fragments {
             return;
         }
         let number = self.served.fetch_add(1, Ordering::Relaxed);
-        if self.is_any.load(Ordering::Relaxed) && self.take(number) {
-            request.extensions_mut().insert(Cut);
+        if self.has_any.load(Ordering::Relaxed) && self.remove(number) {
+            request.extensions_mut().insert(FragmentDropped);
         }
     }
 
-    fn take(&self, number: u64) -> bool {
-        let mut cut = self.cut.lock();
-        let at = cut.iter().position(|request| *request == number);
-        at.map(|at| cut.remove(at)).is_some()
+    /// Removes a request from the pending ones. Returns whether it was among them.
+    fn remove(&self, number: u64) -> bool {
+        let mut pending = self.pending.lock();
+        let Some(index) = pending.iter().position(|request| *request == number) else {
+            return false;
+        };
+        pending.remove(index);
+        true
     }
 }
 
@@ -213,15 +220,15 @@ mod tests {
     /// Which of the connection's requests are marked.
     fn cut(pieces: &[&[u8]], requests: usize) -> Vec<bool> {
         let mut scanner = Scanner::default();
-        let found = Fragments::default();
+        let fragments = Fragments::default();
         for piece in pieces {
-            scanner.scan(piece, &found);
+            scanner.scan(piece, &fragments);
         }
         assert_eq!(scanner.requests, requests as u64, "{pieces:?}");
         let mark = |_| {
             let mut request = Request::new(());
-            found.mark(&mut request);
-            request.extensions().get::<Cut>().is_some()
+            fragments.mark(&mut request);
+            request.extensions().get::<FragmentDropped>().is_some()
         };
         (0..requests).map(mark).collect()
     }
@@ -229,7 +236,7 @@ mod tests {
     const CUT: &str = "DELETE /v1/stream/a#b HTTP/1.1\r\nhost: h\r\n\r\n";
 
     #[test]
-    fn a_target_is_found_however_it_arrives() {
+    fn scan_finds_fragment_across_any_split() {
         let whole = [
             "POST /v1/stream/a HTTP/1.1\r\nContent-Length: 5\r\n\r\nHello",
             CUT,
@@ -251,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_is_taken_for_one() {
+    fn scan_ignores_hash_outside_target() {
         for text in [
             "DELETE /v1/stream/a HTTP/1.1\r\nx: #\r\n\r\n",
             "DELETE /v1/stream/a%23b HTTP/1.1\r\n\r\n",
@@ -266,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_request_is_not_followed() {
+    fn scan_stops_at_malformed_framing() {
         for text in ["content-length: -1\r\n\r\n", "transfer-encoding: chunked\r\n\r\nx\r\n"] {
             let text = format!("POST /v1/stream/a HTTP/1.1\r\n{text}{CUT}");
             assert_eq!(cut(&[text.as_bytes()], 1), [false], "{text}");

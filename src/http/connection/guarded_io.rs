@@ -34,7 +34,7 @@ pub(crate) struct GuardedIo {
     fragments: Arc<Fragments>,
     arrival: Arc<Arrival>,
     /// Nothing arrived since the last write.
-    has_answered: bool,
+    has_responded: bool,
     /// Present while the client may speak HTTP/1.1.
     scanner: Option<Scanner>,
     /// Present until the client's protocol is known.
@@ -67,11 +67,8 @@ impl Opening {
             self.matched = arrived.len();
             buf.set_filled(before);
             if read.is_pending() {
-                return self
-                    .deadline
-                    .as_mut()
-                    .poll(cx)
-                    .map(|()| Err(io::ErrorKind::TimedOut.into()));
+                ready!(self.deadline.as_mut().poll(cx));
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
         }
     }
@@ -81,7 +78,7 @@ impl GuardedIo {
     pub(crate) fn new(socket: Socket, opening_timeout: Duration, stall_timeout: Duration) -> Self {
         Self {
             arrival: Arc::new(Arrival::new(socket.writer())),
-            has_answered: false,
+            has_responded: false,
             socket,
             backlog: Arc::default(),
             half_close: Arc::default(),
@@ -123,25 +120,25 @@ impl GuardedIo {
 
     /// Checks whether the client has closed its sending side, as hyper does not read while it responds. The response
     /// that waits for this may run in the same task.
-    fn watch_end(&mut self, cx: &mut Context<'_>) {
+    fn check_half_close(&mut self, cx: &mut Context<'_>) {
         if self.socket.has_ended(cx) {
-            self.half_close.tell();
+            self.half_close.notify_closed();
         }
     }
 
-    fn count(&mut self, written: &Poll<io::Result<usize>>) {
+    fn count_written(&mut self, written: &Poll<io::Result<usize>>) {
         if let Poll::Ready(Ok(bytes)) = written {
-            self.has_answered = true;
-            self.backlog.took(*bytes);
+            self.has_responded = true;
+            self.backlog.record_written(*bytes);
         }
     }
 
-    fn watch_write<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn check_stall<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.stall = None;
             return written;
         }
-        if self.socket.took_some() {
+        if self.socket.made_progress() {
             self.stall = None;
         }
         let timeout = self.stall_timeout;
@@ -154,7 +151,7 @@ impl AsyncRead for GuardedIo {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let this = &mut *self;
-        let room = this.scanner.as_ref().map_or(usize::MAX, Scanner::room);
+        let max_read_bytes = this.scanner.as_ref().map_or(usize::MAX, Scanner::max_read_bytes);
         if let Some(opening) = &mut this.opening {
             ready!(opening.poll_read(&mut this.socket, cx, buf))?;
             this.opening = None;
@@ -162,8 +159,8 @@ impl AsyncRead for GuardedIo {
                 this.scanner = None;
                 this.arrival.end();
             }
-        } else if room < buf.remaining() {
-            let mut part = ReadBuf::new(buf.initialize_unfilled_to(room));
+        } else if max_read_bytes < buf.remaining() {
+            let mut part = ReadBuf::new(buf.initialize_unfilled_to(max_read_bytes));
             ready!(this.socket.poll_read(cx, &mut part))?;
             let bytes = part.filled().len();
             buf.advance(bytes);
@@ -172,8 +169,8 @@ impl AsyncRead for GuardedIo {
         }
         if let Some(scanner) = &mut this.scanner {
             scanner.scan(&buf.filled()[before..], &this.fragments);
-            if this.has_answered && buf.filled().len() > before {
-                this.has_answered = false;
+            if this.has_responded && buf.filled().len() > before {
+                this.has_responded = false;
                 this.arrival.begin();
             }
         }
@@ -184,8 +181,8 @@ impl AsyncRead for GuardedIo {
 impl AsyncWrite for GuardedIo {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let written = self.socket.poll_write(cx, buf);
-        self.count(&written);
-        self.watch_write(cx, written)
+        self.count_written(&written);
+        self.check_stall(cx, written)
     }
 
     fn poll_write_vectored(
@@ -208,8 +205,8 @@ impl AsyncWrite for GuardedIo {
             return self.poll_write(cx, &piece[..bytes]);
         }
         let written = self.socket.poll_write_vectored(cx, bufs);
-        self.count(&written);
-        self.watch_write(cx, written)
+        self.count_written(&written);
+        self.check_stall(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -218,10 +215,10 @@ impl AsyncWrite for GuardedIo {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.half_close.is_awaited() {
-            self.watch_end(cx);
+            self.check_half_close(cx);
         }
         let flushed = self.socket.poll_flush(cx);
-        self.watch_write(cx, flushed)
+        self.check_stall(cx, flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

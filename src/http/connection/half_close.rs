@@ -1,7 +1,7 @@
 //! Clients that have closed their sending side of an HTTP/1.1 connection.
 //!
-//! Such a client may be gone, or may still wait for its response, as `nc -N` does. The server cannot tell one from the
-//! other, so it sends every response. But it ends a live read at once with the data that there is: the read might
+//! Such a client may be gone, or may still wait for its response, as `nc -N` does. The server cannot distinguish the
+//! two, so it sends every response. But it ends a live read at once with the available data: the read might
 //! otherwise wait long for a client that is gone.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,30 +13,30 @@ use tokio::sync::Notify;
 pub(crate) struct HalfClose {
     /// A live read waits for the close.
     is_awaited: AtomicBool,
-    is_over: AtomicBool,
-    over: Notify,
+    is_closed: AtomicBool,
+    on_close: Notify,
 }
 
 impl HalfClose {
     /// Whether the connection has to check for the close.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.is_awaited.load(Ordering::Relaxed) && !self.is_over.load(Ordering::Relaxed)
+        self.is_awaited.load(Ordering::Relaxed) && !self.is_closed.load(Ordering::Relaxed)
     }
 
     /// Records that the client has closed its sending side.
-    pub(crate) fn tell(&self) {
-        self.is_over.store(true, Ordering::Release);
-        self.over.notify_waiters();
+    pub(crate) fn notify_closed(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.on_close.notify_waiters();
     }
 
     /// Returns when the client has closed its sending side. The connection checks that when it flushes, which follows
     /// every poll.
-    pub(crate) async fn told(&self) {
+    pub(crate) async fn wait_closed(&self) {
         self.is_awaited.store(true, Ordering::Relaxed);
         // Registered before the check, so that no notification is missed.
-        let over = self.over.notified();
-        if !self.is_over.load(Ordering::Acquire) {
-            over.await;
+        let on_close = self.on_close.notified();
+        if !self.is_closed.load(Ordering::Acquire) {
+            on_close.await;
         }
     }
 }

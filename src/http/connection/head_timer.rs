@@ -35,15 +35,15 @@ impl Future for Deadline {
 
     /// Each deadline is later than the one before.
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let Self(deadline, HeadTimer(alarm)) = &*self;
-        let mut alarm = alarm.lock();
-        let alarm = alarm.get_or_insert_with(|| Box::pin(sleep_until(*deadline)));
+        let Self(deadline, HeadTimer(timer)) = &*self;
+        let mut timer = timer.lock();
+        let timer = timer.get_or_insert_with(|| Box::pin(sleep_until(*deadline)));
         loop {
-            ready!(alarm.as_mut().poll(cx));
-            if alarm.deadline() >= *deadline {
+            ready!(timer.as_mut().poll(cx));
+            if timer.deadline() >= *deadline {
                 return Poll::Ready(());
             }
-            alarm.as_mut().reset(*deadline);
+            timer.as_mut().reset(*deadline);
         }
     }
 }

@@ -4,11 +4,11 @@
 //! |---|---|
 //! | `serve` | HTTP/1.1 and HTTP/2 on one port, and graceful shutdown |
 //! | `socket` | a client's connection, with or without TLS |
-//! | `guarded_io` | its deadlines that hyper does not have: the first bytes, and a stalled reader |
-//! | `accept_queue`, `arrival` | graceful shutdown: connections not accepted yet, and requests on their way |
-//! | `head_timer` | one timer for the heads of all its requests |
-//! | `half_close` | clients that have ended their side of the connection |
-//! | `fragment` | request targets with a `#`, which the parser cuts |
+//! | `guarded_io` | the connection's deadlines that hyper lacks: the first bytes, and a stalled reader |
+//! | `accept_queue`, `arrival` | graceful shutdown: connections not accepted yet, and requests still arriving |
+//! | `head_timer` | one timer for the heads of all requests of a connection |
+//! | `half_close` | clients that have closed their sending side |
+//! | `fragment` | request targets with a `#`, whose fragment the parser drops |
 //! | `drain` | closing clients' connections before shutdown |
 //! | `shutdown` | the signal that ends live reads and the server |
 

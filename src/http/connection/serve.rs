@@ -43,12 +43,12 @@ pub struct ConnectionLimits {
     /// How long the head of an HTTP/1.1 request may take to arrive, and how long a connection may be idle. Then the
     /// connection is closed without a response.
     pub header_timeout: Duration,
-    /// How long a client may read nothing of its responses before its connection is cut. A client that reads next to
-    /// nothing may last twice as long.
+    /// How long a client may read nothing of its responses before its connection is cut. A client that reads very
+    /// little may last twice as long.
     pub stall_timeout: Duration,
     /// How long requests in flight may take to finish during shutdown.
     pub drain_timeout: Duration,
-    /// Whether requests tell the address that they come from. Only limits per address need that.
+    /// Whether requests carry their client's address. Only limits per address need that.
     pub tells_address: bool,
 }
 
@@ -93,29 +93,29 @@ where
             limits,
         },
         tls,
-        room: Arc::new(Semaphore::new(limits.max_connections.min(Semaphore::MAX_PERMITS))),
-        refusals: Arc::new(Semaphore::new(MAX_REFUSALS)),
+        connection_permits: Arc::new(Semaphore::new(limits.max_connections.min(Semaphore::MAX_PERMITS))),
+        refusal_permits: Arc::new(Semaphore::new(MAX_REFUSALS)),
         shutdown,
         open: JoinSet::new(),
     };
     connections.accept_from(&listener).await;
-    AcceptQueue::of(listener)?.for_each(|stream| connections.serve(stream));
+    for stream in AcceptQueue::of(listener)? {
+        connections.serve(stream);
+    }
     let open = connections.open.len();
-    if timeout(limits.drain_timeout, ended(&mut connections.open))
-        .await
-        .is_err()
-    {
+    let drained = timeout(limits.drain_timeout, join_all(&mut connections.open)).await;
+    if drained.is_err() {
         let left = connections.open.len();
         tracing::warn!(open, left, "aborted the requests that were still in flight");
         connections.shutdown.refuse_late_bodies();
-        let _ = timeout(LAST_REFUSALS_TIME, ended(&mut connections.open)).await;
+        let _ = timeout(LAST_REFUSALS_TIME, join_all(&mut connections.open)).await;
     }
     connections.open.shutdown().await;
     Ok(())
 }
 
 /// Waits until all connections have ended.
-async fn ended(open: &mut JoinSet<()>) {
+async fn join_all(open: &mut JoinSet<()>) {
     while open.join_next().await.is_some() {}
 }
 
@@ -123,8 +123,8 @@ async fn ended(open: &mut JoinSet<()>) {
 struct Connections<S> {
     http: Http<S>,
     tls: Option<ClientsTls>,
-    room: Arc<Semaphore>,
-    refusals: Arc<Semaphore>,
+    connection_permits: Arc<Semaphore>,
+    refusal_permits: Arc<Semaphore>,
     shutdown: ShutdownSignal,
     open: JoinSet<()>,
 }
@@ -155,15 +155,15 @@ where
     }
 
     fn serve(&mut self, stream: TcpStream) {
-        let (permit, is_excess) = match Arc::clone(&self.room).try_acquire_owned() {
+        let (permit, is_excess) = match Arc::clone(&self.connection_permits).try_acquire_owned() {
             Ok(permit) => (permit, false),
-            Err(_) => match Arc::clone(&self.refusals).try_acquire_owned() {
+            Err(_) => match Arc::clone(&self.refusal_permits).try_acquire_owned() {
                 Ok(permit) => (permit, true),
                 Err(_) => return,
             },
         };
-        prepare(&stream);
-        let client = self.http.client_of(&stream);
+        set_nodelay(&stream);
+        let client = self.http.client_address(&stream);
         let Some(tls) = self.tls.clone() else {
             let connection = self.http.connection(stream.into(), client, is_excess);
             self.open.spawn(async move {
@@ -176,13 +176,13 @@ where
         let shutdown = self.shutdown.clone();
         self.open.spawn(async move {
             let _permit = permit;
-            let late = async {
+            let shutdown_deadline = async {
                 shutdown.fired().await;
                 sleep(LAST_REQUEST_TIME).await;
             };
             let stream = tokio::select! {
-                stream = encrypt(&tls, stream, is_excess) => stream,
-                () = late => None,
+                stream = tls_handshake(&tls, stream, is_excess) => stream,
+                () = shutdown_deadline => None,
             };
             let Some(stream) = stream else { return };
             tokio::select! {
@@ -195,7 +195,7 @@ where
 }
 
 /// Does the handshake of a new connection, within its deadline.
-async fn encrypt(tls: &ClientsTls, stream: TcpStream, is_excess: bool) -> Option<TlsStream<TcpStream>> {
+async fn tls_handshake(tls: &ClientsTls, stream: TcpStream, is_excess: bool) -> Option<TlsStream<TcpStream>> {
     let deadline = if is_excess { REFUSAL_TIMEOUT } else { HANDSHAKE_TIMEOUT };
     let accepted = timeout(deadline, tls.accept(stream)).await;
     match accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
@@ -207,7 +207,7 @@ async fn encrypt(tls: &ClientsTls, stream: TcpStream, is_excess: bool) -> Option
     }
 }
 
-/// Serves connections, after the handshake of those with TLS.
+/// Serves HTTP on connections whose TLS handshake, if any, is complete.
 #[derive(Clone)]
 struct Http<S> {
     builder: auto::Builder<TokioExecutor>,
@@ -221,10 +221,13 @@ where
     S: Service<Request<Incoming>, Response = Response, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send,
 {
-    /// The address of a connection's client, where requests tell it.
-    fn client_of(&self, stream: &TcpStream) -> Option<ClientAddress> {
-        let address = self.limits.tells_address.then(|| stream.peer_addr().ok());
-        address.flatten().map(|address| ClientAddress(address.ip()))
+    /// The address of a connection's client, if requests are to carry it.
+    fn client_address(&self, stream: &TcpStream) -> Option<ClientAddress> {
+        if !self.limits.tells_address {
+            return None;
+        }
+        let address = stream.peer_addr().ok()?;
+        Some(ClientAddress(address.ip()))
     }
 
     /// Serves one connection until it ends.
@@ -241,15 +244,15 @@ where
         let half_close = io.half_close();
         let fragments = io.fragments();
         let arrival = io.arrival();
-        let client = Arc::clone(&backlog);
+        let request_backlog = Arc::clone(&backlog);
         let service = TowerToHyperService::new(self.service.clone());
-        let arrived = Arc::clone(&arrival);
+        let request_arrival = Arc::clone(&arrival);
         // Handlers of reads may bypass hyper and write to the socket themselves, if theirs is the only response on the
         // connection and it is sent in chunks. Appends do not need this, and avoid its cost.
         let service = service_fn(move |mut request: Request<Incoming>| {
-            arrived.end();
+            request_arrival.end();
             if request.method() == Method::GET {
-                request.extensions_mut().insert(Arc::clone(&client));
+                request.extensions_mut().insert(Arc::clone(&request_backlog));
                 if request.version() == Version::HTTP_11 {
                     if let Some(writer) = &writer {
                         request.extensions_mut().insert(Arc::clone(writer));
@@ -269,7 +272,7 @@ where
         let mut builder = self.builder.clone();
         builder.http1().timer(HeadTimer::default());
         let connection = builder.serve_connection(TokioIo::new(io), service).into_owned();
-        let cut = async move {
+        let abort = async move {
             if is_excess {
                 sleep(REFUSAL_TIMEOUT).await;
             } else {
@@ -277,7 +280,7 @@ where
                 tracing::debug!("a client stopped reading");
             }
         };
-        let connection = drive(Box::pin(connection), self.shutdown.clone(), arrival, cut);
+        let connection = drive(Box::pin(connection), self.shutdown.clone(), arrival, abort);
         async move {
             if let Some(Err(error)) = connection.await {
                 tracing::debug!(%error, "a connection broke");
@@ -287,7 +290,7 @@ where
 }
 
 /// Disables Nagle's algorithm: a client waits for each of the small responses.
-fn prepare(stream: &TcpStream) {
+fn set_nodelay(stream: &TcpStream) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "TCP_NODELAY could not be set");
     }

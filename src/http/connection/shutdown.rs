@@ -6,11 +6,11 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub struct Trigger(watch::Sender<bool>);
 
-/// Tells all holders of a clone that the server shuts down.
+/// Notifies all holders of a clone that the server shuts down.
 #[derive(Debug, Clone)]
 pub struct ShutdownSignal {
     has_fired: watch::Receiver<bool>,
-    /// Whether requests in flight have used up their time.
+    /// Whether the drain timeout for requests in flight has passed.
     is_late: watch::Sender<bool>,
 }
 

@@ -65,15 +65,15 @@ impl Socket {
         }
     }
 
-    /// Whether the socket took any bytes of an earlier broadcast, although a write is still pending.
-    pub(crate) fn took_some(&self) -> bool {
+    /// Whether the socket accepted any bytes of an earlier broadcast, although a write is still pending.
+    pub(crate) fn made_progress(&self) -> bool {
         match self {
-            Self::Plain { writing, .. } => writing.took_some(),
+            Self::Plain { writing, .. } => writing.made_progress(),
             Self::Encrypted(_) => false,
         }
     }
 
-    /// Whether the client has closed its sending side. Takes nothing away from the next read.
+    /// Whether the client has closed its sending side. Consumes no bytes of the next read.
     pub(crate) fn has_ended(&mut self, cx: &mut Context<'_>) -> bool {
         match self {
             Self::Plain { reading, .. } => {
@@ -149,7 +149,7 @@ impl Encrypted {
             return Poll::Ready(Ok(()));
         }
         let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buf));
-        // Many clients close the connection without TLS's own message for that. HTTP's framing shows what is incomplete.
+        // Many clients close the connection without TLS's `close_notify`. HTTP's framing shows what is incomplete.
         Poll::Ready(match read {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
             read => read,

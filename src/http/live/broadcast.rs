@@ -22,9 +22,11 @@ use weir_protocol::sse::Control;
 use weir_protocol::{Incarnation, Offset, StreamName, TailEvent, cursor};
 
 use crate::app::Shared;
-use crate::limits::{BROADCAST_LEAST, BROADCAST_PRUNING, BROADCAST_SHARD, BROADCAST_TURN};
-use crate::live::read_cache::{Missing, SharedRead};
-use crate::live::socket_writer::{Outcome, Place, SocketWriter, WaitId};
+use crate::limits::{
+    BROADCAST_PRUNE_INTERVAL, BROADCAST_SHARD_CLIENTS, BROADCAST_WRITES_PER_YIELD, MIN_BROADCAST_CLIENTS,
+};
+use crate::live::read_cache::{ReadMiss, SharedRead};
+use crate::live::socket_writer::{Outcome, Progress, SocketWriter, WaitId};
 
 type Key = (StreamName, Incarnation);
 
@@ -41,7 +43,7 @@ struct SubscriberGroup {
     /// The number of clients, waiting or not. It changes only under the lock on all groups.
     size: AtomicUsize,
     /// The number of clients so far, which assigns them to shards.
-    numbers: AtomicUsize,
+    next_number: AtomicUsize,
     /// Created on first use, as most groups are too small for broadcasts.
     shards: OnceLock<Box<[Mutex<JoinPoint>]>>,
 }
@@ -63,13 +65,23 @@ struct JoinPoint {
     is_open: bool,
     /// The offset that the task's members have reached. Clients behind it cannot join.
     position: Offset,
-    came: Vec<WaitingClient>,
+    /// Clients that have joined, and that the task has not admitted yet.
+    joined: Vec<WaitingClient>,
 }
 
 /// A client that waits. It may have disconnected since.
 struct WaitingClient {
     writer: Weak<SocketWriter>,
-    turn: WaitId,
+    wait_id: WaitId,
+}
+
+impl WaitingClient {
+    /// Whether the client is still connected, and still in this wait.
+    fn is_waiting(&self) -> bool {
+        self.writer
+            .upgrade()
+            .is_some_and(|writer| writer.is_waiting(self.wait_id))
+    }
 }
 
 impl SubscriberGroups {
@@ -103,17 +115,17 @@ impl GroupMembership {
             Arc::new(SubscriberGroup {
                 key: key.clone(),
                 size: AtomicUsize::new(0),
-                numbers: AtomicUsize::new(0),
+                next_number: AtomicUsize::new(0),
                 shards: OnceLock::new(),
             })
         });
         let group = Arc::clone(group);
         group.size.fetch_add(1, Ordering::Relaxed);
         drop(streams);
-        let number = group.numbers.fetch_add(1, Ordering::Relaxed);
+        let number = group.next_number.fetch_add(1, Ordering::Relaxed);
         Self {
             app,
-            shard: number / BROADCAST_SHARD % shards,
+            shard: number / BROADCAST_SHARD_CLIENTS % shards,
             group,
             writer,
         }
@@ -124,34 +136,34 @@ impl GroupMembership {
         self.group.size.load(Ordering::Relaxed) == 1
     }
 
-    /// Joins the shard's broadcast at `place`. Returns false if the group is too small or the client is behind the
+    /// Joins the shard's broadcast at `progress`. Returns false if the group is too small or the client is behind the
     /// others: it then has to wait by itself.
-    pub(crate) fn join(&self, place: Place) -> bool {
+    pub(crate) fn join(&self, progress: Progress) -> bool {
         let Some(writer) = &self.writer else { return false };
-        if self.group.size.load(Ordering::Relaxed) < BROADCAST_LEAST {
+        if self.group.size.load(Ordering::Relaxed) < MIN_BROADCAST_CLIENTS {
             return false;
         }
         let mut join_point = self.group.join_point(&self.app, self.shard);
-        if join_point.is_open && place.position < join_point.position {
+        if join_point.is_open && progress.position < join_point.position {
             return false;
         }
-        join_point.came.push(WaitingClient {
+        join_point.joined.push(WaitingClient {
             writer: Arc::downgrade(writer),
-            turn: writer.ask(place),
+            wait_id: writer.begin_wait(progress),
         });
         if join_point.is_open {
             return true;
         }
         join_point.is_open = true;
-        join_point.position = place.position;
+        join_point.position = progress.position;
         // During the runtime's shutdown, `spawn` drops the broadcaster at once, and its `drop` takes this lock.
         drop(join_point);
         let broadcaster = Broadcaster {
-            app: self.app.for_many(),
+            app: self.app.without_session(),
             group: Arc::clone(&self.group),
             shard: self.shard,
-            position: place.position,
-            tail: place.position,
+            position: progress.position,
+            tail: progress.position,
             members: Vec::new(),
             started: Instant::now(),
         };
@@ -160,14 +172,14 @@ impl GroupMembership {
     }
 
     /// Waits until the client has to continue by itself.
-    pub(crate) async fn sent_back(&self) {
+    pub(crate) async fn released(&self) {
         if let Some(writer) = &self.writer {
             poll_fn(|cx| writer.poll_closed(cx)).await;
         }
     }
 
     /// Leaves the broadcast. Returns the position that the client has reached, if it had joined.
-    pub(crate) fn leave(&self) -> Option<Place> {
+    pub(crate) fn leave(&self) -> Option<Progress> {
         self.writer.as_ref()?.close()
     }
 }
@@ -182,7 +194,10 @@ impl Drop for GroupMembership {
     }
 }
 
-/// The task that serves one shard of a group. It ends when the shard is empty, or at anything that is not simply a
+/// The broadcast has to end. Its clients continue in their own tasks, and find out the reason there.
+struct Stop;
+
+/// The task that serves one shard of a group. It ends when the shard is empty, or at any event other than a plain
 /// message.
 struct Broadcaster {
     app: Shared,
@@ -205,12 +220,12 @@ impl Broadcaster {
         }
     }
 
-    /// Sends new data until the task has to end. Nobody needs the reason.
-    async fn serve(&mut self) -> Option<()> {
+    /// Sends new data until the task has to end.
+    async fn serve(&mut self) -> Result<(), Stop> {
         let name = self.group.key.0.clone();
         // The watch starts before the first read, so that no append is missed. That read bypasses the cache, whose
         // entries may be older than the watch.
-        let mut watch = self.app.streams.watch(&name).await.ok()?;
+        let mut watch = self.app.streams.watch(&name).await.map_err(|_| Stop)?;
         while let Some(batch) = self.read(false).await? {
             self.send(&batch).await?;
             if batch.result.at_tail {
@@ -222,22 +237,21 @@ impl Broadcaster {
                 tokio::select! {
                     event = watch.changed() => match event {
                         TailEvent::Tail { next_offset, closed: false } => self.tail = next_offset,
-                        TailEvent::Tail { .. } | TailEvent::Gone => return None,
+                        TailEvent::Tail { .. } | TailEvent::Gone => return Err(Stop),
                     },
-                    () = sleep(BROADCAST_PRUNING) => self.prune()?,
+                    () = sleep(BROADCAST_PRUNE_INTERVAL) => self.prune()?,
                 }
             }
             // A tail that the watch reports is readable, unless the leader changed in between.
-            let batch = self.read(true).await??;
+            let batch = self.read(true).await?.ok_or(Stop)?;
             self.send(&batch).await?;
         }
     }
 
-    /// Reads what follows the members' position, if anything. The outer `None` means that each client has to look for
-    /// itself.
-    async fn read(&self, shared: bool) -> Option<Option<Arc<SharedRead>>> {
+    /// Reads what follows the members' position, if anything.
+    async fn read(&self, use_cache: bool) -> Result<Option<Arc<SharedRead>>, Stop> {
         let (name, incarnation) = &self.group.key;
-        let read = if shared {
+        let read = if use_cache {
             self.app
                 .read_cache
                 .after(name, *incarnation, self.position, self.tail)
@@ -249,18 +263,20 @@ impl Broadcaster {
                 .await
         };
         match read {
-            Ok(batch) if batch.result.closed || !batch.is_whole() || batch.is_large() => None,
-            Ok(batch) => Some(Some(batch)),
-            Err(Missing::Nothing { closed: false }) => Some(None),
-            Err(Missing::Nothing { closed: true } | Missing::NoRoom | Missing::Replaced | Missing::Failed(_)) => None,
+            Ok(batch) if batch.result.closed || !batch.is_complete() || batch.is_large() => Err(Stop),
+            Ok(batch) => Ok(Some(batch)),
+            Err(ReadMiss::NoData { closed: false }) => Ok(None),
+            Err(
+                ReadMiss::NoData { closed: true } | ReadMiss::OverBudget | ReadMiss::Replaced | ReadMiss::Failed(_),
+            ) => Err(Stop),
         }
     }
 
-    async fn send(&mut self, batch: &SharedRead) -> Option<()> {
+    async fn send(&mut self, batch: &SharedRead) -> Result<(), Stop> {
         // After a gap in the lease, each client has to confirm its own login.
         let lease = self.app.token_lease.get();
         if lease.is_some_and(|lease| !lease.has_held_since(self.started)) {
-            return None;
+            return Err(Stop);
         }
         let from = self.position;
         let end = batch.event_end();
@@ -278,10 +294,16 @@ impl Broadcaster {
         let cursor = cursor::interval(self.app.clock.now());
         let common = chunk_with(cursor);
         // Cursors never go backwards: a client whose cursor is ahead of the clock keeps it.
-        let chunk = |own| if own == cursor { common.clone() } else { chunk_with(own) };
+        let chunk = |client_cursor| {
+            if client_cursor == cursor {
+                common.clone()
+            } else {
+                chunk_with(client_cursor)
+            }
+        };
         self.position = end;
-        self.let_in();
-        let to = Place {
+        self.admit_joined();
+        let to = Progress {
             position: end,
             cursor,
             sent_at: Instant::now(),
@@ -289,43 +311,41 @@ impl Broadcaster {
         let mut index = 0;
         let mut sent = 0_usize;
         while let Some(member) = self.members.get(index) {
-            let writer = member.writer.upgrade();
-            let outcome = writer.map_or(Outcome::Leaves, |writer| writer.send(member.turn, from, to, chunk));
+            let outcome = match member.writer.upgrade() {
+                Some(writer) => writer.send(member.wait_id, from, to, chunk),
+                None => Outcome::Leaves,
+            };
             match outcome {
                 Outcome::Stays => index += 1,
-                Outcome::Leaves => drop(self.members.swap_remove(index)),
+                Outcome::Leaves => {
+                    self.members.swap_remove(index);
+                }
             }
             sent += 1;
-            if sent.is_multiple_of(BROADCAST_TURN) {
+            if sent.is_multiple_of(BROADCAST_WRITES_PER_YIELD) {
                 tokio::task::yield_now().await;
             }
         }
         metrics::counter!("weir_http_sse_broadcasts_total").increment(1);
-        self.unless_empty()
+        self.stop_if_empty()
     }
 
     /// Admits the clients that have joined. From now on, only clients at the members' position can join.
-    fn let_in(&mut self) {
+    fn admit_joined(&mut self) {
         let mut join_point = self.group.join_point(&self.app, self.shard);
         join_point.position = self.position;
-        self.members.append(&mut join_point.came);
+        self.members.append(&mut join_point.joined);
     }
 
     /// Drops disconnected clients.
-    fn prune(&mut self) -> Option<()> {
-        self.let_in();
-        let waits = |member: &WaitingClient| {
-            member
-                .writer
-                .upgrade()
-                .is_some_and(|writer| writer.is_waiting(member.turn))
-        };
-        self.members.retain(waits);
-        self.unless_empty()
+    fn prune(&mut self) -> Result<(), Stop> {
+        self.admit_joined();
+        self.members.retain(WaitingClient::is_waiting);
+        self.stop_if_empty()
     }
 
-    fn unless_empty(&self) -> Option<()> {
-        (!self.members.is_empty()).then_some(())
+    fn stop_if_empty(&self) -> Result<(), Stop> {
+        if self.members.is_empty() { Err(Stop) } else { Ok(()) }
     }
 }
 
@@ -334,11 +354,11 @@ impl Drop for Broadcaster {
     fn drop(&mut self) {
         let mut join_point = self.group.join_point(&self.app, self.shard);
         join_point.is_open = false;
-        self.members.append(&mut join_point.came);
+        self.members.append(&mut join_point.joined);
         drop(join_point);
         for member in &self.members {
             if let Some(writer) = member.writer.upgrade() {
-                writer.release(member.turn);
+                writer.release(member.wait_id);
             }
         }
     }

@@ -14,22 +14,22 @@ use crate::app::{App, Shared};
 use crate::backlog::ResponsePermit;
 use crate::budget::{OverBudget, hold};
 use crate::caching::Caching;
-use crate::live::read_cache::{Missing, SharedRead};
+use crate::live::read_cache::{ReadMiss, SharedRead};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
-use crate::live::{Presence, changed, departed, resume};
+use crate::live::{SubscriberGauge, changed, half_closed, resume};
 use crate::problem::Problem;
-use crate::read::{First, ReadRequest, may_be_stale};
+use crate::read::{FirstRead, ReadRequest, may_be_stale};
 use crate::{catch_up, response};
 
 /// A waiting client's position.
-struct Place<'a> {
+struct Waiter<'a> {
     name: &'a StreamName,
     incarnation: Incarnation,
     position: Offset,
     stream: Described<()>,
 }
 
-impl<'a> Place<'a> {
+impl<'a> Waiter<'a> {
     fn after(name: &'a StreamName, result: &Described<ReadResult>) -> Self {
         Self {
             name,
@@ -47,12 +47,12 @@ enum Outcome {
     /// The stream was closed at the client's position.
     Closed,
     /// The server shuts down, or the client has closed its sending side.
-    Nothing,
+    Interrupted,
     /// The time limit passed.
     TimedOut,
     /// The response budget has no room for the next message.
-    NoRoom,
-    /// The stream was deleted or replaced, or reading it failed. A new read tells what happened.
+    OverBudget,
+    /// The stream was deleted or replaced, or reading it failed. A new read shows which.
     Changed,
 }
 
@@ -61,74 +61,79 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
     let deadline = Instant::now() + app.settings.long_poll_timeout;
     let watch = app.streams.watch(&request.name).await?;
     let permit = ResponsePermit::for_read(&app.response_budget, extensions, app.settings.max_read_bytes);
-    let (first, counted) = request.first_read(app, permit.bytes()).await?;
+    let (first, tail_end) = request.first_read(app, permit.bytes()).await?;
     if !first.is_empty() {
-        return data(app, request, parts, (first, counted), permit).await;
+        return data(app, request, parts, (first, tail_end), permit).await;
     }
     drop(permit);
-    let place = Place::after(&request.name, &first);
+    let waiter = Waiter::after(&request.name, &first);
     if first.at_end() {
-        return Ok(nothing(app, request, &place, true));
+        return Ok(no_content(app, request, &waiter, true));
     }
-    let _presence = Presence::new("long-poll");
-    let _upkeep = TtlKeepAlive::new(app, &request.name, &first, deadline);
+    let _gauge = SubscriberGauge::new("long-poll");
+    let _ttl_keep_alive = TtlKeepAlive::new(app, &request.name, &first, deadline);
     let outcome = tokio::select! {
-        outcome = timeout_at(deadline, wait(app, &place, watch)) => outcome.unwrap_or(Outcome::TimedOut),
-        () = app.shutdown.fired() => Outcome::Nothing,
-        () = departed(extensions.get()) => Outcome::Nothing,
+        outcome = timeout_at(deadline, wait(app, &waiter, watch)) => outcome.unwrap_or(Outcome::TimedOut),
+        () = app.shutdown.fired() => Outcome::Interrupted,
+        () = half_closed(extensions.get()) => Outcome::Interrupted,
     };
     match outcome {
         // The official client stops at a 401. After a 204 it polls again, with a new login.
-        _ if app.login_has_expired() => Ok(nothing(app, request, &place, false)),
+        _ if app.login_has_expired() => Ok(no_content(app, request, &waiter, false)),
         Outcome::Data(batch) if batch.result.stored_bytes() > request.max_bytes => {
-            look_again(app, request, &place, parts).await
+            read_again(app, request, &waiter, parts).await
         }
-        Outcome::Data(batch) => shared_data(app, request, parts, batch, place.stream.window).await,
-        Outcome::NoRoom => Err(OverBudget.into()),
-        Outcome::Closed => Ok(nothing(app, request, &place, true)),
-        Outcome::Nothing => Ok(nothing(app, request, &place, false)),
-        Outcome::TimedOut => match gone(app, &request.name).await {
+        Outcome::Data(batch) => shared_data(app, request, parts, batch, waiter.stream.window).await,
+        Outcome::OverBudget => Err(OverBudget.into()),
+        Outcome::Closed => Ok(no_content(app, request, &waiter, true)),
+        Outcome::Interrupted => Ok(no_content(app, request, &waiter, false)),
+        Outcome::TimedOut => match expiry_error(app, &request.name).await {
             Some(error) => Err(error.into()),
-            None => Ok(nothing(app, request, &place, false)),
+            None => Ok(no_content(app, request, &waiter, false)),
         },
-        Outcome::Changed => look_again(app, request, &place, parts).await,
+        Outcome::Changed => read_again(app, request, &waiter, parts).await,
     }
 }
 
-/// Whether the stream has expired. It may be removed long after that, and only then are those told who wait.
-async fn gone(app: &App, name: &StreamName) -> Option<HeadError> {
-    let mut gone = None;
-    // The replica here may lack renewals of the TTL, so it is not believed without the others.
+/// The error to report if the stream has expired. Its removal may come much later, and only that ends its watches.
+async fn expiry_error(app: &App, name: &StreamName) -> Option<HeadError> {
+    let mut last_error = None;
+    // The local replica may lack renewals of the TTL, so a linearizable read has to confirm its result.
     for consistency in [Consistency::Eventual, Consistency::Linearizable] {
-        let head = app.streams.head(name, consistency).await;
-        gone = Some(head.err().filter(|error| !matches!(error, HeadError::Fault(_)))?);
+        match app.streams.head(name, consistency).await {
+            Ok(_) | Err(HeadError::Fault(_)) => return None,
+            Err(error) => last_error = Some(error),
+        }
     }
-    gone
+    last_error
 }
 
-async fn wait(app: &App, place: &Place<'_>, watch: Box<dyn TailWatch>) -> Outcome {
+async fn wait(app: &App, waiter: &Waiter<'_>, watch: Box<dyn TailWatch>) -> Outcome {
     let mut watch = Some(watch);
     loop {
         let mut event = changed(&mut watch).await;
         if event == TailEvent::Gone {
-            event = Box::pin(resume(app, (place.name, place.incarnation), &mut watch)).await;
+            event = Box::pin(resume(app, waiter.name, waiter.incarnation, &mut watch)).await;
         }
         match event {
             TailEvent::Gone => return Outcome::Changed,
-            TailEvent::Tail { next_offset, closed } if next_offset <= place.position => {
+            TailEvent::Tail { next_offset, closed } if next_offset <= waiter.position => {
                 if closed {
                     return Outcome::Closed;
                 }
             }
-            TailEvent::Tail { next_offset: told, .. } => {
-                let name = place.name;
-                let incarnation = place.incarnation;
-                let from = place.position;
-                match app.read_cache.after(name, incarnation, from, told).await {
+            TailEvent::Tail {
+                next_offset: known_tail,
+                ..
+            } => {
+                let name = waiter.name;
+                let incarnation = waiter.incarnation;
+                let from = waiter.position;
+                match app.read_cache.after(name, incarnation, from, known_tail).await {
                     Ok(batch) => return Outcome::Data(batch),
-                    Err(Missing::Nothing { .. }) => {}
-                    Err(Missing::NoRoom) => return Outcome::NoRoom,
-                    Err(Missing::Replaced | Missing::Failed(_)) => return Outcome::Changed,
+                    Err(ReadMiss::NoData { .. }) => {}
+                    Err(ReadMiss::OverBudget) => return Outcome::OverBudget,
+                    Err(ReadMiss::Replaced | ReadMiss::Failed(_)) => return Outcome::Changed,
                 }
             }
         }
@@ -138,40 +143,36 @@ async fn wait(app: &App, place: &Place<'_>, watch: Box<dyn TailWatch>) -> Outcom
 /// Reads the stream again after it was deleted, replaced or moved, and responds with the result. The read starts at the
 /// client's position: `now` would skip what was appended during the wait. If another stream has the name, it starts
 /// where the request asked to.
-async fn look_again(
+async fn read_again(
     app: &Shared,
     request: &ReadRequest,
-    place: &Place<'_>,
+    waiter: &Waiter<'_>,
     parts: &Parts,
 ) -> Result<Response, Problem> {
     let permit = ResponsePermit::for_read(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
     let mut read = Read {
-        from: ReadFrom::At(place.position),
+        from: ReadFrom::At(waiter.position),
         max_bytes: permit.bytes().min(request.max_bytes),
         consistency: request.consistency,
         renews: false,
     };
     let mut result = app.streams.read_described(&request.name, read).await;
-    if read.consistency == Consistency::Eventual && may_be_stale(&result, place.incarnation) {
+    if read.consistency == Consistency::Eventual && may_be_stale(&result, waiter.incarnation) {
         read.consistency = Consistency::Linearizable;
         result = app.streams.read_described(&request.name, read).await;
     }
-    let (result, counted) = match result {
-        Ok(result) if result.incarnation == place.incarnation => (result, None),
+    let (result, tail_end) = match result {
+        Ok(result) if result.incarnation == waiter.incarnation => (result, None),
         Ok(_) | Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid) => {
             request.first_read(app, permit.bytes()).await?
         }
         Err(error) => return Err(error.into()),
     };
     if result.is_empty() {
-        Ok(nothing(
-            app,
-            request,
-            &Place::after(&request.name, &result),
-            result.at_end(),
-        ))
+        let waiter = Waiter::after(&request.name, &result);
+        Ok(no_content(app, request, &waiter, result.at_end()))
     } else {
-        data(app, request, parts, (result, counted), permit).await
+        data(app, request, parts, (result, tail_end), permit).await
     }
 }
 
@@ -180,14 +181,14 @@ async fn data(
     app: &Shared,
     request: &ReadRequest,
     parts: &Parts,
-    first: First,
+    first: FirstRead,
     permit: ResponsePermit,
 ) -> Result<Response, Problem> {
     let response = catch_up::respond(app, request, parts, first, permit).await?;
     Ok(with_cursor(app, request, response))
 }
 
-/// As [`data`], for a read that all waiting clients share. Its memory is counted once.
+/// 200 or 304 for a read that all waiting clients share. Its memory is counted once.
 async fn shared_data(
     app: &App,
     request: &ReadRequest,
@@ -203,7 +204,7 @@ async fn shared_data(
     }
     let caching = Caching::of(app, request, &result).await;
     let permit = ResponsePermit::forced(&app.response_budget, &parts.extensions, 0);
-    let body = || catch_up::whole(app.compat(), &result, permit);
+    let body = || catch_up::buffered(app.compat(), &result, permit);
     let mut response = response::data(app, &result, request.range, caching, &parts.headers, body);
     response::describe(response.headers_mut(), &stream);
     request.set_start(response.headers_mut(), result.start);
@@ -219,10 +220,10 @@ fn with_cursor(app: &App, request: &ReadRequest, mut response: Response) -> Resp
     response
 }
 
-/// 204: no data, for now or for ever. After the end of a stream no client polls again, so no cursor is needed.
-fn nothing(app: &App, request: &ReadRequest, place: &Place<'_>, closed: bool) -> Response {
-    let mut response = response::nothing(place.incarnation, place.position, closed);
-    response::describe(response.headers_mut(), &place.stream);
+/// 204: no new data, or the stream is closed. After the end of a stream no client polls again, so no cursor is needed.
+fn no_content(app: &App, request: &ReadRequest, waiter: &Waiter<'_>, closed: bool) -> Response {
+    let mut response = response::no_content(waiter.incarnation, waiter.position, closed);
+    response::describe(response.headers_mut(), &waiter.stream);
     if closed {
         response
     } else {

@@ -16,17 +16,18 @@ pub(crate) mod sse;
 mod text;
 pub(crate) mod ttl_keep_alive;
 
-/// Keeps a watch that ends again at once from spinning.
+/// Prevents a busy loop if every new watch ends at once.
 const RESUME_PAUSE: Duration = Duration::from_millis(10);
 
 /// Replaces a watch that has ended, unless its stream has ended too: it may only have moved to another node or group. Returns
 /// the stream's tail, or [`TailEvent::Gone`].
 pub(crate) async fn resume(
     app: &App,
-    (name, incarnation): (&StreamName, Incarnation),
+    name: &StreamName,
+    incarnation: Incarnation,
     watch: &mut Option<Box<dyn TailWatch>>,
 ) -> TailEvent {
-    // The old one counts against the client's limit of live reads.
+    // Dropped first, as the old watch counts against the client's limit of live reads.
     *watch = None;
     if !app.has_ended() {
         *watch = app.streams.watch(name).await.ok();
@@ -52,25 +53,25 @@ pub(crate) async fn changed(watch: &mut Option<Box<dyn TailWatch>>) -> TailEvent
 }
 
 /// Returns when the client has closed its sending side. Never returns where the connection does not report that.
-pub(crate) async fn departed(half_close: Option<&Arc<HalfClose>>) {
+pub(crate) async fn half_closed(half_close: Option<&Arc<HalfClose>>) {
     match half_close {
-        Some(half_close) => half_close.told().await,
+        Some(half_close) => half_close.wait_closed().await,
         None => std::future::pending().await,
     }
 }
 
 /// Counts one waiting client for as long as it exists.
 #[derive(Debug)]
-pub(crate) struct Presence(&'static str);
+pub(crate) struct SubscriberGauge(&'static str);
 
-impl Presence {
+impl SubscriberGauge {
     pub(crate) fn new(mode: &'static str) -> Self {
         metrics::gauge!("weir_http_live_subscribers", "mode" => mode).increment(1.0);
         Self(mode)
     }
 }
 
-impl Drop for Presence {
+impl Drop for SubscriberGauge {
     fn drop(&mut self) {
         metrics::gauge!("weir_http_live_subscribers", "mode" => self.0).decrement(1.0);
     }

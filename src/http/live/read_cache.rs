@@ -2,7 +2,7 @@
 //!
 //! One append wakes all clients at the tail at once, all at the same offset. The first one reads and encodes, and the
 //! others share its result. The data after an offset never changes within an incarnation of a stream. So a cached read
-//! is never wrong; it can only end earlier than a new one, and the client then reads on from there.
+//! is never wrong; it can only end earlier than a new one, and the client then continues from there.
 //!
 //! The cache keeps reads for a moment only, and is bounded over all streams. A stream without appends or without
 //! waiting clients takes no memory.
@@ -22,8 +22,16 @@ use weir_protocol::{
 use crate::backlog::ResponsePermit;
 use crate::budget::{Budget, Reservation, hold};
 use crate::compat::Compat;
-use crate::limits::{BROADCAST_MOST_BYTES, LIVE_READ_BYTES, READ_CACHE_BYTES, READ_CACHE_RETENTION};
+use crate::limits::{LIVE_READ_BYTES, MAX_BROADCAST_BYTES, READ_CACHE_BYTES, READ_CACHE_RETENTION};
 use crate::live::text;
+
+/// A stream's tail, as a watch reported it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct WatchedTail {
+    pub(crate) offset: Offset,
+    /// Whether the stream is closed there.
+    pub(crate) closed: bool,
+}
 
 /// One read, and its encoding as an SSE event once a client needs it.
 #[derive(Debug)]
@@ -31,10 +39,10 @@ pub(crate) struct SharedRead {
     pub(crate) result: ReadResult,
     /// The stream's snapshot at the time of the read.
     pub(crate) snapshot: Option<Offset>,
-    /// Its part of the response budget.
-    room: Reservation,
-    /// How many bytes at its end an SSE event leaves to the next event.
-    held: usize,
+    /// The read's part of the response budget.
+    reservation: Reservation,
+    /// How many bytes at the read's end an SSE event leaves to the next event.
+    held_back: usize,
     event: OnceLock<Event>,
 }
 
@@ -47,31 +55,31 @@ struct Event {
 }
 
 impl SharedRead {
-    pub(crate) fn new(result: Described<ReadResult>, room: Reservation) -> Self {
+    pub(crate) fn new(result: Described<ReadResult>, reservation: Reservation) -> Self {
         Self {
-            held: text::unfinished(&result),
+            held_back: text::unfinished(&result),
             snapshot: result.snapshot,
             result: result.value,
-            room,
+            reservation,
             event: OnceLock::new(),
         }
     }
 
     /// The position of a client that has received this as an event.
     pub(crate) fn event_end(&self) -> Offset {
-        let position = self.result.next_offset.position() - self.held as u64;
+        let position = self.result.next_offset.position() - self.held_back as u64;
         // At most `next_offset`, so this cannot fail.
         Offset::new(position).unwrap_or(self.result.next_offset)
     }
 
     /// Whether an event contains all of this read.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.held == 0
+    pub(crate) fn is_complete(&self) -> bool {
+        self.held_back == 0
     }
 
     /// Whether it is too large to broadcast.
     pub(crate) fn is_large(&self) -> bool {
-        self.result.stored_bytes() > BROADCAST_MOST_BYTES
+        self.result.stored_bytes() > MAX_BROADCAST_BYTES
     }
 
     /// Whether an event would contain no data.
@@ -79,11 +87,11 @@ impl SharedRead {
         self.event_end() <= self.result.start
     }
 
-    /// Whether a new read could give another event, given the stream's latest tail and whether it is closed there. The
-    /// bytes held back may now be complete, or may never be.
-    pub(crate) fn is_outdated(&self, (tail, closed): (Offset, bool)) -> bool {
+    /// Whether a new read could give another event, given the stream's latest tail. The bytes held back may now be
+    /// complete, or may never be.
+    pub(crate) fn is_outdated(&self, tail: WatchedTail) -> bool {
         let end = self.result.next_offset;
-        self.held > 0 && (tail > end || (closed && tail == end))
+        self.held_back > 0 && (tail.offset > end || (tail.closed && tail.offset == end))
     }
 
     /// The data event and this control event. Clients share one buffer if their control events are equal, as nearly all
@@ -99,17 +107,17 @@ impl SharedRead {
 
     fn encode(&self, control: Control, compat: Compat) -> Event {
         metrics::counter!("weir_http_sse_events_encoded_total").increment(1);
-        let chunks = text::without_end(compat.pieces(&self.result), self.held);
+        let chunks = text::without_end(compat.pieces(&self.result), self.held_back);
         let data = sse::data_event(&self.result.content_type, &chunks, self.event_end());
-        let tail = control.event();
+        let control_event = control.event();
         let data_length = data.len();
         let mut bytes = BytesMut::from(data);
-        bytes.put_slice(tail.as_bytes());
+        bytes.put_slice(control_event.as_bytes());
         // Clients may hold the event for longer than the cache holds the read.
-        let mut room = self.room.another();
-        room.force(bytes.len() as u64);
+        let mut reservation = self.reservation.another();
+        reservation.force(bytes.len() as u64);
         Event {
-            bytes: hold(bytes.freeze(), room),
+            bytes: hold(bytes.freeze(), reservation),
             data_length,
             control,
         }
@@ -129,11 +137,11 @@ impl SharedRead {
 
 /// Why there is no read to return.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Missing {
+pub(crate) enum ReadMiss {
     /// The stream has no data after the offset. If it is closed, it never will.
-    Nothing { closed: bool },
+    NoData { closed: bool },
     /// The response budget has no room for a large message.
-    NoRoom,
+    OverBudget,
     /// Another stream has the name now.
     Replaced,
     /// The read failed.
@@ -145,36 +153,36 @@ struct Key {
     name: StreamName,
     incarnation: Incarnation,
     from: Offset,
-    /// The tail that the read must know of, and whether the stream is closed there. Mostly `None`: any read will do.
-    tail: Option<(Offset, bool)>,
+    /// The tail that the read must have seen. Mostly `None`: any read will do.
+    tail: Option<WatchedTail>,
 }
 
 /// How often [`ReadCache::make_room`] runs the cache's housekeeping.
 const EVICTION_RUNS: usize = 4;
 
 /// The number of slots in [`RecentReads`].
-const LATEST: usize = 64;
+const RECENT_SLOTS: usize = 64;
 
 /// The last read of a stream, if it is still in memory.
-type Last = Option<(Key, Weak<SharedRead>)>;
+type Slot = Option<(Key, Weak<SharedRead>)>;
 
 /// The last reads of some streams, in front of the cache, for the many clients that ask for the same one in a row. It
 /// keeps no read alive.
 struct RecentReads {
     hasher: RandomState,
-    slots: [Mutex<Last>; LATEST],
+    slots: [Mutex<Slot>; RECENT_SLOTS],
 }
 
 impl RecentReads {
-    fn slot(&self, name: &StreamName) -> MutexGuard<'_, Last> {
-        let place = usize::try_from(self.hasher.hash_one(name) % LATEST as u64).unwrap_or_default();
-        self.slots[place].lock()
+    fn slot(&self, name: &StreamName) -> MutexGuard<'_, Slot> {
+        let index = usize::try_from(self.hasher.hash_one(name) % RECENT_SLOTS as u64).unwrap_or_default();
+        self.slots[index].lock()
     }
 
     fn get(&self, wanted: &Key) -> Option<Arc<SharedRead>> {
         let slot = self.slot(&wanted.name);
         let (key, batch) = slot.as_ref()?;
-        (key == wanted).then(|| batch.upgrade())?
+        if key == wanted { batch.upgrade() } else { None }
     }
 
     fn put(&self, key: Key, batch: &Arc<SharedRead>) {
@@ -188,7 +196,7 @@ pub(crate) struct ReadCache {
     streams: Arc<dyn Streams>,
     response_budget: Arc<Budget>,
     batches: Cache<Key, Arc<SharedRead>>,
-    latest: RecentReads,
+    recent: RecentReads,
 }
 
 impl ReadCache {
@@ -198,7 +206,7 @@ impl ReadCache {
             .weigher(|_: &Key, batch: &Arc<SharedRead>| batch.weight())
             .time_to_live(READ_CACHE_RETENTION)
             .build();
-        let latest = RecentReads {
+        let recent = RecentReads {
             hasher: RandomState::new(),
             slots: std::array::from_fn(|_| Mutex::default()),
         };
@@ -206,7 +214,7 @@ impl ReadCache {
             streams,
             response_budget,
             batches,
-            latest,
+            recent,
         }
     }
 
@@ -222,16 +230,16 @@ impl ReadCache {
         }
     }
 
-    /// Reads what follows `from` in this incarnation of the stream, whose tail is known to be at least `told`. Returns
+    /// Reads what follows `from` in this incarnation of the stream, whose tail is known to be at least `known_tail`. Returns
     /// a recent read from the cache if there is one. Concurrent callers share one read.
     pub(crate) async fn after(
         &self,
         name: &StreamName,
         incarnation: Incarnation,
         from: Offset,
-        told: Offset,
-    ) -> Result<Arc<SharedRead>, Missing> {
-        self.shared(name, incarnation, from, told, None).await
+        known_tail: Offset,
+    ) -> Result<Arc<SharedRead>, ReadMiss> {
+        self.shared(name, incarnation, from, known_tail, None).await
     }
 
     /// As [`ReadCache::after`], for a caller whose read is outdated: returns one made since the stream reached `tail`,
@@ -241,9 +249,9 @@ impl ReadCache {
         name: &StreamName,
         incarnation: Incarnation,
         from: Offset,
-        tail: (Offset, bool),
-    ) -> Result<Arc<SharedRead>, Missing> {
-        self.shared(name, incarnation, from, tail.0, Some(tail)).await
+        tail: WatchedTail,
+    ) -> Result<Arc<SharedRead>, ReadMiss> {
+        self.shared(name, incarnation, from, tail.offset, Some(tail)).await
     }
 
     async fn shared(
@@ -251,96 +259,98 @@ impl ReadCache {
         name: &StreamName,
         incarnation: Incarnation,
         from: Offset,
-        told: Offset,
-        tail: Option<(Offset, bool)>,
-    ) -> Result<Arc<SharedRead>, Missing> {
+        known_tail: Offset,
+        tail: Option<WatchedTail>,
+    ) -> Result<Arc<SharedRead>, ReadMiss> {
         let key = Key {
             name: name.clone(),
             incarnation,
             from,
             tail,
         };
-        if let Some(batch) = self.latest.get(&key) {
+        if let Some(batch) = self.recent.get(&key) {
             return Ok(batch);
         }
-        let kept = key.clone();
-        let read = self.after_uncached(name, incarnation, from, told);
+        let recent_key = key.clone();
+        let read = self.after_uncached(name, incarnation, from, known_tail);
         // Boxed, so that it does not enlarge the future of every event.
         let batch = Box::pin(self.batches.try_get_with(key, read)).await;
         let batch = match batch.map_err(|missing| (*missing).clone()) {
             // The result is that of a concurrent caller, which knew only of an earlier tail.
-            Err(Missing::Nothing { closed: false }) if told > from => {
-                return self.after_uncached(name, incarnation, from, told).await;
+            Err(ReadMiss::NoData { closed: false }) if known_tail > from => {
+                return self.after_uncached(name, incarnation, from, known_tail).await;
             }
             result => result?,
         };
-        self.latest.put(kept, &batch);
+        self.recent.put(recent_key, &batch);
         Ok(batch)
     }
 
-    /// As [`ReadCache::after`], without the cache. The read is charged to no connection.
+    /// Reads what follows `from`, without the cache. The read is charged to no connection.
     pub(crate) async fn after_uncached(
         &self,
         name: &StreamName,
         incarnation: Incarnation,
         from: Offset,
-        told: Offset,
-    ) -> Result<Arc<SharedRead>, Missing> {
-        self.after_alone(name, incarnation, from, told, &Extensions::new())
+        known_tail: Offset,
+    ) -> Result<Arc<SharedRead>, ReadMiss> {
+        self.after_for_connection(name, incarnation, from, known_tail, &Extensions::new())
             .await
     }
 
-    /// As [`ReadCache::after`], without the cache: for a client that is far behind and shares its position with no
-    /// other.
-    pub(crate) async fn after_alone(
+    /// Reads what follows `from`, without the cache, and charges the connection in `extensions`. This is for a client that
+    /// is far behind, and so shares its position with no other.
+    pub(crate) async fn after_for_connection(
         &self,
         name: &StreamName,
         incarnation: Incarnation,
         from: Offset,
-        told: Offset,
+        known_tail: Offset,
         extensions: &Extensions,
-    ) -> Result<Arc<SharedRead>, Missing> {
+    ) -> Result<Arc<SharedRead>, ReadMiss> {
         let permit = ResponsePermit::for_read(&self.response_budget, extensions, LIVE_READ_BYTES);
-        self.read(name, incarnation, from, told, permit).await.map(Arc::new)
+        self.read(name, incarnation, from, known_tail, permit)
+            .await
+            .map(Arc::new)
     }
 
-    /// Reads what follows `from`. Reads on while the event would contain no data although there is more: a part of a
-    /// character before a large message.
+    /// Reads what follows `from`. Continues while the event would be empty although the stream has more data, as with a
+    /// partial character before a large message.
     async fn read(
         &self,
         name: &StreamName,
         incarnation: Incarnation,
         from: Offset,
-        told: Offset,
+        known_tail: Offset,
         permit: ResponsePermit,
-    ) -> Result<SharedRead, Missing> {
-        let not_yet = || Reservation::new(&self.response_budget);
+    ) -> Result<SharedRead, ReadMiss> {
+        let empty_reservation = || Reservation::new(&self.response_budget);
         let mut read = Read {
             from: ReadFrom::At(from),
             max_bytes: permit.bytes(),
             consistency: Consistency::Eventual,
             renews: false,
         };
-        let mut batch = match self.read_once(name, incarnation, read).await {
+        let first = match self.read_once(name, incarnation, read).await {
             // Without a local replica, the watch and the read may reach different nodes, and the read's may lag.
-            Err(Missing::Nothing { closed: false }) if told > from => {
+            Err(ReadMiss::NoData { closed: false }) if known_tail > from => {
                 let consistency = Consistency::Linearizable;
                 self.read_once(name, incarnation, Read { consistency, ..read }).await
             }
             result => result,
-        }
-        .map(|result| SharedRead::new(result, not_yet()))?;
+        };
+        let mut batch = SharedRead::new(first?, empty_reservation());
         while batch.is_event_empty() && !batch.result.at_tail {
             read.from = ReadFrom::At(batch.result.next_offset);
             let mut more = self.read_once(name, incarnation, read).await?;
             more.runs.splice(..0, batch.result.runs);
             more.ttl_deadline = None;
             more.start = batch.result.start;
-            batch = SharedRead::new(more, not_yet());
+            batch = SharedRead::new(more, empty_reservation());
         }
         let stored_bytes = batch.result.stored_bytes();
         self.make_room(stored_bytes).await;
-        batch.room = permit.share(stored_bytes).map_err(|_| Missing::NoRoom)?;
+        batch.reservation = permit.share(stored_bytes).map_err(|_| ReadMiss::OverBudget)?;
         Ok(batch)
     }
 
@@ -351,12 +361,16 @@ impl ReadCache {
         name: &StreamName,
         incarnation: Incarnation,
         read: Read,
-    ) -> Result<Described<ReadResult>, Missing> {
-        let result = self.streams.read_described(name, read).await.map_err(Missing::Failed)?;
+    ) -> Result<Described<ReadResult>, ReadMiss> {
+        let result = self
+            .streams
+            .read_described(name, read)
+            .await
+            .map_err(ReadMiss::Failed)?;
         if result.incarnation != incarnation {
-            Err(Missing::Replaced)
+            Err(ReadMiss::Replaced)
         } else if result.is_empty() {
-            Err(Missing::Nothing { closed: result.closed })
+            Err(ReadMiss::NoData { closed: result.closed })
         } else {
             Ok(result)
         }

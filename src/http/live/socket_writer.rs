@@ -23,8 +23,8 @@ use weir_protocol::Offset;
 
 /// What the client has received so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Place {
-    /// Where the client reads on.
+pub(crate) struct Progress {
+    /// The offset of the client's next read.
     pub(crate) position: Offset,
     pub(crate) cursor: u64,
     pub(crate) sent_at: Instant,
@@ -34,7 +34,7 @@ pub(crate) struct Place {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WaitId(u64);
 
-/// What became of a broadcast chunk for one client.
+/// The result of sending a broadcast chunk to one client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The client has received the chunk, now or before, and keeps waiting.
@@ -48,7 +48,7 @@ enum State {
     /// Only hyper writes.
     Closed,
     /// The client waits, but hyper may still have data to write.
-    Asked,
+    AwaitingFlush,
     /// The client waits, and hyper has nothing to write. Broadcasts may write.
     Open,
 }
@@ -59,27 +59,27 @@ pub(crate) struct SocketWriter(Mutex<Inner>);
 #[derive(Debug)]
 struct Inner {
     half: OwnedWriteHalf,
-    /// The part of a chunk that the socket did not take. It is written before anything else.
-    rest: Bytes,
+    /// The part of a chunk that the socket did not accept. It is written before anything else.
+    leftover: Bytes,
     state: State,
-    turn: u64,
-    place: Option<Place>,
+    wait_id: u64,
+    progress: Option<Progress>,
     /// The client's task, which waits until the writer is closed.
     waiter: Option<Waker>,
-    /// Whether the socket took any of `rest` since the last check.
-    took_some: bool,
+    /// Whether the socket accepted any of `leftover` since the last check.
+    made_progress: bool,
 }
 
 impl SocketWriter {
     pub(crate) fn new(half: OwnedWriteHalf) -> Self {
         Self(Mutex::new(Inner {
             half,
-            rest: Bytes::new(),
+            leftover: Bytes::new(),
             state: State::Closed,
-            turn: 0,
-            place: None,
+            wait_id: 0,
+            progress: None,
             waiter: None,
-            took_some: false,
+            made_progress: false,
         }))
     }
 
@@ -87,8 +87,8 @@ impl SocketWriter {
         self.0.lock()
     }
 
-    /// Whether the client has sent something that nobody has read. This asks the kernel, of which the runtime may not have
-    /// heard yet.
+    /// Whether the client has sent bytes that are still unread. This queries the kernel, as the runtime may not have
+    /// polled the socket since they arrived.
     pub(crate) fn has_unread(&self) -> bool {
         let mut byte = [MaybeUninit::uninit()];
         let inner = self.lock();
@@ -96,14 +96,14 @@ impl SocketWriter {
         peeked.is_ok_and(|bytes| bytes > 0)
     }
 
-    /// The client waits at `place`. Broadcasts may write after hyper's next flush, which follows right after
-    /// the body had nothing for it.
-    pub(crate) fn ask(&self, place: Place) -> WaitId {
+    /// Begins a wait of the client at `progress`. Broadcasts may write after hyper's next flush, which follows right after
+    /// the body returned no data.
+    pub(crate) fn begin_wait(&self, progress: Progress) -> WaitId {
         let mut inner = self.lock();
-        inner.state = State::Asked;
-        inner.turn += 1;
-        inner.place = Some(place);
-        WaitId(inner.turn)
+        inner.state = State::AwaitingFlush;
+        inner.wait_id += 1;
+        inner.progress = Some(progress);
+        WaitId(inner.wait_id)
     }
 
     /// Ready when the client has to continue by itself.
@@ -119,52 +119,52 @@ impl SocketWriter {
         Poll::Pending
     }
 
-    /// Ends the wait, so that broadcasts write nothing more. Returns the position that they have brought the client to.
-    pub(crate) fn close(&self) -> Option<Place> {
+    /// Ends the wait, so that broadcasts write nothing more. Returns the position that the client has reached.
+    pub(crate) fn close(&self) -> Option<Progress> {
         let mut inner = self.lock();
         inner.state = State::Closed;
         inner.waiter = None;
-        inner.place.take()
+        inner.progress.take()
     }
 
     /// Makes the client continue by itself, if it is still in this wait.
-    pub(crate) fn release(&self, turn: WaitId) {
+    pub(crate) fn release(&self, wait_id: WaitId) {
         let mut inner = self.lock();
-        if inner.turn == turn.0 {
+        if inner.wait_id == wait_id.0 {
             inner.release();
         }
     }
 
     /// Whether the client is still in this wait.
-    pub(crate) fn is_waiting(&self, turn: WaitId) -> bool {
+    pub(crate) fn is_waiting(&self, wait_id: WaitId) -> bool {
         let inner = self.lock();
-        inner.turn == turn.0 && inner.state != State::Closed
+        inner.wait_id == wait_id.0 && inner.state != State::Closed
     }
 
     /// Writes the chunk that leads from `from` to `to`, if the client is at `from`. `chunk` makes it for a cursor,
-    /// which is never less than the client's own. If the socket takes only a part, the client continues by itself: its
+    /// which is never less than the client's own. If the socket accepts only a part, the client continues by itself: its
     /// own task writes the rest, as that one can wait for the socket.
-    pub(crate) fn send(&self, turn: WaitId, from: Offset, to: Place, chunk: impl Fn(u64) -> Bytes) -> Outcome {
+    pub(crate) fn send(&self, wait_id: WaitId, from: Offset, to: Progress, chunk: impl Fn(u64) -> Bytes) -> Outcome {
         let mut inner = self.lock();
-        let Some(place) = inner.place.filter(|_| inner.turn == turn.0) else {
+        let Some(progress) = inner.progress else {
             return Outcome::Leaves;
         };
-        if inner.state == State::Closed {
+        if inner.wait_id != wait_id.0 || inner.state == State::Closed {
             return Outcome::Leaves;
         }
-        if place.position >= to.position {
+        if progress.position >= to.position {
             return Outcome::Stays;
         }
-        if inner.state == State::Asked || place.position != from {
+        if inner.state == State::AwaitingFlush || progress.position != from {
             inner.release();
             return Outcome::Leaves;
         }
-        let cursor = to.cursor.max(place.cursor);
+        let cursor = to.cursor.max(progress.cursor);
         let chunk = chunk(cursor);
         match inner.half.try_write(&chunk) {
             Ok(written) => {
-                inner.place = Some(Place { cursor, ..to });
-                inner.rest = chunk.slice(written..);
+                inner.progress = Some(Progress { cursor, ..to });
+                inner.leftover = chunk.slice(written..);
             }
             // Full or broken. The client's own task finds out which.
             Err(_) => {
@@ -172,7 +172,7 @@ impl SocketWriter {
                 return Outcome::Leaves;
             }
         }
-        if inner.rest.is_empty() {
+        if inner.leftover.is_empty() {
             Outcome::Stays
         } else {
             inner.release();
@@ -180,15 +180,15 @@ impl SocketWriter {
         }
     }
 
-    /// Whether the socket took any leftover bytes since the last call, although a write is still pending.
-    pub(crate) fn took_some(&self) -> bool {
-        std::mem::take(&mut self.lock().took_some)
+    /// Whether the socket accepted any leftover bytes since the last call, although a write is still pending.
+    pub(crate) fn made_progress(&self) -> bool {
+        std::mem::take(&mut self.lock().made_progress)
     }
 
     pub(crate) fn poll_write(&self, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let mut inner = self.lock();
-        inner.make_way();
-        ready!(inner.poll_rest(cx))?;
+        inner.yield_to_hyper();
+        ready!(inner.poll_leftover(cx))?;
         Pin::new(&mut inner.half).poll_write(cx, buf)
     }
 
@@ -198,17 +198,17 @@ impl SocketWriter {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.lock();
-        inner.make_way();
-        ready!(inner.poll_rest(cx))?;
+        inner.yield_to_hyper();
+        ready!(inner.poll_leftover(cx))?;
         Pin::new(&mut inner.half).poll_write_vectored(cx, bufs)
     }
 
     /// A flush shows that hyper has nothing left to write, so the writer opens if the client waits.
     pub(crate) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.lock();
-        ready!(inner.poll_rest(cx))?;
+        ready!(inner.poll_leftover(cx))?;
         ready!(Pin::new(&mut inner.half).poll_flush(cx))?;
-        if inner.state == State::Asked {
+        if inner.state == State::AwaitingFlush {
             inner.state = State::Open;
         }
         Poll::Ready(Ok(()))
@@ -216,7 +216,7 @@ impl SocketWriter {
 
     pub(crate) fn poll_shutdown(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.lock();
-        ready!(inner.poll_rest(cx))?;
+        ready!(inner.poll_leftover(cx))?;
         Pin::new(&mut inner.half).poll_shutdown(cx)
     }
 }
@@ -229,21 +229,21 @@ impl Inner {
         }
     }
 
-    /// Closes the writer to broadcasts, as hyper has data after all and may not get all of it out now.
-    fn make_way(&mut self) {
+    /// Closes the writer to broadcasts, as hyper has data after all and may not be able to write all of it now.
+    fn yield_to_hyper(&mut self) {
         if self.state == State::Open {
             self.release();
         }
     }
 
-    fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.rest.is_empty() {
-            let written = ready!(Pin::new(&mut self.half).poll_write(cx, &self.rest))?;
+    fn poll_leftover(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.leftover.is_empty() {
+            let written = ready!(Pin::new(&mut self.half).poll_write(cx, &self.leftover))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            self.rest.advance(written);
-            self.took_some = true;
+            self.leftover.advance(written);
+            self.made_progress = true;
         }
         Poll::Ready(Ok(()))
     }
@@ -265,20 +265,20 @@ mod tests {
         (SocketWriter::new(server.into_split().1), client)
     }
 
-    fn place(position: u64) -> Place {
-        Place {
+    fn progress(position: u64) -> Progress {
+        Progress {
             position: Offset::new(position).unwrap(),
             cursor: 7,
             sent_at: Instant::now(),
         }
     }
 
-    fn send(writer: &SocketWriter, turn: WaitId, from: u64, to: u64, chunk: &[u8]) -> Outcome {
+    fn send(writer: &SocketWriter, wait_id: WaitId, from: u64, to: u64, chunk: &[u8]) -> Outcome {
         let chunk = |cursor| {
             assert_eq!(cursor, 7);
             Bytes::copy_from_slice(chunk)
         };
-        writer.send(turn, place(from).position, place(to), chunk)
+        writer.send(wait_id, progress(from).position, progress(to), chunk)
     }
 
     async fn flush(writer: &SocketWriter) {
@@ -290,22 +290,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_an_open_lane_is_written_to() {
+    async fn broadcast_writes_only_while_open() {
         let (writer, mut client) = pair().await;
-        let turn = writer.ask(place(0));
+        let wait_id = writer.begin_wait(progress(0));
         // hyper may still have data to write.
-        assert_eq!(send(&writer, turn, 0, 1, b"early"), Outcome::Leaves);
+        assert_eq!(send(&writer, wait_id, 0, 1, b"early"), Outcome::Leaves);
         assert!(is_closed(&writer));
-        let turn = writer.ask(place(0));
+        let wait_id = writer.begin_wait(progress(0));
         flush(&writer).await;
-        assert_eq!(send(&writer, turn, 0, 1, b"one"), Outcome::Stays);
-        assert_eq!(send(&writer, turn, 0, 1, b"again"), Outcome::Stays);
-        assert_eq!(send(&writer, turn, 1, 2, b"two"), Outcome::Stays);
-        assert_eq!(writer.close().map(|place| place.position.position()), Some(2));
-        assert_eq!(send(&writer, turn, 2, 3, b"late"), Outcome::Leaves);
-        let next = writer.ask(place(2));
+        assert_eq!(send(&writer, wait_id, 0, 1, b"one"), Outcome::Stays);
+        assert_eq!(send(&writer, wait_id, 0, 1, b"again"), Outcome::Stays);
+        assert_eq!(send(&writer, wait_id, 1, 2, b"two"), Outcome::Stays);
+        assert_eq!(writer.close().map(|progress| progress.position.position()), Some(2));
+        assert_eq!(send(&writer, wait_id, 2, 3, b"late"), Outcome::Leaves);
+        let next = writer.begin_wait(progress(2));
         flush(&writer).await;
-        assert_eq!(send(&writer, turn, 2, 3, b"of the turn before"), Outcome::Leaves);
+        assert_eq!(send(&writer, wait_id, 2, 3, b"of the turn before"), Outcome::Leaves);
         assert_eq!(send(&writer, next, 1, 3, b"from elsewhere"), Outcome::Leaves);
         assert!(is_closed(&writer));
         drop(writer);
@@ -315,36 +315,36 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_by_hyper_ends_the_broadcasts_turn() {
+    async fn hyper_write_ends_broadcast_wait() {
         let (writer, _client) = pair().await;
-        let turn = writer.ask(place(0));
+        let wait_id = writer.begin_wait(progress(0));
         let written = poll_fn(|cx| writer.poll_write(cx, b"x")).await.unwrap();
-        assert!(written == 1 && writer.is_waiting(turn), "it was not open yet");
+        assert!(written == 1 && writer.is_waiting(wait_id), "it was not open yet");
         flush(&writer).await;
         poll_fn(|cx| writer.poll_write(cx, b"x")).await.unwrap();
         assert!(is_closed(&writer));
     }
 
     #[tokio::test]
-    async fn what_the_socket_does_not_take_comes_before_everything_else() {
+    async fn leftover_bytes_are_written_first() {
         let (writer, mut client) = pair().await;
-        let turn = writer.ask(place(0));
+        let wait_id = writer.begin_wait(progress(0));
         flush(&writer).await;
         // More than any socket takes at once.
         let large = vec![b'a'; 64 << 20];
-        assert_eq!(send(&writer, turn, 0, 1, &large), Outcome::Leaves);
-        assert_eq!(writer.close().map(|place| place.position.position()), Some(1));
+        assert_eq!(send(&writer, wait_id, 0, 1, &large), Outcome::Leaves);
+        assert_eq!(writer.close().map(|progress| progress.position.position()), Some(1));
         let mut cx = Context::from_waker(Waker::noop());
         assert!(writer.poll_write(&mut cx, b"b").is_pending());
         assert!(writer.poll_flush(&mut cx).is_pending());
-        assert!(!writer.took_some());
+        assert!(!writer.made_progress());
         let reader = tokio::spawn(async move {
             let mut received = Vec::new();
             client.read_to_end(&mut received).await.unwrap();
             received
         });
         poll_fn(|cx| writer.poll_write(cx, b"b")).await.unwrap();
-        assert!(writer.took_some() && !writer.took_some());
+        assert!(writer.made_progress() && !writer.made_progress());
         flush(&writer).await;
         drop(writer);
         let received = reader.await.unwrap();

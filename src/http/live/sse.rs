@@ -24,10 +24,10 @@ use crate::backlog::ResponsePermit;
 use crate::connection::half_close::HalfClose;
 use crate::limits::LIVE_READ_BYTES;
 use crate::live::broadcast::GroupMembership;
-use crate::live::read_cache::{Missing, SharedRead};
-use crate::live::socket_writer::{Place, SocketWriter};
+use crate::live::read_cache::{ReadMiss, SharedRead, WatchedTail};
+use crate::live::socket_writer::{Progress, SocketWriter};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
-use crate::live::{Presence, changed, departed, resume};
+use crate::live::{SubscriberGauge, changed, half_closed, resume};
 use crate::problem::Problem;
 use crate::read::ReadRequest;
 use crate::response;
@@ -40,14 +40,14 @@ const HEARTBEAT: Bytes = Bytes::from_static(b"event: heartbeat\ndata: {}\n\n");
 
 pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extensions) -> Result<Response, Problem> {
     let watch = app.streams.watch(&request.name).await?;
-    let most = LIVE_READ_BYTES.min(app.settings.max_read_bytes);
-    let permit = ResponsePermit::for_read(&app.response_budget, &extensions, most);
+    let max_bytes = LIVE_READ_BYTES.min(app.settings.max_read_bytes);
+    let permit = ResponsePermit::for_read(&app.response_budget, &extensions, max_bytes);
     let (first, _) = request.first_read(&app, permit.bytes()).await?;
     let stream = first.with(());
-    let room = permit.share(first.stored_bytes())?;
+    let reservation = permit.share(first.stored_bytes())?;
     if request.resumes && first.is_empty() && first.at_end() {
         // A browser's `EventSource` reconnects until it gets this (HTML standard, section 9.2.3).
-        let mut response = response::nothing(first.incarnation, first.next_offset, true);
+        let mut response = response::no_content(first.incarnation, first.next_offset, true);
         response::describe(response.headers_mut(), &stream);
         return Ok(response);
     }
@@ -57,7 +57,7 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     let end = (request.from == ReadFrom::Now && first.at_end()).then_some(first.next_offset);
     let mut response = Response::new(Body::empty());
     request.set_start(response.headers_mut(), first.start);
-    let subscriber = Subscriber::new(app, request, watch, SharedRead::new(first, room), extensions);
+    let subscriber = Subscriber::new(app, request, watch, SharedRead::new(first, reservation), extensions);
     *response.body_mut() = Body::from_stream(subscriber.into_events());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -98,37 +98,39 @@ struct Subscriber {
     name: StreamName,
     incarnation: Incarnation,
     watch: Option<Box<dyn TailWatch>>,
-    /// Where the client reads on.
+    /// The offset of the client's next read.
     position: Offset,
-    /// The last tail that the watch reported, and whether the stream is closed there.
-    tail: (Offset, bool),
+    /// The last tail that the watch reported.
+    tail: WatchedTail,
     /// Whether the client has reached the tail. Until then it shares its position with no other.
     is_live: bool,
     /// The lower bound of the cursor, which never goes backwards within a response or behind the client's own.
-    least_cursor: u64,
+    min_cursor: u64,
     next: Next,
     outbox: VecDeque<Bytes>,
     /// The request's extensions.
     extensions: Extensions,
     /// When the client was last sent data.
     sent_at: Instant,
-    /// After how much silence it gets which filler.
-    keep_alive: (Duration, Bytes),
+    /// How long the response may be idle before the client gets `keep_alive_event`.
+    keep_alive_interval: Duration,
+    /// [`KEEP_ALIVE`] or [`HEARTBEAT`].
+    keep_alive_event: Bytes,
     /// When the response ends.
     deadline: Instant,
     /// Fires when a keep-alive may be due or the response has to end. Events do not reset it: with a thousand clients
     /// on one stream, each event would reset a thousand timers.
-    alarm: Pin<Box<Sleep>>,
-    /// Completes on shutdown, when the login ends, or when the client has closed its sending side. It is kept between events for the same
-    /// reason.
-    ending: Pin<Box<dyn Future<Output = ()> + Send>>,
+    timer: Pin<Box<Sleep>>,
+    /// Completes on shutdown, when the login ends, or when the client has closed its sending side. Like the timer, it is not
+    /// recreated for each event.
+    end_signal: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// The client's membership in its stream's group.
-    listener: GroupMembership,
-    /// Whether the client may join a broadcast: its task's last event was small, and no broadcast has sent it back
+    membership: GroupMembership,
+    /// Whether the client may join a broadcast: its task's last event was small, and no broadcast has released it
     /// since.
     may_join: bool,
-    _presence: Presence,
-    _upkeep: TtlKeepAlive,
+    _gauge: SubscriberGauge,
+    _ttl_keep_alive: TtlKeepAlive,
 }
 
 impl Subscriber {
@@ -145,46 +147,52 @@ impl Subscriber {
         let deadline = now + app.settings.sse_max_duration;
         let ended = app.ended();
         let incarnation = first.result.incarnation;
-        let keep_alive = TtlKeepAlive::new(&app, &request.name, &first.result, deadline);
-        let usual = app.settings.sse_keep_alive;
-        let filler = request
-            .heartbeat
-            .map_or((usual, KEEP_ALIVE), |interval| (interval.min(usual), HEARTBEAT));
+        let ttl_keep_alive = TtlKeepAlive::new(&app, &request.name, &first.result, deadline);
+        let mut keep_alive_interval = app.settings.sse_keep_alive;
+        let mut keep_alive_event = KEEP_ALIVE;
+        if let Some(interval) = request.heartbeat {
+            keep_alive_interval = keep_alive_interval.min(interval);
+            keep_alive_event = HEARTBEAT;
+        }
         let half_close = extensions.get::<Arc<HalfClose>>().cloned();
         let writer = extensions.get::<Arc<SocketWriter>>().cloned();
-        let listener = GroupMembership::new(Shared::clone(&app), request.name.clone(), incarnation, writer);
+        let membership = GroupMembership::new(Shared::clone(&app), request.name.clone(), incarnation, writer);
         let mut subscriber = Self {
             name: request.name,
             incarnation,
             watch: Some(watch),
             position: first.result.start,
-            tail: (Offset::ZERO, false),
+            tail: WatchedTail {
+                offset: Offset::ZERO,
+                closed: false,
+            },
             is_live: request.from == ReadFrom::Now,
-            least_cursor: app.cursor(request.cursor),
+            min_cursor: app.cursor(request.cursor),
             next: Next::Read,
             outbox: VecDeque::with_capacity(2),
             extensions,
             sent_at: now,
             deadline,
-            alarm: Box::pin(sleep_until((now + filler.0).min(deadline))),
-            keep_alive: filler,
-            ending: Box::pin(async move {
+            timer: Box::pin(sleep_until((now + keep_alive_interval).min(deadline))),
+            keep_alive_interval,
+            keep_alive_event,
+            end_signal: Box::pin(async move {
                 tokio::select! {
                     () = ended => {}
-                    () = departed(half_close.as_ref()) => {}
+                    () = half_closed(half_close.as_ref()) => {}
                 }
             }),
             app,
-            listener,
+            membership,
             may_join: false,
-            _presence: Presence::new("sse"),
-            _upkeep: keep_alive,
+            _gauge: SubscriberGauge::new("sse"),
+            _ttl_keep_alive: ttl_keep_alive,
         };
-        let goes_on = matches!(request.from, ReadFrom::At(offset) if offset > Offset::ZERO);
-        if goes_on && weir_mutant::is(Mutant::SkipAfterReconnect) {
+        let is_reconnect = matches!(request.from, ReadFrom::At(offset) if offset > Offset::ZERO);
+        if is_reconnect && weir_mutant::is(Mutant::SkipAfterReconnect) {
             subscriber.position = first.event_end();
-        } else if !first.result.is_empty() && !subscriber.app.pause().is_zero() {
-            subscriber.put_off(&first.result);
+        } else if !first.result.is_empty() && !subscriber.app.read_delay().is_zero() {
+            subscriber.defer(&first.result);
         } else {
             subscriber.app.charge(first.result.stored_bytes());
             subscriber.deliver(&first);
@@ -192,12 +200,15 @@ impl Subscriber {
         subscriber
     }
 
-    /// Lets a client wait that may read nothing for now. Any other status than 200 would end a browser's `EventSource`
+    /// Delays a client that is beyond its byte limit. Any status other than 200 would end a browser's `EventSource`
     /// for good. A control event tells the client its position, and the messages are read again later, so that they
     /// take no memory until then.
-    fn put_off(&mut self, first: &ReadResult) {
-        // The replica that the next read asks may lag behind this one.
-        self.tail = (first.next_offset, false);
+    fn defer(&mut self, first: &ReadResult) {
+        // The replica that serves the next read may lag behind this one.
+        self.tail = WatchedTail {
+            offset: first.next_offset,
+            closed: false,
+        };
         let control = self.control(false, false);
         self.outbox.push_back(control.event_alone().into());
     }
@@ -221,15 +232,19 @@ impl Subscriber {
             match self.next {
                 Next::End => return None,
                 Next::Read if Instant::now() >= self.deadline || self.app.has_ended() => return None,
-                Next::Read => self.read_on().await,
+                Next::Read => self.read_next().await,
                 Next::Wait => self.wait().await,
             }
         }
     }
 
-    async fn read_on(&mut self) {
+    async fn read_next(&mut self) {
         // The client has history left to read, and has reached the limit of what it may read.
-        let pause = if self.is_live { Duration::ZERO } else { self.app.pause() };
+        let pause = if self.is_live {
+            Duration::ZERO
+        } else {
+            self.app.read_delay()
+        };
         if !pause.is_zero() {
             return self.pause(pause).await;
         }
@@ -241,45 +256,45 @@ impl Subscriber {
         match batch {
             Ok(batch) if batch.is_event_empty() => self.next = Next::Wait,
             Ok(batch) => self.deliver(&batch),
-            Err(Missing::Nothing { closed: false }) => self.next = Next::Wait,
-            Err(Missing::Nothing { closed: true }) => self.finish(),
-            Err(Missing::Failed(ReadError::OffsetTrimmed(earliest))) => {
+            Err(ReadMiss::NoData { closed: false }) => self.next = Next::Wait,
+            Err(ReadMiss::NoData { closed: true }) => self.finish(),
+            Err(ReadMiss::Failed(ReadError::OffsetTrimmed(earliest))) => {
                 self.outbox.push_back(trimmed_event(earliest).into());
                 self.next = Next::End;
             }
             // The headers are sent already, so ending the response is the only way to report this. The client learns
             // the reason when it reconnects.
-            Err(Missing::NoRoom | Missing::Replaced | Missing::Failed(_)) => self.next = Next::End,
+            Err(ReadMiss::OverBudget | ReadMiss::Replaced | ReadMiss::Failed(_)) => self.next = Next::End,
         }
     }
 
     async fn pause(&mut self, pause: Duration) {
         tokio::select! {
             biased;
-            () = &mut self.ending => self.next = Next::End,
-            () = &mut self.alarm => self.ring(),
+            () = &mut self.end_signal => self.next = Next::End,
+            () = &mut self.timer => self.on_timer(),
             () = sleep(pause) => {}
         }
     }
 
-    async fn next_batch(&mut self) -> Result<Arc<SharedRead>, Missing> {
+    async fn next_batch(&mut self) -> Result<Arc<SharedRead>, ReadMiss> {
         let read_cache = &self.app.read_cache;
         let name = &self.name;
         let incarnation = self.incarnation;
         let position = self.position;
         if !self.is_live {
-            let read = read_cache.after_alone(name, incarnation, position, self.tail.0, &self.extensions);
+            let read = read_cache.after_for_connection(name, incarnation, position, self.tail.offset, &self.extensions);
             let batch = read.await?;
             self.app.charge(batch.result.stored_bytes());
             return Ok(batch);
         }
-        if self.listener.is_alone() {
+        if self.membership.is_alone() {
             // Caching a read costs more than making it.
             return read_cache
-                .after_uncached(name, incarnation, position, self.tail.0)
+                .after_uncached(name, incarnation, position, self.tail.offset)
                 .await;
         }
-        let batch = read_cache.after(name, incarnation, position, self.tail.0).await?;
+        let batch = read_cache.after(name, incarnation, position, self.tail.offset).await?;
         if batch.is_outdated(self.tail) {
             return read_cache.after_up_to(name, incarnation, position, self.tail).await;
         }
@@ -291,8 +306,9 @@ impl Subscriber {
     fn deliver(&mut self, batch: &SharedRead) {
         let result = &batch.result;
         self.position = batch.event_end();
-        let at_tail = result.at_tail && self.tail.0 <= result.next_offset;
-        let at_end = at_tail && (result.closed || self.tail == (self.position, true));
+        let at_tail = result.at_tail && self.tail.offset <= result.next_offset;
+        let is_closed_here = self.tail.closed && self.tail.offset == self.position;
+        let at_end = at_tail && (result.closed || is_closed_here);
         let control = self.control(at_tail, at_end);
         if batch.is_event_empty() {
             self.outbox.push_back(control.event_alone().into());
@@ -316,10 +332,10 @@ impl Subscriber {
     }
 
     fn control(&mut self, at_tail: bool, at_end: bool) -> Control {
-        self.least_cursor = self.least_cursor.max(cursor::interval(self.app.clock.now()));
+        self.min_cursor = self.min_cursor.max(cursor::interval(self.app.clock.now()));
         Control {
             stream_next_offset: self.position,
-            stream_cursor: (!at_end).then_some(self.least_cursor),
+            stream_cursor: (!at_end).then_some(self.min_cursor),
             up_to_date: at_tail,
             stream_closed: at_end,
         }
@@ -327,88 +343,90 @@ impl Subscriber {
 
     async fn wait(&mut self) {
         if self.join() {
-            return self.wait_with_others().await;
+            return self.wait_in_broadcast().await;
         }
         tokio::select! {
             biased;
             event = changed(&mut self.watch) => match event {
                 TailEvent::Gone => Box::pin(self.resume()).await,
-                event => self.learn(event),
+                event => self.on_tail_event(event),
             },
-            () = &mut self.ending => self.next = Next::End,
-            () = &mut self.alarm => self.ring(),
+            () = &mut self.end_signal => self.next = Next::End,
+            () = &mut self.timer => self.on_timer(),
         }
     }
 
     async fn resume(&mut self) {
         tokio::select! {
             biased;
-            () = &mut self.ending => self.next = Next::End,
-            event = resume(&self.app, (&self.name, self.incarnation), &mut self.watch) => self.learn(event),
+            () = &mut self.end_signal => self.next = Next::End,
+            event = resume(&self.app, &self.name, self.incarnation, &mut self.watch) => self.on_tail_event(event),
         }
     }
 
     /// Joins a broadcast. Nothing may be left to send.
     fn join(&mut self) -> bool {
-        let place = Place {
+        let progress = Progress {
             position: self.position,
-            cursor: self.least_cursor,
+            cursor: self.min_cursor,
             sent_at: self.sent_at,
         };
-        let joins = self.may_join && self.is_live && self.position >= self.tail.0;
-        joins && self.listener.join(place)
+        let is_eligible = self.may_join && self.is_live && self.position >= self.tail.offset;
+        is_eligible && self.membership.join(progress)
     }
 
-    async fn wait_with_others(&mut self) {
-        let listener = &self.listener;
-        let rings = tokio::select! {
+    async fn wait_in_broadcast(&mut self) {
+        let membership = &self.membership;
+        let timer_fired = tokio::select! {
             biased;
             // Something happened that broadcasts do not handle.
-            () = listener.sent_back() => {
+            () = membership.released() => {
                 self.may_join = false;
                 self.next = Next::Read;
                 false
             }
-            () = &mut self.ending => {
+            () = &mut self.end_signal => {
                 self.next = Next::End;
                 false
             }
-            () = &mut self.alarm => true,
+            () = &mut self.timer => true,
         };
-        if let Some(place) = listener.leave() {
-            self.position = place.position;
-            self.least_cursor = place.cursor;
-            self.sent_at = place.sent_at;
+        if let Some(progress) = membership.leave() {
+            self.position = progress.position;
+            self.min_cursor = progress.cursor;
+            self.sent_at = progress.sent_at;
         }
-        if rings {
-            self.ring();
+        if timer_fired {
+            self.on_timer();
         }
     }
 
-    /// Handles the alarm, which may have been set before the last event was sent.
-    fn ring(&mut self) {
+    /// Handles the timer, which may have been set before the last event was sent.
+    fn on_timer(&mut self) {
         let now = Instant::now();
-        let keep_alive = self.keep_alive.0;
         if now >= self.deadline {
             self.next = Next::End;
             return;
         }
-        if now >= self.sent_at + keep_alive {
-            // A heartbeat says that nothing was missed. Without one, the client looks for a better node.
-            if self.keep_alive.1 != HEARTBEAT || !self.app.streams.is_cut_off(&self.name) {
-                self.outbox.push_back(self.keep_alive.1.clone());
+        if now >= self.sent_at + self.keep_alive_interval {
+            // A heartbeat says that nothing was missed. Without one, the client tries another node.
+            if self.keep_alive_event != HEARTBEAT || !self.app.streams.is_cut_off(&self.name) {
+                self.outbox.push_back(self.keep_alive_event.clone());
             }
             self.sent_at = now;
         }
-        let next = (self.sent_at + keep_alive).min(self.deadline);
-        self.alarm.as_mut().reset(next);
+        let next = (self.sent_at + self.keep_alive_interval).min(self.deadline);
+        self.timer.as_mut().reset(next);
     }
 
-    fn learn(&mut self, event: TailEvent) {
+    fn on_tail_event(&mut self, event: TailEvent) {
         match event {
             TailEvent::Gone => self.next = Next::End,
             TailEvent::Tail { next_offset, closed } => {
-                self.tail = (next_offset, closed);
+                self.tail = WatchedTail {
+                    offset: next_offset,
+                    closed,
+                };
                 if next_offset > self.position {
                     self.next = Next::Read;
                 } else if closed && next_offset == self.position {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use weir_protocol::{ContentType, ReadResult};
 
 /// How many bytes at the end of a read to leave to the next event. None at the end of the stream, as nothing will
-/// complete them. None in types that are not sent as raw text: JSON messages are whole, and base64 encodes any bytes.
+/// complete them. None in types that are not sent as raw text: JSON messages are complete, and base64 encodes any bytes.
 pub(crate) fn unfinished(result: &ReadResult) -> usize {
     if result.at_end() || !is_raw_text(&result.content_type) {
         return 0;
@@ -32,16 +32,18 @@ fn unfinished_tail(tail: &[u8]) -> usize {
     if tail.ends_with(b"\r") {
         return 1;
     }
-    let is_cut = |length: &usize| match std::str::from_utf8(&tail[tail.len() - length..]) {
+    let is_partial_char = |length: &usize| match std::str::from_utf8(&tail[tail.len() - length..]) {
         Ok(_) => false,
         Err(error) => error.valid_up_to() == 0 && error.error_len().is_none(),
     };
-    (1..=tail.len()).find(is_cut).unwrap_or(0)
+    (1..=tail.len()).find(is_partial_char).unwrap_or(0)
 }
 
 /// The stored bytes of a read without the last `held`.
 pub(crate) fn without_end(mut chunks: Vec<Bytes>, mut held: usize) -> Vec<Bytes> {
-    while let Some(last) = chunks.last_mut().filter(|_| held > 0) {
+    while held > 0
+        && let Some(last) = chunks.last_mut()
+    {
         let cut = held.min(last.len());
         last.truncate(last.len() - cut);
         held -= cut;
@@ -57,7 +59,7 @@ mod tests {
     use super::unfinished_tail;
 
     #[test]
-    fn only_what_can_still_be_finished_waits() {
+    fn only_completable_suffix_is_held_back() {
         for (tail, held) in [
             (&b""[..], 0),
             (b"abc", 0),

@@ -1,7 +1,7 @@
 //! Keeps a stream with a TTL alive while a client waits for it (protocol section 5.1, `Stream-TTL`).
 //!
-//! The request's first read renews the TTL. If the response may last longer than that, this task renews the TTL again
-//! and again, by reads that return no data.
+//! The request's first read renews the TTL. If the response may last longer than that, this task renews the TTL
+//! periodically, by reads that return no data.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use weir_protocol::{Consistency, Incarnation, Read, ReadFrom, ReadResult, StreamName, Timestamp};
 
 use crate::app::Shared;
-use crate::limits::LEAST_RENEWAL_PAUSE;
+use crate::limits::MIN_RENEWAL_PAUSE;
 
 /// An eventual read waits for no other node, and a group proposes the renewals of all its waiting clients in batches.
 const RENEWAL: Read = Read {
@@ -31,7 +31,9 @@ impl TtlKeepAlive {
         let mut task = JoinSet::new();
         // `first` has the deadline from before its own renewal, so the actual one is later.
         let pause = first.ttl_deadline.map(|deadline| pause(app, deadline));
-        if let Some(pause) = pause.filter(|pause| Instant::now() + *pause < until) {
+        if let Some(pause) = pause
+            && Instant::now() + pause < until
+        {
             let renewing = renew(Shared::clone(app), name.clone(), first.incarnation, pause);
             // The response may last beyond `until` if the client reads nothing. Such a client does not count as
             // waiting.
@@ -54,7 +56,7 @@ async fn renew(app: Shared, name: StreamName, incarnation: Incarnation, mut next
             },
             // If the stream is gone, the watch ends the response and with it this task. But a lagging replica may be
             // wrong about that.
-            Err(_) => LEAST_RENEWAL_PAUSE,
+            Err(_) => MIN_RENEWAL_PAUSE,
         };
     }
 }
@@ -63,5 +65,5 @@ async fn renew(app: Shared, name: StreamName, incarnation: Incarnation, mut next
 /// the TTL.
 fn pause(app: &Shared, deadline: Timestamp) -> Duration {
     let left_ms = deadline.as_millis().saturating_sub(app.clock.now().as_millis());
-    Duration::from_millis(left_ms / 2).max(LEAST_RENEWAL_PAUSE)
+    Duration::from_millis(left_ms / 2).max(MIN_RENEWAL_PAUSE)
 }

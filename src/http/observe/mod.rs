@@ -103,6 +103,7 @@ impl<F: Future<Output = Result<Response, Infallible>> + Unpin> Future for Respon
         let entered = record.as_deref().map(Record::enter);
         let Ok(mut response) = ready!(Pin::new(response).poll(cx));
         drop(entered);
+        // Dropping the record writes it.
         if let Some(mut record) = record.take() {
             record.status = Some(response.status());
         }

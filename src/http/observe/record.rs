@@ -25,7 +25,7 @@ pub const ACCESS_LOG_TARGET: &str = "weir_http::access";
 /// Recorded paths are cut to this length.
 const MAX_PATH_CHARS: usize = 1024;
 
-/// What only the handlers know. A request has this extension if it is recorded.
+/// Details that only the handlers can supply. A request has this extension if it is recorded.
 #[derive(Default)]
 struct Notes {
     login: OnceLock<String>,
@@ -112,7 +112,8 @@ impl Record {
 
     fn log(&self) {
         let span = self.trace.span();
-        let trace = Some(span.span_context()).filter(|trace| trace.is_valid());
+        let context = span.span_context();
+        let trace = context.is_valid().then_some(context);
         tracing::info!(
             target: ACCESS_LOG_TARGET,
             request_id = self.id,

@@ -1,4 +1,5 @@
-//! W3C Trace Context's `traceparent`. The SDK alone would pad ids that are too short, and so continue a trace that nobody has.
+//! W3C Trace Context's `traceparent`. The SDK alone would pad ids that are too short, and so continue a trace that
+//! does not exist.
 
 use http::HeaderMap;
 use opentelemetry::{Context, global};
@@ -32,7 +33,7 @@ mod tests {
     use super::is_well_formed;
 
     #[test]
-    fn every_field_has_its_length() {
+    fn traceparent_needs_exact_field_lengths() {
         let trace = "a".repeat(32);
         let span = "b".repeat(16);
         assert!(is_well_formed(&format!("00-{trace}-{span}-01")));

@@ -60,7 +60,7 @@ async fn send_head(front: &Front, path: &str, authorization: &str) -> Answer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn strangers_are_refused_before_their_body_arrives() {
+async fn unauthenticated_request_refused_before_body() {
     let guarded = limited(Limits::default());
     for path in ["b", "b/streams", "b/claim"] {
         assert_eq!(send_head(&guarded, path, "Bearer forged").await.status, 401);
@@ -77,7 +77,7 @@ async fn strangers_are_refused_before_their_body_arrives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bodies_and_responses_count_against_the_byte_limit() {
+async fn bodies_and_responses_count_against_byte_limit() {
     let limits = Limits {
         bytes: 1,
         ..Limits::default()
@@ -114,7 +114,7 @@ async fn subscriptions_count_as_creates() {
 }
 
 #[tokio::test]
-async fn workers_count_by_their_owner() {
+async fn workers_are_rate_limited_by_owner() {
     let front = limited(Limits {
         requests: 1,
         ..Limits::default()
@@ -134,7 +134,7 @@ async fn workers_count_by_their_owner() {
 }
 
 #[tokio::test]
-async fn unsent_lists_count_against_the_memory_budget() {
+async fn unsent_lists_count_against_memory_budget() {
     let front = open(Settings {
         max_inflight_answer_bytes: 40_000,
         max_read_bytes: 1000,
@@ -150,7 +150,7 @@ async fn unsent_lists_count_against_the_memory_budget() {
 }
 
 #[tokio::test]
-async fn a_slash_in_an_id_gets_a_hint() {
+async fn slash_in_id_gets_hint() {
     let refused = open(Settings::default())
         .get(&format!("{SUBSCRIPTIONS}/acme/audit"))
         .await;

@@ -27,7 +27,7 @@ fn producer<'a>(epoch: &'a str, seq: &'a str) -> [(&'static str, &'a str); 4] {
 }
 
 #[tokio::test]
-async fn an_append_answers_204_with_the_tail() {
+async fn append_returns_204_with_tail() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let response = front.append("s", "text/plain", "hello").await;
@@ -43,7 +43,7 @@ async fn an_append_answers_204_with_the_tail() {
 }
 
 #[tokio::test]
-async fn a_stream_closes_with_and_without_a_last_message() {
+async fn close_with_and_without_final_message() {
     let front = Front::new();
     for name in ["alone", "with"] {
         front.create(name, "text/plain", "a").await;
@@ -68,7 +68,7 @@ async fn a_stream_closes_with_and_without_a_last_message() {
 }
 
 #[tokio::test]
-async fn only_true_closes() {
+async fn close_requires_value_true() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     for value in ["false", "yes", "1", "", "true, true", "\u{e9}"] {
@@ -86,7 +86,7 @@ async fn only_true_closes() {
 }
 
 #[tokio::test]
-async fn a_json_body_is_split_into_messages_byte_for_byte() {
+async fn json_append_splits_messages_and_keeps_bytes() {
     let front = Front::new();
     front.create("s", "application/json", "").await;
     for body in [r#"{"a": 1.0}"#, "[1 , [2, 3]]", " \"x\" ", "null"] {
@@ -105,7 +105,7 @@ async fn a_json_body_is_split_into_messages_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn producers_learn_where_they_are() {
+async fn producer_append_returns_epoch_and_sequence() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let fresh = front.send("POST", &path("s"), &producer("4", "0"), "a").await;
@@ -138,7 +138,7 @@ async fn producers_learn_where_they_are() {
 }
 
 #[tokio::test]
-async fn a_producer_closes_once() {
+async fn producer_closes_only_once() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let mut closing = producer("0", "0").to_vec();
@@ -168,7 +168,7 @@ async fn a_producer_closes_once() {
 }
 
 #[tokio::test]
-async fn what_is_not_understood_is_refused_and_stores_nothing() {
+async fn invalid_append_is_refused_and_stores_nothing() {
     let front = Front::with(Settings {
         max_body_bytes: 100,
         ..Settings::default()
@@ -248,7 +248,7 @@ async fn what_is_not_understood_is_refused_and_stores_nothing() {
 }
 
 #[tokio::test]
-async fn a_stream_that_takes_no_such_append_comes_before_a_body_that_is_none() {
+async fn stream_errors_precede_invalid_body() {
     let front = Front::new();
     front.create("t", "text/plain", "").await;
     front.create("closed", "application/json", "[1]").await;
@@ -275,7 +275,7 @@ async fn a_stream_that_takes_no_such_append_comes_before_a_body_that_is_none() {
 }
 
 #[tokio::test]
-async fn stream_seq_must_rise() {
+async fn stream_seq_must_increase() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     for (seq, status, tail) in [("b", 204, 1), ("b", 409, 1), ("a", 409, 1), ("ba", 204, 2)] {
@@ -287,7 +287,7 @@ async fn stream_seq_must_rise() {
 }
 
 #[tokio::test]
-async fn a_body_without_a_length_is_measured_as_it_comes() {
+async fn body_without_length_is_limited_while_received() {
     let front = Front::with(Settings {
         max_body_bytes: 10,
         ..Settings::default()
@@ -307,7 +307,7 @@ async fn a_body_without_a_length_is_measured_as_it_comes() {
 }
 
 #[tokio::test]
-async fn bodies_share_a_budget_and_give_it_back() {
+async fn body_budget_is_shared_and_released() {
     let front = Front::with(Settings {
         max_body_bytes: 8,
         max_inflight_body_bytes: 8,
@@ -334,7 +334,7 @@ async fn bodies_share_a_budget_and_give_it_back() {
 }
 
 #[tokio::test]
-async fn what_is_kept_of_a_body_counts_after_its_answer() {
+async fn retained_body_counts_after_response() {
     let front = Front::with(Settings {
         max_body_bytes: 1000,
         max_inflight_body_bytes: 1000,
@@ -372,9 +372,9 @@ async fn append_slowly(pieces: impl IntoIterator<Item = (u64, usize)>) -> Answer
     tokio::join!(front.send("POST", &target, &[TEXT], body), sending).0
 }
 
-/// Such as a language model's output, sent as it is written, or a large file from a phone.
+/// For example, a language model's output, sent as it is written, or a large file from a phone.
 #[tokio::test(start_paused = true)]
-async fn a_body_may_take_long_as_long_as_it_goes_on() {
+async fn slow_body_with_progress_is_accepted() {
     let words = append_slowly(vec![(25, 6); 100]).await;
     assert_eq!(
         (words.status.as_u16(), words.header("stream-next-offset")),
@@ -385,7 +385,7 @@ async fn a_body_may_take_long_as_long_as_it_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_that_only_holds_memory_is_given_up() {
+async fn body_times_out_below_minimum_rate_or_after_one_hour() {
     let began = Instant::now();
     append_slowly([(0, 8_000_000)].into_iter().chain(vec![(1, 1); 1000]))
         .await
@@ -397,7 +397,7 @@ async fn a_body_that_only_holds_memory_is_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_that_does_not_come_is_given_up() {
+async fn stalled_body_times_out() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let (sender, body) = fed();
@@ -407,8 +407,9 @@ async fn a_body_that_does_not_come_is_given_up() {
     assert_eq!(front.fake.message_count(), 0);
 }
 
+/// The official clients' test suite expects that word.
 #[tokio::test]
-async fn a_stream_seq_conflict_has_the_word_that_the_official_client_suite_expects() {
+async fn stream_seq_conflict_mentions_sequence() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let headers = [("content-type", "text/plain"), ("stream-seq", "5")];
@@ -419,7 +420,7 @@ async fn a_stream_seq_conflict_has_the_word_that_the_official_client_suite_expec
 }
 
 #[tokio::test]
-async fn a_response_has_none_of_its_requests_headers() {
+async fn response_echoes_no_request_headers() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let headers = [TEXT, ("cookie", "a"), ("cookie", "b"), ("stream-closed", "false")];

@@ -82,7 +82,7 @@ fn allow_many_sockets() {
 }
 
 #[tokio::test]
-async fn everybody_gets_every_event_and_the_end() {
+async fn broadcast_delivers_all_events_and_close() {
     allow_many_sockets();
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
@@ -119,7 +119,7 @@ async fn everybody_gets_every_event_and_the_end() {
 }
 
 #[tokio::test]
-async fn a_deleted_stream_ends_all_answers() {
+async fn delete_ends_all_responses() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "").await;
     let mut clients = audience(&server, "s", CLIENTS).await;
@@ -149,7 +149,7 @@ fn endless() -> Settings {
 }
 
 #[tokio::test]
-async fn what_happens_before_a_broadcast_begins_is_not_missed() {
+async fn changes_before_broadcast_start_are_not_missed() {
     for ends in ["append", "close", "delete"] {
         let server = Server::with(silent(), PATIENCE, PATIENCE).await;
         server.front.create("s", "text/plain", "").await;
@@ -187,7 +187,7 @@ async fn what_happens_before_a_broadcast_begins_is_not_missed() {
 }
 
 #[tokio::test]
-async fn a_client_ahead_of_the_clock_keeps_its_cursor() {
+async fn client_ahead_of_clock_keeps_cursor() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _guard = metrics::set_default_local_recorder(&recorder);
@@ -210,7 +210,7 @@ async fn a_client_ahead_of_the_clock_keeps_its_cursor() {
 }
 
 #[tokio::test]
-async fn a_slow_client_holds_nobody_up_and_misses_nothing() {
+async fn slow_client_blocks_no_others_and_misses_nothing() {
     // Events that are broadcast, and events that each client's own task sends.
     for (rounds, numbers) in [(1000, 1_700), (20, 22_000)] {
         slow_clients_miss_nothing(rounds, numbers).await;
@@ -247,7 +247,7 @@ async fn slow_clients_miss_nothing(rounds: u64, numbers: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn who_comes_while_messages_do_misses_none() {
+async fn client_joining_during_appends_misses_nothing() {
     let server = Server::with(endless(), PATIENCE, PATIENCE * 2).await;
     server.front.create("s", "text/plain", "").await;
     let writer = async {
@@ -293,7 +293,7 @@ async fn who_comes_while_messages_do_misses_none() {
 }
 
 #[tokio::test]
-async fn silence_is_broken_by_comments() {
+async fn idle_broadcast_sends_keep_alive_comments() {
     let settings = Settings {
         sse_keep_alive: Duration::from_millis(400),
         ..endless()
@@ -317,7 +317,7 @@ async fn silence_is_broken_by_comments() {
 }
 
 #[tokio::test]
-async fn an_answer_ends_in_time_even_if_a_broadcast_has_written_it() {
+async fn response_ends_at_deadline_after_broadcast() {
     // On a busy machine, short ones end before the broadcast.
     for seconds in [2, 10, 50] {
         let settings = Settings {

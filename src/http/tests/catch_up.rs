@@ -24,7 +24,7 @@ async fn fill(front: &Front, messages: usize, bytes: usize) {
 }
 
 #[tokio::test]
-async fn a_response_is_the_stream_as_it_was_when_the_response_began() {
+async fn response_excludes_later_appends() {
     for live in ["false", "long-poll"] {
         let front = Front::new().long(Compat::Off);
         let messages: Vec<_> = (0..600).map(|number| format!("\"{number:10000}\"")).collect();
@@ -43,7 +43,7 @@ async fn a_response_is_the_stream_as_it_was_when_the_response_began() {
 }
 
 #[tokio::test]
-async fn a_response_ends_at_the_last_message_within_its_limit() {
+async fn response_ends_at_last_message_within_limit() {
     for (front, mib) in [
         (Front::new(), 3),
         (Front::new().long(Compat::Off), 63),
@@ -77,7 +77,7 @@ async fn json_messages_are_counted_only_beyond_max_read_bytes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lasting_failure_aborts_the_body_and_a_passing_one_does_not() {
+async fn only_persistent_failure_aborts_body() {
     let front = Front::new();
     fill(&front, 2, MIB).await;
     for coding in ["identity", "gzip", "zstd"] {
@@ -108,7 +108,7 @@ async fn a_lasting_failure_aborts_the_body_and_a_passing_one_does_not() {
 }
 
 #[tokio::test]
-async fn http_1_0_gets_a_length_by_which_to_notice_an_abort() {
+async fn http_1_0_gets_content_length_to_detect_abort() {
     let front = Front::new();
     fill(&front, 2, MIB).await;
     let request = Request::get(path("s"))
@@ -123,7 +123,7 @@ async fn http_1_0_gets_a_length_by_which_to_notice_an_abort() {
 }
 
 #[tokio::test]
-async fn a_revocation_aborts_the_body() {
+async fn revocation_aborts_body() {
     let (front, policy) = guarded(&["all:/"], &["s"]).await;
     let headers = [("authorization", &*bearer(0)), ("content-type", TEXT)];
     front.send("POST", &path("s"), &headers, "x".repeat(MIB)).await;
@@ -133,7 +133,7 @@ async fn a_revocation_aborts_the_body() {
 }
 
 #[tokio::test]
-async fn the_retry_of_a_response_that_met_damage_ends_before_it() {
+async fn retry_after_damage_ends_before_damage() {
     let (front, intact) = (Front::new(), 2 * MIB as u64);
     fill(&front, 4, MIB).await;
     *front.fake.damaged_at.lock() = Offset::new(intact);

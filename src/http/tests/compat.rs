@@ -8,7 +8,7 @@ use crate::support::{Front, offset, path};
 const JSON: &str = "application/json";
 
 #[tokio::test]
-async fn state_events_get_their_offset_and_keep_all_other_bytes() {
+async fn state_events_get_offset_and_keep_other_bytes() {
     let stamped = [
         (
             r#"{"n":1e999,"headers":{"operation":"insert" } }"#,
@@ -46,7 +46,7 @@ async fn state_events_get_their_offset_and_keep_all_other_bytes() {
 }
 
 #[tokio::test]
-async fn the_alias_has_the_same_streams_and_rights() {
+async fn alias_has_same_streams_and_rights() {
     let (front, _policy) = guarded(&["all:own"], &["own/s", "other"]).await;
     let login = ("authorization", &*bearer(0));
     assert_eq!(

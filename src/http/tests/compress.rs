@@ -14,7 +14,7 @@ fn long_text() -> String {
 }
 
 #[tokio::test]
-async fn text_that_is_worth_it_is_compressed_on_request() {
+async fn large_text_is_compressed_on_request() {
     let front = Front::new();
     front.create("s", "text/plain", &long_text()).await;
     for (accepted, coding) in [
@@ -39,7 +39,7 @@ async fn text_that_is_worth_it_is_compressed_on_request() {
 }
 
 #[tokio::test]
-async fn a_compressed_answer_is_what_a_plain_one_would_have_been() {
+async fn compressed_response_decodes_to_plain_response() {
     let front = Front::new();
     let messages = format!("[{}]", vec![r#"{"key":"value"}"#; 300].join(","));
     front.create("s", "application/json", &messages).await;
@@ -59,7 +59,7 @@ async fn a_compressed_answer_is_what_a_plain_one_would_have_been() {
 }
 
 #[tokio::test]
-async fn responses_go_as_they_are_while_compressors_fill_their_budget() {
+async fn exhausted_compressor_budget_skips_compression() {
     let front = Front::with(Settings {
         max_read_bytes: 1 << 20,
         max_inflight_answer_bytes: 8 << 20,
@@ -90,7 +90,7 @@ async fn responses_go_as_they_are_while_compressors_fill_their_budget() {
 }
 
 #[tokio::test]
-async fn one_weak_tag_holds_for_every_coding() {
+async fn weak_etag_is_shared_by_all_codings() {
     let front = Front::new();
     front.create("s", "text/plain", &long_text()).await;
     let plain = front.get(&path("s")).await.header("etag").to_owned();
@@ -108,7 +108,7 @@ async fn one_weak_tag_holds_for_every_coding() {
 }
 
 #[tokio::test]
-async fn small_binary_and_live_answers_go_as_they_are() {
+async fn small_binary_and_live_responses_are_not_compressed() {
     let front = Front::new();
     front.create("small", "text/plain", "few words").await;
     front.create("binary", "application/octet-stream", &long_text()).await;
@@ -128,7 +128,7 @@ async fn small_binary_and_live_answers_go_as_they_are() {
 }
 
 #[tokio::test]
-async fn the_list_is_compressed_too() {
+async fn list_is_compressed() {
     let front = Front::new();
     for at in 0..20 {
         front.create(&format!("stream-{at}"), "text/plain", "").await;

@@ -10,7 +10,7 @@ use crate::support::{Front, path};
 const TEXT: (&str, &str) = ("content-type", "text/plain");
 
 #[tokio::test]
-async fn a_write_under_a_condition_that_cannot_be_kept_is_not_done() {
+async fn write_with_unsupported_condition_is_refused() {
     let front = Front::new();
     let created = front.create("s", "text/plain", "first").await;
     let tag = front.get(&path("s")).await.header("etag").to_owned();
@@ -41,7 +41,7 @@ async fn a_write_under_a_condition_that_cannot_be_kept_is_not_done() {
 }
 
 #[tokio::test]
-async fn a_create_may_demand_that_the_stream_is_new() {
+async fn create_can_require_new_stream() {
     let front = Front::new();
     let new = [TEXT, ("if-none-match", "*")];
     assert_eq!(front.send("PUT", &path("s"), &new, "first").await.status, 201);
@@ -59,7 +59,7 @@ async fn a_create_may_demand_that_the_stream_is_new() {
 }
 
 #[tokio::test]
-async fn appends_and_deletes_may_demand_that_there_is_a_stream() {
+async fn append_and_delete_can_require_existing_stream() {
     let front = Front::new();
     let there = [TEXT, ("if-match", "*")];
     for method in ["POST", "DELETE"] {
@@ -73,7 +73,7 @@ async fn appends_and_deletes_may_demand_that_there_is_a_stream() {
 }
 
 #[tokio::test]
-async fn subscriptions_have_the_same_conditions() {
+async fn subscriptions_support_same_conditions() {
     let mut front = Front::new();
     front.front_end = front.front_end.with_subscriptions(Arc::new(Fake));
     let body = r#"{"type": "pull-wake", "pattern": "a/*", "wake_stream": "w", "streams": ["x"]}"#;
@@ -114,7 +114,7 @@ async fn subscriptions_have_the_same_conditions() {
 
 /// `If-Modified-Since` applies to reads only, so writes must ignore it (RFC 9110 section 13.1.3).
 #[tokio::test]
-async fn if_modified_since_is_no_condition_of_a_write() {
+async fn write_ignores_if_modified_since() {
     let front = Front::new();
     let since = [TEXT, ("if-modified-since", "Sat, 29 Oct 1994 19:43:31 GMT")];
     assert_eq!(front.send("PUT", &path("s"), &since, "x").await.status, 201);

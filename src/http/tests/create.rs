@@ -11,7 +11,7 @@ const TEXT: (&str, &str) = ("content-type", "text/plain");
 const CLOSED: (&str, &str) = ("stream-closed", "true");
 
 #[tokio::test]
-async fn a_new_stream_answers_201_with_its_place() {
+async fn create_returns_201_with_location() {
     let front = Front::new();
     let response = front.create("a/b", "text/plain; charset=utf-8", "hello").await;
     assert_eq!(response.header("location"), "http://weir.test:4437/v1/stream/a/b");
@@ -32,7 +32,7 @@ async fn a_new_stream_answers_201_with_its_place() {
 }
 
 #[tokio::test]
-async fn the_location_is_the_url_as_the_client_sees_it() {
+async fn location_uses_url_seen_by_client() {
     let front = Front::new();
     let proxied = [("host", "weir.example"), ("x-forwarded-proto", "HTTPS")];
     let response = front.send("PUT", &path("a%20%c3%a9%2Fb"), &proxied, "").await;
@@ -45,12 +45,12 @@ async fn the_location_is_the_url_as_the_client_sees_it() {
 }
 
 #[tokio::test]
-async fn the_location_is_https_where_the_server_speaks_it() {
+async fn location_uses_https_on_tls_server() {
     let host = ("host", "weir.example:4437");
     for (is_encrypted, headers, scheme) in [
         (true, vec![host], "https"),
         (false, vec![host], "http"),
-        // A proxy knows better.
+        // A proxy's header takes precedence.
         (true, vec![host, ("x-forwarded-proto", "http")], "http"),
         (false, vec![host, ("x-forwarded-proto", "https")], "https"),
     ] {
@@ -67,7 +67,7 @@ async fn the_location_is_https_where_the_server_speaks_it() {
 }
 
 #[tokio::test]
-async fn below_a_proxys_path_clients_need_not_know_of_it() {
+async fn proxy_path_prefix_is_optional_in_requests() {
     let front = Front::with(Settings {
         public_url: "https://example.org/team/ds/".to_owned(),
         ..Settings::default()
@@ -88,7 +88,7 @@ async fn below_a_proxys_path_clients_need_not_know_of_it() {
         .send("POST", "/team/ds/v1/stream/a", &[("content-type", "text/plain")], "y")
         .await;
     assert_eq!(appended.status, 204);
-    // Nothing serves subscriptions here, and their list says so.
+    // Nothing serves subscriptions here, and the list's response reports that.
     for (target, status) in [
         ("/v1/streams", 200),
         ("/v1/stream/__ds/x", 501),
@@ -101,7 +101,7 @@ async fn below_a_proxys_path_clients_need_not_know_of_it() {
 }
 
 #[tokio::test]
-async fn without_a_type_bytes_are_octets() {
+async fn content_type_defaults_to_octet_stream() {
     let front = Front::new();
     let response = front.send("PUT", &path("s"), &[], "x").await;
     assert_eq!(response.status, 201);
@@ -111,7 +111,7 @@ async fn without_a_type_bytes_are_octets() {
 }
 
 #[tokio::test]
-async fn a_stream_can_be_created_closed() {
+async fn create_closed_stream() {
     let front = Front::new();
     let response = front.send("PUT", &path("s"), &[TEXT, CLOSED], "all").await;
     assert_eq!(
@@ -129,7 +129,7 @@ async fn a_stream_can_be_created_closed() {
 }
 
 #[tokio::test]
-async fn json_bodies_are_messages_and_may_be_none() {
+async fn json_create_splits_body_and_allows_no_messages() {
     let front = Front::new();
     assert_eq!(
         front
@@ -144,7 +144,7 @@ async fn json_bodies_are_messages_and_may_be_none() {
 }
 
 #[tokio::test]
-async fn lifetimes_reach_the_store_as_they_were_meant() {
+async fn create_passes_lifetime_to_store() {
     let front = Front::new();
     let noon = Timestamp::parse_rfc3339("2030-01-01T12:00:00Z").unwrap();
     let rows = [
@@ -165,7 +165,7 @@ async fn lifetimes_reach_the_store_as_they_were_meant() {
 }
 
 #[tokio::test]
-async fn a_fork_asks_for_what_its_headers_say() {
+async fn fork_request_follows_headers() {
     let front = Front::new();
     front.create("a%20b", "text/plain", "hello").await;
     let at = offset(2);
@@ -197,7 +197,7 @@ async fn a_fork_asks_for_what_its_headers_say() {
 }
 
 #[tokio::test]
-async fn a_fork_from_a_whole_url_is_told_what_to_send() {
+async fn fork_from_full_url_gets_hint() {
     let front = Front::new();
     let source = front.create("a", "text/plain", "x").await;
     let from = ("stream-forked-from", source.header("location"));
@@ -210,7 +210,7 @@ async fn a_fork_from_a_whole_url_is_told_what_to_send() {
 }
 
 #[tokio::test]
-async fn a_fork_without_a_type_reads_its_body_as_its_source_would() {
+async fn fork_without_type_frames_body_as_source() {
     let front = Front::new();
     front.create("source", "application/json", "[1]").await;
     let from = ("stream-forked-from", "/v1/stream/source");
@@ -244,7 +244,7 @@ async fn a_fork_without_a_type_reads_its_body_as_its_source_would() {
 }
 
 #[tokio::test]
-async fn a_name_that_is_taken_comes_before_a_body_that_is_none() {
+async fn name_conflict_precedes_invalid_body() {
     let front = Front::new();
     let json = [("content-type", "application/json")];
     front.create("text", "text/plain", "").await;
@@ -261,7 +261,7 @@ async fn a_name_that_is_taken_comes_before_a_body_that_is_none() {
 }
 
 #[tokio::test]
-async fn what_is_not_understood_is_refused_and_stores_nothing() {
+async fn invalid_create_is_refused_and_stores_nothing() {
     let front = Front::new();
     front.create("source", "text/plain", "hello").await;
     let writes = front.fake.writes.load(Ordering::Relaxed);

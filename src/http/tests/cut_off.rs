@@ -147,7 +147,7 @@ fn h2_connection(frames: &[Vec<u8>]) -> Vec<u8> {
     [H2_PREFACE, &frame(SETTINGS, 0, 0, b""), &frames.concat()].concat()
 }
 
-/// What becomes of a connection after its last byte.
+/// What happens to a connection after its last byte.
 #[derive(Debug, Clone, Copy)]
 enum End {
     /// The client closes its sending side, and still reads.
@@ -188,7 +188,7 @@ async fn send(server: &Server, bytes: &[u8]) -> TcpStream {
     stream
 }
 
-/// Sends each of the beginnings on a connection of its own, then `last`, and ends all connections. Returns the number of writes.
+/// Sends each of the prefixes on a connection of its own, then `last`, and ends all connections. Returns the number of writes.
 async fn writes_after(rng: &mut Rng, beginnings: &[Vec<u8>], last: &[u8], end: End) -> u64 {
     // The longer timeout lets the ping of HTTP/2 fail first.
     let server = start(Duration::from_secs(if rng.bool() { 10 } else { 600 })).await;
@@ -238,7 +238,7 @@ async fn writes_after(rng: &mut Rng, beginnings: &[Vec<u8>], last: &[u8], end: E
 
 const ENDS: [End; 4] = [End::Fin, End::Reset, End::Silence, End::Shutdown];
 
-/// Checks every proper prefix of a connection's bytes, and that the whole is applied.
+/// Checks every proper prefix of a connection's bytes, and that the complete request is applied.
 async fn check_prefixes(rng: &mut Rng, whole: &[u8]) {
     let shown = whole.escape_ascii();
     let prefixes = Vec::from_iter((0..whole.len()).map(|length| whole[..length].to_vec()));
@@ -303,7 +303,7 @@ async fn http_2_cancelled_with_any_code() {
 }
 
 #[tokio::test]
-async fn http_2_ended_before_its_length() {
+async fn http_2_ended_before_content_length() {
     let mut rng = seeded();
     let mut beginnings = Vec::new();
     for write in Write::all(&mut rng) {
@@ -319,9 +319,9 @@ async fn http_2_ended_before_its_length() {
     }
 }
 
-/// A proxy that accepts the bare LF sees a second append, whose body is no request.
+/// A proxy that accepts the bare LF sees a second append, whose body is not a request.
 #[tokio::test]
-async fn bare_line_feed_does_not_run_the_next_body() {
+async fn bare_line_feed_does_not_run_next_body() {
     let head = "POST /v1/stream/old HTTP/1.1\r\nhost: h\r\ncontent-type: application/json\r\n";
     let body = "DELETE /v1/stream/old HTTP/1.1\r\nhost: h\r\n\r\n";
     for ending in ["0\r\n\n", "0\n\n", "0\n\r\n", "0\r\nsum: 1\n\n", "0\r\nsum: 1\r\n\n"] {
@@ -337,7 +337,7 @@ async fn bare_line_feed_does_not_run_the_next_body() {
 }
 
 #[tokio::test]
-async fn http_2_empty_frames_keep_the_connection() {
+async fn http_2_empty_frames_keep_connection() {
     const APPENDS: u32 = 300;
     let server = start(PATIENCE).await;
     let mut stream = send(&server, &h2_connection(&[])).await;
@@ -380,7 +380,7 @@ async fn http_2_preface_may_arrive_in_pieces() {
 }
 
 #[tokio::test]
-async fn limit_of_a_head_is_exact_also_after_a_large_body() {
+async fn head_limit_is_exact_also_after_large_body() {
     const LIMIT: usize = 64 << 10;
     let server = start(PATIENCE).await;
     let body = "1".repeat(300_000);

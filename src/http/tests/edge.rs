@@ -7,7 +7,7 @@ use weir_http::Settings;
 use crate::support::{Front, fed, path};
 
 #[tokio::test(start_paused = true)]
-async fn every_answer_may_be_seen_by_browsers_and_is_taken_for_nothing_else() {
+async fn every_response_has_cors_and_security_headers() {
     let front = Front::new();
     front.create("s", "text/plain", "x").await;
     for (method, target) in [
@@ -54,7 +54,7 @@ async fn every_answer_may_be_seen_by_browsers_and_is_taken_for_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_preflight_allows_all_that_the_protocol_sends() {
+async fn preflight_allows_all_protocol_headers() {
     let front = Front::new();
     for target in ["/v1/stream/s", "/v1/stream/missing", "/v1/streams"] {
         let response = front
@@ -88,7 +88,7 @@ async fn a_preflight_allows_all_that_the_protocol_sends() {
 }
 
 #[tokio::test]
-async fn a_page_may_send_headers_of_its_own() {
+async fn preflight_allows_custom_headers() {
     let front = Front::new();
     let asked = "content-type,sentry-trace,traceparent,x-api-key";
     let headers = [
@@ -107,7 +107,7 @@ async fn a_page_may_send_headers_of_its_own() {
 }
 
 #[tokio::test]
-async fn named_origins_may_send_credentials() {
+async fn listed_origins_may_send_credentials() {
     let named = |origins: &str| {
         Front::with(Settings {
             cors_allow_origin: origins.to_owned(),
@@ -145,7 +145,7 @@ async fn named_origins_may_send_credentials() {
 }
 
 #[tokio::test]
-async fn names_that_are_none_are_refused_by_every_method() {
+async fn invalid_names_are_refused_by_every_method() {
     let front = Front::new();
     let long = format!("/v1/stream/{}", "x".repeat(1025));
     let longer = format!("/v1/stream/{}", "x".repeat(4000));
@@ -186,7 +186,7 @@ async fn names_that_are_none_are_refused_by_every_method() {
 }
 
 #[tokio::test]
-async fn the_control_paths_are_reserved() {
+async fn control_paths_are_reserved() {
     let front = Front::new();
     for target in [
         "/v1/stream/__ds",
@@ -221,7 +221,7 @@ async fn other_methods_are_not_allowed() {
 }
 
 #[tokio::test]
-async fn one_host_must_be_named() {
+async fn request_needs_exactly_one_host() {
     let front = Front::new();
     let two = [("host", "a"), ("host", "b")];
     front

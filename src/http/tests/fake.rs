@@ -112,7 +112,7 @@ impl Fake {
         old.send_replace(TailEvent::Gone);
     }
 
-    /// Ends a stream without telling those who watch it.
+    /// Ends a stream without notifying its watches.
     pub(crate) fn end_silently(&self, name: &str) {
         self.entries.lock().get_mut(name).unwrap().is_gone = true;
     }
@@ -259,7 +259,8 @@ impl Streams for Fake {
                 }),
             });
         }
-        if let Some(content_type) = append.content_type.filter(|_| !append.payload.is_empty())
+        if !append.payload.is_empty()
+            && let Some(content_type) = append.content_type
             && !content_type.same_media_type(&entry.content_type)
         {
             return Err(AppendError::ContentTypeMismatch(entry.content_type.clone()));

@@ -21,7 +21,7 @@ fn assert_once(count: u64, began: Instant) {
 }
 
 #[tokio::test]
-async fn an_event_is_read_and_encoded_once_for_all_subscribers() {
+async fn event_is_read_and_encoded_once_for_all_subscribers() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _guard = metrics::set_default_local_recorder(&recorder);
@@ -57,7 +57,7 @@ async fn an_event_is_read_and_encoded_once_for_all_subscribers() {
 }
 
 #[tokio::test]
-async fn clients_ahead_of_the_clock_share_the_data_and_have_their_own_cursor() {
+async fn clients_ahead_of_clock_share_data_with_own_cursor() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _guard = metrics::set_default_local_recorder(&recorder);
@@ -85,7 +85,7 @@ async fn clients_ahead_of_the_clock_share_the_data_and_have_their_own_cursor() {
 }
 
 #[tokio::test]
-async fn a_character_in_pieces_is_told_once_for_all() {
+async fn split_character_is_encoded_once_for_all() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _guard = metrics::set_default_local_recorder(&recorder);
@@ -121,7 +121,7 @@ async fn a_character_in_pieces_is_told_once_for_all() {
 }
 
 #[tokio::test]
-async fn a_message_is_read_once_for_all_long_polls() {
+async fn message_is_read_once_for_all_long_polls() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let target = format!("{}?offset={}&live=long-poll", path("s"), offset(0));

@@ -26,7 +26,7 @@ fn check_fault(response: &Answer, status: u16, code: &str, retry_after: &str) {
 }
 
 #[tokio::test]
-async fn faults_look_alike_everywhere() {
+async fn faults_map_alike_for_all_operations() {
     let front = Front::new();
     let fake = &front.fake;
     let text = [("content-type", "text/plain")];
@@ -51,7 +51,7 @@ async fn faults_look_alike_everywhere() {
 }
 
 #[tokio::test]
-async fn live_reads_that_fail_at_once_say_so() {
+async fn live_reads_report_immediate_failure() {
     let front = Front::new();
     front.create("s", "text/plain", "x").await;
     for live in ["long-poll", "sse"] {
@@ -62,7 +62,7 @@ async fn live_reads_that_fail_at_once_say_so() {
 }
 
 #[tokio::test]
-async fn refused_creates() {
+async fn create_errors_map_to_problems() {
     let front = Front::new();
     let json = ContentType::parse("application/json").unwrap();
     for (error, status, code) in [
@@ -83,7 +83,7 @@ async fn refused_creates() {
 }
 
 #[tokio::test]
-async fn refused_appends() {
+async fn append_errors_map_to_problems() {
     let front = Front::new();
     let closed = AppendError::Closed {
         next_offset: Offset::new(7).unwrap(),
@@ -137,7 +137,7 @@ async fn refused_appends() {
 }
 
 #[tokio::test]
-async fn refused_reads_heads_and_deletes() {
+async fn read_head_and_delete_errors_map_to_problems() {
     let front = Front::new();
     for (error, status, code) in [
         (ReadError::NotFound, 404, "stream-not-found"),
@@ -165,7 +165,7 @@ async fn refused_reads_heads_and_deletes() {
 }
 
 #[tokio::test]
-async fn a_problem_names_its_stream_and_says_nothing_twice() {
+async fn problem_names_stream_without_repetition() {
     let front = Front::new();
     let text = [("content-type", "text/plain")];
     let fork = [("stream-forked-from", "/v1/stream/x/source")];

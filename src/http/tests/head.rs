@@ -7,7 +7,7 @@ use weir_protocol::Consistency;
 use crate::support::{Front, offset, path};
 
 #[tokio::test]
-async fn head_tells_what_the_stream_is() {
+async fn head_returns_metadata() {
     let front = Front::new();
     front.create("s", "text/plain", "hello").await;
     let response = front.send("HEAD", &path("s"), &[], "").await;
@@ -30,7 +30,7 @@ async fn head_tells_what_the_stream_is() {
 }
 
 #[tokio::test]
-async fn head_tells_the_configured_lifetime_and_renews_nothing() {
+async fn head_returns_configured_lifetime_without_renewal() {
     let front = Front::new();
     let until = "2031-02-03T04:05:06.000Z";
     front.send("PUT", &path("ttl"), &[("stream-ttl", "3600")], "").await;
@@ -51,7 +51,7 @@ async fn head_tells_the_configured_lifetime_and_renews_nothing() {
 }
 
 #[tokio::test]
-async fn freshness_is_asked_for_by_header_or_query() {
+async fn consistency_is_set_by_header_or_query() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let eventual = ("weir-consistency", "Eventual");
@@ -86,7 +86,7 @@ async fn freshness_is_asked_for_by_header_or_query() {
 }
 
 #[tokio::test]
-async fn a_deleted_stream_is_not_found_and_one_with_forks_is_gone() {
+async fn deleted_stream_is_404_or_410_with_forks() {
     let front = Front::new();
     front.create("plain", "text/plain", "x").await;
     front.create("source", "text/plain", "x").await;

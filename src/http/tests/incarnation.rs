@@ -9,7 +9,7 @@ use crate::support::{Front, offset, path};
 const INCARNATION: &str = "stream-incarnation";
 
 #[tokio::test]
-async fn other_origins_may_send_and_read_it() {
+async fn cors_allows_and_exposes_incarnation() {
     let preflight = Front::new().send("OPTIONS", &path("s"), &[], "").await;
     let allowed = preflight.header("access-control-allow-headers");
     assert!(allowed.contains(INCARNATION) && allowed.contains("stream-expected-offset"));
@@ -17,7 +17,7 @@ async fn other_origins_may_send_and_read_it() {
 }
 
 #[tokio::test]
-async fn pages_that_caches_do_not_revalidate_vary_by_it() {
+async fn max_age_pages_vary_by_incarnation() {
     let front = Front::with(Settings {
         cache_control: CacheControl::MaxAge,
         max_read_bytes: 2,
@@ -37,7 +37,7 @@ async fn pages_that_caches_do_not_revalidate_vary_by_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiting_long_poll_does_not_continue_in_another_incarnation() {
+async fn long_poll_does_not_continue_in_new_incarnation() {
     let front = Front::new();
     front.create("s", "text/plain", "old").await;
     let old = front.get(&path("s")).await;
@@ -52,7 +52,7 @@ async fn a_waiting_long_poll_does_not_continue_in_another_incarnation() {
 }
 
 #[tokio::test]
-async fn streams_without_preconditions_refuse_conditional_writes() {
+async fn store_without_preconditions_refuses_conditional_writes() {
     let front = Front::new();
     front.create("s", "text/plain", "a").await;
     for method in ["PUT", "POST", "DELETE"] {

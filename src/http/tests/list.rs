@@ -18,7 +18,7 @@ fn names(page: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn a_line_tells_all_about_a_stream() {
+async fn list_entry_has_all_metadata() {
     let front = Front::new();
     front.create("a", "application/json", "[1]").await;
     let fork = [("stream-forked-from", "a"), ("stream-ttl", "60")];
@@ -41,7 +41,7 @@ async fn a_line_tells_all_about_a_stream() {
 }
 
 #[tokio::test]
-async fn pages_follow_one_another() {
+async fn list_pages_are_consecutive() {
     let front = Front::new();
     for name in ["a/1", "a/2", "a/3", "a%20", "b"] {
         front.create(name, "text/plain", "").await;
@@ -56,7 +56,7 @@ async fn pages_follow_one_another() {
 }
 
 #[tokio::test]
-async fn what_is_not_understood_is_refused() {
+async fn invalid_list_query_is_refused() {
     let front = Front::new();
     for query in [
         "limit=0",

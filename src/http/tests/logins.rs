@@ -99,7 +99,7 @@ const REQUESTS: &[Sent] = &[
     ("PATCH", "", &[]),
 ];
 
-/// The rights of which one allows a request. Empty if nothing is served there.
+/// The rights that each allow a request. Empty if nothing is served there.
 fn needed(route: &str, method: &str, headers: &[(&str, &str)]) -> &'static [Right] {
     let is_fork = headers.iter().any(|(name, _)| *name == "stream-forked-from");
     match (route, method) {
@@ -119,7 +119,7 @@ fn needed(route: &str, method: &str, headers: &[(&str, &str)]) -> &'static [Righ
 }
 
 #[tokio::test]
-async fn a_trim_needs_the_right_to_delete() {
+async fn trim_needs_delete_right() {
     let (front, _policy) = guarded(&["read+append+create:/", "delete:other", "delete:s"], &["s"]).await;
     // The fake refuses the trim that reaches it.
     for (number, status) in [403, 403, 400].into_iter().enumerate() {
@@ -130,7 +130,7 @@ async fn a_trim_needs_the_right_to_delete() {
 }
 
 #[tokio::test]
-async fn every_operation_needs_its_right() {
+async fn every_operation_needs_matching_right() {
     let grants = Right::ALL.map(|right| format!("{}:/", right.word()));
     let grants: Vec<&str> = grants.iter().map(String::as_str).collect();
     let mut checked = 0;
@@ -167,20 +167,20 @@ async fn every_operation_needs_its_right() {
 }
 
 #[tokio::test]
-async fn a_fork_needs_the_right_to_read_its_source() {
+async fn fork_needs_read_right_on_source() {
     let (front, _policy) = guarded(&["create:own,read:shared"], &["shared/a", "secret/a"]).await;
     let fork = async |source| {
         let headers = [("authorization", &*bearer(0)), ("stream-forked-from", source)];
         front.send("PUT", &path("own/fork"), &headers, "").await
     };
     fork("secret/a").await.is_problem(403, "forbidden");
-    // Nobody learns by this which streams exist.
+    // The refusal does not reveal which streams exist.
     fork("secret/none").await.is_problem(403, "forbidden");
     assert_eq!(fork("shared/a").await.status, 201);
 }
 
 #[tokio::test]
-async fn a_write_without_the_right_is_refused_before_its_body_arrives() {
+async fn unauthorized_write_refused_before_body() {
     let (front, _policy) = guarded(&["read:/,create:new"], &["s"]).await;
     let authorization = bearer(0);
     let text = ("content-type", "text/plain");
@@ -201,7 +201,7 @@ async fn a_write_without_the_right_is_refused_before_its_body_arrives() {
 }
 
 #[tokio::test]
-async fn a_login_is_valid_or_refused() {
+async fn invalid_login_is_refused() {
     let (front, policy) = guarded(&["all:/"], &["s", "public/a"]).await;
     let get = async |name: &str, authorization: &str| {
         let headers = [("authorization", authorization)];
@@ -232,7 +232,7 @@ async fn a_login_is_valid_or_refused() {
 }
 
 #[tokio::test]
-async fn a_list_shows_what_may_be_read() {
+async fn list_shows_only_readable_streams() {
     let streams = ["a", "a-b", "a/1", "a/2", "a/3", "b", "c/1", "d"];
     let (front, _policy) = guarded(&["read:a,read:c", "append:a", "read:d"], &streams).await;
     let list = async |number, query: &str| {
@@ -264,7 +264,7 @@ async fn a_list_shows_what_may_be_read() {
 }
 
 #[tokio::test]
-async fn a_link_reads_one_stream_and_nothing_else() {
+async fn link_only_reads_one_stream() {
     let (front, policy) = guarded(&["all:/"], &["s", "other"]).await;
     let now = NOW.as_millis() / 1000;
     let sign = |until| format!("link={}", link::sign("0", &SecretHash::of(&secret(0)), "s", until));
@@ -297,7 +297,7 @@ async fn a_link_reads_one_stream_and_nothing_else() {
 
 /// One client waits alone, and several share a broadcast.
 #[tokio::test]
-async fn a_live_read_ends_with_its_login() {
+async fn live_read_ends_with_login() {
     for clients in [1, 5] {
         let front = Front::new();
         front.create("s", "text/plain", "").await;
@@ -332,7 +332,7 @@ async fn a_live_read_ends_with_its_login() {
 }
 
 #[tokio::test]
-async fn a_long_poll_ends_with_its_login() {
+async fn long_poll_ends_with_login() {
     let (front, policy) = guarded(&["read:s"], &["s"]).await;
     let authorization = bearer(0);
     let headers = [("authorization", authorization.as_str())];
@@ -346,7 +346,7 @@ async fn a_long_poll_ends_with_its_login() {
 }
 
 #[tokio::test]
-async fn a_client_keeps_to_its_limits() {
+async fn client_limits_are_enforced() {
     let mut front = Front::new();
     front.create("s", "text/plain", "").await;
     front.create("binary", "application/octet-stream", "").await;
@@ -374,7 +374,7 @@ async fn a_client_keeps_to_its_limits() {
     let seconds: u32 = refused.header("retry-after").parse().unwrap();
     assert!((1..=89).contains(&seconds), "{seconds}");
     assert_eq!(append(1).await.status, 204);
-    // The server looks before the offset for the beginning of a message. That is no use of its own.
+    // The server reads before the offset to find the beginning of a message. That does not count against the limit.
     for (number, offset) in [(2, 90), (3, 100)] {
         let target = format!("/v1/stream/binary?offset={}", Offset::new(offset).unwrap());
         let headers = [("authorization", &*bearer(number))];
@@ -397,7 +397,7 @@ async fn a_client_keeps_to_its_limits() {
 
 /// The limit holds per second, so a slow machine may need several attempts to reach it.
 #[tokio::test]
-async fn failed_logins_count_for_their_address() {
+async fn failed_logins_count_per_address() {
     let mut front = Front::new();
     front.create("s", "text/plain", "").await;
     let limits = Limits {
@@ -426,7 +426,7 @@ async fn failed_logins_count_for_their_address() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_why() {
+async fn refusal_includes_reason() {
     let (mut front, _policy) = guarded(&["all:a/*"], &[]).await;
     front.front_end = front
         .front_end
@@ -454,7 +454,7 @@ async fn a_refusal_says_why() {
 
 /// After a megabyte, this limit lets clients read nothing for ten minutes.
 #[tokio::test(start_paused = true)]
-async fn history_in_live_reads_counts_towards_the_limit() {
+async fn live_read_history_counts_against_byte_limit() {
     let front = Front::with(Settings {
         sse_keep_alive: Duration::from_millis(1),
         ..Settings::default()
@@ -501,7 +501,7 @@ async fn history_in_live_reads_counts_towards_the_limit() {
 }
 
 #[tokio::test]
-async fn an_event_source_beyond_the_limit_gets_its_messages_later() {
+async fn sse_beyond_byte_limit_is_delayed() {
     let mut front = Front::new();
     front.create("s", "text/plain", "").await;
     let policies = watch::channel(Arc::new(policy(&["all:/"]))).1;

@@ -144,7 +144,7 @@ const PATHS: [&str; 11] = [
     "subscriptions/s/answers",
 ];
 
-/// How many kinds of paths the handler tells apart.
+/// How many kinds of paths the handler distinguishes.
 fn kinds_of_paths() -> usize {
     let source = include_str!("../route.rs");
     let variants = source.split_once("enum Resource {").unwrap().1;
@@ -168,7 +168,7 @@ fn needed(path: &str, method: &str) -> Option<(&'static [Right], bool)> {
 }
 
 #[tokio::test]
-async fn every_operation_on_subscriptions_needs_its_rights() {
+async fn every_subscription_operation_needs_matching_rights() {
     assert_eq!(
         PATHS.len(),
         kinds_of_paths(),
@@ -207,7 +207,7 @@ async fn every_operation_on_subscriptions_needs_its_rights() {
                     Some(_) => assert_eq!(status, 403, "{what}"),
                 }
             }
-            // A wake's token is no login.
+            // A wake's token is not a login.
             let response = send(&front, method, path, "Bearer wake", body).await;
             match needed {
                 Some((_, false)) => assert!(response.status.is_success(), "{method} {path}"),
@@ -226,7 +226,7 @@ async fn every_operation_on_subscriptions_needs_its_rights() {
 }
 
 #[tokio::test]
-async fn a_subscription_reaches_what_its_owner_may_read() {
+async fn subscription_covers_only_streams_owner_may_read() {
     let front = front(&["all:chat"]).await;
     let create = async |id: &str, more: Value| {
         let mut body = json!({"type": "pull-wake", "wake_stream": "chat/wakes"});
@@ -261,7 +261,7 @@ async fn a_subscription_reaches_what_its_owner_may_read() {
 }
 
 #[tokio::test]
-async fn a_list_shows_the_subscriptions_of_a_login() {
+async fn list_shows_only_permitted_subscriptions() {
     let front = front(&["subscribe:a", "subscribe:/", "subscribe:b"]).await;
     for (number, query, ids, more) in [
         (0, "", "a a/1", false),
@@ -302,7 +302,7 @@ async fn a_list_shows_the_subscriptions_of_a_login() {
 }
 
 #[tokio::test]
-async fn receivers_get_the_scheme_that_the_client_used() {
+async fn webhook_receivers_get_scheme_used_by_client() {
     let (front, authorization) = (front(&["all:/"]).await, bearer(0));
     let body = r#"{"type":"webhook","pattern":"*","webhook":{"url":"https://hooks.example/"}}"#;
     for (forwarded, scheme) in [("https", "https"), ("HTTPS, http", "https"), ("ftp", "http")] {

@@ -26,7 +26,7 @@ async fn poll_while<T>(front: &Front, target: &str, event: impl Future<Output = 
 }
 
 #[tokio::test]
-async fn what_is_there_comes_at_once() {
+async fn poll_returns_existing_data_at_once() {
     let front = Front::new();
     front.create("s", "application/json", "[1,2]").await;
     let response = front.get(&poll("s", "-1")).await;
@@ -40,7 +40,7 @@ async fn what_is_there_comes_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_comes_later_ends_the_wait() {
+async fn append_ends_wait() {
     let front = Front::new();
     front.create("s", "text/plain", "old").await;
     for (from, body, caching) in [("now", "new", "no-store"), (&offset(6), "er", "no-cache")] {
@@ -56,7 +56,7 @@ async fn what_comes_later_ends_the_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_204_after_the_time_limit() {
+async fn poll_timeout_returns_204() {
     let front = Front::with(Settings {
         long_poll_timeout: Duration::from_secs(7),
         ..Settings::default()
@@ -77,7 +77,7 @@ async fn nothing_is_204_after_the_time_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_expired_during_the_wait_is_gone_after_it() {
+async fn expiry_during_wait_is_reported_after_timeout() {
     let front = Front::new();
     front.create("s", "text/plain", "old").await;
     // A replica that lags may miss a renewal.
@@ -89,7 +89,7 @@ async fn a_stream_that_expired_during_the_wait_is_gone_after_it() {
 }
 
 #[tokio::test]
-async fn what_the_client_has_is_not_sent_again() {
+async fn poll_with_matching_etag_returns_304() {
     let front = Front::new();
     front.create("s", "text/plain", "old").await;
     let first = front.get(&poll("s", "-1")).await;
@@ -104,7 +104,7 @@ async fn what_the_client_has_is_not_sent_again() {
 
 /// So a cache can serve all clients that wait at one position from one request.
 #[tokio::test(start_paused = true)]
-async fn caches_that_need_not_ask_keep_what_comes_after_an_offset() {
+async fn max_age_caches_poll_from_fixed_offset() {
     let front = Front::with(Settings {
         cache_control: CacheControl::MaxAge,
         ..Settings::default()
@@ -137,7 +137,7 @@ async fn caches_that_need_not_ask_keep_what_comes_after_an_offset() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_end_is_told_at_once() {
+async fn poll_at_end_of_closed_stream_returns_at_once() {
     let front = Front::new();
     front.create("s", "text/plain", "all").await;
     let began = Instant::now();
@@ -157,7 +157,7 @@ async fn the_end_is_told_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_last_message_with_the_close_comes_with_the_end() {
+async fn append_with_close_returns_data_and_closed() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let close = [("content-type", "text/plain"), ("stream-closed", "true")];
@@ -167,7 +167,7 @@ async fn a_last_message_with_the_close_comes_with_the_end() {
 }
 
 #[tokio::test]
-async fn cursors_run_ahead_of_the_clients() {
+async fn cursor_advances_past_client_cursor() {
     let front = Front::new();
     front.create("s", "text/plain", "x").await;
     // The jitter is up to 3600 s, so at most 180 intervals.
@@ -187,7 +187,7 @@ async fn cursors_run_ahead_of_the_clients() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_is_deleted_meanwhile_is_not_found() {
+async fn delete_during_wait_returns_404() {
     let front = Front::new();
     front.create("s", "text/plain", "x").await;
     let response = poll_while(&front, &poll("s", "now"), front.send("DELETE", &path("s"), &[], "")).await;
@@ -195,7 +195,7 @@ async fn a_stream_that_is_deleted_meanwhile_is_not_found() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_moves_meanwhile_loses_nothing() {
+async fn move_during_wait_loses_nothing() {
     let front = Front::new();
     front.create("s", "text/plain", "old").await;
     let moved = poll_while(&front, &poll("s", "now"), async { front.fake.move_away("s", "new") }).await;
@@ -213,7 +213,7 @@ async fn a_stream_that_moves_meanwhile_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_is_replaced_meanwhile_is_read_from_where_the_client_asked() {
+async fn recreate_during_wait_reads_from_requested_offset() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let replace = async {
@@ -225,7 +225,7 @@ async fn a_stream_that_is_replaced_meanwhile_is_read_from_where_the_client_asked
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiting_ends_with_the_server() {
+async fn shutdown_ends_wait() {
     let front = Front::new();
     front.create("s", "text/plain", "x").await;
     let began = Instant::now();
@@ -238,7 +238,7 @@ async fn waiting_ends_with_the_server() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_ends_sooner_than_a_poll_is_renewed_while_it_lasts() {
+async fn ttl_shorter_than_poll_is_renewed_during_wait() {
     let front = Front::with(Settings {
         long_poll_timeout: Duration::from_secs(10),
         ..Settings::default()
@@ -261,7 +261,7 @@ async fn a_stream_that_ends_sooner_than_a_poll_is_renewed_while_it_lasts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_poll_renews_a_ttl_once() {
+async fn poll_renews_ttl_once() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     poll_while(&front, &poll("s", "now"), front.append("s", "text/plain", "x")).await;

@@ -30,7 +30,7 @@ async fn length(response: axum::response::Response) -> usize {
 }
 
 #[tokio::test]
-async fn responses_keep_their_length_while_others_are_not_taken() {
+async fn responses_keep_length_beside_stalled_clients() {
     let front = Front::with(tight());
     front.send("PUT", &path("s"), &[BINARY], "").await;
     for _ in 0..1024 {
@@ -55,7 +55,7 @@ async fn responses_keep_their_length_while_others_are_not_taken() {
 }
 
 #[tokio::test]
-async fn one_large_message_finds_room_or_is_refused() {
+async fn large_message_fits_budget_or_is_refused() {
     let front = Front::with(tight());
     front.send("PUT", &path("l"), &[BINARY], vec![b'y'; MIB * 3 / 4]).await;
     for suffix in ["", "?offset=-1&live=long-poll", "?offset=-1&live=sse"] {
@@ -77,7 +77,7 @@ async fn one_large_message_finds_room_or_is_refused() {
 }
 
 #[tokio::test]
-async fn a_message_that_is_larger_than_the_budget_is_served_beside_light_traffic() {
+async fn message_beyond_budget_is_served_under_light_traffic() {
     let front = Front::with(tight());
     front.send("PUT", &path("chat"), &[BINARY], "hello").await;
     front.send("PUT", &path("l"), &[BINARY], "").await;
@@ -106,7 +106,7 @@ async fn a_message_that_is_larger_than_the_budget_is_served_beside_light_traffic
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_message_in_the_middle_waits_for_room() {
+async fn large_message_mid_response_waits_for_budget() {
     let front = Front::with(tight());
     front.send("PUT", &path("l"), &[BINARY], vec![b'y'; MIB * 3 / 4]).await;
     front.send("PUT", &path("s"), &[BINARY], "x").await;
@@ -119,7 +119,7 @@ async fn a_large_message_in_the_middle_waits_for_room() {
 }
 
 #[tokio::test]
-async fn who_takes_nothing_on_http_2_is_cut_off_and_who_waits_is_not() {
+async fn http_2_stalled_client_is_cut_off_but_idle_one_stays() {
     let server = Server::impatient(Settings::default()).await;
     let front = &server.front;
     front.send("PUT", &path("l"), &[BINARY], vec![b'y'; 8 * MIB]).await;

@@ -93,7 +93,7 @@ fn split(text: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn backwards_each_page_has_the_nearest_messages_that_fit() {
+async fn backward_pages_have_nearest_messages_within_limit() {
     let mut rng = seeded();
     for _ in 0..CASES {
         let case = Case::random(&mut rng).await;
@@ -127,7 +127,7 @@ async fn backwards_each_page_has_the_nearest_messages_that_fit() {
 }
 
 #[tokio::test]
-async fn forwards_from_the_beginning_or_the_last_messages() {
+async fn forward_paging_from_start_or_tail() {
     let mut rng = seeded();
     for _ in 0..CASES {
         let case = Case::random(&mut rng).await;
@@ -156,7 +156,7 @@ async fn forwards_from_the_beginning_or_the_last_messages() {
 }
 
 #[tokio::test]
-async fn backwards_beyond_the_limit_of_json_messages() {
+async fn backward_paging_beyond_json_message_limit() {
     const MESSAGES: usize = 130_000;
     let settings = Settings {
         max_read_bytes: 64 << 10,

@@ -21,7 +21,7 @@ async fn get_if_none_match(front: &Front, target: &str, tag: &str) -> Answer {
 }
 
 #[tokio::test]
-async fn a_read_tells_where_it_ends() {
+async fn read_reports_end_offset() {
     let front = Front::new();
     front.create("s", "text/plain", "hello").await;
     for (query, caching) in [
@@ -47,7 +47,7 @@ async fn a_read_tells_where_it_ends() {
 }
 
 #[tokio::test]
-async fn the_tail_of_an_open_stream_is_empty_and_asked_for_again() {
+async fn read_at_open_tail_is_empty_and_revalidated() {
     let front = Front::new();
     front.create("t", "text/plain", "ab").await;
     front.create("j", "application/json", "[1]").await;
@@ -62,7 +62,7 @@ async fn the_tail_of_an_open_stream_is_empty_and_asked_for_again() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_closed_stream_is_final() {
+async fn read_at_end_of_closed_stream_is_final() {
     let front = Front::new();
     front.create("s", "text/plain", "ab").await;
     front.close("s").await;
@@ -76,7 +76,7 @@ async fn the_end_of_a_closed_stream_is_final() {
 }
 
 #[tokio::test]
-async fn now_is_the_tail_and_is_never_kept() {
+async fn read_from_now_returns_tail_and_is_not_cached() {
     let front = Front::new();
     front.create("t", "text/plain", "ab").await;
     front.create("j", "application/json", "[1]").await;
@@ -95,7 +95,7 @@ async fn now_is_the_tail_and_is_never_kept() {
 }
 
 #[tokio::test]
-async fn a_read_has_a_limit_and_only_its_last_page_is_up_to_date() {
+async fn limited_read_is_up_to_date_only_on_last_page() {
     let front = Front::with(Settings {
         max_read_bytes: 10,
         ..Settings::default()
@@ -126,7 +126,7 @@ fn keeping() -> Front {
 }
 
 #[tokio::test]
-async fn only_pages_within_a_stream_are_kept() {
+async fn max_age_applies_only_to_inner_pages() {
     let front = keeping();
     front.create("s", "application/json", "[100,101,102,103,104,105]").await;
     front.close("s").await;
@@ -144,7 +144,7 @@ async fn only_pages_within_a_stream_are_kept() {
 
 /// Reads from a cache do not renew a TTL, so a response is kept for half of it only.
 #[tokio::test]
-async fn nothing_is_kept_for_longer_than_the_stream_lives() {
+async fn max_age_never_exceeds_stream_lifetime() {
     let front = keeping();
     let after = |seconds: u64| NOW.plus_seconds(seconds).to_rfc3339();
     for (lifetime, value, caching) in [
@@ -174,7 +174,7 @@ async fn nothing_is_kept_for_longer_than_the_stream_lives() {
 }
 
 #[tokio::test]
-async fn answers_can_be_left_to_the_readers_own_browser() {
+async fn cache_control_private_limits_caching_to_browser() {
     let front = Front::with(Settings {
         cache_control: CacheControl::Private,
         ..Settings::default()
@@ -188,7 +188,7 @@ async fn answers_can_be_left_to_the_readers_own_browser() {
 }
 
 #[tokio::test]
-async fn a_binary_message_is_sent_whole_or_not_at_all() {
+async fn binary_message_is_never_sent_partially() {
     let front = Front::new();
     let large = "x".repeat(10_000);
     for (name, kind) in [("b", "application/octet-stream"), ("n", "application/x-ndjson")] {
@@ -242,7 +242,7 @@ async fn a_binary_message_is_sent_whole_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn stored_bytes_are_sent_from_where_they_lie() {
+async fn read_does_not_copy_stored_bytes() {
     let front = Front::new();
     front.create("b", "application/octet-stream", "hello").await;
     front.append("b", "application/octet-stream", "world").await;
@@ -262,7 +262,7 @@ async fn stored_bytes_are_sent_from_where_they_lie() {
 }
 
 #[tokio::test]
-async fn who_has_the_answer_gets_304() {
+async fn read_with_matching_etag_returns_304() {
     let front = Front::new();
     front.create("s", "application/octet-stream", "ab").await;
     let tag = front.get(&path("s")).await.header("etag").to_owned();
@@ -283,7 +283,7 @@ async fn who_has_the_answer_gets_304() {
 }
 
 #[tokio::test]
-async fn the_tag_changes_with_the_data_the_end_the_range_and_the_life() {
+async fn etag_changes_with_data_close_range_and_incarnation() {
     let front = Front::new();
     let mut seen: Vec<String> = Vec::new();
     let mut must_be_new = async |target: String| {
@@ -310,7 +310,7 @@ async fn the_tag_changes_with_the_data_the_end_the_range_and_the_life() {
 }
 
 #[tokio::test]
-async fn a_full_page_has_another_tag_once_there_is_more() {
+async fn etag_of_full_page_changes_after_append() {
     let front = Front::with(Settings {
         max_read_bytes: 4,
         ..Settings::default()
@@ -330,7 +330,7 @@ async fn a_full_page_has_another_tag_once_there_is_more() {
 }
 
 #[tokio::test]
-async fn reads_renew_a_ttl_once() {
+async fn read_renews_ttl_once() {
     let front = Front::new();
     front.create("s", "text/plain", "ab").await;
     for query in ["", "?offset=-1", "?offset=now"] {
@@ -341,7 +341,7 @@ async fn reads_renew_a_ttl_once() {
 }
 
 #[tokio::test]
-async fn what_is_not_understood_is_refused() {
+async fn invalid_read_is_refused() {
     let front = Front::new();
     front.create("t", "text/plain", "hello").await;
     front.create("j", "application/json", "[100]").await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use weir_http::Settings;
 
 #[test]
-fn impossible_values_are_refused_by_name() {
+fn invalid_settings_are_refused_by_name() {
     Settings::default().validate().unwrap();
     type Break = fn(&mut Settings);
     let rows: [(&str, Break); 14] = [

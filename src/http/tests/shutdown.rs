@@ -16,8 +16,8 @@ use crate::socket::{PATIENCE, Server};
 use crate::support::path;
 
 #[tokio::test]
-async fn requests_in_flight_finish_and_live_reads_end() {
-    // Whoever waits here gives up sooner than a live read ends by itself, or than the server stops waiting for
+async fn shutdown_finishes_requests_and_ends_live_reads() {
+    // The test's waits time out sooner than a live read ends by itself, or than the server stops waiting for
     // requests.
     let server = Server::with(silent(), PATIENCE * 3, PATIENCE * 2).await;
     server.front.create("s", "text/plain", "old").await;
@@ -55,7 +55,7 @@ async fn requests_in_flight_finish_and_live_reads_end() {
 }
 
 #[tokio::test]
-async fn a_body_that_does_not_arrive_in_time_is_refused() {
+async fn shutdown_refuses_late_body() {
     let server = Server::with(Settings::default(), Duration::from_millis(200), PATIENCE).await;
     server.front.create("s", "text/plain", "").await;
     let mut writer = server.connect().await;
@@ -74,7 +74,7 @@ async fn a_body_that_does_not_arrive_in_time_is_refused() {
 }
 
 #[tokio::test]
-async fn a_server_whose_trigger_is_gone_ends() {
+async fn dropped_trigger_stops_server() {
     let Server { front, task, .. } = Server::start().await;
     drop(front);
     timeout(PATIENCE, task).await.unwrap().unwrap().unwrap();
@@ -84,7 +84,7 @@ async fn a_server_whose_trigger_is_gone_ends() {
 /// run too late for that.
 const IN_TIME: Duration = Duration::from_millis(150);
 
-/// Connects and asks again and again until nobody is let in any more. Counts the answers; an error is a request without one.
+/// Connects and sends requests until connections are refused. Counts the responses; a request without one is an error.
 fn keep_asking(address: net::SocketAddr, responses: &AtomicU32) -> io::Result<()> {
     let ask = |connection: &mut net::TcpStream| {
         connection.write_all(b"GET /v1/stream/s HTTP/1.1\r\nhost: h\r\nconnection: close\r\n\r\n")
@@ -99,7 +99,7 @@ fn keep_asking(address: net::SocketAddr, responses: &AtomicU32) -> io::Result<()
     };
     loop {
         let began = Instant::now();
-        // Who comes at the last moment is ignored for a second, and refused then.
+        // A client that connects at the last moment is ignored for a second, and then refused.
         let Ok(mut connection) = net::TcpStream::connect_timeout(&address, Duration::from_millis(500)) else {
             return Ok(());
         };
@@ -114,7 +114,7 @@ fn keep_asking(address: net::SocketAddr, responses: &AtomicU32) -> io::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn accepted_connections_get_a_response() {
+async fn accepted_connections_get_response() {
     for _ in 0..10 {
         let server = Server::start().await;
         server.front.create("s", "text/plain", "old").await;
@@ -139,10 +139,10 @@ async fn accepted_connections_get_a_response() {
 }
 
 #[tokio::test]
-async fn clients_that_wait_to_be_let_in_at_the_end_are_answered() {
+async fn shutdown_serves_clients_in_accept_queue() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "old").await;
-    // The server does not run meanwhile: this thread is its own.
+    // The server does not run meanwhile: it runs on this thread.
     let mut waiting: Vec<_> = (0..100)
         .map(|_| net::TcpStream::connect(server.address).unwrap())
         .collect();
@@ -153,7 +153,7 @@ async fn clients_that_wait_to_be_let_in_at_the_end_are_answered() {
     server.front.trigger.fire();
     let clients = thread::spawn(move || {
         let mut late = 0;
-        // These have only connected until now.
+        // These clients have connected, but have sent nothing yet.
         for connection in &mut waiting[..50] {
             let asked = write!(connection, "GET /v1/stream/s HTTP/1.1\r\nhost: h\r\n\r\n");
             match began.elapsed() > IN_TIME {

@@ -12,7 +12,7 @@ use crate::support::path;
 const POST: &str = "POST /v1/stream/s HTTP/1.1\r\nhost: h\r\ncontent-type: text/plain\r\n";
 
 #[tokio::test]
-async fn bodies_cut_short_are_refused_and_nothing_is_stored() {
+async fn truncated_body_is_refused_and_stores_nothing() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "").await;
     for (headers, body) in [
@@ -36,7 +36,7 @@ async fn bodies_cut_short_are_refused_and_nothing_is_stored() {
 }
 
 #[tokio::test]
-async fn chunks_that_are_none_are_refused() {
+async fn malformed_chunks_are_refused() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "").await;
     for body in [
@@ -54,7 +54,7 @@ async fn chunks_that_are_none_are_refused() {
 }
 
 #[tokio::test]
-async fn what_is_not_http_is_refused() {
+async fn non_http_input_is_refused() {
     let server = Server::start().await;
     let many = "x: y\r\n".repeat(101);
     let long = format!("x: {}\r\n", "y".repeat(70_000));
@@ -76,7 +76,7 @@ async fn what_is_not_http_is_refused() {
 }
 
 #[tokio::test]
-async fn a_slow_sender_is_told_and_let_go() {
+async fn slow_sender_gets_error_and_is_disconnected() {
     let server = Server::hurried().await;
     server.front.create("s", "text/plain", "").await;
     let began = Instant::now();
@@ -89,7 +89,7 @@ async fn a_slow_sender_is_told_and_let_go() {
 }
 
 #[tokio::test]
-async fn who_has_said_all_still_gets_the_answer() {
+async fn half_closed_client_gets_response() {
     // The client gives up sooner than a live read would end.
     let server = Server::with(silent(), PATIENCE, PATIENCE * 2).await;
     server.front.create("s", "text/plain", "x").await;
@@ -120,7 +120,7 @@ async fn who_has_said_all_still_gets_the_answer() {
 }
 
 #[tokio::test]
-async fn a_target_that_would_be_cut_is_refused() {
+async fn target_with_fragment_is_refused() {
     let server = Server::start().await;
     server.front.create("team", "text/plain", "ours").await;
     let mut client = server.connect().await;
@@ -137,7 +137,7 @@ async fn a_target_that_would_be_cut_is_refused() {
 }
 
 #[tokio::test]
-async fn a_body_under_another_transfer_coding_is_refused() {
+async fn unsupported_transfer_coding_is_refused() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "").await;
     for coding in ["gzip, chunked", "GZIP,chunked", "deflate\r\ntransfer-encoding: chunked"] {
@@ -156,7 +156,7 @@ async fn a_body_under_another_transfer_coding_is_refused() {
 }
 
 #[tokio::test]
-async fn a_slow_head_ends_the_connection() {
+async fn slow_head_closes_connection() {
     let server = Server::hurried().await;
     for beginning in [
         "",
@@ -175,7 +175,7 @@ async fn a_slow_head_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn connections_beyond_the_most_are_told_and_closed() {
+async fn excess_connections_get_error_and_are_closed() {
     let server = Server::crowded(2).await;
     let mut held = Vec::new();
     for _ in 0..2 {
@@ -216,7 +216,7 @@ async fn connections_beyond_the_most_are_told_and_closed() {
 }
 
 #[tokio::test]
-async fn an_idle_connection_is_closed() {
+async fn idle_connection_is_closed() {
     let server = Server::hurried().await;
     let mut client = server.connect().await;
     client.request("GET", "/v1/streams", "", "").await;
@@ -225,7 +225,7 @@ async fn an_idle_connection_is_closed() {
 }
 
 #[tokio::test]
-async fn a_subscriber_that_goes_away_is_forgotten() {
+async fn disconnected_subscriber_is_dropped() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _guard = metrics::set_default_local_recorder(&recorder);

@@ -16,10 +16,10 @@ use crate::support::{Answer, Front};
 /// Far longer than any step of a test takes, but short enough to stop a hanging test.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The timeouts of a hurried server.
+/// The short timeouts of [`Server::hurried`].
 pub(crate) const HURRIED: Duration = Duration::from_millis(400);
 
-/// How long a client of an impatient server may read nothing. A busy machine may keep it from reading for seconds.
+/// How long a client may read nothing where stalls are tested. A busy machine may keep it from reading for seconds.
 pub(crate) const STALLED: Duration = Duration::from_secs(5);
 
 pub(crate) struct Server {

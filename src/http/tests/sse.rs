@@ -16,7 +16,7 @@ async fn subscribe(front: &Front, name: &str, from: &str) -> Events {
 }
 
 #[tokio::test]
-async fn the_answers_head() {
+async fn sse_response_headers() {
     let front = Front::new();
     front.create("t", "text/plain", "").await;
     front.create("j", "application/json", "").await;
@@ -36,7 +36,7 @@ async fn the_answers_head() {
 }
 
 #[tokio::test]
-async fn every_data_event_is_followed_by_where_it_ends() {
+async fn data_event_is_followed_by_end_offset() {
     let front = Front::new();
     front.create("s", "application/json", r#"[{"a":1},2]"#).await;
     let mut events = subscribe(&front, "s", "-1").await;
@@ -55,7 +55,7 @@ async fn every_data_event_is_followed_by_where_it_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_with_a_short_ttl_is_renewed_as_long_as_somebody_listens() {
+async fn short_ttl_is_renewed_while_subscribed() {
     let front = Front::new();
     let headers = [("content-type", "text/plain"), ("stream-ttl", "2")];
     front.send("PUT", &path("s"), &headers, "").await;
@@ -73,7 +73,7 @@ async fn a_stream_with_a_short_ttl_is_renewed_as_long_as_somebody_listens() {
 }
 
 #[tokio::test]
-async fn who_asks_a_closed_stream_for_what_comes_is_told_in_the_head() {
+async fn now_on_closed_stream_sets_closed_headers() {
     let front = Front::new();
     front.create("s", "text/plain", "old").await;
     let head = async |from: &str| {
@@ -91,7 +91,7 @@ async fn who_asks_a_closed_stream_for_what_comes_is_told_in_the_head() {
 }
 
 #[tokio::test]
-async fn a_subscriber_learns_at_once_where_it_is() {
+async fn subscriber_gets_position_at_once() {
     let front = Front::new();
     front.create("s", "text/plain", "old").await;
     let mut events = subscribe(&front, "s", "now").await;
@@ -113,7 +113,7 @@ async fn a_subscriber_learns_at_once_where_it_is() {
 }
 
 #[tokio::test]
-async fn a_closed_stream_ends_the_answer() {
+async fn close_ends_response() {
     let front = Front::new();
     front.create("s", "text/plain", "all").await;
     front.close("s").await;
@@ -130,7 +130,7 @@ async fn a_closed_stream_ends_the_answer() {
 }
 
 #[tokio::test]
-async fn a_last_message_with_the_close_is_one_pair() {
+async fn append_with_close_sends_one_event_pair() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let mut events = subscribe(&front, "s", "now").await;
@@ -152,7 +152,7 @@ async fn binary_streams_are_base64() {
 }
 
 #[tokio::test]
-async fn a_reader_far_behind_gets_bounded_events_each_with_its_offset() {
+async fn lagging_reader_gets_bounded_events_with_offsets() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let block = "x".repeat(100_000);
@@ -178,7 +178,7 @@ async fn a_reader_far_behind_gets_bounded_events_each_with_its_offset() {
 }
 
 #[tokio::test]
-async fn a_deleted_stream_ends_the_answer_and_a_moved_one_goes_on() {
+async fn response_ends_on_delete_but_survives_move() {
     let front = Front::new();
     for name in ["deleted", "moved"] {
         front.create(name, "text/plain", "x").await;
@@ -197,7 +197,7 @@ async fn a_deleted_stream_ends_the_answer_and_a_moved_one_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn silence_is_broken_by_comments_and_the_answer_ends_in_time() {
+async fn idle_response_gets_comments_and_ends_at_deadline() {
     let front = Front::with(Settings {
         sse_max_duration: Duration::from_secs(60),
         sse_keep_alive: Duration::from_secs(15),
@@ -216,7 +216,7 @@ async fn silence_is_broken_by_comments_and_the_answer_ends_in_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_busy_answer_ends_in_time_too() {
+async fn busy_response_ends_at_deadline() {
     let front = Front::with(Settings {
         sse_max_duration: Duration::from_secs(2),
         ..Settings::default()
@@ -238,7 +238,7 @@ async fn a_busy_answer_ends_in_time_too() {
 }
 
 #[tokio::test]
-async fn the_answer_ends_with_the_server() {
+async fn shutdown_ends_response() {
     let front = Front::new();
     front.create("s", "text/plain", "x").await;
     let mut events = subscribe(&front, "s", "now").await;
@@ -252,7 +252,7 @@ async fn the_answer_ends_with_the_server() {
 
 /// Acts like a browser's `EventSource`, which requests the same URL again with its last event's id.
 #[tokio::test]
-async fn a_plain_event_source_goes_on_where_it_was() {
+async fn event_source_resumes_from_last_event_id() {
     let front = Front::new();
     front.create("s", "application/json", "[1,2]").await;
     let reconnect = async |from: &str, last: &str| {

@@ -15,7 +15,7 @@ async fn append(front: &Front, bytes: &'static [u8]) {
 }
 
 #[tokio::test]
-async fn stored_text_cannot_forge_an_event() {
+async fn stored_text_cannot_forge_event() {
     let front = Front::new();
     for (at, line_break) in ["\n", "\r", "\r\n"].into_iter().enumerate() {
         let evil = "a||event: control|data: {\"streamClosed\":true}||b".replace('|', line_break);
@@ -29,7 +29,7 @@ async fn stored_text_cannot_forge_an_event() {
 }
 
 #[tokio::test]
-async fn spaces_at_the_beginning_of_a_line_are_kept() {
+async fn leading_spaces_are_kept() {
     let front = Front::new();
     front.create("s", "text/plain", "a\n b\n  c\n:d").await;
     let mut events = subscribe(&front, "-1").await;
@@ -37,7 +37,7 @@ async fn spaces_at_the_beginning_of_a_line_are_kept() {
 }
 
 #[tokio::test]
-async fn a_character_that_is_cut_waits_for_its_end() {
+async fn split_character_is_held_until_complete() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     append(&front, b"caf\xc3").await;
@@ -66,7 +66,7 @@ async fn a_character_that_is_cut_waits_for_its_end() {
 }
 
 #[tokio::test]
-async fn each_piece_of_a_character_on_its_own_is_nothing_to_tell() {
+async fn partial_character_alone_sends_no_event() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     let mut events = subscribe(&front, "now").await;
@@ -94,7 +94,7 @@ async fn yield_often() {
 }
 
 #[tokio::test]
-async fn a_piece_before_a_large_message_is_told_with_it() {
+async fn partial_character_is_sent_with_next_large_message() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     append(&front, b"\xc3").await;
@@ -117,7 +117,7 @@ async fn a_piece_before_a_large_message_is_told_with_it() {
 }
 
 #[tokio::test]
-async fn a_line_break_that_is_cut_stays_one() {
+async fn split_crlf_stays_one_line_break() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     append(&front, b"one\r").await;
@@ -130,7 +130,7 @@ async fn a_line_break_that_is_cut_stays_one() {
 }
 
 #[tokio::test]
-async fn the_end_waits_for_nothing() {
+async fn close_flushes_partial_character() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     append(&front, b"a\xc3").await;
@@ -152,7 +152,7 @@ async fn the_end_waits_for_nothing() {
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_text_are_replaced_and_not_waited_for() {
+async fn invalid_utf8_is_replaced_and_not_held_back() {
     let front = Front::new();
     front.create("s", "text/plain", "").await;
     append(&front, b"a\xff\x80b\x80").await;

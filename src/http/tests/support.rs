@@ -187,7 +187,7 @@ pub(crate) struct Event {
     pub(crate) id: String,
 }
 
-/// The events and comments of an answer.
+/// The events and comments of a response.
 pub(crate) struct Events {
     body: Body,
     buffer: Vec<u8>,
@@ -237,7 +237,7 @@ impl Events {
         }
     }
 
-    /// The next event that is no comment: those keep the connection alive when the machine is slow.
+    /// The next event that is not a comment: comments keep the connection alive when the machine is slow.
     async fn event(&mut self) -> Event {
         loop {
             let event = self.next().await.unwrap();

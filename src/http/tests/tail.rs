@@ -13,7 +13,7 @@ fn target(query: &str) -> String {
 }
 
 #[tokio::test]
-async fn every_mode_begins_with_the_last_messages_and_reconnects_skip_nothing() {
+async fn tail_works_in_every_mode_and_reconnect_skips_nothing() {
     let front = Front::new();
     front.create("s", JSON, "").await;
     assert_eq!(front.get(&target("offset=-1&tail=2")).await.text(), "[]");
@@ -40,7 +40,7 @@ async fn every_mode_begins_with_the_last_messages_and_reconnects_skip_nothing() 
 }
 
 #[tokio::test]
-async fn anything_but_a_positive_integer_is_refused() {
+async fn tail_must_be_positive_integer() {
     let front = Front::new();
     for value in ["0", "00", "", "-1", "%2B1", "1.5", "1e3", "few", "1&tail=1"] {
         front
@@ -51,7 +51,7 @@ async fn anything_but_a_positive_integer_is_refused() {
 }
 
 #[tokio::test]
-async fn messages_of_any_size_are_counted() {
+async fn tail_counts_messages_of_any_size() {
     let sizes = [5, 1_500_000, 1, 16_384, 16_383, 1, 70_000, 3];
     for content_type in ["text/plain", "application/octet-stream"] {
         let front = Front::new();
@@ -67,7 +67,7 @@ async fn messages_of_any_size_are_counted() {
 }
 
 #[tokio::test]
-async fn the_cost_does_not_depend_on_the_streams_length() {
+async fn tail_cost_is_independent_of_stream_length() {
     let cost = async |messages| {
         let front = Front::new();
         front
@@ -80,7 +80,7 @@ async fn the_cost_does_not_depend_on_the_streams_length() {
 }
 
 #[tokio::test]
-async fn every_mode_tells_where_the_previous_page_ends() {
+async fn every_mode_reports_end_of_previous_page() {
     let front = Front::new();
     front.create("s", JSON, "[1,2,3,4,5]").await;
     for live in ["false", "long-poll", "sse"] {
@@ -99,7 +99,7 @@ async fn every_mode_tells_where_the_previous_page_ends() {
 }
 
 #[tokio::test]
-async fn a_response_of_several_chunks_has_no_later_messages() {
+async fn multi_chunk_tail_excludes_later_messages() {
     let front = Front::new().long(Compat::Off);
     front.create("s", "text/plain", "").await;
     for _ in 0..4 {

@@ -39,7 +39,7 @@ async fn resume(front: &Front, lease: &TokenLease, policy: &watch::Sender<Arc<Po
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_and_long_polls_wait_for_the_lease() {
+async fn requests_and_long_polls_wait_for_lease() {
     let lease = TokenLease::lapsed();
     let (front, front_end, policy) = leased(&lease).await;
     let guarded = Front {
@@ -62,7 +62,7 @@ async fn requests_and_long_polls_wait_for_the_lease() {
 
 /// One client waits alone, and several share a broadcast.
 #[tokio::test]
-async fn events_wait_for_the_lease() {
+async fn events_wait_for_lease() {
     for clients in [1, 6] {
         let lease = TokenLease::lapsed();
         lease.renew(Instant::now() + TERM);

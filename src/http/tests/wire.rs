@@ -42,7 +42,7 @@ impl H2 {
 }
 
 #[tokio::test]
-async fn http_1_and_http_2_share_a_port() {
+async fn http_1_and_http_2_share_port() {
     let server = Server::start().await;
     let mut one = server.connect().await;
     let mut two = H2::connect(&server).await;
@@ -60,7 +60,7 @@ async fn http_1_and_http_2_share_a_port() {
 }
 
 #[tokio::test]
-async fn many_answers_share_one_http_2_connection() {
+async fn many_responses_share_one_http_2_connection() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "").await;
     let mut client = H2::connect(&server).await;
@@ -76,7 +76,7 @@ async fn many_answers_share_one_http_2_connection() {
 }
 
 #[tokio::test]
-async fn a_connection_lives_through_errors() {
+async fn connection_survives_error_responses() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "").await;
     let mut client = server.connect().await;
@@ -100,7 +100,7 @@ async fn a_connection_lives_through_errors() {
 
 /// The parser drops what follows a `#`, and the rest is another stream's name.
 #[tokio::test]
-async fn a_target_with_a_fragment_reaches_no_stream() {
+async fn target_with_fragment_reaches_no_stream() {
     let server = Server::start().await;
     server.front.create("team", "text/plain", "").await;
     let mut client = server.connect().await;
@@ -124,7 +124,7 @@ async fn a_target_with_a_fragment_reaches_no_stream() {
 }
 
 #[tokio::test]
-async fn answers_without_a_body_say_nothing_of_its_length() {
+async fn bodiless_responses_have_no_content_length() {
     let settings = Settings {
         long_poll_timeout: Duration::from_millis(50),
         ..Settings::default()
@@ -159,7 +159,7 @@ async fn answers_without_a_body_say_nothing_of_its_length() {
 }
 
 #[tokio::test]
-async fn an_event_stream_is_chunked_and_ends_by_itself() {
+async fn event_stream_is_chunked_and_terminated() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "x").await;
     server.front.close("s").await;
@@ -183,7 +183,7 @@ async fn an_event_stream_is_chunked_and_ends_by_itself() {
 }
 
 #[tokio::test]
-async fn a_client_that_asks_first_is_refused_without_its_body() {
+async fn expect_continue_is_refused_before_body() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "").await;
     let mut client = server.connect().await;
@@ -200,12 +200,12 @@ async fn a_client_that_asks_first_is_refused_without_its_body() {
     client.response().await.is_problem(413, "body-too-large");
 }
 
-/// How long the server waits for a client that waits.
+/// How long the server waits for the body of a client that expects `100 Continue`.
 const CONTINUE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The server cannot send `100 Continue` over HTTP/2. Most clients stop waiting after a second; the others get 417.
 #[tokio::test]
-async fn over_http_2_a_client_that_waits_to_be_asked_is_answered() {
+async fn expect_continue_over_http_2_gets_response() {
     let server = Server::start().await;
     server.front.create("s", "text/plain", "").await;
     let stream = TcpStream::connect(server.address).await.unwrap();
@@ -245,7 +245,7 @@ async fn over_http_2_a_client_that_waits_to_be_asked_is_answered() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_too_large_is_refused_although_it_is_being_sent() {
+async fn oversized_body_is_refused_while_being_sent() {
     let settings = Settings {
         max_body_bytes: 1000,
         ..Settings::default()
@@ -259,7 +259,7 @@ async fn a_body_that_is_too_large_is_refused_although_it_is_being_sent() {
 }
 
 #[tokio::test]
-async fn large_answers_arrive_whole() {
+async fn large_responses_arrive_complete() {
     let server = Server::start().await;
     server.front.create("s", "application/octet-stream", "").await;
     let mut client = server.connect().await;

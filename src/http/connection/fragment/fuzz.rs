@@ -1,6 +1,6 @@
 //! Fuzzes the scanner against hyper. If the two disagreed about where a request begins, the wrong request would be refused.
 //!
-//! hyper does not tell which targets had a fragment. So it gets each input twice, the second time with `~` for every `#`. The
+//! hyper does not report which targets had a fragment. So it gets each input twice, the second time with `~` for every `#`. The
 //! two characters are alike everywhere but in a target, which keeps the `~`.
 
 use std::convert::Infallible;
@@ -15,7 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 
-use super::{Cut, Fragments, Scanner};
+use super::{FragmentDropped, Fragments, Scanner};
 use crate::connection::serve::builder;
 
 const CASES: u64 = 20_000;
@@ -106,7 +106,7 @@ fn variable(name: &str) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn scanner_marks_the_requests_that_hyper_cuts() {
+async fn scan_agrees_with_hyper_on_fragments() {
     let seed = variable("WEIR_TEST_SEED").unwrap_or_else(|| fastrand::u64(..));
     let cases = variable("WEIR_TEST_CASES").unwrap_or(CASES);
     let mut rng = Rng::with_seed(seed);
@@ -123,7 +123,7 @@ async fn scanner_marks_the_requests_that_hyper_cuts() {
         for (number, target) in targets(&visible).await.iter().take(served).enumerate() {
             let mut request = Request::new(());
             found.mark(&mut request);
-            let is_marked = request.extensions().get::<Cut>().is_some();
+            let is_marked = request.extensions().get::<FragmentDropped>().is_some();
             let input = bytes.escape_ascii();
             assert_eq!(
                 is_marked,
