@@ -15,7 +15,7 @@ pub const MAX_CONTENT_TYPE_BYTES: usize = 255;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ContentType(Text);
 
-/// Every append has a content type, and most have a common one, which is neither allocated nor counted.
+/// Every append has a content type, and most have a common one, which needs no allocation or reference count.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Text {
     Common(&'static str),
@@ -37,7 +37,7 @@ impl ContentType {
     /// Parses a `Content-Type` header's value: `type "/" subtype *( ";" parameter )` of RFC 9110 section 8.3.1.
     ///
     /// # Errors
-    /// [`ContentTypeError`] if type or subtype is missing or no token, if a parameter is not `name=token` or
+    /// [`ContentTypeError`] if type or subtype is missing or not a token, if a parameter is not `name=token` or
     /// `name="text"`, on characters outside printable ASCII, or beyond [`MAX_CONTENT_TYPE_BYTES`].
     pub fn parse(text: &str) -> Result<Self, ContentTypeError> {
         if let Some(common) = Self::common(text) {

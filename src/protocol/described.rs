@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use crate::{Offset, Window, Windowed};
 
-/// As [`Windowed`], which is released and cannot grow.
+/// A result with the stream's window and snapshot. It extends [`Windowed`], which is released and cannot get new fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Described<T> {

@@ -5,10 +5,10 @@ use std::fmt;
 /// Writes a number into the end of `text`, and returns the part before its first digit.
 pub(crate) fn prepend<const RADIX: u64>(text: &mut [u8], mut number: u64) -> &mut [u8] {
     let mut start = text.len();
-    for place in text.iter_mut().rev() {
-        *place = b"0123456789abcdef"[(number % RADIX) as usize];
-        number = number / RADIX;
-        start = start - 1;
+    for digit in text.iter_mut().rev() {
+        *digit = b"0123456789abcdef"[(number % RADIX) as usize];
+        number /= RADIX;
+        start -= 1;
         if number == 0 {
             break;
         }

@@ -50,7 +50,7 @@ pub enum Reach {
 }
 
 /// The entity tag of one read: incarnation, range and reach. The reach makes a full page at the tail differ from the
-/// same page once the stream has grown. Otherwise a cache would go on telling its clients that they are up to date.
+/// same page once the stream has grown. Otherwise a cache would keep reporting to its clients that they are up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ETag {
     /// The stream's incarnation.
@@ -68,12 +68,12 @@ impl ETag {
     /// 9110 section 13.1.2 compares weakly). Splitting at commas is safe, as these tags contain none.
     #[must_use]
     pub fn matches(&self, if_none_match: &str) -> bool {
-        let own = self.to_string();
+        let expected = self.to_string();
         if_none_match.trim() == "*"
             || if_none_match
                 .split(',')
                 .map(str::trim)
-                .any(|tag| tag.strip_prefix("W/").unwrap_or(tag) == own)
+                .any(|tag| tag.strip_prefix("W/").unwrap_or(tag) == expected)
     }
 }
 

@@ -47,8 +47,8 @@ pub fn stream(text: &str) -> Result<Input<StreamName>, InputError> {
 /// Parses the beginning of names, as lists use it: `chat` also selects `chatter`, and the empty text all streams.
 pub fn prefix(text: &str) -> Result<Input<String>, InputError> {
     parse(text, |prefix, is_encoded| {
-        let whole = decode(prefix, is_encoded).map(|name| name.to_string());
-        Ok(whole.or_else(|_| decode_beginning(prefix, is_encoded))?)
+        let complete_name = decode(prefix, is_encoded).map(|name| name.to_string());
+        Ok(complete_name.or_else(|_| decode_beginning(prefix, is_encoded))?)
     })
 }
 
@@ -56,7 +56,11 @@ pub fn prefix(text: &str) -> Result<Input<String>, InputError> {
 /// at either end, and is empty for `/`.
 pub fn path(text: &str) -> Result<Input<String>, InputError> {
     let is_rooted = below_root(text).is_some();
-    let text = text.strip_prefix('/').filter(|_| !is_rooted).unwrap_or(text);
+    let text = if is_rooted {
+        text
+    } else {
+        text.strip_prefix('/').unwrap_or(text)
+    };
     parse(text, |path, is_encoded| match path {
         "" => Ok(String::new()),
         path => Ok(decode(path.strip_suffix('/').unwrap_or(path), is_encoded)?.to_string()),
@@ -149,7 +153,10 @@ fn parse<T>(text: &str, value: impl Fn(&str, bool) -> Result<T, InputError>) -> 
 /// What follows the stream root and its slash.
 fn below_root(path: &str) -> Option<&str> {
     let rest = path.strip_prefix(STREAM_ROOT)?;
-    rest.strip_prefix('/').or(rest.is_empty().then_some(rest))
+    if rest.is_empty() {
+        return Some(rest);
+    }
+    rest.strip_prefix('/')
 }
 
 /// Splits a URL at the stream root. Without a scheme, it must begin with something like a host.

@@ -16,7 +16,7 @@ use crate::payload::Payload;
 /// `json` are near 1,000. A deeper message would make its page unreadable for all readers, permanently.
 pub const MAX_JSON_DEPTH: usize = 500;
 
-/// What some editors put before a text. JSON has no place for it (RFC 8259, section 8.1), and it cannot be seen.
+/// Some editors put this before a text. JSON forbids it (RFC 8259, section 8.1), and it is invisible.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Why a JSON body is refused.

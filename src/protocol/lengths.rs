@@ -1,17 +1,17 @@
-//! How long the messages of a write are.
+//! The lengths of the messages of a write, packed as varints.
 
 use std::fmt;
 
 use bytes::Bytes;
 
-/// The bits of a length that each of its bytes has.
+/// The number of value bits in each byte of a varint.
 const BITS: u32 = 7;
 
 /// Set in all bytes of a length but the last.
-const GOES_ON: u8 = 1 << BITS;
+const CONTINUATION_BIT: u8 = 1 << BITS;
 
-/// Room for fewer bytes than these costs less than giving it back.
-const WORTH_SHRINKING: usize = 4096;
+/// Up to this size, the buffer's spare capacity costs less than shrinking it.
+const SHRINK_THRESHOLD_BYTES: usize = 4096;
 
 /// The stored length of each message, packed as protobuf packs a `repeated uint32`: seven bits to a byte, the lowest first.
 ///
@@ -30,19 +30,19 @@ impl fmt::Debug for Lengths {
 }
 
 impl Lengths {
-    /// Takes lengths that are packed already. `None` where they are cut off or one has more than 32 bits.
+    /// Takes lengths that are packed already. `None` if they are truncated or one has more than 32 bits.
     #[must_use]
     pub fn from_packed(packed: Bytes) -> Option<Self> {
         let mut rest = &packed[..];
         let mut count = 0;
         while !rest.is_empty() {
-            take(&mut rest)?;
+            decode_next(&mut rest)?;
             count += 1;
         }
         Some(Self { packed, count })
     }
 
-    /// As they are stored in the log.
+    /// The packed lengths, as they are stored in the log.
     #[must_use]
     pub fn packed(&self) -> &Bytes {
         &self.packed
@@ -60,13 +60,13 @@ impl Lengths {
         self.count == 0
     }
 
-    /// One after the other.
+    /// Iterates over the lengths.
     pub fn iter(&self) -> impl Iterator<Item = u32> + Clone + '_ {
         let mut rest = &self.packed[..];
-        std::iter::from_fn(move || take(&mut rest))
+        std::iter::from_fn(move || decode_next(&mut rest))
     }
 
-    /// All of them, four bytes each.
+    /// Unpacks all lengths, to four bytes each.
     #[must_use]
     pub fn to_vec(&self) -> Vec<u32> {
         let mut lengths = Vec::with_capacity(self.count);
@@ -78,12 +78,14 @@ impl Lengths {
 impl FromIterator<u32> for Lengths {
     fn from_iter<I: IntoIterator<Item = u32>>(lengths: I) -> Self {
         let mut packer = Packer::default();
-        lengths.into_iter().for_each(|length| packer.push(length));
+        for length in lengths {
+            packer.push(length);
+        }
         packer.finish()
     }
 }
 
-/// Lengths in the making.
+/// Builds [`Lengths`].
 #[derive(Default)]
 pub(crate) struct Packer {
     packed: Vec<u8>,
@@ -93,8 +95,8 @@ pub(crate) struct Packer {
 impl Packer {
     pub(crate) fn push(&mut self, length: u32) {
         let mut rest = length;
-        while rest >= u32::from(GOES_ON) {
-            self.packed.push(rest.to_le_bytes()[0] | GOES_ON);
+        while rest >= u32::from(CONTINUATION_BIT) {
+            self.packed.push(rest.to_le_bytes()[0] | CONTINUATION_BIT);
             rest >>= BITS;
         }
         self.packed.push(rest.to_le_bytes()[0]);
@@ -102,7 +104,7 @@ impl Packer {
     }
 
     pub(crate) fn finish(mut self) -> Lengths {
-        if self.packed.len() > WORTH_SHRINKING {
+        if self.packed.len() > SHRINK_THRESHOLD_BYTES {
             self.packed.shrink_to_fit();
         }
         Lengths {
@@ -112,18 +114,18 @@ impl Packer {
     }
 }
 
-/// Takes the first length off. `None` where there is none.
-fn take(rest: &mut &[u8]) -> Option<u32> {
+/// Decodes the first length and advances `rest` past it. `None` if there is no valid one.
+fn decode_next(rest: &mut &[u8]) -> Option<u32> {
     let (first, after) = rest.split_first()?;
-    if *first < GOES_ON {
+    if *first < CONTINUATION_BIT {
         *rest = after;
         return Some(u32::from(*first));
     }
     let mut length = 0;
-    for (byte, place) in rest.iter().zip(0..u32::BITS.div_ceil(BITS)) {
-        length |= u64::from(byte & !GOES_ON) << (BITS * place);
-        if *byte < GOES_ON {
-            *rest = &rest[place as usize + 1..];
+    for (byte, index) in rest.iter().zip(0..u32::BITS.div_ceil(BITS)) {
+        length |= u64::from(byte & !CONTINUATION_BIT) << (BITS * index);
+        if *byte < CONTINUATION_BIT {
+            *rest = &rest[index as usize + 1..];
             return u32::try_from(length).ok();
         }
     }

@@ -17,7 +17,7 @@
 //! | `input` | streams, prefixes and offsets as people type them |
 //! | `content_type` | media types and how they compare (section 9) |
 //! | `payload` | the messages of one write, already framed for storage |
-//! | `lengths` | how long those are, packed |
+//! | `lengths` | the packed lengths of those messages |
 //! | `json` | JSON mode: flatten, validate, frame (section 9.1) |
 //! | `lifetime` | TTL and expiry, with the fork table (sections 4.2, 5.1) |
 //! | `list_filter` | lists of one folder, or of a stream's forks |

@@ -164,7 +164,7 @@ pub struct ReadResult {
     pub start: Offset,
     /// The messages, in order.
     pub runs: Vec<Run>,
-    /// Where to read on.
+    /// The offset of the next read.
     pub next_offset: Offset,
     /// Whether the result reaches the tail.
     pub at_tail: bool,

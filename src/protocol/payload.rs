@@ -25,7 +25,11 @@ impl Payload {
     #[must_use]
     pub fn single(bytes: Bytes) -> Option<Self> {
         let length = u32::try_from(bytes.len()).ok()?;
-        let lengths = (length > 0).then_some(length).into_iter().collect();
+        let lengths = if length == 0 {
+            Lengths::default()
+        } else {
+            Lengths::from_iter([length])
+        };
         Some(Self { bytes, lengths })
     }
 
@@ -39,8 +43,8 @@ impl Payload {
             sum += u64::from(length);
             has_empty |= length == 0;
         }
-        let whole = u64::try_from(bytes.len()).is_ok_and(|len| len == sum) && !has_empty;
-        whole.then_some(Self { bytes, lengths })
+        let is_valid = u64::try_from(bytes.len()).is_ok_and(|len| len == sum) && !has_empty;
+        is_valid.then_some(Self { bytes, lengths })
     }
 
     /// Replaces the bytes by the result of `hold`, which must have the same content. `hold` can attach an owner that is

@@ -64,11 +64,11 @@ impl ProducerHeaders {
 }
 
 fn safe_integer(text: &str) -> Option<u64> {
-    let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    plain
-        .then(|| text.parse().ok())
-        .flatten()
-        .filter(|value| *value <= MAX_SAFE_INTEGER)
+    if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let value: u64 = text.parse().ok()?;
+    (value <= MAX_SAFE_INTEGER).then_some(value)
 }
 
 /// A stream's deduplication state for one producer.

@@ -7,9 +7,9 @@ use crate::offset::Offset;
 /// How much of a stream is kept. A message is dropped once it is beyond either limit. The default keeps everything.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// Keep the whole messages that make up the last so many stored bytes.
+    /// Keep the complete messages that make up this many stored bytes at the end of the stream.
     pub bytes: Option<u64>,
-    /// Keep the messages of the last so many seconds.
+    /// Keep messages for this many seconds.
     pub seconds: Option<u64>,
 }
 

@@ -128,9 +128,9 @@ fn is_false(value: &bool) -> bool {
 /// A parsed event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Event<'a> {
-    /// Its type.
+    /// The event's type.
     pub kind: &'a [u8],
-    /// Its data lines, separated by line feeds.
+    /// The event's data lines, separated by line feeds.
     pub data: &'a [u8],
     /// The latest `id`, from this event or an earlier one.
     pub id: &'a [u8],
@@ -149,33 +149,34 @@ pub struct Parser {
 }
 
 impl Parser {
-    /// Parses the next bytes, and passes each complete event to `hand_on`.
-    pub fn read(&mut self, mut bytes: &[u8], mut hand_on: impl FnMut(Event<'_>)) {
+    /// Parses the next bytes, and passes each complete event to `on_event`.
+    pub fn read(&mut self, mut bytes: &[u8], mut on_event: impl FnMut(Event<'_>)) {
         while let Some(end) = bytes.iter().position(|byte| matches!(byte, b'\n' | b'\r')) {
             let piece = &bytes[..end];
             let is_return = bytes[end] == b'\r';
             bytes = &bytes[end + 1..];
             let was_return = std::mem::replace(&mut self.after_carriage_return, is_return);
+            let is_lf_of_crlf = was_return && piece.is_empty() && !is_return;
             if !self.line.is_empty() {
                 let mut line = std::mem::take(&mut self.line);
                 line.extend_from_slice(piece);
-                self.line(&line, &mut hand_on);
+                self.line(&line, &mut on_event);
                 line.clear();
                 self.line = line;
-            } else if !(was_return && piece.is_empty() && !is_return) {
-                self.line(piece, &mut hand_on);
+            } else if !is_lf_of_crlf {
+                self.line(piece, &mut on_event);
             }
         }
         self.line.extend_from_slice(bytes);
     }
 
-    fn line(&mut self, line: &[u8], hand_on: &mut impl FnMut(Event<'_>)) {
+    fn line(&mut self, line: &[u8], on_event: &mut impl FnMut(Event<'_>)) {
         if line.is_empty() {
             // An event without data lines is ignored.
             if let Some(data) = self.data.strip_suffix(b"\n") {
                 let kind = &self.kind;
                 let id = &self.id;
-                hand_on(Event { kind, data, id });
+                on_event(Event { kind, data, id });
             }
             self.kind.clear();
             self.data.clear();
@@ -197,7 +198,7 @@ impl Parser {
     }
 }
 
-/// Weir's own event for a reader that a trim has overtaken. A browser's `EventSource` cannot see the 410 of its reconnect.
+/// Weir's own event for a reader whose position was trimmed. A browser's `EventSource` cannot see the 410 of its reconnect.
 /// The event has no id, so that the reconnect skips nothing.
 #[must_use]
 pub fn trimmed_event(earliest: Offset) -> String {

@@ -124,7 +124,7 @@ pub trait Streams: Send + Sync + 'static {
         self.read_windowed(name, read).await.map(Into::into)
     }
 
-    /// Adds up the streams at and below a path, which has no slash at either end. The default implementation does not.
+    /// Adds up the streams at and below a path, which has no slash at either end. Unsupported by default.
     async fn usage(&self, _path: &str) -> Result<PrefixUsage, Fault> {
         Err(Fault::Unsupported("this server does not report usage"))
     }
@@ -135,7 +135,7 @@ pub trait Streams: Send + Sync + 'static {
     }
 
     /// The first message boundary in `range` from which the rest of `range` can be read without object storage. With it, a
-    /// reader that looks back touches tiered bytes only if it needs them.
+    /// reader that scans backwards touches tiered bytes only if it needs them.
     ///
     /// `None` if there is none, or it is not known. The caller then finds one by reading: see [`Read::TO_BOUNDARY`].
     async fn local_boundary(

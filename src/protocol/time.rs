@@ -40,7 +40,10 @@ impl Timestamp {
     #[must_use]
     pub fn parse_rfc3339(text: &str) -> Option<Self> {
         // Chrono accepts the Unicode minus sign, but RFC 3339 is ASCII.
-        let parsed = DateTime::parse_from_rfc3339(text).ok().filter(|_| text.is_ascii())?;
+        if !text.is_ascii() {
+            return None;
+        }
+        let parsed = DateTime::parse_from_rfc3339(text).ok()?;
         u64::try_from(parsed.timestamp_millis())
             .ok()
             .filter(|millis| *millis <= LAST_RFC3339_MS)

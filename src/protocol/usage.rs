@@ -13,9 +13,9 @@ pub const TOO_MANY_STREAMS: Fault =
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PrefixUsage {
-    /// Their stored bytes.
+    /// The stored bytes of these streams.
     pub bytes: u64,
-    /// How many there are, with those that are kept only for their forks.
+    /// The number of streams, including those that are kept only for their forks.
     pub streams: u64,
     /// The path's quota of bytes.
     pub max_bytes: Option<u64>,
@@ -23,6 +23,6 @@ pub struct PrefixUsage {
     pub max_streams: Option<u64>,
     /// The paths that are one segment longer and have streams below them, each with their bytes and number.
     pub prefixes: Vec<(String, u64, u64)>,
-    /// Whether `prefixes` lacks some.
+    /// Whether `prefixes` is incomplete.
     pub truncated: bool,
 }

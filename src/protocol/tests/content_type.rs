@@ -8,7 +8,7 @@ fn types() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn the_media_type_is_lower_case_and_the_rest_is_kept(text in types()) {
+    fn parse_lowercases_type_and_keeps_parameters(text in types()) {
         let parsed = ContentType::parse(&text).unwrap();
         let (essence, rest) = parsed.as_str().split_at(parsed.essence().len());
         prop_assert_eq!(essence, essence.to_ascii_lowercase());
@@ -18,7 +18,7 @@ proptest! {
     }
 
     #[test]
-    fn case_and_parameters_do_not_matter(text in types(), parameter in "[a-z]{1,3}=[A-Z]{1,3}") {
+    fn comparison_ignores_case_and_parameters(text in types(), parameter in "[a-z]{1,3}=[A-Z]{1,3}") {
         let parsed = ContentType::parse(&text).unwrap();
         let shouted = ContentType::parse(&text.to_ascii_uppercase()).unwrap();
         let other = ContentType::parse(&format!("{};{parameter}", parsed.essence())).unwrap();
@@ -28,7 +28,7 @@ proptest! {
     }
 
     #[test]
-    fn what_parses_fits_a_header(text in "[a-z ,]{1,3}/[a-z ,]{1,3}(; ?[a-z]{1,2}=(\"[ -~\r\n\t\u{e9}]{0,3}\"|[ -~\t]{1,3})){0,2}") {
+    fn parsed_type_is_valid_header_value(text in "[a-z ,]{1,3}/[a-z ,]{1,3}(; ?[a-z]{1,2}=(\"[ -~\r\n\t\u{e9}]{0,3}\"|[ -~\t]{1,3})){0,2}") {
         if let Ok(parsed) = ContentType::parse(&text) {
             prop_assert!(parsed.as_str().bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t')));
             prop_assert!(parsed.essence().split('/').count() == 2);
@@ -70,7 +70,7 @@ fn malformed_types_are_refused() {
 }
 
 #[test]
-fn modes_follow_the_media_type() {
+fn modes_follow_media_type() {
     let table = [
         ("application/json", true, true),
         (" Application/JSON ; charset=UTF-8;", true, true),
@@ -96,7 +96,7 @@ fn modes_follow_the_media_type() {
 }
 
 #[test]
-fn a_common_type_equals_its_other_spellings() {
+fn common_type_equals_other_spellings() {
     for text in ["application/json", "application/octet-stream", "text/plain"] {
         let plain = ContentType::parse(text).unwrap();
         assert_eq!(ContentType::parse(&text.to_uppercase()).unwrap(), plain);

@@ -12,7 +12,7 @@ fn instants() -> impl Strategy<Value = Timestamp> {
 
 proptest! {
     #[test]
-    fn an_answer_is_never_behind_the_clock_nor_at_the_client(now in instants(), client in any::<u64>(), near in 0..3_u64, entropy in any::<u64>()) {
+    fn next_cursor_is_current_and_ahead_of_client(now in instants(), client in any::<u64>(), near in 0..3_u64, entropy in any::<u64>()) {
         let current = cursor::interval(now);
         for client in [client, current.saturating_sub(near), current + near] {
             let response = cursor::next(now, Some(client), entropy);
@@ -22,7 +22,7 @@ proptest! {
     }
 
     #[test]
-    fn a_client_behind_the_clock_gets_the_interval(now in instants(), behind in 1..1000_u64, entropy in any::<u64>()) {
+    fn client_behind_clock_gets_current_interval(now in instants(), behind in 1..1000_u64, entropy in any::<u64>()) {
         let current = cursor::interval(now);
         prop_assert_eq!(cursor::next(now, None, entropy), current);
         if let Some(client) = current.checked_sub(behind) {
@@ -31,28 +31,28 @@ proptest! {
     }
 
     #[test]
-    fn the_jitter_is_at_most_an_hour(now in instants(), ahead in prop_oneof![0..3_u64, 0..1000_u64], entropy in any::<u64>()) {
+    fn jitter_is_at_most_one_hour(now in instants(), ahead in prop_oneof![0..3_u64, 0..1000_u64], entropy in any::<u64>()) {
         let client = cursor::interval(now) + ahead;
         let jitter = cursor::next(now, Some(client), entropy) - client;
         prop_assert!((1..=MAX_JITTER).contains(&jitter));
     }
 
     #[test]
-    fn intervals_follow_each_other(number in 0..100_000_000_u64, within in 0..CURSOR_INTERVAL_MS) {
+    fn intervals_are_consecutive(number in 0..100_000_000_u64, within in 0..CURSOR_INTERVAL_MS) {
         let now = Timestamp::from_millis(CURSOR_EPOCH.as_millis() + number * CURSOR_INTERVAL_MS + within);
         prop_assert_eq!(cursor::interval(now), number);
     }
 
     #[test]
-    fn only_numbers_are_cursors(text in "[0-9]{0,21}|[0-9+ .a-]{0,4}") {
+    fn parse_accepts_only_numbers(text in "[0-9]{0,21}|[0-9+ .a-]{0,4}") {
         let digits = !text.is_empty() && text.chars().all(|char| char.is_ascii_digit());
-        let expected = text.parse::<u64>().ok().filter(|_| digits);
+        let expected = if digits { text.parse::<u64>().ok() } else { None };
         prop_assert_eq!(cursor::parse(&text), expected);
     }
 }
 
 #[test]
-fn the_epoch_and_the_interval_are_the_protocols() {
+fn epoch_and_interval_match_specification() {
     assert_eq!(CURSOR_EPOCH.to_rfc3339(), "2024-10-09T00:00:00.000Z");
     let day_later = Timestamp::parse_rfc3339("2024-10-10T00:00:19.999Z").unwrap();
     assert_eq!(cursor::interval(day_later), 24 * 3600 / 20);

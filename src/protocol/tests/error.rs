@@ -14,7 +14,7 @@ fn faults() -> impl Strategy<Value = Fault> {
 proptest! {
     /// An error that every operation can return has the same text in each.
     #[test]
-    fn a_fault_says_the_same_everywhere(fault in faults()) {
+    fn fault_has_same_text_in_every_error(fault in faults()) {
         let texts = [
             CreateError::from(fault.clone()).to_string(),
             AppendError::from(fault.clone()).to_string(),
@@ -27,7 +27,7 @@ proptest! {
     }
 
     #[test]
-    fn a_gap_names_both_numbers(expected in any::<u64>(), received in any::<u64>()) {
+    fn sequence_gap_names_both_numbers(expected in any::<u64>(), received in any::<u64>()) {
         let text = AppendError::SequenceGap { expected, received }.to_string();
         prop_assert_eq!(text, format!("expected Producer-Seq {expected}, received {received}"));
     }

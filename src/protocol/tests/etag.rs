@@ -18,13 +18,13 @@ fn tags() -> impl Strategy<Value = ETag> {
 
 proptest! {
     #[test]
-    fn tags_differ_when_anything_does(a in tags(), b in tags()) {
+    fn tags_differ_when_any_field_differs(a in tags(), b in tags()) {
         prop_assert_eq!(a.to_string() == b.to_string(), a == b);
         prop_assert_eq!(a.matches(&b.to_string()), a == b);
     }
 
     #[test]
-    fn a_tag_is_an_opaque_tag_of_http(tag in tags()) {
+    fn tag_is_valid_http_opaque_tag(tag in tags()) {
         let text = tag.to_string();
         let inner = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap();
         prop_assert!(inner.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"' && byte != b','));
@@ -32,7 +32,7 @@ proptest! {
     }
 
     #[test]
-    fn a_list_matches_by_its_members(own in tags(), others in prop::collection::vec((tags(), any::<bool>()), 0..4), at in any::<prop::sample::Index>(), named in any::<bool>(), weak in any::<bool>()) {
+    fn list_matches_by_member(own in tags(), others in prop::collection::vec((tags(), any::<bool>()), 0..4), at in any::<prop::sample::Index>(), named in any::<bool>(), weak in any::<bool>()) {
         let mut list: Vec<String> = others
             .iter()
             .map(|(tag, weak)| format!("{}{tag}", if *weak { "W/" } else { "" }))
@@ -46,13 +46,13 @@ proptest! {
     }
 
     #[test]
-    fn nothing_else_matches(tag in tags(), text in "[\"W/*,: 0-9a-f.c-]{0,12}") {
+    fn other_values_do_not_match(tag in tags(), text in "[\"W/*,: 0-9a-f.c-]{0,12}") {
         prop_assert_eq!(tag.matches(&text), text.trim() == "*" || text.contains(&tag.to_string()));
     }
 }
 
 #[test]
-fn what_follows_changes_the_tag() {
+fn reach_changes_tag() {
     let tail = ETag {
         incarnation: Incarnation {
             id: 10,

@@ -2,7 +2,7 @@ use weir_protocol::headers;
 
 /// The headers of section 13.2 except the one for webhooks, then those that sections 5.2.1 and 5.8 add.
 #[test]
-fn the_names_are_the_specifications() {
+fn header_names_match_specification() {
     let table = [
         (headers::STREAM_TTL, "Stream-TTL"),
         (headers::STREAM_EXPIRES_AT, "Stream-Expires-At"),

@@ -2,7 +2,7 @@ use weir_protocol::input::{self, InputError};
 use weir_protocol::{Offset, ReadFrom};
 
 #[test]
-fn a_name_a_path_and_a_url_mean_the_same() {
+fn name_path_and_url_are_equivalent() {
     for (text, server) in [
         ("a/b c", None),
         ("/v1/stream/a/b%20c", None),
@@ -42,7 +42,7 @@ fn a_name_a_path_and_a_url_mean_the_same() {
 }
 
 #[test]
-fn what_can_match_nothing_is_refused() {
+fn unmatchable_input_is_refused() {
     for text in [
         "a//b",
         "//a",
@@ -65,7 +65,7 @@ fn what_can_match_nothing_is_refused() {
 }
 
 #[test]
-fn likely_mistakes_are_literal_and_come_with_advice() {
+fn likely_mistakes_parse_literally_with_advice() {
     for (text, part) in [
         ("v1/stream/x", ": 'x'"),
         ("a%20b/", ": 'a b/'"),
@@ -88,7 +88,7 @@ fn likely_mistakes_are_literal_and_come_with_advice() {
 }
 
 #[test]
-fn an_offset_may_lack_its_zeros() {
+fn offset_may_omit_leading_zeros() {
     for text in ["8", " 008\n", "0000000000000000_8", "0000000000000000_0000000000000008"] {
         assert_eq!(input::offset(text), Offset::new(8).map(ReadFrom::At), "{text}");
     }

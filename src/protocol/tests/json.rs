@@ -41,7 +41,7 @@ fn split(text: &str) -> Payload {
 
 proptest! {
     #[test]
-    fn one_value_is_one_message_and_an_array_is_its_elements(value in values(), spaced in any::<bool>()) {
+    fn split_yields_single_value_or_array_elements(value in values(), spaced in any::<bool>()) {
         let text = if spaced { serde_json::to_string_pretty(&value).unwrap() } else { value.to_string() };
         let payload = split(&format!(" \r\n{text}\t"));
         let stored: Vec<Value> = messages(&payload).iter().map(|text| serde_json::from_str(text).unwrap()).collect();
@@ -53,12 +53,12 @@ proptest! {
     }
 
     #[test]
-    fn the_bytes_of_messages_are_kept(texts in prop::collection::vec("1\\.50e\\+3|\"\\\\u00e9/\"|\\{ \"a\": 1, \"a\" :2 \\}|-0|\\[ \\]", 1..5)) {
+    fn split_keeps_message_bytes(texts in prop::collection::vec("1\\.50e\\+3|\"\\\\u00e9/\"|\\{ \"a\": 1, \"a\" :2 \\}|-0|\\[ \\]", 1..5)) {
         prop_assert_eq!(messages(&split(&format!("[ {} ]", texts.join(" ,\n")))), texts);
     }
 
     #[test]
-    fn any_range_of_whole_messages_reads_as_an_array(value in prop::collection::vec(values(), 0..6), cuts in any::<(prop::sample::Index, prop::sample::Index)>()) {
+    fn any_message_range_reads_as_array(value in prop::collection::vec(values(), 0..6), cuts in any::<(prop::sample::Index, prop::sample::Index)>()) {
         let payload = split(&Value::from(value.clone()).to_string());
         let (a, b) = (cuts.0.index(value.len() + 1), cuts.1.index(value.len() + 1));
         let (from, to) = (a.min(b), a.max(b));
@@ -69,7 +69,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_body_is_refused(value in values(), cut in any::<prop::sample::Index>()) {
+    fn truncated_body_is_refused(value in values(), cut in any::<prop::sample::Index>()) {
         let text = Value::from(vec![value]).to_string();
         let end = cut.index(text.len());
         prop_assert!(json::split(&Bytes::copy_from_slice(&text.as_bytes()[..end])).is_err());
@@ -77,7 +77,7 @@ proptest! {
 }
 
 #[test]
-fn the_examples_of_the_specification() {
+fn split_matches_specification_examples() {
     let table: [(&str, &[&str]); 7] = [
         (r#"{"event": "created"}"#, &[r#"{"event": "created"}"#]),
         (
@@ -101,7 +101,7 @@ fn the_examples_of_the_specification() {
 }
 
 #[test]
-fn what_is_not_one_json_value_is_refused() {
+fn body_must_be_exactly_one_json_value() {
     let bodies: [&[u8]; 14] = [
         b"",
         b" ",
@@ -121,7 +121,7 @@ fn what_is_not_one_json_value_is_refused() {
     for body in bodies {
         let error = json::split(&Bytes::from_static(body)).unwrap_err();
         assert!(matches!(error, json::JsonError::Invalid(_)), "{body:?}: {error}");
-        // It cannot be seen, so it is named.
+        // A byte order mark is invisible, so the error names it.
         assert_eq!(
             error.to_string().contains("byte order mark"),
             body.starts_with(b"\xef\xbb\xbf")
@@ -130,7 +130,7 @@ fn what_is_not_one_json_value_is_refused() {
 }
 
 #[test]
-fn nesting_has_a_limit_for_each_message() {
+fn nesting_is_limited_per_message() {
     let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
     let objects = |depth: usize| format!("{}1{}", "{\"[\\\"{\":".repeat(depth), "}".repeat(depth));
     let max = json::MAX_JSON_DEPTH;

@@ -12,7 +12,7 @@ fn lengths() -> impl Strategy<Value = Vec<u32>> {
 
 proptest! {
     #[test]
-    fn lengths_come_back(lengths in lengths()) {
+    fn lengths_round_trip(lengths in lengths()) {
         let packed: Lengths = lengths.iter().copied().collect();
         prop_assert_eq!(packed.to_vec(), lengths.clone());
         prop_assert_eq!((packed.len(), packed.is_empty()), (lengths.len(), lengths.is_empty()));
@@ -20,7 +20,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_lengths_or_none(bytes in prop::collection::vec(any::<u8>(), 0..20)) {
+    fn arbitrary_bytes_decode_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..20)) {
         if let Some(lengths) = Lengths::from_packed(bytes.into()) {
             prop_assert_eq!(lengths.iter().count(), lengths.len());
         }
@@ -28,7 +28,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_cut_off_or_too_large_is_refused() {
+fn truncated_or_oversized_length_is_refused() {
     for packed in [
         &[0x80][..],
         &[1, 0xff],

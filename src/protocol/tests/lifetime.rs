@@ -12,19 +12,19 @@ fn lifetimes() -> impl Strategy<Value = Lifetime> {
 
 proptest! {
     #[test]
-    fn only_the_shortest_form_of_a_number_is_a_ttl(text in "[0-9]{1,3}|0[0-9]{0,3}|[+-]?[0-9]{0,21}|[0-9]{1,3}[.e][0-9]|[0-9 ]{0,3}") {
+    fn ttl_must_be_canonical_number(text in "[0-9]{1,3}|0[0-9]{0,3}|[+-]?[0-9]{0,21}|[0-9]{1,3}[.e][0-9]|[0-9 ]{0,3}") {
         let canonical = text.parse::<u64>().ok().filter(|seconds| seconds.to_string() == text);
         prop_assert_eq!(Lifetime::parse(Some(&text), None), canonical.map(Lifetime::Ttl).ok_or(LifetimeError::Ttl));
     }
 
     #[test]
-    fn an_expiry_survives_its_text(millis in 0..253_402_300_800_000_u64) {
+    fn expiry_round_trips_through_text(millis in 0..253_402_300_800_000_u64) {
         let at = Timestamp::from_millis(millis);
         prop_assert_eq!(Lifetime::parse(None, Some(&at.to_rfc3339())), Ok(Lifetime::ExpiresAt(at)));
     }
 
     #[test]
-    fn the_deadline_slides_with_a_ttl_only(seconds in any::<u64>(), at in any::<u64>(), touched in any::<u64>()) {
+    fn deadline_slides_only_with_ttl(seconds in any::<u64>(), at in any::<u64>(), touched in any::<u64>()) {
         let [at, touched] = [at, touched].map(Timestamp::from_millis);
         let exact = u128::from(touched.as_millis()) + u128::from(seconds) * 1000;
         let expected = u64::try_from(exact).map_or(Timestamp::MAX, Timestamp::from_millis);
@@ -34,14 +34,14 @@ proptest! {
     }
 
     #[test]
-    fn a_fork_gets_its_wish_or_its_sources_lifetime(source in lifetimes(), wish in lifetimes()) {
+    fn fork_gets_requested_or_source_lifetime(source in lifetimes(), wish in lifetimes()) {
         let expected = if wish == Lifetime::Forever { source } else { wish };
         prop_assert_eq!(source.inherited_by_fork(wish), expected);
     }
 }
 
 #[test]
-fn the_fork_table_of_the_specification() {
+fn fork_lifetimes_match_specification_table() {
     let (none, ttl, own_ttl) = (Lifetime::Forever, Lifetime::Ttl(60), Lifetime::Ttl(7));
     let [at, own_at] = [1000, 2000].map(|millis| Lifetime::ExpiresAt(Timestamp::from_millis(millis)));
     let table = [
@@ -61,7 +61,7 @@ fn the_fork_table_of_the_specification() {
 }
 
 #[test]
-fn the_headers_of_a_create() {
+fn parse_lifetime_headers() {
     assert_eq!(Lifetime::parse(None, None), Ok(Lifetime::Forever));
     assert_eq!(Lifetime::parse(Some("0"), None), Ok(Lifetime::Ttl(0)));
     assert_eq!(Lifetime::parse(Some("3600"), None), Ok(Lifetime::Ttl(3600)));

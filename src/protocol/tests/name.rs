@@ -18,7 +18,7 @@ fn odd_texts() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn a_name_survives_its_url_path(text in names()) {
+    fn name_round_trips_through_url_path(text in names()) {
         if let Ok(name) = StreamName::new(&text) {
             let path = name.to_url_path();
             let is_plain = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~/!$&'()*+,;=:@%".contains(&byte));
@@ -28,13 +28,13 @@ proptest! {
     }
 
     #[test]
-    fn percent_encoding_hides_nothing(text in odd_texts()) {
+    fn percent_encoding_bypasses_no_rule(text in odd_texts()) {
         let encoded: String = text.bytes().map(|byte| format!("%{byte:02x}")).collect();
         prop_assert_eq!(StreamName::from_url_path(&encoded), StreamName::new(&text));
     }
 
     #[test]
-    fn a_name_obeys_every_rule(text in odd_texts()) {
+    fn accepted_name_obeys_every_rule(text in odd_texts()) {
         let Ok(name) = StreamName::new(&text) else { return Ok(()) };
         prop_assert_eq!(name.as_str(), &text);
         prop_assert!(!text.chars().any(char::is_control));
@@ -43,7 +43,7 @@ proptest! {
     }
 
     #[test]
-    fn the_length_limit_counts_decoded_bytes(length in MAX_NAME_BYTES - 3..MAX_NAME_BYTES + 3) {
+    fn length_limit_counts_decoded_bytes(length in MAX_NAME_BYTES - 3..MAX_NAME_BYTES + 3) {
         let expected = if length > MAX_NAME_BYTES { Err(NameError::TooLong) } else { Ok(()) };
         prop_assert_eq!(StreamName::new(&"a".repeat(length)).map(|_| ()), expected);
         prop_assert_eq!(StreamName::from_url_path(&"%61".repeat(length)).map(|_| ()), expected);
@@ -51,7 +51,7 @@ proptest! {
 }
 
 #[test]
-fn each_rule_has_its_error() {
+fn each_rule_has_own_error() {
     let table = [
         ("", NameError::Empty),
         ("/a", NameError::EmptySegment),
@@ -96,7 +96,7 @@ fn each_rule_has_its_error() {
 }
 
 #[test]
-fn the_rules_hold_at_every_position_of_a_long_name() {
+fn rules_apply_at_every_position_of_long_name() {
     let parts = ["", "/", ".", "a", "\n", "\u{7f}", "\u{85}", "\u{e9}"];
     for number in 0..parts.len().pow(4) {
         let middle = String::from_iter((0..4).map(|place| parts[number / parts.len().pow(place) % parts.len()]));

@@ -9,7 +9,7 @@ fn offsets() -> impl Strategy<Value = Offset> {
 
 proptest! {
     #[test]
-    fn an_offset_survives_its_text(offset in offsets()) {
+    fn offset_round_trips_through_text(offset in offsets()) {
         let text = offset.to_string();
         prop_assert_eq!(Offset::parse(&text), Ok(offset));
         prop_assert_eq!(ReadFrom::parse(&text), Ok(ReadFrom::At(offset)));
@@ -17,20 +17,20 @@ proptest! {
     }
 
     #[test]
-    fn texts_order_as_positions_do(a in offsets(), b in offsets()) {
+    fn text_order_matches_position_order(a in offsets(), b in offsets()) {
         prop_assert_eq!(a.to_string().cmp(&b.to_string()), a.position().cmp(&b.position()));
         prop_assert_eq!(a.cmp(&b), a.position().cmp(&b.position()));
     }
 
     #[test]
-    fn only_minted_texts_parse(text in "[0-9_nowx+. -]{0,34}|0{15,17}_[0-9]{15,17}") {
+    fn only_canonical_texts_parse(text in "[0-9_nowx+. -]{0,34}|0{15,17}_[0-9]{15,17}") {
         if let Ok(offset) = Offset::parse(&text) {
             prop_assert_eq!(offset.to_string(), text);
         }
     }
 
     #[test]
-    fn adding_stops_at_the_largest_offset(offset in offsets(), bytes in prop_oneof![0..2000_u64, any::<u64>(), u64::MAX - 2000..=u64::MAX]) {
+    fn add_stops_at_largest_offset(offset in offsets(), bytes in prop_oneof![0..2000_u64, any::<u64>(), u64::MAX - 2000..=u64::MAX]) {
         let sum = u128::from(offset.position()) + u128::from(bytes);
         let expected = u64::try_from(sum).ok().and_then(Offset::new);
         prop_assert_eq!(offset.checked_add(bytes), expected);
@@ -39,7 +39,7 @@ proptest! {
 }
 
 #[test]
-fn sentinels_are_no_offsets() {
+fn sentinels_are_not_offsets() {
     assert_eq!(ReadFrom::parse("-1"), Ok(ReadFrom::Start));
     assert_eq!(ReadFrom::parse("now"), Ok(ReadFrom::Now));
     for text in ["-1", "now", "NOW", "", "0", "-2", "0000000000000001_0000000000000000"] {
@@ -51,7 +51,7 @@ fn sentinels_are_no_offsets() {
 }
 
 #[test]
-fn the_largest_offset_fits_its_width() {
+fn largest_offset_fits_fixed_width() {
     let largest = Offset::MAX.position();
     assert_eq!(largest, 10_u64.pow(16) - 1);
     assert_eq!(Offset::new(largest), Some(Offset::MAX));

@@ -32,20 +32,20 @@ fn run(messages: &[Vec<u8>]) -> Run {
 
 proptest! {
     #[test]
-    fn a_run_gives_its_messages_back(messages in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..9), 0..6)) {
+    fn run_yields_original_messages(messages in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..9), 0..6)) {
         let found: Vec<Bytes> = run(&messages).messages().collect();
         prop_assert_eq!(found, messages);
     }
 
     #[test]
-    fn lengths_that_do_not_fit_give_what_is_there(lengths in prop::collection::vec(any::<u32>(), 0..6), bytes in prop::collection::vec(any::<u8>(), 0..9)) {
+    fn mismatched_lengths_yield_available_bytes(lengths in prop::collection::vec(any::<u32>(), 0..6), bytes in prop::collection::vec(any::<u8>(), 0..9)) {
         let run = Run { payload: bytes.clone().into(), lengths };
         let found = run.messages().collect::<Vec<_>>().concat();
         prop_assert!(bytes.starts_with(&found));
     }
 
     #[test]
-    fn an_answer_is_its_runs(messages in runs(), at_tail in any::<bool>(), closed in any::<bool>()) {
+    fn read_result_accessors_match_runs(messages in runs(), at_tail in any::<bool>(), closed in any::<bool>()) {
         let result = result(messages.iter().map(|messages| run(messages)).collect(), at_tail, closed);
         prop_assert_eq!(result.is_empty(), messages.concat().is_empty());
         prop_assert_eq!(result.at_end(), at_tail && closed);

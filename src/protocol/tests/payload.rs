@@ -4,7 +4,7 @@ use weir_protocol::Payload;
 
 proptest! {
     #[test]
-    fn a_single_message_is_kept_as_it_is(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn single_message_is_unchanged(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let payload = Payload::single(bytes.clone().into()).unwrap();
         prop_assert_eq!(payload.bytes(), &bytes);
         prop_assert_eq!(payload.stored_bytes(), bytes.len() as u64);
@@ -14,7 +14,7 @@ proptest! {
     }
 
     #[test]
-    fn parts_must_fit_together(lengths in prop::collection::vec(0..5_u32, 0..6), bytes in 0..20_usize) {
+    fn from_parts_requires_matching_lengths(lengths in prop::collection::vec(0..5_u32, 0..6), bytes in 0..20_usize) {
         let sum = lengths.iter().sum::<u32>() as usize;
         let payload = Payload::from_parts(Bytes::from(vec![7; bytes]), lengths.iter().copied().collect());
         prop_assert_eq!(payload.is_some(), sum == bytes && !lengths.contains(&0));
@@ -26,12 +26,12 @@ proptest! {
 }
 
 #[test]
-fn lengths_that_overflow_do_not_add_up() {
+fn from_parts_refuses_overflowing_lengths() {
     assert!(Payload::from_parts(Bytes::from_static(b"abc"), [u32::MAX, 4].into_iter().collect()).is_none());
 }
 
 #[test]
-fn empty_bytes_are_no_message() {
+fn empty_bytes_give_empty_payload() {
     assert_eq!(Payload::single(Bytes::new()), Some(Payload::empty()));
     assert!(Payload::empty().is_empty());
 }

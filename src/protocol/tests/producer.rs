@@ -36,7 +36,7 @@ fn specification(state: Option<ProducerState>, epoch: u64, seq: u64) -> Producer
 
 proptest! {
     #[test]
-    fn the_state_machine_is_the_specifications(state in states(), epoch in numbers(), seq in numbers()) {
+    fn state_machine_matches_specification(state in states(), epoch in numbers(), seq in numbers()) {
         prop_assert_eq!(check(state, epoch, seq), specification(state, epoch, seq));
     }
 
@@ -63,13 +63,13 @@ proptest! {
     }
 
     #[test]
-    fn no_state_can_overflow(epoch in any::<u64>(), last_seq in any::<u64>(), seq in any::<u64>()) {
+    fn no_state_overflows(epoch in any::<u64>(), last_seq in any::<u64>(), seq in any::<u64>()) {
         let state = ProducerState { epoch, last_seq };
         prop_assert_eq!(matches!(check(Some(state), epoch, seq), ProducerCheck::Duplicate(_)), seq <= last_seq);
     }
 
     #[test]
-    fn headers_come_all_or_none(id in prop::option::of("[a-z]{1,4}"), epoch in prop::option::of("[0-9]"), seq in prop::option::of("[0-9]")) {
+    fn headers_are_all_present_or_all_absent(id in prop::option::of("[a-z]{1,4}"), epoch in prop::option::of("[0-9]"), seq in prop::option::of("[0-9]")) {
         let parsed = ProducerHeaders::parse(id.as_deref(), epoch.as_deref(), seq.as_deref());
         match (id, epoch, seq) {
             (None, None, None) => prop_assert_eq!(parsed, Ok(None)),
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn numbers_are_plain_and_safe(text in "[0-9]{0,20}|\\+?[0-9]{0,2}|[0-9+ .e-]{0,4}|900719925474099[0-9]") {
+    fn numbers_must_be_plain_safe_integers(text in "[0-9]{0,20}|\\+?[0-9]{0,2}|[0-9+ .e-]{0,4}|900719925474099[0-9]") {
         let digits = !text.is_empty() && text.chars().all(|char| char.is_ascii_digit());
         let number = text.parse::<u128>().ok().filter(|number| digits && *number < 1 << 53);
         let epoch = ProducerHeaders::parse(Some("p"), Some(&text), Some("0"));
@@ -100,7 +100,7 @@ proptest! {
 }
 
 #[test]
-fn the_id_has_a_length() {
+fn id_length_is_bounded() {
     let parse = |length| ProducerHeaders::parse(Some(&"p".repeat(length)), Some("0"), Some("0")).map(|_| ());
     assert_eq!(parse(0), Err(ProducerHeadersError::Id));
     assert_eq!(parse(1), Ok(()));
@@ -109,7 +109,7 @@ fn the_id_has_a_length() {
 }
 
 #[test]
-fn the_flows_of_the_specification() {
+fn flows_match_specification_examples() {
     let state = |epoch, last_seq| Some(ProducerState { epoch, last_seq });
     let accept = |epoch, last_seq| ProducerCheck::Accept(ProducerState { epoch, last_seq });
     // Bootstrap and restart.

@@ -40,13 +40,13 @@ fn chunks(bytes: &[u8], cut: prop::sample::Index) -> Vec<Bytes> {
 
 proptest! {
     #[test]
-    fn text_arrives_as_one_event_with_its_line_breaks(text in "(\r\n|\r|\n|[ :a-zé\u{feff}]|data: |event: control|id: 1){0,12}", cut in any::<prop::sample::Index>()) {
+    fn text_is_one_event_and_keeps_line_breaks(text in "(\r\n|\r|\n|[ :a-zé\u{feff}]|data: |event: control|id: 1){0,12}", cut in any::<prop::sample::Index>()) {
         let expected = text.replace("\r\n", "\n").replace('\r', "\n");
         prop_assert_eq!(one_event("text/plain", &chunks(text.as_bytes(), cut)), expected);
     }
 
     #[test]
-    fn bytes_in_a_text_stream_never_break_the_event_stream(bytes in prop::collection::vec(any::<u8>(), 0..60), cut in any::<prop::sample::Index>()) {
+    fn arbitrary_bytes_in_text_never_break_framing(bytes in prop::collection::vec(any::<u8>(), 0..60), cut in any::<prop::sample::Index>()) {
         let expected = String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n");
         prop_assert_eq!(one_event("text/plain", &chunks(&bytes, cut)), expected);
     }
@@ -59,7 +59,7 @@ proptest! {
     }
 
     #[test]
-    fn json_arrives_as_an_array(texts in prop::collection::vec("\\{\r?\n\"a\":[0-9]\r?\\}|\"(\\\\n|:|é){0,3}\"|[1-9]", 1..5)) {
+    fn json_arrives_as_array(texts in prop::collection::vec("\\{\r?\n\"a\":[0-9]\r?\\}|\"(\\\\n|:|é){0,3}\"|[1-9]", 1..5)) {
         let payload = json::split(&Bytes::from(format!("[{}]", texts.join(",")))).unwrap();
         let stored: Vec<Value> = texts.iter().map(|text| serde_json::from_str(text).unwrap()).collect();
         let data = one_event("application/json", &[payload.bytes().clone()]);
@@ -67,7 +67,7 @@ proptest! {
     }
 
     #[test]
-    fn a_control_event_says_what_holds(position in 0..=Offset::MAX.position(), cursor in any::<Option<u64>>(), up_to_date in any::<bool>(), stream_closed in any::<bool>()) {
+    fn control_event_reflects_fields(position in 0..=Offset::MAX.position(), cursor in any::<Option<u64>>(), up_to_date in any::<bool>(), stream_closed in any::<bool>()) {
         let offset = Offset::new(position).unwrap();
         let control = Control { stream_next_offset: offset, stream_cursor: cursor, up_to_date, stream_closed };
         let events = events(control.event().as_bytes());
@@ -88,7 +88,7 @@ proptest! {
 }
 
 #[test]
-fn whole_events() {
+fn events_match_expected_text() {
     let text = data_event(
         &ContentType::parse("text/plain").unwrap(),
         &[Bytes::from_static(b"a\r\nb\n")],
@@ -118,7 +118,7 @@ fn whole_events() {
 }
 
 #[test]
-fn events_are_the_same_wherever_they_are_cut() {
+fn parser_is_independent_of_chunking() {
     let stream =
         b": hello\n\nevent: data\ndata: one\ndata:two\ndata:\n\nevent:control\r\ndata:{}\r\n\r\nevent: data\n\n\
                    id: 7\rdata\revent: x\rother: y\r\rdata:  a:b\r\n\nevent: data\ndata: half";

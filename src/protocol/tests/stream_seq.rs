@@ -10,7 +10,7 @@ proptest! {
     }
 
     #[test]
-    fn the_length_is_bounded_in_bytes(length in 0..MAX_STREAM_SEQ_BYTES + 5, char in prop::sample::select(vec!["x", "é"])) {
+    fn length_is_bounded_in_bytes(length in 0..MAX_STREAM_SEQ_BYTES + 5, char in prop::sample::select(vec!["x", "é"])) {
         let text = char.repeat(length);
         let fits = (1..=MAX_STREAM_SEQ_BYTES).contains(&text.len());
         prop_assert_eq!(StreamSeq::new(&text).is_ok(), fits);
@@ -21,7 +21,7 @@ proptest! {
 }
 
 #[test]
-fn numbers_are_no_special_case() {
+fn numbers_compare_as_text() {
     assert!(StreamSeq::new("10").unwrap() < StreamSeq::new("9").unwrap());
     assert!(StreamSeq::new("0009").unwrap() < StreamSeq::new("0010").unwrap());
     assert!(StreamSeq::new("a").unwrap() < StreamSeq::new("aa").unwrap());

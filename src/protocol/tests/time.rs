@@ -5,7 +5,7 @@ const LAST: Timestamp = Timestamp::from_millis(253_402_300_799_999);
 
 proptest! {
     #[test]
-    fn every_instant_shows_as_rfc_3339_and_comes_back(millis in prop_oneof![any::<u64>(), 0..300_000_000_000_000_u64]) {
+    fn timestamp_round_trips_through_rfc_3339(millis in prop_oneof![any::<u64>(), 0..300_000_000_000_000_u64]) {
         let at = Timestamp::from_millis(millis);
         let text = at.to_rfc3339();
         prop_assert_eq!(text.len(), "2026-11-23T14:48:50.000Z".len());
@@ -13,7 +13,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_parses_shows_as_itself(text in "(19[67][0-9]|20[0-9]{2}|9999)-(0[1-9]|1[0-3])-[0-3][0-9]T[0-2][0-9]:[0-5][0-9]:[0-6][0-9](\\.[0-9]{1,12})?(Z|[+−-][0-2][0-9]:[0-5][0-9])") {
+    fn parsed_timestamp_formats_to_same_instant(text in "(19[67][0-9]|20[0-9]{2}|9999)-(0[1-9]|1[0-3])-[0-3][0-9]T[0-2][0-9]:[0-5][0-9]:[0-6][0-9](\\.[0-9]{1,12})?(Z|[+−-][0-2][0-9]:[0-5][0-9])") {
         if let Some(at) = Timestamp::parse_rfc3339(&text) {
             prop_assert!(text.is_ascii());
             prop_assert_eq!(Timestamp::parse_rfc3339(&at.to_rfc3339()), Some(at));
