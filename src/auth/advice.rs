@@ -1,19 +1,22 @@
-//! Recognizes grants that are written like a pattern, a template, a URL or a list, and spells what they should say.
+//! Recognizes grants that are written like a pattern, a template, a URL or a list, and suggests the correct form.
 //!
-//! Such grants parse, as streams may have odd names and stored tokens must stay valid. Whoever takes a new one refuses it.
+//! Such grants parse, as streams may have odd names and stored tokens must stay valid. Callers refuse only new ones.
 
 use crate::grant::Grant;
 use crate::right::Rights;
 
-/// For a path without claims.
+/// Advice for a grant, whose path has no claims.
 pub(crate) fn for_grant(rights: Rights, path: &str) -> Option<String> {
-    let placeholder = path.split('/').find(|segment| has_placeholder(segment));
-    let advice =
-        |segment| format!("{segment} is not filled in here: write its value. Only auth_jwt_grants takes claims");
-    for_path(rights, path).or_else(|| placeholder.map(advice))
+    if let Some(advice) = for_path(rights, path) {
+        return Some(advice);
+    }
+    let segment = path.split('/').find(|segment| has_placeholder(segment))?;
+    Some(format!(
+        "{segment} is not filled in here: write its value. Only auth_jwt_grants takes claims"
+    ))
 }
 
-/// For a template's path, which is each claim's name with the text before it, and then the rest.
+/// Advice for a template. `claims` has the text before each claim and the claim's name; `rest` follows the last claim.
 pub(crate) fn for_template(rights: Rights, claims: &[(String, String)], rest: &str) -> Option<String> {
     let mut written = String::new();
     let mut meant = String::new();
@@ -27,7 +30,10 @@ pub(crate) fn for_template(rights: Rights, claims: &[(String, String)], rest: &s
     let mut segments = meant.split('/');
     let mut braced = segments.next().unwrap_or_default().to_owned();
     for segment in segments {
-        braced += &variable_name(segment).map_or_else(|| format!("/{segment}"), |name| format!("/{{{name}}}"));
+        match variable_name(segment) {
+            Some(name) => braced += &format!("/{{{name}}}"),
+            None => braced += &format!("/{segment}"),
+        }
     }
     if braced != written {
         return Some(format!(
@@ -39,8 +45,9 @@ pub(crate) fn for_template(rights: Rights, claims: &[(String, String)], rest: &s
 
 fn for_path(rights: Rights, path: &str) -> Option<String> {
     let grant = |path: &str| Grant::new(rights, path.to_owned());
-    let mut others = path.split([' ', ',', ';', '|']).skip(1);
-    if others.any(|rest| rest.parse::<Grant>().is_ok()) || path.ends_with([',', ';']) {
+    let mut later_items = path.split([' ', ',', ';', '|']).skip(1);
+    let has_second_grant = later_items.any(|item| item.parse::<Grant>().is_ok());
+    if has_second_grant || path.ends_with([',', ';']) {
         return Some("a string holds one grant: write several as separate items".to_owned());
     }
     let below_root = path.strip_prefix("v1/stream");
@@ -60,7 +67,7 @@ fn for_path(rights: Rights, path: &str) -> Option<String> {
     (meant != path).then(|| format!("a grant covers all streams below its path: write {}", grant(meant)))
 }
 
-/// Whether it has `{name}`. A GUID in braces does not count.
+/// Whether the segment contains `{name}`. A GUID in braces does not count.
 fn has_placeholder(segment: &str) -> bool {
     let braced = segment.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
     braced.is_some_and(|(name, _)| is_identifier(name.trim_matches(['{', ' '])))
@@ -84,7 +91,7 @@ mod tests {
     use crate::jwt::GrantTemplate;
 
     #[test]
-    fn grant_advice_spells_what_was_meant() {
+    fn grant_advice_suggests_correct_form() {
         let advice = |text: &str| text.parse::<Grant>().unwrap().advice();
         for (written, meant) in [
             ("read:chat/*", "write read:chat"),
@@ -117,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn template_advice_spells_what_was_meant() {
+    fn template_advice_suggests_correct_form() {
         let advice = |text: &str| text.parse::<GrantTemplate>().unwrap().advice();
         for written in [
             "users/${sub}",

@@ -25,15 +25,15 @@ pub fn is_public_key(bytes: &[u8]) -> bool {
     let is_pem = (text.contains("-----BEGIN ") || text.contains("---- BEGIN ")) && !text.contains("PRIVATE KEY");
     let is_jwk = text.contains("\"kty\"") && !text.contains("\"k\"") && !text.contains("\"d\"");
     let prefixes = ["ssh-rsa ", "ssh-ed25519 ", "ecdsa-sha2-", "https://", "http://"];
-    is_pem
-        || is_jwk
-        || prefixes.iter().any(|prefix| text.starts_with(prefix))
-        || is_public_der(bytes)
-        || decode_base64(text).is_some_and(|decoded| !decoded.is_empty() && is_public_key(&decoded))
+    let is_ssh_key_or_url = prefixes.iter().any(|prefix| text.starts_with(prefix));
+    if is_pem || is_jwk || is_ssh_key_or_url || is_public_der(bytes) {
+        return true;
+    }
+    decode_base64(text).is_some_and(|decoded| !decoded.is_empty() && is_public_key(&decoded))
 }
 
-/// One SEQUENCE that begins with an algorithm (SPKI), a long SEQUENCE (a certificate) or a long INTEGER (PKCS #1). Private
-/// keys begin with a short version number instead.
+/// Whether the bytes are one SEQUENCE that begins with an algorithm (SPKI), a long SEQUENCE (a certificate) or a long INTEGER
+/// (PKCS #1). Private keys begin with a short version number instead.
 fn is_public_der(bytes: &[u8]) -> bool {
     let (length, content) = match bytes {
         [0x30, 0x82, high, low, content @ ..] => (u16::from_be_bytes([*high, *low]), content),

@@ -7,38 +7,38 @@ use crate::grant::GrantError;
 /// The latest expiry, in seconds since 1970: the end of the year 9999. Any time after 1978 in milliseconds is larger.
 pub const MAX_EXPIRY: u64 = 253_402_300_800;
 
-/// How much of a token's own text a message repeats.
+/// The maximum length of a token's text that an error message quotes.
 const MAX_QUOTED_CHARS: usize = 120;
 
 /// Why credentials are refused. The text is for the client: it has no secret and no configured value.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LoginError {
-    /// A token or link is unknown, wrong or revoked. Telling which would reveal the names of tokens.
+    /// A token or link is unknown, wrong or revoked. Separate errors would reveal the names of tokens.
     #[error("the credentials are invalid or no longer valid")]
     Unknown,
     /// `Authorization` has another scheme, or no token.
     #[error("send the token as Authorization: Bearer TOKEN")]
     Scheme,
-    /// They expired so many seconds ago.
+    /// The credentials expired this many seconds ago.
     #[error("the credentials expired {0} s ago")]
     Expired(u64),
     /// The expiry is after [`MAX_EXPIRY`].
     #[error("the expiry {0} is after the year 9999: give it in seconds since 1970, not in milliseconds")]
     ExpiryUnit(u64),
-    /// `nbf` is so many seconds ahead.
+    /// `nbf` is this many seconds ahead.
     #[error("the JWT is not valid yet: its nbf is {0} s ahead")]
     NotYetValid(u64),
     /// This part of a JWT cannot be parsed.
     #[error("the JWT's {0} is malformed")]
     Malformed(&'static str),
-    /// An extension must be understood, and is not (RFC 7515 section 4.1.11).
+    /// The header marks an unsupported extension as critical (RFC 7515 section 4.1.11).
     #[error("the JWT's header has crit, and no extension is supported")]
     Critical,
     /// The algorithm is not supported. This includes encrypted tokens.
     #[error("the JWT's alg {0} is not a supported signature algorithm")]
     Algorithm(String),
-    /// No key fits the header.
+    /// No key matches the header.
     #[error("the server has no key for the JWT's kid {id} and alg {algorithm}")]
     UnknownKey {
         /// The header's `kid`.

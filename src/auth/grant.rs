@@ -14,7 +14,7 @@ pub struct Grant {
     rights: Rights,
     /// Without slashes at its ends. Empty for all streams.
     path: String,
-    /// Whether the grant ends at the path. Links have such grants.
+    /// Whether the grant excludes the streams below the path. Links have such grants.
     exact: bool,
 }
 
@@ -22,7 +22,7 @@ pub struct Grant {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Grants(Vec<Grant>);
 
-/// A set of names without gaps in the order of names.
+/// A contiguous range of stream names, in sort order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Range {
     /// One name.
@@ -31,19 +31,19 @@ pub enum Range {
     Prefix(String),
 }
 
-/// Why a text is no grant.
+/// Why a text is not a valid grant.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum GrantError {
     /// It has no colon.
     #[error("'{0}' is not a grant such as 'read+append:orders'")]
     NoPath(String),
-    /// A word that is no right.
+    /// A word that does not name a right.
     #[error(
         "'{0}' is not a permission: use read, append, create, delete, subscribe, administer, or all for the \
          first five"
     )]
     UnknownRight(String),
-    /// The path cannot be that of a stream.
+    /// The path is not a valid stream path.
     #[error("'{0}' is not a valid stream path")]
     Path(String),
     /// `administer` below a path.
@@ -152,55 +152,56 @@ impl Grants {
     /// Parses grants, one per item.
     ///
     /// # Errors
-    /// The first item that is no grant.
+    /// The first item that is not a valid grant.
     pub fn parse<'a>(items: impl IntoIterator<Item = &'a str>) -> Result<Self, GrantError> {
         items.into_iter().map(str::parse).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Grants that were stored. One that this program does not know allows nothing here.
+    /// Parses stored grants. A grant that this version cannot parse allows nothing.
     pub fn of_stored<'a>(items: impl IntoIterator<Item = &'a str>) -> Self {
         Self(items.into_iter().filter_map(|item| item.parse().ok()).collect())
     }
 
-    /// Whether they allow nothing.
+    /// Whether the grants allow nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|grant| grant.rights.is_empty())
     }
 
-    /// Whether they allow `right` on the stream `name`.
+    /// Whether the grants allow `right` on the stream `name`.
     #[must_use]
     pub fn allow(&self, right: Right, name: &str) -> bool {
         self.0.iter().any(|grant| grant.rights.has(right) && grant.covers(name))
     }
 
-    /// Whether they allow `right` on all streams at and below `path`, which is empty for all streams.
+    /// Whether the grants allow `right` on all streams at and below `path`, which is empty for all streams.
     #[must_use]
     pub fn allow_below(&self, right: Right, path: &str) -> bool {
         let covers = |grant: &Grant| !grant.exact && grant.covers(path);
         self.0.iter().any(|grant| grant.rights.has(right) && covers(grant))
     }
 
-    /// Whether they allow to run the cluster.
+    /// Whether the grants allow administering the cluster.
     #[must_use]
     pub fn allow_administration(&self) -> bool {
         self.0.iter().any(|grant| grant.rights.has(Right::Administer))
     }
 
-    /// What is left of these grants for a link: reading one stream.
+    /// Restricts the grants to those of a link: reading one stream.
     #[must_use]
     pub fn only_read(&self, name: &str) -> Self {
         // The empty path would stand for all streams.
-        let is_allowed = is_stream_name(name) && self.allow(Right::Read, name);
-        let allowed = is_allowed.then(|| Grant {
+        if !is_stream_name(name) || !self.allow(Right::Read, name) {
+            return Self::default();
+        }
+        Self(vec![Grant {
             rights: Rights::default().with(Right::Read),
             path: name.to_owned(),
             exact: true,
-        });
-        Self(allowed.into_iter().collect())
+        }])
     }
 
-    /// The names on which they allow `right`: ranges in the order of names that do not overlap.
+    /// The names on which the grants allow `right`, as sorted ranges that do not overlap.
     #[must_use]
     pub fn ranges(&self, right: Right) -> Vec<Range> {
         let grants = || self.0.iter().filter(|grant| grant.rights.has(right));
@@ -233,7 +234,7 @@ impl Grants {
 }
 
 impl Range {
-    /// The beginning that all its names share.
+    /// The common prefix of all names in the range.
     #[must_use]
     pub fn start(&self) -> &str {
         match self {
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_covers_a_path_and_what_is_below_it() {
+    fn allow_covers_path_and_descendants() {
         for (grant, right, name, allowed) in [
             ("read:chat", Right::Read, "chat", true),
             ("read:chat", Right::Read, "chat/room", true),
@@ -282,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_covers_all_below_a_path_or_not() {
+    fn allow_below_needs_entire_subtree() {
         for (grant, path, allowed) in [
             ("read:chat", "chat", true),
             ("read:chat", "chat/room", true),
@@ -297,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn grants_are_written_as_they_are_read() {
+    fn parse_round_trips_and_rejects_invalid_grants() {
         for text in [
             "read:a",
             "read+append:a/b",
@@ -322,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_reads_one_stream() {
+    fn only_read_allows_one_stream() {
         let link = grants("all:chat").only_read("chat/room");
         assert!(link.allow(Right::Read, "chat/room"));
         assert!(!link.allow(Right::Read, "chat/room/more"));
@@ -333,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_in_the_order_of_names_and_do_not_overlap() {
+    fn ranges_are_sorted_and_disjoint() {
         let ranges = grants("read:chat,read:chat-old,read:chat/room,append:x").ranges(Right::Read);
         let name = |text: &str| Range::Name(text.into());
         let prefix = |text: &str| Range::Prefix(text.into());

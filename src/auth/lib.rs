@@ -3,15 +3,15 @@
 //! | file | contents |
 //! |---|---|
 //! | `right`, `grant` | Rights, and rights below a path |
-//! | `advice` | The right spelling of a grant that is written like a pattern, a template or a URL |
+//! | `advice` | The correct form of a grant that is written like a pattern, a template or a URL |
 //! | `secret` | Types that print secrets redacted; recognizing secrets in text |
 //! | `token` | Simple tokens, which the server keeps as hashes |
 //! | `link` | Signed links to one stream |
 //! | `jwt/`, `signature` | JSON Web Tokens and their signatures |
 //! | `encoding` | The encodings in which providers publish keys |
 //! | `error` | Why credentials are refused |
-//! | `limits` | What one client may do |
-//! | `policy` | Checks credentials, and whether a login still holds |
+//! | `limits` | Rate limits per client |
+//! | `policy` | Checks credentials, and whether a login is still valid |
 //!
 //! Invariants:
 //! - Without a grant, nothing is allowed.

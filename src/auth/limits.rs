@@ -1,4 +1,4 @@
-//! Limits of what one client may do, so that it leaves something for the others.
+//! Rate limits per client, so that one client cannot starve the others.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,27 +7,27 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use thiserror::Error;
 
-/// The limits of each client on each node. 0 means none.
+/// The limits of each client on each node. 0 means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Limits {
     /// Requests per second.
     pub requests: u32,
-    /// Bytes per second that it appends and reads.
+    /// Appended and read bytes per second.
     pub bytes: u64,
-    /// Live reads at a time.
+    /// Concurrent live reads.
     pub live_reads: u32,
     /// Creates per minute.
     pub creates: u32,
 }
 
-/// What a client does.
+/// An action that counts against a client's limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Use {
-    /// It sends a request.
+    /// A request.
     Request,
-    /// It appends or reads so many bytes.
+    /// An append or a read of this many bytes.
     Bytes(u64),
-    /// It creates a stream or a subscription.
+    /// The creation of a stream or a subscription.
     Create,
 }
 
@@ -40,7 +40,7 @@ pub struct LimitReached {
 }
 
 impl LimitReached {
-    /// A limit that holds for `wait`, rounded up to seconds.
+    /// A limit that applies for `wait`, rounded up to seconds.
     #[must_use]
     pub fn lasting(wait: Duration) -> Self {
         let seconds = wait.as_millis().div_ceil(1000).max(1);
@@ -50,50 +50,50 @@ impl LimitReached {
     }
 }
 
-/// Counts what clients do. A client is named by its token or its address.
+/// Tracks the usage of each client. A client is identified by its token or its address.
 pub struct Limiter {
     requests: Option<Rate>,
     bytes: Option<Rate>,
     creates: Option<Rate>,
-    most_live_reads: u32,
+    max_live_reads: u32,
     live_reads: Mutex<HashMap<String, u32>>,
     /// When each waiting request of a client may proceed.
     queues: Mutex<HashMap<String, Vec<Instant>>>,
 }
 
-/// How much each client may use per period. Who was idle may use all of it at once.
+/// A limit per client and period. A client that was idle may use a full period's amount in one burst.
 struct Rate {
-    most: u64,
+    limit: u64,
     period: Duration,
-    /// When the rate will have covered what each client has used. Clients that are not here have used nothing lately.
-    covered: Mutex<HashMap<String, Instant>>,
+    /// When each client's usage will be paid off at this rate. A client without an entry has no recent usage.
+    paid_until: Mutex<HashMap<String, Instant>>,
 }
 
-/// `Retry-After` of a refused live read, in seconds: nobody knows when another one ends.
+/// `Retry-After` of a refused live read, in seconds: when another live read ends is unknown.
 const LIVE_RETRY_SECONDS: u32 = 5;
 
-/// The longest that one use keeps a client from the next one.
-const LONGEST_WAIT: Duration = Duration::from_secs(600);
+/// The longest delay that a single use can cause.
+const MAX_COST: Duration = Duration::from_secs(600);
 
-/// How many requests of one client may wait for their turn, and for how long. Proxies commonly give up after 60 s.
+/// How many requests of one client may be queued, and for how long. Proxies commonly give up after 60 s.
 const MAX_QUEUED: usize = 256;
 const MAX_QUEUE_WAIT: Duration = Duration::from_secs(30);
 
-/// Beyond a power of two of at least so many clients, those that were idle are forgotten.
-const CLIENTS_BEFORE_CLEANING: usize = 1024;
+/// Idle clients are evicted whenever the number of clients reaches a power of two of at least this size.
+const EVICTION_THRESHOLD: usize = 1024;
 
 impl Rate {
-    fn new(most: u64, period: Duration) -> Option<Self> {
-        (most > 0).then(|| Self {
-            most,
+    fn new(limit: u64, period: Duration) -> Option<Self> {
+        (limit > 0).then(|| Self {
+            limit,
             period,
-            covered: Mutex::default(),
+            paid_until: Mutex::default(),
         })
     }
 
-    /// The last use may be larger than what is left: nobody knows the size of a read before. The client then waits longer.
+    /// A use may exceed the remaining amount, as the size of a read is not known in advance. The client then waits longer.
     fn spend(&self, client: &str, amount: u64, now: Instant) -> Result<(), LimitReached> {
-        let mut clients = self.covered.lock();
+        let mut clients = self.paid_until.lock();
         let wait = self.wait(&clients, client, now);
         if !wait.is_zero() {
             return Err(LimitReached::lasting(wait));
@@ -104,17 +104,17 @@ impl Rate {
 
     /// How long the client has to wait for its next use.
     fn wait(&self, clients: &HashMap<String, Instant>, client: &str, now: Instant) -> Duration {
-        let covered = clients.get(client).map_or(now, |covered| (*covered).max(now));
-        (covered - now).saturating_sub(self.period.saturating_sub(Duration::from_nanos(1)))
+        let paid_until = clients.get(client).map_or(now, |paid_until| (*paid_until).max(now));
+        (paid_until - now).saturating_sub(self.period.saturating_sub(Duration::from_nanos(1)))
     }
 
     fn charge(&self, clients: &mut HashMap<String, Instant>, client: &str, amount: u64, now: Instant) {
-        let covered = clients.get(client).map_or(now, |covered| (*covered).max(now));
-        let share = amount as f64 / self.most as f64;
-        let cost = Duration::try_from_secs_f64(self.period.as_secs_f64() * share).unwrap_or(LONGEST_WAIT);
-        clients.insert(client.to_owned(), covered + cost.min(LONGEST_WAIT));
-        if clients.len() >= CLIENTS_BEFORE_CLEANING && clients.len().is_power_of_two() {
-            clients.retain(|_, covered| *covered > now);
+        let paid_until = clients.get(client).map_or(now, |paid_until| (*paid_until).max(now));
+        let share = amount as f64 / self.limit as f64;
+        let cost = Duration::try_from_secs_f64(self.period.as_secs_f64() * share).unwrap_or(MAX_COST);
+        clients.insert(client.to_owned(), paid_until + cost.min(MAX_COST));
+        if clients.len() >= EVICTION_THRESHOLD && clients.len().is_power_of_two() {
+            clients.retain(|_, paid_until| *paid_until > now);
         }
     }
 }
@@ -123,18 +123,19 @@ impl Limiter {
     /// `None` without any limit.
     #[must_use]
     pub fn new(limits: Limits) -> Option<Arc<Self>> {
+        if limits == Limits::default() {
+            return None;
+        }
         let second = Duration::from_secs(1);
         let minute = Duration::from_secs(60);
-        (limits != Limits::default()).then(|| {
-            Arc::new(Self {
-                requests: Rate::new(limits.requests.into(), second),
-                bytes: Rate::new(limits.bytes, second),
-                creates: Rate::new(limits.creates.into(), minute),
-                most_live_reads: limits.live_reads,
-                live_reads: Mutex::default(),
-                queues: Mutex::default(),
-            })
-        })
+        Some(Arc::new(Self {
+            requests: Rate::new(limits.requests.into(), second),
+            bytes: Rate::new(limits.bytes, second),
+            creates: Rate::new(limits.creates.into(), minute),
+            max_live_reads: limits.live_reads,
+            live_reads: Mutex::default(),
+            queues: Mutex::default(),
+        }))
     }
 
     /// Counts a use.
@@ -161,17 +162,18 @@ impl Limiter {
     pub fn enqueue(&self, client: &str) -> Result<Duration, LimitReached> {
         let now = Instant::now();
         let pause = self.pause(client);
-        let mut requests = self.requests.as_ref().map(|rate| (rate, rate.covered.lock()));
-        let wait = requests
-            .as_ref()
-            .map_or(pause, |(rate, clients)| pause.max(rate.wait(clients, client, now)));
+        let mut requests = self.requests.as_ref().map(|rate| (rate, rate.paid_until.lock()));
+        let wait = match &requests {
+            Some((rate, clients)) => pause.max(rate.wait(clients, client, now)),
+            None => pause,
+        };
         if !wait.is_zero() {
             let mut queues = self.queues.lock();
             if !queues.contains_key(client) {
-                queues.retain(|_, queue| queue.last().is_some_and(|turn| *turn > now));
+                queues.retain(|_, queue| queue.last().is_some_and(|start| *start > now));
             }
             let queue = queues.entry(client.to_owned()).or_default();
-            queue.retain(|turn| *turn > now);
+            queue.retain(|start| *start > now);
             if wait > MAX_QUEUE_WAIT || queue.len() >= MAX_QUEUED {
                 return Err(LimitReached::lasting(wait));
             }
@@ -183,10 +185,12 @@ impl Limiter {
         Ok(wait)
     }
 
-    /// Counts bytes that the client gets in any case, also beyond the limit.
+    /// Counts bytes that cannot be refused, even if they exceed the limit.
     pub fn charge(&self, client: &str, bytes: u64) {
-        if let Some(rate) = self.bytes.as_ref().filter(|_| bytes > 0) {
-            rate.charge(&mut rate.covered.lock(), client, bytes, Instant::now());
+        if bytes > 0
+            && let Some(rate) = &self.bytes
+        {
+            rate.charge(&mut rate.paid_until.lock(), client, bytes, Instant::now());
         }
     }
 
@@ -195,18 +199,18 @@ impl Limiter {
     pub fn pause(&self, client: &str) -> Duration {
         let rate = self.bytes.as_ref();
         rate.map_or(Duration::ZERO, |rate| {
-            rate.wait(&rate.covered.lock(), client, Instant::now())
+            rate.wait(&rate.paid_until.lock(), client, Instant::now())
         })
     }
 
     /// Counts a live read for as long as the result exists.
     ///
     /// # Errors
-    /// When the client has as many as it may have.
+    /// When the client has reached its limit of live reads.
     pub fn begin_live_read(self: &Arc<Self>, client: &str) -> Result<LiveRead, LimitReached> {
         let mut live_reads = self.live_reads.lock();
         let count = live_reads.entry(client.to_owned()).or_default();
-        if self.most_live_reads > 0 && *count >= self.most_live_reads {
+        if self.max_live_reads > 0 && *count >= self.max_live_reads {
             return Err(LimitReached {
                 retry_after_seconds: LIVE_RETRY_SECONDS,
             });
@@ -242,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clients_queue_is_bounded_in_length_and_time() {
+    fn enqueue_is_bounded_in_length_and_time() {
         let limiter = Limiter::new(Limits {
             bytes: 1,
             ..Limits::default()
@@ -259,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_used_up_and_comes_back() {
+    fn spend_exhausts_rate_until_refill() {
         let rate = Rate::new(10, Duration::from_secs(1)).unwrap();
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
@@ -271,7 +275,7 @@ mod tests {
         assert_eq!(rate.spend("b", 1, start), Ok(()));
         assert_eq!(rate.spend("a", 1, at(100)), Ok(()));
         assert_eq!(rate.spend("a", 1, at(100)), refused(1));
-        // More than there is in a second: the client waits until the rate has covered it.
+        // More than one second's amount: the client waits until the excess is paid off.
         assert_eq!(rate.spend("b", 50, at(1000)), Ok(()));
         assert_eq!(rate.spend("b", 1, at(1100)), refused(4));
         assert_eq!(rate.spend("b", 1, at(5101)), Ok(()));
@@ -279,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_gets_in_any_case_delays_its_next_use() {
+    fn charge_beyond_limit_delays_next_use() {
         let limits = Limits {
             bytes: 1,
             ..Limits::default()
@@ -295,18 +299,18 @@ mod tests {
     }
 
     #[test]
-    fn idle_clients_are_forgotten() {
+    fn idle_clients_are_evicted() {
         let rate = Rate::new(10, Duration::from_secs(1)).unwrap();
         let start = Instant::now();
         for number in 0..5000_u32 {
             let now = start + Duration::from_millis(number.into());
             assert_eq!(rate.spend(&number.to_string(), 1, now), Ok(()));
         }
-        assert!(rate.covered.lock().len() < 2 * CLIENTS_BEFORE_CLEANING);
+        assert!(rate.paid_until.lock().len() < 2 * EVICTION_THRESHOLD);
     }
 
     #[test]
-    fn a_live_read_counts_while_it_lasts() {
+    fn live_read_counts_until_dropped() {
         let limits = Limits {
             live_reads: 2,
             ..Limits::default()

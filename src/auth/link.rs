@@ -1,7 +1,7 @@
 //! Links: URLs that let their bearer read one stream for a short time, for clients that cannot send headers.
 //!
 //! A link is signed with the hash of a simple token. So the holder of a token can make links without asking the server, and
-//! they end with the token.
+//! the links become invalid with the token.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -18,12 +18,12 @@ pub const PARAMETER: &str = "link";
 pub struct Link<'a> {
     /// The name of the token that signed it.
     pub token: &'a str,
-    /// When it ends, in seconds since 1970.
+    /// When the link expires, in seconds since 1970.
     pub expires_at: u64,
     signature: Secret<Vec<u8>>,
 }
 
-fn signed(stream: &str, expires_at: u64) -> Vec<u8> {
+fn signed_message(stream: &str, expires_at: u64) -> Vec<u8> {
     format!("weir link\n{expires_at}\n{stream}").into_bytes()
 }
 
@@ -31,7 +31,7 @@ fn signed(stream: &str, expires_at: u64) -> Vec<u8> {
 #[must_use]
 pub fn sign(token: &str, hash: &SecretHash, stream: &str, expires_at: u64) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, hash.as_bytes());
-    let signature = hmac::sign(&key, &signed(stream, expires_at));
+    let signature = hmac::sign(&key, &signed_message(stream, expires_at));
     format!("{token}_{expires_at}_{}", BASE64.encode(signature))
 }
 
@@ -43,8 +43,11 @@ impl<'a> Link<'a> {
         let token = parts.next()?;
         let expires_at = parts.next()?;
         let signature = parts.next()?;
+        if !is_name(token) {
+            return None;
+        }
         Some(Self {
-            token: is_name(token).then_some(token)?,
+            token,
             expires_at: expires_at.parse().ok()?,
             signature: Secret::new(BASE64.decode(signature).ok()?),
         })
@@ -54,7 +57,7 @@ impl<'a> Link<'a> {
     #[must_use]
     pub fn is_for(&self, hash: &SecretHash, stream: &str) -> bool {
         let key = hmac::Key::new(hmac::HMAC_SHA256, hash.as_bytes());
-        hmac::verify(&key, &signed(stream, self.expires_at), self.signature.expose()).is_ok()
+        hmac::verify(&key, &signed_message(stream, self.expires_at), self.signature.expose()).is_ok()
     }
 }
 
@@ -63,13 +66,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_has_a_test_vector() {
+    fn sign_matches_test_vector_in_manual() {
         let link = sign("web", &SecretHash::of("weir_web_example"), "chat/lobby", 1_800_000_000);
         assert!(include_str!("../docs/authentication.md").contains(&link), "{link}");
     }
 
     #[test]
-    fn a_link_is_for_one_stream_one_time_and_one_token() {
+    fn signature_binds_stream_expiry_and_token() {
         let hash = SecretHash::of("a");
         let other = SecretHash::of("b");
         let text = sign("web", &hash, "chat/room", 100);

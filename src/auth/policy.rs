@@ -13,10 +13,10 @@ use crate::right::Rights;
 use crate::secret::Secret;
 use crate::token::{SecretHash, Token, name_of};
 
-/// Everything that decides about logins, at one moment. It is replaced as a whole.
+/// A snapshot of everything that authentication depends on. It is replaced atomically.
 #[derive(Debug, Clone, Default)]
 pub struct Policy {
-    /// Whether credentials are ignored, because no login is needed. Some other server on the way may want them.
+    /// Whether credentials are ignored, because no login is needed. They may be meant for a proxy.
     pub ignores_credentials: bool,
     /// What requests without credentials may do.
     pub anonymous: Grants,
@@ -49,7 +49,7 @@ impl<'a> fmt::Debug for Credentials<'a> {
 /// Who sends a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Principal {
-    /// Somebody without credentials.
+    /// A client without credentials.
     Anonymous,
     /// A client with the operator's token.
     Operator(SecretHash),
@@ -62,13 +62,13 @@ pub enum Principal {
 /// A successful login.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Login {
-    /// Who it is.
+    /// Who has logged in.
     pub principal: Principal,
-    /// What it allows.
+    /// What the login allows.
     pub grants: Grants,
-    /// When it ends, in seconds since 1970.
+    /// When the login expires, in seconds since 1970.
     pub expires_at: Option<u64>,
-    /// The stream that a link is for, if it came by one.
+    /// The link's stream, if the login used a link.
     link: Option<String>,
     /// Why a JWT may have fewer grants than its issuer expects.
     hint: Option<String>,
@@ -100,11 +100,11 @@ impl Policy {
         let login = match credentials {
             Credentials {
                 bearer: Some(token), ..
-            } => self.by_token(token, now),
+            } => self.authenticate_bearer(token, now),
             Credentials {
                 link: Some((link, stream)),
                 ..
-            } => self.by_link(link, stream),
+            } => self.authenticate_link(link, stream),
             _ => Ok(Login {
                 grants: self.anonymous.clone(),
                 ..Login::of_nobody()
@@ -116,7 +116,7 @@ impl Policy {
         }
     }
 
-    fn by_token(&self, text: &str, now: u64) -> Result<Login, LoginError> {
+    fn authenticate_bearer(&self, text: &str, now: u64) -> Result<Login, LoginError> {
         if text.is_empty() {
             return Err(LoginError::Scheme);
         }
@@ -148,7 +148,7 @@ impl Policy {
         })
     }
 
-    fn by_link(&self, text: &str, stream: &str) -> Result<Login, LoginError> {
+    fn authenticate_link(&self, text: &str, stream: &str) -> Result<Login, LoginError> {
         // Applications sign whatever name they are asked for.
         if !is_stream_name(stream) {
             return Err(LoginError::Unknown);
@@ -167,7 +167,7 @@ impl Policy {
         })
     }
 
-    /// Whether a login still holds at `now`: it has not expired, and nothing that it rests on was revoked or changed.
+    /// Whether a login is still valid at `now`: it has not expired, and its token, key or grants were not revoked or changed.
     #[must_use]
     pub fn still_holds(&self, login: &Login, now: u64) -> bool {
         if login.expires_at.is_some_and(|end| now >= end) {
@@ -176,7 +176,7 @@ impl Policy {
         match &login.principal {
             Principal::Anonymous => self.anonymous == login.grants,
             Principal::Operator(hash) => self.operator == Some(*hash),
-            // A token may have been made anew under the same name, with the same rights or others.
+            // A token may have been recreated under the same name, with the same rights or others.
             Principal::Token(name, hash) => self.tokens.get(name).is_some_and(|token| {
                 let same_rights = match &login.link {
                     Some(stream) => token.grants.only_read(stream) == login.grants,
@@ -184,7 +184,7 @@ impl Policy {
                 };
                 token.hash == *hash && same_rights
             }),
-            Principal::Subject(_, key) => self.jwt.keys.have(key),
+            Principal::Subject(_, key) => self.jwt.keys.contains(key),
         }
     }
 }
@@ -208,9 +208,8 @@ impl Login {
         self.hint.clone().or_else(|| self.grants.advice())
     }
 
-    /// The name by which the client's use is counted. `address` is for all whom their login does not tell apart: those
-    /// without one, those with a link, as one token may sign links for many people, and those with a JWT without a
-    /// subject.
+    /// The key under which the client's usage is counted. It includes `address` if the login does not identify one client:
+    /// for anonymous requests, for links, as one token may sign links for many people, and for JWTs without a subject.
     #[must_use]
     pub fn client(&self, address: &str) -> String {
         match &self.principal {
@@ -268,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_are_valid_or_refused() {
+    fn login_accepts_only_valid_credentials() {
         let text = token::create("web").unwrap();
         let policy = policy(&text, "append:a", Some(100));
         let login = policy.login(bearer(&text), 99).unwrap();
@@ -290,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_ends_with_its_token() {
+    fn link_expires_with_token() {
         let text = token::create("web").unwrap();
         let mut policy = policy(&text, "all:chat", Some(100));
         let signed = link::sign("web", &SecretHash::of(&text), "chat/room", 200);
@@ -318,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn link_without_a_stream_is_refused() {
+    fn link_without_stream_is_refused() {
         let text = token::create("web").unwrap();
         let policy = policy(&text, "read:/", None);
         for name in ["", "/", "chat/", "chat/..", "chat"] {
@@ -343,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_genuine_link_learns_why_it_is_refused() {
+    fn link_error_has_reason_only_with_valid_signature() {
         let text = token::create("web").unwrap();
         let policy = policy(&text, "all:chat", None);
         for (signer, expiry, error) in [
@@ -361,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn jwts_without_a_subject_count_by_address() {
+    fn jwt_without_subject_counts_by_address() {
         let client = |subject: &str, address| {
             let login = Login {
                 principal: Principal::Subject(subject.to_owned(), SecretHash::of("key")),
@@ -381,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_ends_when_what_it_rests_on_changes() {
+    fn login_ends_when_token_or_grants_change() {
         let text = token::create("web").unwrap();
         let before = policy(&text, "read:a", None);
         let login = before.login(bearer(&text), 1).unwrap();

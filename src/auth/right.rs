@@ -16,7 +16,7 @@ pub enum Right {
     Delete,
     /// Manage subscriptions.
     Subscribe,
-    /// Run the cluster and manage tokens, through the admin port. It applies to the whole server.
+    /// Administer the cluster and manage tokens, through the admin port. It applies to the whole server.
     Administer,
 }
 
@@ -31,7 +31,7 @@ impl Right {
         Self::Administer,
     ];
 
-    /// The word for it in grants and messages.
+    /// The right's name in grants and messages.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {

@@ -55,7 +55,7 @@ impl<T> Redacted<T> {
         Self(url)
     }
 
-    /// The whole URL, to connect to.
+    /// The unredacted URL, to connect to.
     pub const fn expose(&self) -> &T {
         &self.0
     }
@@ -156,6 +156,14 @@ fn hide(text: &str, mut secrets: Vec<Range<usize>>) -> Cow<'_, str> {
 /// Takes linear time, as clients choose much of the text.
 fn find_secrets(text: &str) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
+    find_in_urls(text, &mut secrets);
+    find_tokens(text, &mut secrets);
+    find_private_keys(text, &mut secrets);
+    secrets
+}
+
+/// Adds the logins and queries of URLs to `secrets`.
+fn find_in_urls(text: &str, secrets: &mut Vec<Range<usize>>) {
     let mut outer_end = 0;
     for (at, separator) in text.match_indices("://") {
         let start = at + separator.len();
@@ -165,47 +173,55 @@ fn find_secrets(text: &str) -> Vec<Range<usize>> {
         } else {
             None
         };
-        let url = run(&text[..next.map_or(text.len(), |next| start + next)], start, |char| {
-            !char.is_whitespace() && !char.is_control() && !matches!(char, '"' | '\\')
-        });
+        let end = next.map_or(text.len(), |next| start + next);
+        let url = span_while(&text[..end], start, is_in_url);
         outer_end = outer_end.max(url.end);
-        // The separator that ends it may be part of a password.
-        if next.is_some_and(|next| url.end == start + next)
-            && !text[url.clone()].contains('@')
-            && !begins_with_host(&text[url.clone()])
-        {
+        // The separator that ends the URL may be part of a password.
+        let ends_at_separator = next.is_some() && url.end == end;
+        if ends_at_separator && !text[url.clone()].contains('@') && !begins_with_host(&text[url.clone()]) {
             secrets.push(url);
             continue;
         }
         let length = text[url.clone()].trim_end_matches(['\'', ')', ',', ';', ':']).len();
         secrets.extend(login_and_query(text, url.start..url.start + length));
     }
+}
+
+/// Adds simple tokens, JWTs and links to `secrets`.
+fn find_tokens(text: &str, secrets: &mut Vec<Range<usize>>) {
     let mut done = 0;
     while let Some(skipped) = text[done..].find(is_in_token) {
-        let word = run(text, done + skipped, is_in_token);
+        let word = span_while(text, done + skipped, is_in_token);
         if let Some(at) = secret_in_word(&text[..word.start], &text[word.clone()]) {
             secrets.push(word.start + at..word.end);
         }
         done = word.end;
     }
+}
+
+/// Adds the contents of private keys in PEM to `secrets`.
+fn find_private_keys(text: &str, secrets: &mut Vec<Range<usize>>) {
     for (at, header_end) in text.match_indices("PRIVATE KEY-----") {
         let label = text[..at].rsplit('-').next().unwrap_or_default();
         if label.starts_with("BEGIN") {
             // Line breaks may be escaped, but an escaped quote must keep its backslash.
-            let key = run(text, at + header_end.len(), |char| {
+            let key = span_while(text, at + header_end.len(), |char| {
                 is_base64(char) || char.is_whitespace() || char == '\\'
             });
             let length = text[key.clone()].trim_end_matches(['\\', '\n']).len();
             secrets.push(key.start..key.start + length);
         }
     }
-    secrets
 }
 
-/// The longest run of such characters from `start` on.
-fn run(text: &str, start: usize, belongs: fn(char) -> bool) -> Range<usize> {
+/// The longest run of characters from `start` on that satisfy `belongs`.
+fn span_while(text: &str, start: usize, belongs: fn(char) -> bool) -> Range<usize> {
     let length = text[start..].find(|char| !belongs(char));
     start..length.map_or(text.len(), |length| start + length)
+}
+
+fn is_in_url(char: char) -> bool {
+    !char.is_whitespace() && !char.is_control() && !matches!(char, '"' | '\\')
 }
 
 fn is_in_token(char: char) -> bool {
@@ -216,7 +232,7 @@ fn is_base64(char: char) -> bool {
     char.is_ascii_alphanumeric() || matches!(char, '+' | '/' | '=')
 }
 
-/// Where the secret begins, if the word is a simple token, a JWT or a link. A token's name is no secret.
+/// Where the secret begins, if the word is a simple token, a JWT or a link. A token's name is not secret.
 fn secret_in_word(before: &str, word: &str) -> Option<usize> {
     if word.len() < MIN_SECRET_CHARS {
         return None;
@@ -241,7 +257,7 @@ fn secret_in_word(before: &str, word: &str) -> Option<usize> {
     (word[header..].matches('.').count() >= 2).then_some(header)
 }
 
-/// `url` is the range of what follows the scheme.
+/// The ranges of a URL's login and query, which may be empty. `url` is the range of what follows the scheme.
 fn login_and_query(text: &str, url: Range<usize>) -> [Range<usize>; 2] {
     let rest = &text[url.clone()];
     // A password may have an unescaped `/`, `?` or `@`. So the login ends where a host follows.
@@ -295,9 +311,9 @@ mod tests {
         }
     }
 
-    /// With more than linear time, this would not end.
+    /// Would not finish if `redact` took more than linear time.
     #[test]
-    fn redact_copes_with_megabytes_of_separators() {
+    fn redact_handles_megabytes_of_separators() {
         let text = format!("{}{}", "://!".repeat(300_000), "@!".repeat(300_000));
         assert_eq!(redact(&text), "://***@!");
         assert_eq!(
@@ -351,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_and_names_look_like_no_secret() {
+    fn looks_like_secret_excludes_paths_and_names() {
         for (text, expected) in [
             ("0123456789abcdef0123456789abcdef", true),
             ("/5Xq0k3+Yb1tT9w/Zr8uN2aLmC7dVeHs4JfGpQiWoE=", true),

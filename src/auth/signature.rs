@@ -15,11 +15,11 @@ static PROVIDER: CryptoProvider = CryptoProvider {
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Makes the library use this file. Every use of the library comes after this call.
+/// Installs ring as the crypto provider of `jsonwebtoken`. Must be called before any other use of that library.
 pub(crate) fn install() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {
-        // Nobody else installs one.
+        // Fails only if a provider is installed already, and no other code installs one.
         let _ = PROVIDER.install_default();
     });
 }
@@ -31,34 +31,40 @@ fn refuse_to_sign(_: &Algorithm, _: &EncodingKey) -> Result<Box<dyn JwtSigner>, 
 /// Refuses a key of another family: a public key must never be taken for a shared secret.
 fn verifier(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>, Error> {
     match key.family().algorithms().contains(algorithm) {
-        true => Ok(Box::new(RingVerifier(*algorithm, key.clone()))),
+        true => Ok(Box::new(RingVerifier {
+            algorithm: *algorithm,
+            key: key.clone(),
+        })),
         false => Err(ErrorKind::InvalidKeyFormat.into()),
     }
 }
 
-struct RingVerifier(Algorithm, DecodingKey);
+struct RingVerifier {
+    algorithm: Algorithm,
+    key: DecodingKey,
+}
 
 impl JwtVerifier for RingVerifier {
     fn algorithm(&self) -> Algorithm {
-        self.0
+        self.algorithm
     }
 }
 
 impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
         let invalid = |_| signature::Error::new();
-        match self.1.kind() {
+        match self.key.kind() {
             DecodingKeyKind::RsaModulusExponent { n, e } => {
                 let key = algorithms::RsaPublicKeyComponents { n, e };
-                let parameters = rsa_parameters(self.0).ok_or_else(signature::Error::new)?;
+                let parameters = rsa_parameters(self.algorithm).ok_or_else(signature::Error::new)?;
                 key.verify(parameters, message, signature).map_err(invalid)
             }
             DecodingKeyKind::SecretOrDer(key) => {
-                if let Some(algorithm) = hmac_algorithm(self.0) {
+                if let Some(algorithm) = hmac_algorithm(self.algorithm) {
                     let key = hmac::Key::new(algorithm, key);
                     return hmac::verify(&key, message, signature).map_err(invalid);
                 }
-                let algorithm: &dyn algorithms::VerificationAlgorithm = match self.0 {
+                let algorithm: &dyn algorithms::VerificationAlgorithm = match self.algorithm {
                     Algorithm::ES256 => &algorithms::ECDSA_P256_SHA256_FIXED,
                     Algorithm::ES384 => &algorithms::ECDSA_P384_SHA384_FIXED,
                     Algorithm::EdDSA => &algorithms::ED25519,

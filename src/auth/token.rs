@@ -26,11 +26,11 @@ pub struct SecretHash([u8; 32]);
 /// A token as the server keeps it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
-    /// The hash of its secret.
+    /// The hash of the token's secret.
     pub hash: SecretHash,
-    /// What it allows.
+    /// What the token allows.
     pub grants: Grants,
-    /// When it ends, in seconds since 1970.
+    /// When the token expires, in seconds since 1970.
     pub expires_at: Option<u64>,
 }
 
@@ -41,7 +41,7 @@ pub fn is_name(text: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&text.len()) && text.bytes().all(allowed)
 }
 
-/// Creates a token: the text that its owner sends. Only [`SecretHash::of`] it is kept.
+/// Creates a token: the text that its owner sends. The server keeps only its [`SecretHash`].
 ///
 /// # Errors
 /// When the system has no randomness.
@@ -51,7 +51,7 @@ pub fn create(name: &str) -> Result<String, ring::error::Unspecified> {
     Ok(format!("{PREFIX}{name}_{}", BASE64.encode(secret)))
 }
 
-/// The name in a token. `None` if the text is no simple token.
+/// The name in a token. `None` if the text is not a simple token.
 #[must_use]
 pub fn name_of(token: &str) -> Option<&str> {
     let (name, _) = token.strip_prefix(PREFIX)?.split_once('_')?;
@@ -59,7 +59,7 @@ pub fn name_of(token: &str) -> Option<&str> {
 }
 
 impl SecretHash {
-    /// The hash of a whole token.
+    /// The hash of a token's full text.
     #[must_use]
     pub fn of(token: &str) -> Self {
         Self::of_bytes(token.as_bytes())
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_has_its_name_and_a_secret_of_its_own() {
+    fn create_embeds_name_and_unique_secret() {
         let one = create("web-1").unwrap();
         let other = create("web-1").unwrap();
         assert_ne!(one, other);

@@ -33,7 +33,7 @@ impl Claims {
     pub(super) fn check_issuer(&self, expected: Option<&str>) -> Result<(), LoginError> {
         match (expected, self.get("iss")) {
             (Some(_), None) => Err(LoginError::MissingClaim("iss")),
-            (Some(expected), Some(issuer)) if issuer != expected => Err(LoginError::Issuer(shown(issuer))),
+            (Some(expected), Some(issuer)) if issuer != expected => Err(LoginError::Issuer(quote_value(issuer))),
             _ => Ok(()),
         }
     }
@@ -43,7 +43,7 @@ impl Claims {
             (None, []) => Ok(()),
             (Some(_), []) => Err(LoginError::MissingClaim("aud")),
             (Some(expected), all) if all.iter().any(|audience| audience == expected) => Ok(()),
-            (_, [first, ..]) => Err(LoginError::Audience(shown(first))),
+            (_, [first, ..]) => Err(LoginError::Audience(quote_value(first))),
         }
     }
 
@@ -61,12 +61,13 @@ impl Claims {
         }
     }
 
-    /// Times may have a fraction. `as` saturates.
+    /// A time claim in seconds since 1970. A fraction is rounded up, and the cast saturates.
     fn time(&self, name: &'static str) -> Result<Option<u64>, LoginError> {
-        let seconds = self
-            .get(name)
-            .map(|time| time.as_f64().ok_or(LoginError::ClaimType(name, "a number")));
-        Ok(seconds.transpose()?.map(|seconds| seconds.ceil() as u64))
+        let Some(time) = self.get(name) else {
+            return Ok(None);
+        };
+        let seconds = time.as_f64().ok_or(LoginError::ClaimType(name, "a number"))?;
+        Ok(Some(seconds.ceil() as u64))
     }
 
     /// Empty if the token has no subject.
@@ -95,6 +96,6 @@ pub(super) fn identifier(value: &Value) -> Option<String> {
     }
 }
 
-fn shown(value: &Value) -> String {
+fn quote_value(value: &Value) -> String {
     quote(&identifier(value).unwrap_or_else(|| value.to_string()))
 }

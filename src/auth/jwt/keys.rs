@@ -24,11 +24,11 @@ pub struct Keys(Vec<Key>);
 
 #[derive(Debug, Clone)]
 pub(super) struct Key {
-    /// `None` fits every `kid`.
+    /// `None` matches every `kid`.
     id: Option<String>,
     /// The only algorithm that the key may be used with (RFC 8725 section 3.1).
     algorithm: Option<Algorithm>,
-    /// The hash of its material, which tells it from others with the same `kid`.
+    /// The hash of the key material, which distinguishes keys with the same `kid`.
     pub(super) hash: SecretHash,
     key: DecodingKey,
 }
@@ -82,7 +82,7 @@ impl Keys {
     /// The usable keys of [`KeySet::parse`].
     ///
     /// # Errors
-    /// When the text is no JWKS, or has no such key.
+    /// When the text is not a JWKS, or has no such key.
     pub fn from_key_set(text: &[u8]) -> Result<Self, KeyError> {
         let keys = KeySet::parse(text)?.keys;
         if keys.is_empty() {
@@ -105,17 +105,17 @@ impl Keys {
         self.0.is_empty()
     }
 
-    /// Whether the key with this hash is one of them.
-    pub(crate) fn have(&self, hash: &SecretHash) -> bool {
+    /// Whether the set contains the key with this hash.
+    pub(crate) fn contains(&self, hash: &SecretHash) -> bool {
         self.0.iter().any(|key| key.hash == *hash)
     }
 
     /// The keys that may have signed a token with this `kid` and `alg`.
     pub(super) fn matching(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &Key> {
         self.0.iter().filter(move |key| {
-            key.id.as_deref().zip(id).is_none_or(|(own, named)| own == named)
-                && key.algorithm.is_none_or(|own| own == algorithm)
-                && key.key.family().algorithms().contains(&algorithm)
+            let id_matches = key.id.is_none() || id.is_none() || key.id.as_deref() == id;
+            let algorithm_matches = key.algorithm.is_none_or(|allowed| allowed == algorithm);
+            id_matches && algorithm_matches && key.key.family().algorithms().contains(&algorithm)
         })
     }
 }
@@ -140,7 +140,7 @@ impl KeySet {
     /// Parses a JWKS.
     ///
     /// # Errors
-    /// When the text is no JWKS.
+    /// When the text is not a JWKS.
     pub fn parse(text: &[u8]) -> Result<Self, KeyError> {
         let document: Value =
             serde_json::from_slice(text).map_err(|error| KeyError::NotAKeySet(format!("it is not JSON: {error}")))?;
@@ -188,11 +188,13 @@ impl Jwk {
             return Err("it is not for signatures");
         }
         let (key, material) = self.public_key()?;
-        let supported = |name| algorithm(name).filter(|named| key.family().algorithms().contains(named));
-        let named = self.alg.as_deref().filter(|name| !name.is_empty());
-        let algorithm = named
-            .map(|name| supported(name).ok_or("its alg is not supported for its type"))
-            .transpose()?;
+        let algorithm = match self.alg.as_deref() {
+            None | Some("") => None,
+            Some(name) => {
+                let supported = algorithm(name).filter(|parsed| key.family().algorithms().contains(parsed));
+                Some(supported.ok_or("its alg is not supported for its type")?)
+            }
+        };
         Ok(Key {
             id: self.kid,
             algorithm,
@@ -240,7 +242,7 @@ fn integer(text: Option<&str>) -> Result<Vec<u8>, &'static str> {
     Ok(bytes.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
-/// The same with exactly `size` bytes.
+/// A big-endian integer, padded with leading zeros to exactly `size` bytes.
 fn padded(text: Option<&str>, size: usize) -> Result<Vec<u8>, &'static str> {
     let bytes = integer(text)?;
     let missing = size

@@ -41,7 +41,7 @@ pub struct Rules {
     pub issuer: Option<String>,
     /// The grants of tokens without a `weir` claim.
     pub grants: Vec<GrantTemplate>,
-    /// How far the clocks of those who issue tokens may be off, in seconds.
+    /// The allowed clock skew of token issuers, in seconds.
     pub leeway: u64,
     /// Becomes true when a token names a key that is not among `keys`: there may be a new one.
     pub misses_key: Arc<AtomicBool>,
@@ -54,7 +54,7 @@ pub(crate) struct Accepted {
     /// The hash of the key that verified it.
     pub(crate) key: SecretHash,
     pub(crate) grants: Grants,
-    /// Why it may have fewer grants than its issuer expects.
+    /// Why the token may have fewer grants than its issuer expects.
     pub(crate) hint: Option<String>,
     pub(crate) expires_at: u64,
 }
@@ -87,7 +87,7 @@ impl Rules {
         })
     }
 
-    /// Verifies the signature. Claims are parsed afterwards, so a forged token learns nothing about their rules.
+    /// Verifies the signature. Claims are parsed afterwards, so the error for a forged token reveals no claim rules.
     fn verify(&self, token: &str) -> Result<(SecretHash, Claims), LoginError> {
         let (message, signature) = token.rsplit_once('.').ok_or(LoginError::Unknown)?;
         let (header, payload) = message.split_once('.').ok_or(LoginError::Unknown)?;

@@ -25,10 +25,10 @@ pub struct GrantTemplate {
     rest: String,
 }
 
-/// Why a text is no grant template.
+/// Why a text is not a valid grant template.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TemplateError {
-    /// It is no grant, whatever the claims.
+    /// The text is not a valid grant, whatever the values of the claims.
     #[error(transparent)]
     Grant(#[from] GrantError),
     /// Braces are unbalanced or empty.
@@ -37,7 +37,7 @@ pub enum TemplateError {
     /// `{a}-{b}` would give `x-y` and `z` the path of `x` and `y-z`.
     #[error("a path segment can have only one claim")]
     Ambiguous,
-    /// Every user of the provider would run the cluster.
+    /// Every user of the provider could administer the cluster.
     #[error("the administer permission cannot be granted to every JWT")]
     Administer,
 }
@@ -112,8 +112,14 @@ impl GrantTemplate {
 
 /// The grants of a token without a `weir` claim, and why some are missing.
 pub(super) fn expand(templates: &[GrantTemplate], claims: &Claims) -> (Grants, Option<String>) {
-    let unconfigured = || "the JWT has no claim weir, and auth_jwt_grants is not set".to_owned();
-    let mut hint = templates.is_empty().then(unconfigured);
-    let grants = templates.iter().flat_map(|template| template.expand(claims, &mut hint));
-    (grants.collect(), hint)
+    if templates.is_empty() {
+        let hint = "the JWT has no claim weir, and auth_jwt_grants is not set".to_owned();
+        return (Grants::default(), Some(hint));
+    }
+    let mut hint = None;
+    let mut grants = Vec::new();
+    for template in templates {
+        grants.extend(template.expand(claims, &mut hint));
+    }
+    (Grants::from_iter(grants), hint)
 }

@@ -34,7 +34,7 @@ fn rules(audience: Option<&str>) -> Rules {
 }
 
 #[test]
-fn claims_decide() {
+fn accept_validates_claims() {
     let good = json!({"exp": 1000, "sub": "ann", "weir": "read:a"});
     let accepted = rules(None).accept(&by_secret(SECRET, &good), 900).unwrap();
     assert_eq!((accepted.subject.as_str(), accepted.expires_at), ("ann", 1010));
@@ -62,7 +62,7 @@ fn claims_decide() {
 }
 
 #[test]
-fn a_signature_is_needed() {
+fn accept_requires_valid_signature() {
     let claims = json!({"exp": 1000});
     assert_eq!(
         rules(None).accept(&by_secret(&[7; 32], &claims), 900),
@@ -83,8 +83,9 @@ fn a_signature_is_needed() {
     assert!(matches!(Keys::from_secret(b"short"), Err(KeyError::ShortSecret)));
 }
 
+/// A key of a key set is never used as a shared secret.
 #[test]
-fn a_key_set_verifies_by_key_id_and_never_as_a_secret() {
+fn key_set_selects_key_by_id() {
     let pair = Ed25519KeyPair::from_seed_unchecked(&[1; 32]).unwrap();
     let other = Ed25519KeyPair::from_seed_unchecked(&[2; 32]).unwrap();
     let jwk = |pair: &Ed25519KeyPair, kid: &str| {
@@ -134,7 +135,7 @@ fn a_key_set_verifies_by_key_id_and_never_as_a_secret() {
 }
 
 #[test]
-fn a_login_ends_when_its_key_is_withdrawn() {
+fn login_ends_when_key_is_withdrawn() {
     let [old, new] = [SECRET, &[7; 32]].map(|secret| Keys::from_secret(secret).unwrap());
     let with = |keys: &Keys| {
         let mut policy = Policy::default();
@@ -152,7 +153,7 @@ fn a_login_ends_when_its_key_is_withdrawn() {
 }
 
 #[test]
-fn a_refusal_names_the_mistake() {
+fn login_error_names_invalid_claim() {
     let rules = Rules {
         issuer: Some("https://ours/".to_owned()),
         ..rules(Some("weir"))
@@ -188,7 +189,7 @@ fn a_refusal_names_the_mistake() {
 }
 
 #[test]
-fn a_string_is_one_grant() {
+fn string_claim_is_one_grant() {
     for text in ["read:a all:b", "read:a,all:b", "read:a, all:b"] {
         let token = by_secret(SECRET, &json!({"exp": 1000, "weir": text}));
         let grants = rules(None).accept(&token, 900).unwrap().grants;
@@ -296,7 +297,7 @@ fn verifies(jwk: &Value, token: &str) -> bool {
 }
 
 #[test]
-fn a_key_works_in_any_spelling_and_only_for_its_purpose() {
+fn jwk_accepts_any_encoding_and_enforces_usage() {
     let modulus = BASE64.decode(MODULUS).unwrap();
     for (name, value, works) in [
         ("n", json!(MODULUS), true),
@@ -338,7 +339,7 @@ fn coordinates_may_have_a_sign_byte() {
 }
 
 #[test]
-fn a_key_set_says_what_is_wrong_with_it() {
+fn key_set_parse_explains_problems() {
     let small = KeySet::parse(br#"{"keys": [{"kty": "RSA", "kid": "a", "n": "AQAB", "e": "AQAB"}]}"#).unwrap();
     assert_eq!(small.ignored, ["key 'a': an RSA key must have 2048 to 8192 bits"]);
     let discovery = KeySet::parse(br#"{"jwks_uri": "https://a.example/keys"}"#).unwrap_err();
@@ -346,7 +347,7 @@ fn a_key_set_says_what_is_wrong_with_it() {
 }
 
 #[test]
-fn a_public_key_is_no_secret() {
+fn from_secret_rejects_public_keys() {
     let spki = [b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\0", &[9; 32][..]].concat();
     let pkcs1 = [
         b"\x30\x82\x01\x0a\x02\x82\x01\x01\0",
