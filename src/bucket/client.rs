@@ -20,10 +20,10 @@ use crate::{BucketError, BucketUrl};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a request may make no progress before it fails. A limit on the whole request would end long transfers.
+/// How long a request may make no progress before it fails. A limit on its total time would abort long transfers.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The checked variables.
+/// The validated `AWS_*` variables.
 pub(crate) struct Settings {
     builder: AmazonS3Builder,
     endpoint: Option<Url>,
@@ -34,29 +34,28 @@ impl Settings {
     pub(crate) fn from_env(url: &BucketUrl) -> Result<Self, BucketError> {
         let mut builder = AmazonS3Builder::new();
         for (name, value) in std::env::vars_os() {
-            let name = name.to_str().filter(|name| name.starts_with("AWS_"));
-            let key = name.and_then(|name| name.to_ascii_lowercase().parse().ok());
+            let Some(name) = name.to_str().filter(|name| name.starts_with("AWS_")) else {
+                continue;
+            };
+            let Ok(key) = name.to_ascii_lowercase().parse::<Key>() else {
+                continue;
+            };
             // Templates leave variables empty, and secrets that were made from files end with a newline.
-            if let Some((key, value)) = key.zip(value.to_str().map(str::trim).filter(|value| !value.is_empty())) {
-                if value.contains(char::is_control) {
-                    return Err(BucketError::Invalid(format!(
-                        "{} has a control character",
-                        name.unwrap_or_default()
-                    )));
-                }
-                builder = builder.with_config(key, value);
+            let Some(value) = value.to_str().map(str::trim).filter(|value| !value.is_empty()) else {
+                continue;
+            };
+            if value.contains(char::is_control) {
+                return Err(BucketError::Invalid(format!("{name} has a control character")));
             }
+            builder = builder.with_config(key, value);
         }
         let endpoint = [Key::S3Endpoint, Key::Endpoint]
             .iter()
             .find_map(|key| builder.get_config_value(key));
         let endpoint = endpoint.as_deref().map(parse_endpoint).transpose()?;
-        let is_region = |region: &str| {
-            region
-                .chars()
-                .all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter))
-        };
-        if !builder.get_config_value(&Key::Region).as_deref().is_none_or(is_region) {
+        if let Some(region) = builder.get_config_value(&Key::Region)
+            && !is_region(&region)
+        {
             return Err(BucketError::Invalid(
                 "AWS_REGION must be a name such as eu-west-1".to_owned(),
             ));
@@ -69,7 +68,7 @@ impl Settings {
         })
     }
 
-    /// The library's own HTTP client knows no `AWS_CA_BUNDLE`, and needs the system's CAs even for plain HTTP.
+    /// The library's own HTTP client ignores `AWS_CA_BUNDLE`, and needs the system's CAs even for plain HTTP.
     pub(crate) fn http_client(
         &self,
         configure: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
@@ -120,7 +119,7 @@ pub(crate) struct Stores {
     pub(crate) http: HttpClient,
     plain: AmazonS3,
     with_checksum: AmazonS3,
-    /// Completes an upload only if its key is free.
+    /// Completes an upload only if no object has its key.
     pub(crate) if_absent: AmazonS3,
     /// A bucket with Object Lock demands a checksum header that some other servers refuse, so it is sent on demand only.
     needs_checksum: Arc<AtomicBool>,
@@ -148,13 +147,21 @@ impl Stores {
     }
 }
 
+fn is_region(text: &str) -> bool {
+    text.chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter))
+}
+
 fn parse_endpoint(text: &str) -> Result<Url, BucketError> {
-    let is_plain = |url: &Url| url.username().is_empty() && url.password().is_none() && !text.contains([' ', '?', '#']);
-    let url = Url::parse(text).ok().filter(is_plain);
-    url.filter(|url| matches!(url.scheme(), "http" | "https"))
-        .ok_or_else(|| {
-            BucketError::Invalid("AWS_ENDPOINT_URL must be an address such as https://s3.example.org".to_owned())
-        })
+    let invalid =
+        || BucketError::Invalid("AWS_ENDPOINT_URL must be an address such as https://s3.example.org".to_owned());
+    let url = Url::parse(text).map_err(|_| invalid())?;
+    let is_http = matches!(url.scheme(), "http" | "https");
+    let has_login = !url.username().is_empty() || url.password().is_some();
+    if !is_http || has_login || text.contains([' ', '?', '#']) {
+        return Err(invalid());
+    }
+    Ok(url)
 }
 
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Reads an object of any size, and resumes for as long as that makes progress.
+//! Reads an object of any size, and resumes after failures for as long as the download makes progress.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectSto
 use tokio::time::timeout;
 
 use crate::error::{Failure, Kind};
-use crate::hedge::STALL;
+use crate::hedge::STALL_TIMEOUT;
 use crate::remote::{Client, Pending, Remote, start};
 
 pub(crate) struct Download {
@@ -25,7 +25,7 @@ impl Download {
     pub(crate) fn open(remote: &Remote, key: &str) -> io::Result<(Self, u64)> {
         let client = Arc::clone(&remote.client);
         let path = remote.url.key(key)?;
-        let source = start(async move {
+        let pending = start(async move {
             let request = || client.stores.current().get(&path);
             let response = client.retry.send(Duration::ZERO, request).await?;
             Ok(Source {
@@ -35,7 +35,7 @@ impl Download {
                 client,
             })
         });
-        let source = source?.wait()?;
+        let source = pending?.wait()?;
         let piece = Bytes::new();
         let unread = source.object.size;
         let next = Some(start(source.next())?);
@@ -46,13 +46,13 @@ impl Download {
 impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() && self.unread > 0 {
-            let next = self
-                .next
-                .take()
-                .ok_or_else(|| io::Error::other("the download has failed"));
-            let (piece, source) = next?.wait()?;
+            let Some(next) = self.next.take() else {
+                return Err(io::Error::other("the download has failed"));
+            };
+            let (piece, source) = next.wait()?;
             self.unread = self.unread.saturating_sub(piece.len() as u64);
-            (self.piece, self.next) = (piece, Some(start(source.next())?));
+            self.next = Some(start(source.next())?);
+            self.piece = piece;
         }
         let bytes = buffer.len().min(self.piece.len());
         self.piece.copy_to_slice(&mut buffer[..bytes]);
@@ -74,11 +74,11 @@ impl Source {
     async fn next(mut self) -> Result<(Bytes, Self), Failure> {
         if self.position >= self.object.size {
             // Reading the body's end returns its connection to the pool.
-            let _ = timeout(STALL, self.body.next()).await;
+            let _ = timeout(STALL_TIMEOUT, self.body.next()).await;
             self.body = stream::empty().boxed();
             return Ok((Bytes::new(), self));
         }
-        let piece = if let Ok(Some(Ok(piece))) = timeout(STALL, self.body.next()).await {
+        let piece = if let Ok(Some(Ok(piece))) = timeout(STALL_TIMEOUT, self.body.next()).await {
             piece
         } else {
             let request = || resume(&self.client, &self.object, self.position);
@@ -91,7 +91,7 @@ impl Source {
     }
 }
 
-/// Requests the rest of an object. It succeeds only with a first piece, so that retries without progress have an end.
+/// Requests the rest of an object. It succeeds only with a first piece, so that retries without progress time out.
 async fn resume(client: &Client, object: &ObjectMeta, position: u64) -> Result<(Bytes, Body), Failure> {
     let options = GetOptions::new().with_range(Some(GetRange::Bounded(position..object.size)));
     let response = client.stores.current().get_opts(&object.location, options).await?;

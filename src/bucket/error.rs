@@ -77,7 +77,7 @@ pub(crate) struct Failure {
 pub(crate) enum Kind {
     /// The same request may succeed later.
     Transient,
-    /// The same, and the server asks for fewer requests.
+    /// The server asks for fewer requests. The same request may succeed later.
     Throttled,
     Denied,
     /// A conditional write found an object.
@@ -120,7 +120,7 @@ impl Kind {
         }
     }
 
-    pub(crate) fn may_pass(self) -> bool {
+    pub(crate) fn is_retryable(self) -> bool {
         matches!(self, Self::Transient | Self::Throttled)
     }
 }
@@ -173,22 +173,19 @@ fn advice(code: &str) -> &'static str {
 fn with_cause(error: &object_store::Error, text: &str) -> String {
     let text = without_userinfo(text.trim_start_matches("Generic S3 error: "));
     let text: String = text.lines().next().unwrap_or_default().chars().take(400).collect();
-    let cause = causes(error).last();
-    let cause = cause
-        .map(ToString::to_string)
-        .filter(|cause| !error.to_string().contains(cause));
+    let cause = match causes(error).last().map(ToString::to_string) {
+        Some(cause) if !error.to_string().contains(&cause) => format!(": {cause}"),
+        _ => String::new(),
+    };
     let hint = if text.contains("/latest/api/token") {
         " (no AWS_* variable has credentials, so the machine's metadata service was asked)"
     } else {
         ""
     };
-    format!(
-        "{text}{}{hint}",
-        cause.map_or_else(String::new, |cause| format!(": {cause}"))
-    )
+    format!("{text}{cause}{hint}")
 }
 
-/// Removes the user and the password from URLs. That of a credential service may have them.
+/// Removes the user and the password from URLs. The URL of a credential service may have them.
 fn without_userinfo(text: &str) -> String {
     let words = text.split(' ').map(|word| {
         let Some((scheme, rest)) = word.split_once("://") else {
@@ -215,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kind_follows_the_code_whatever_the_status() {
+    fn kind_follows_code_regardless_of_status() {
         for (code, usual_status, kind) in [
             ("InternalError", 500, Kind::Transient),
             ("ServiceUnavailable", 503, Kind::Transient),
@@ -237,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn message_omits_the_password_of_a_url() {
+    fn message_omits_url_password() {
         let error = object_store::Error::Generic {
             store: "S3",
             source: "Error performing GET http://user:secret@host/a@b in 1s".into(),

@@ -52,12 +52,9 @@ impl Folder {
     /// # Errors
     /// [`BucketError::Invalid`].
     pub fn parse(text: &Path) -> Result<Self, BucketError> {
-        match text
-            .to_str()
-            .filter(|text| text.contains("://") || text.starts_with("s3:/"))
-        {
-            Some(url) => Self::bucket(url.parse()?),
-            None => Ok(Self::directory(text)),
+        match text.to_str() {
+            Some(url) if url.contains("://") || url.starts_with("s3:/") => Self::bucket(url.parse()?),
+            _ => Ok(Self::directory(text)),
         }
     }
 
@@ -86,14 +83,15 @@ impl Folder {
         Ok(joined)
     }
 
-    /// The folder that has this one, if its path names one.
+    /// The parent folder, if the path has one.
     #[must_use]
     pub fn parent(&self) -> Option<Self> {
         let mut parent = self.clone();
         if let Some(s3) = &mut parent.s3 {
             s3.url.path = s3.url.path.parent()?;
         }
-        if parent.path.pop() && parent.path.as_os_str().is_empty() {
+        let has_parent = parent.path.pop();
+        if has_parent && parent.path.as_os_str().is_empty() {
             parent.path.push(".");
         }
         (parent.path != self.path).then_some(parent)
@@ -140,7 +138,8 @@ impl Folder {
     /// As [`Folder::open`].
     pub fn read(&self, name: &str) -> io::Result<Vec<u8>> {
         let mut data = Vec::new();
-        self.open(name)?.0.read_to_end(&mut data)?;
+        let (mut file, _) = self.open(name)?;
+        file.read_to_end(&mut data)?;
         Ok(data)
     }
 
@@ -155,7 +154,7 @@ impl Folder {
         }))
     }
 
-    /// Creates a file that must not exist. A server without conditional writes replaces it all the same.
+    /// Creates a file that must not exist. A server without conditional writes replaces an existing file anyway.
     ///
     /// # Errors
     /// [`io::Error`]. If the file exists, this or [`FileWriter::finish`] fails with the kind `AlreadyExists`.
@@ -193,12 +192,18 @@ fn list_directory(path: &Path) -> io::Result<Vec<Entry>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
-    let describe = |entry: fs::DirEntry| Entry {
-        name: entry.file_name().to_string_lossy().into_owned(),
+    entries.map(|entry| entry.map(describe_entry)).collect()
+}
+
+fn describe_entry(entry: fs::DirEntry) -> Entry {
+    let name = entry.file_name().to_string_lossy().into_owned();
+    let bytes = match fs::metadata(entry.path()) {
+        Ok(metadata) if metadata.is_dir() => None,
+        Ok(metadata) => Some(metadata.len()),
         // A dangling link, or a file that was just removed, counts as an empty file.
-        bytes: fs::metadata(entry.path()).map_or(Some(0), |found| (!found.is_dir()).then_some(found.len())),
+        Err(_) => Some(0),
     };
-    entries.map(|entry| entry.map(describe)).collect()
+    Entry { name, bytes }
 }
 
 /// A file that is being written. It is complete after [`FileWriter::finish`].

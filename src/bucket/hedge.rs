@@ -10,29 +10,29 @@ use crate::error::Failure;
 use crate::progress::Progress;
 
 /// How long a request may make no progress before it is repeated, as S3 advises. It doubles with each attempt.
-pub(crate) const STALL: Duration = Duration::from_secs(2);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 const MAX_ATTEMPTS: usize = 4;
 
-/// What becomes of an attempt that has stalled.
+/// What happens to an attempt that has stalled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stalled {
-    /// It goes on, so that a server which is merely slow still gets to respond.
+    /// The attempt keeps running, so that a server which is merely slow can still respond.
     Continues,
-    /// It is given up, as the next attempt voids its response.
+    /// The attempt is cancelled, as the next one invalidates its response.
     Ends,
 }
 
-/// Runs `attempt`, and again whenever none has made progress for `patience`. Its argument says whether it is such a repeat.
-/// Returns the first result that another attempt could not improve on.
+/// Runs `attempt`, and starts another whenever none has made progress for `stall_timeout`. The argument of `attempt` is true
+/// for such a repeat. Returns the first result, but skips a [`BucketError::Failed`] while other attempts are still running.
 pub(crate) async fn hedged<T, F: Future<Output = Result<T, Failure>>>(
-    mut patience: Duration,
+    mut stall_timeout: Duration,
     stalled: Stalled,
     attempt: impl Fn(bool) -> F,
 ) -> Result<T, Failure> {
     let progress = Progress::new();
     let mut running = FuturesUnordered::from_iter([progress.scope(attempt(false))]);
-    let mut begun = 1;
+    let mut attempts = 1;
     loop {
         tokio::select! {
             biased;
@@ -42,13 +42,13 @@ pub(crate) async fn hedged<T, F: Future<Output = Result<T, Failure>>>(
                     return result;
                 }
             }
-            () = progress.stalled(patience), if begun < MAX_ATTEMPTS => {
+            () = progress.stalled(stall_timeout), if attempts < MAX_ATTEMPTS => {
                 if stalled == Stalled::Ends {
                     running.clear();
                 }
                 running.push(progress.scope(attempt(true)));
-                begun += 1;
-                patience *= 2;
+                attempts += 1;
+                stall_timeout *= 2;
             }
         }
     }
@@ -63,11 +63,11 @@ mod tests {
     use super::*;
     use crate::error::Kind;
 
-    /// Attempts take these seconds, and succeed or not. Returns the result, when it came, and when the attempts began.
+    /// `attempts` has each attempt's seconds and success. Returns the result, its time, and the start times of the attempts.
     async fn race_with(stalled: Stalled, attempts: &[(u64, bool)], progresses: bool) -> (Option<usize>, u64, Vec<u64>) {
         let start = Instant::now();
         let begun = Mutex::new(Vec::new());
-        let result = hedged(STALL, stalled, |is_repeat| {
+        let result = hedged(STALL_TIMEOUT, stalled, |is_repeat| {
             let mut begun = begun.lock().unwrap();
             let number = begun.len();
             assert_eq!(is_repeat, number > 0);
@@ -88,8 +88,9 @@ mod tests {
         )
     }
 
+    /// The first success is returned.
     #[tokio::test(start_paused = true)]
-    async fn only_a_stalled_request_is_repeated_and_the_first_success_counts() {
+    async fn hedged_repeats_only_stalled_requests() {
         let race = |attempts, progresses| race_with(Stalled::Continues, attempts, progresses);
         assert_eq!(race(&[(1, false)], false).await, (None, 1, vec![0]));
         assert_eq!(race(&[(30, true)], true).await, (Some(0), 30, vec![0]));
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn repeat_that_ends_the_stalled_attempt_returns_the_last_response() {
+    async fn hedged_with_cancellation_returns_last_response() {
         let race = |attempts| race_with(Stalled::Ends, attempts, false);
         assert_eq!(race(&[(3, true), (3, true)]).await, (Some(1), 5, vec![0, 2]));
         assert_eq!(race(&[(50, true); 9]).await, (Some(3), 64, vec![0, 2, 6, 14]));

@@ -6,7 +6,7 @@
 //! | `client` | the library's clients, configured by the `AWS_*` variables |
 //! | `transport` | the HTTP client below them |
 //! | `pace` | spaces out the writes to one key |
-//! | `progress` | tells a slow request from a stalled one |
+//! | `progress` | distinguishes a slow request from a stalled one |
 //! | `listing` | hides keys that the library cannot represent |
 //! | `s3` | [`Bucket`] on S3 and compatible servers, for callers that must fail quickly |
 //! | `hedge` | repeats a request that stalls |
@@ -18,10 +18,10 @@
 //! | `parts` | the current entity tags of an upload's parts |
 //!
 //! Invariants:
-//! - An object appears whole or not at all.
+//! - An object appears complete or not at all.
 //! - A read returns all that was asked for, or fails.
 //! - No key is written more than once a second.
-//! - A request that makes progress is neither repeated nor given up.
+//! - A request that makes progress is neither repeated nor cancelled.
 //! - No message contains a credential.
 
 mod client;

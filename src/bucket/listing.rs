@@ -1,5 +1,5 @@
 //! Removes the keys from a listing that the library cannot represent, such as `a//b`. S3 allows them, and one of them would
-//! fail the whole listing. Weir writes no such key.
+//! fail the entire listing. Weir writes no such key.
 
 use async_trait::async_trait;
 use object_store::client::{HttpError, HttpRequest, HttpResponse, HttpService};
@@ -29,7 +29,7 @@ fn filter(listing: &str) -> String {
     filter_entries(&objects_filtered, "CommonPrefixes", "Prefix")
 }
 
-/// XML escapes `<` in text, so every tag that is found is one.
+/// Removes the `entry` elements whose `key` is foreign. XML escapes `<` in text, so a text search finds only real tags.
 fn filter_entries(listing: &str, entry: &str, key: &str) -> String {
     let open = format!("<{entry}>");
     let close = format!("</{entry}>");
@@ -45,10 +45,10 @@ fn filter_entries(listing: &str, entry: &str, key: &str) -> String {
 fn is_foreign(escaped_key: &str) -> bool {
     let mut references = escaped_key.split("&#").skip(1).filter_map(|rest| {
         let (number, _) = rest.split_once(';')?;
-        let hexadecimal = number.strip_prefix('x');
-        hexadecimal
-            .map_or_else(|| number.parse(), |digits| u8::from_str_radix(digits, 16))
-            .ok()
+        match number.strip_prefix('x') {
+            Some(digits) => u8::from_str_radix(digits, 16).ok(),
+            None => number.parse::<u8>().ok(),
+        }
     });
     references.any(|byte| byte.is_ascii_control()) || Path::parse(escaped_key).is_err()
 }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_keys_that_are_no_paths_are_removed() {
+    fn filter_removes_only_invalid_paths() {
         let listing = |keys: &[&str]| {
             let entry = |key: &&str| {
                 format!("<Contents><Key>{key}</Key></Contents><CommonPrefixes><Prefix>{key}/</Prefix></CommonPrefixes>")

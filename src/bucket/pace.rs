@@ -8,11 +8,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::progress::Progress;
 
-/// The least time between two writes or deletes of one key by this process. Google Cloud Storage and Cloudflare R2 refuse
+/// The minimum time between two writes or deletes of one key by this process. Google Cloud Storage and Cloudflare R2 refuse
 /// more with 429, so a request that comes sooner waits.
 pub const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// When the keys that were written lately may be written again.
+/// For each recently written key, when it may be written again.
 #[derive(Debug)]
 pub(crate) struct Pace(Mutex<BTreeMap<String, Instant>>);
 
@@ -21,27 +21,27 @@ impl Pace {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    /// Runs a write once it is the key's turn.
+    /// Waits until the key may be written, and then runs `write`.
     pub(crate) async fn write<F: Future>(&self, key: String, write: F) -> F::Output {
-        while let Err(wait) = self.take_turn(&key) {
+        while let Err(wait) = self.try_reserve(&key) {
             Progress::current().expect_silence(wait);
             sleep(wait).await;
         }
         let output = write.await;
-        // The server may have counted it at any time until now.
+        // The server may have counted the write at any time until now.
         self.lock().insert(key, Instant::now() + WRITE_INTERVAL);
         output
     }
 
-    /// Fails with the time to wait.
-    fn take_turn(&self, key: &str) -> Result<(), Duration> {
+    /// Reserves the key for a write now, or fails with the time to wait.
+    fn try_reserve(&self, key: &str) -> Result<(), Duration> {
         let now = Instant::now();
-        let mut turns = self.lock();
-        turns.retain(|_, turn| *turn > now);
-        if let Some(turn) = turns.get(key) {
-            return Err(*turn - now);
+        let mut reservations = self.lock();
+        reservations.retain(|_, free_at| *free_at > now);
+        if let Some(free_at) = reservations.get(key) {
+            return Err(*free_at - now);
         }
-        turns.insert(key.to_owned(), now + WRITE_INTERVAL);
+        reservations.insert(key.to_owned(), now + WRITE_INTERVAL);
         Ok(())
     }
 
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn write_waits_for_its_key_only() {
+    async fn write_waits_only_for_same_key() {
         let pace = Pace::new();
         let began = Instant::now();
         let write = |key: &str| {

@@ -1,7 +1,7 @@
 //! Asks the bucket for the entity tags of an upload's parts, which the library cannot do.
 //!
-//! With SSE-KMS, every request for a part gives it another tag. So a request that was given up, and that the server executes
-//! all the same, voids the tag that its repeat has returned.
+//! With SSE-KMS, every request for a part gives it another tag. So a cancelled request that the server executes anyway
+//! invalidates the tag that its repeat has returned.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(crate) async fn refresh_tags(
         let options = SignedUrlOptions::new().with_query(query);
         let request = || get(client, store, path, &options);
         let page = client.retry.send(Duration::ZERO, request).await?;
-        match apply(&page, parts) {
+        match apply_page(&page, parts) {
             Some(last) if last > marker => marker = last,
             _ => return Err(Failure::new(Kind::Other, format!("part {} is missing", marker + 1))),
         }
@@ -45,10 +45,10 @@ async fn get(client: &Client, store: &AmazonS3, path: &Path, options: &SignedUrl
         .await?;
     let request = http::Request::get(url.as_str()).body(HttpRequestBody::empty());
     let request = request.map_err(|error| Failure::new(Kind::Other, error.to_string()))?;
-    let broken = |error: HttpError| Failure::new(Kind::Transient, error.to_string());
-    let response = client.stores.http.execute(request).await.map_err(broken)?;
+    let transient = |error: HttpError| Failure::new(Kind::Transient, error.to_string());
+    let response = client.stores.http.execute(request).await.map_err(transient)?;
     let status = response.status();
-    let body = response.into_body().bytes().await.map_err(broken)?;
+    let body = response.into_body().bytes().await.map_err(transient)?;
     let body = String::from_utf8_lossy(&body).into_owned();
     if status.is_success() {
         Ok(body)
@@ -58,7 +58,7 @@ async fn get(client: &Client, store: &AmazonS3, path: &Path, options: &SignedUrl
 }
 
 /// Takes the tags from a page of the listing, and returns the number of its last part.
-fn apply(page: &str, parts: &mut [PartId]) -> Option<usize> {
+fn apply_page(page: &str, parts: &mut [PartId]) -> Option<usize> {
     let mut last = None;
     for entry in page.split("<Part>").skip(1) {
         let number: usize = element(entry, "PartNumber")?.parse().ok()?;

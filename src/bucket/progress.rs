@@ -1,6 +1,6 @@
-//! Tells a request that is slow from one that has stalled.
+//! Distinguishes a slow request from a stalled one.
 //!
-//! The library has no hook for progress, so a task-local value carries it from the transport to whoever waits.
+//! The library has no hook for progress, so a task-local value carries it from the transport to the waiting caller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +17,9 @@ tokio::task_local! {
 /// The progress of the requests in a future.
 #[derive(Debug)]
 pub(crate) struct Progress {
-    /// Until when a request is known or assumed to be at work.
+    /// Until when a request is known or assumed to make progress.
     busy_until: watch::Sender<Instant>,
-    /// That of the enclosing future.
+    /// The progress of the enclosing scope, which receives every report too.
     parent: Option<Arc<Self>>,
 }
 
@@ -31,12 +31,12 @@ impl Progress {
         })
     }
 
-    /// That of the innermost [`Progress::scope`].
+    /// The progress of the innermost [`Progress::scope`].
     pub(crate) fn current() -> Arc<Self> {
         CURRENT.try_with(Arc::clone).unwrap_or_else(|_| Self::new())
     }
 
-    /// Has the requests in `future` report here.
+    /// Makes the requests in `future` report their progress to `self`.
     pub(crate) fn scope<F: Future>(self: &Arc<Self>, future: F) -> impl Future<Output = F::Output> + use<F> {
         CURRENT.scope(Arc::clone(self), future)
     }
@@ -46,7 +46,7 @@ impl Progress {
         self.expect_silence(Duration::ZERO);
     }
 
-    /// Reports progress that goes on unseen for up to `duration`.
+    /// Reports progress that continues without further reports for up to `duration`.
     pub(crate) fn expect_silence(&self, duration: Duration) {
         self.busy_until.send_replace(Instant::now() + duration);
         if let Some(parent) = &self.parent {
@@ -54,12 +54,12 @@ impl Progress {
         }
     }
 
-    /// Resolves when there was no progress for `patience`, counted from this call at the earliest.
-    pub(crate) async fn stalled(&self, patience: Duration) {
+    /// Resolves when there was no progress for `stall_timeout`, counted from this call at the earliest.
+    pub(crate) async fn stalled(&self, stall_timeout: Duration) {
         let began = Instant::now();
         let mut busy_until = self.busy_until.subscribe();
         loop {
-            let deadline = began.max(*busy_until.borrow_and_update()) + patience;
+            let deadline = began.max(*busy_until.borrow_and_update()) + stall_timeout;
             if timeout_at(deadline, busy_until.changed()).await.is_err() {
                 return;
             }
@@ -68,7 +68,7 @@ impl Progress {
 }
 
 /// Runs a request to a [`Bucket`](crate::Bucket) until it has made no progress for `limit`, so that a slow link does not
-/// fail it. Only [`S3`](crate::S3) reports progress: for other buckets, `limit` is that of the whole request.
+/// fail it. Only [`S3`](crate::S3) reports progress: for other buckets, `limit` bounds the request's total time.
 ///
 /// # Errors
 /// [`BucketError::Failed`] if it has stalled.
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn idle_timeout_counts_from_the_last_progress() {
+    async fn idle_timeout_counts_from_last_progress() {
         let began = Instant::now();
         let request = async {
             for _ in 0..10 {

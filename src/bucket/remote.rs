@@ -1,4 +1,4 @@
-//! A path in a bucket, with blocking requests that outlast a bad network.
+//! A path in a bucket, with blocking requests that are retried through network failures.
 //!
 //! Requests run on a runtime of their own. So these calls work on any thread, as calls on files do.
 
@@ -32,7 +32,11 @@ pub(crate) fn start<T: Send + 'static>(
 ) -> io::Result<Pending<T>> {
     let runtime = RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))?;
     let (sender, receiver) = mpsc::channel();
-    runtime.spawn(async move { drop(sender.send(request.await)) });
+    runtime.spawn(async move {
+        let result = request.await;
+        // The caller may have dropped the receiver.
+        let _ = sender.send(result);
+    });
     Ok(Pending(receiver))
 }
 
@@ -70,9 +74,9 @@ impl Remote {
 
     pub(crate) fn list(&self) -> io::Result<Vec<Entry>> {
         let client = Arc::clone(&self.client);
-        let own = self.url.path.clone();
-        let listed = start(async move {
-            let prefix = (!own.is_root()).then(|| format!("{own}/"));
+        let folder = self.url.path.clone();
+        let pending = start(async move {
+            let prefix = (!folder.is_root()).then(|| format!("{folder}/"));
             let mut options = PaginatedListOptions {
                 delimiter: Some("/".into()),
                 ..PaginatedListOptions::default()
@@ -91,31 +95,35 @@ impl Remote {
                     .objects
                     .into_iter()
                     .map(|object| (object.location, Some(object.size)));
-                let all = objects.chain(page.result.common_prefixes.into_iter().map(|folder| (folder, None)));
-                // Consoles store a folder as an empty object with the folder's name.
-                entries.extend(all.filter(|(path, _)| *path != own).filter_map(|(path, bytes)| {
-                    let name = path.filename()?.to_owned();
-                    Some(Entry { name, bytes })
-                }));
+                let subfolders = page.result.common_prefixes.into_iter().map(|path| (path, None));
+                for (path, bytes) in objects.chain(subfolders) {
+                    // Consoles store a folder as an empty object with the folder's name.
+                    if path != folder
+                        && let Some(name) = path.filename()
+                    {
+                        let name = name.to_owned();
+                        entries.push(Entry { name, bytes });
+                    }
+                }
                 options.page_token = page.page_token.filter(|token| !token.is_empty());
                 if options.page_token.is_none() {
                     return Ok(entries);
                 }
             }
         });
-        listed?.wait()
+        pending?.wait()
     }
 
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         let client = Arc::clone(&self.client);
         let path = self.url.key(name)?;
-        let removed = start(async move {
+        let pending = start(async move {
             let request = || client.stores.current().delete(&path);
             match client.retry.send(Duration::ZERO, request).await {
                 Err(failure) if failure.error == BucketError::Missing => Ok(()),
                 result => result,
             }
         });
-        removed?.wait()
+        pending?.wait()
     }
 }

@@ -1,4 +1,4 @@
-//! Sends the requests of a long transfer: repeats those that stall, and retries those that fail for a passing reason.
+//! Sends the requests of a long transfer: repeats those that stall, and retries those that fail with a transient error.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -8,16 +8,17 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::TIMEOUT;
 use crate::error::{Failure, Kind};
-use crate::hedge::{STALL, Stalled, hedged};
+use crate::hedge::{STALL_TIMEOUT, Stalled, hedged};
 use crate::progress::{Progress, idle_timeout};
 
 /// How long a request is retried once the bucket has responded.
-const PATIENCE: Duration = Duration::from_secs(300);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The same before its first response, when the endpoint may be wrong, and after a request was given up.
-const SHORT_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a request is retried before the bucket's first response, when the endpoint may be wrong, and after the retries
+/// of another request have timed out.
+const SHORT_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// With its jitter, a pause is shorter than [`STALL`].
+/// With its jitter, a pause is shorter than [`STALL_TIMEOUT`].
 const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(50))
     .with_max_delay(Duration::from_millis(900))
@@ -40,7 +41,7 @@ impl Retry {
         self.send_with(Stalled::Continues, expected, request).await
     }
 
-    /// As [`Retry::send`], with a choice of what becomes of an attempt that has stalled.
+    /// As [`Retry::send`], with a choice of what happens to an attempt that has stalled.
     pub(crate) async fn send_with<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
         &self,
         stalled: Stalled,
@@ -49,7 +50,7 @@ impl Retry {
     ) -> Result<T, Failure> {
         // Each of the parallel attempts retries by itself, so that none waits for one that has stalled.
         let retried = |_| async { Ok(self.retry(&request).await) };
-        hedged(STALL + expected, stalled, retried).await?
+        hedged(STALL_TIMEOUT + expected, stalled, retried).await?
     }
 
     async fn retry<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
@@ -60,7 +61,7 @@ impl Retry {
         let mut first_failure = None;
         loop {
             let failure = match attempt(request()).await {
-                Err(failure) if failure.kind.may_pass() => failure,
+                Err(failure) if failure.kind.is_retryable() => failure,
                 result => {
                     self.is_reachable.store(true, Ordering::Relaxed);
                     return result;
@@ -68,7 +69,12 @@ impl Retry {
             };
             let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
             let is_reachable = self.is_reachable.load(Ordering::Relaxed);
-            if failing_for >= if is_reachable { PATIENCE } else { SHORT_PATIENCE } {
+            let retry_timeout = if is_reachable {
+                RETRY_TIMEOUT
+            } else {
+                SHORT_RETRY_TIMEOUT
+            };
+            if failing_for >= retry_timeout {
                 self.is_reachable.store(false, Ordering::Relaxed);
                 let text = format!("{} (retried for {} s)", failure.error, failing_for.as_secs());
                 return Err(Failure::new(Kind::Other, text));
@@ -109,7 +115,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_outage_is_waited_for_once_the_bucket_has_responded() {
+    async fn send_retries_through_outage_after_first_response() {
         let retry = Retry::default();
         assert!(matches!(send(&retry, Kind::Transient, 999).await, (Some(_), 10..=16)));
         assert_eq!(send(&retry, Kind::Denied, 999).await, (Some("cause".to_owned()), 0));
@@ -124,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn retries_do_not_wait_for_an_attempt_that_has_stalled() {
+    async fn retries_do_not_wait_for_stalled_attempt() {
         let retry = Retry::default();
         let attempts = Cell::new(0);
         let start = Instant::now();
@@ -135,11 +141,11 @@ mod tests {
                 _ => Ok(()),
             }
         });
-        assert!(sent.await.is_ok() && start.elapsed() < 2 * STALL);
+        assert!(sent.await.is_ok() && start.elapsed() < 2 * STALL_TIMEOUT);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_upload_is_sent_once_and_a_silent_one_is_given_up() {
+    async fn slow_upload_is_sent_once_and_stalled_one_times_out() {
         let retry = Retry::default();
         let attempts = Cell::new(0);
         let slow = retry.send(Duration::ZERO, || async {

@@ -14,7 +14,7 @@ use object_store::{GetOptions, ObjectStore as _, ObjectStoreExt as _};
 
 use crate::client::{Settings, Stores};
 use crate::error::{Failure, Kind};
-use crate::hedge::{STALL, Stalled, hedged};
+use crate::hedge::{STALL_TIMEOUT, Stalled, hedged};
 use crate::retry::attempt;
 use crate::{Bucket, BucketError, BucketUrl};
 
@@ -37,9 +37,9 @@ pub struct S3 {
 #[derive(Debug)]
 struct Shared {
     pooled: Stores,
-    /// For repeated requests. Keeps no idle connections: what has cut one has probably cut the others too.
+    /// For repeated requests. Keeps no idle connections: if one connection is broken, the others probably are too.
     unpooled: Stores,
-    /// How long the last large upload took per MiB. It tells how long a server may need to store what it has received.
+    /// How long the last large upload took per MiB. It estimates how long a server may need to store what it has received.
     upload_ms_per_mib: AtomicU64,
 }
 
@@ -72,11 +72,11 @@ impl S3 {
     ) -> Result<T, BucketError> {
         let Shared { pooled, unpooled, .. } = &*self.shared;
         let begin = |is_repeat| attempt(request(if is_repeat { unpooled } else { pooled }));
-        outlast_throttling(|| hedged(STALL + expected, Stalled::Continues, begin)).await
+        retry_throttled(|| hedged(STALL_TIMEOUT + expected, Stalled::Continues, begin)).await
     }
 }
 
-async fn outlast_throttling<T, F: Future<Output = Result<T, Failure>>>(
+async fn retry_throttled<T, F: Future<Output = Result<T, Failure>>>(
     request: impl FnMut() -> F,
 ) -> Result<T, BucketError> {
     let retried = request
@@ -92,7 +92,10 @@ impl Bucket for S3 {
     }
 
     async fn put(&self, key: &str, data: Bytes) -> Result<(), BucketError> {
-        let (path, data, mib, began) = (&self.url.key(key)?, &data, data.len() as u64 >> 20, Instant::now());
+        let path = &self.url.key(key)?;
+        let data = &data;
+        let mib = data.len() as u64 >> 20;
+        let began = Instant::now();
         let speed = &self.shared.upload_ms_per_mib;
         let expected = Duration::from_millis(mib * speed.load(Ordering::Relaxed));
         self.send(expected, |stores| {
@@ -106,8 +109,10 @@ impl Bucket for S3 {
     }
 
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
-        let (path, range, bytes) = (&self.url.key(key)?, &range, (range.end - range.start) as usize);
-        let data = self.send(Duration::ZERO, |stores| async move {
+        let path = &self.url.key(key)?;
+        let range = &range;
+        let bytes = (range.end - range.start) as usize;
+        let request = self.send(Duration::ZERO, |stores| async move {
             let options = GetOptions::new().with_range(Some(range.clone()));
             let mut body = stores.current().get_opts(path, options).await?.into_stream();
             let mut data = Vec::with_capacity(bytes);
@@ -116,19 +121,21 @@ impl Bucket for S3 {
             }
             Ok(Bytes::from(data))
         });
-        Some(data.await?)
-            .filter(|data| data.len() == bytes)
-            .ok_or(BucketError::Truncated)
+        let data = request.await?;
+        if data.len() != bytes {
+            return Err(BucketError::Truncated);
+        }
+        Ok(data)
     }
 
     async fn size(&self, key: &str) -> Result<u64, BucketError> {
         let path = &self.url.key(key)?;
-        // The response to a HEAD could not say why it fails.
+        // A GET, as the response to a HEAD has no body with the reason for a failure.
         let first_byte = || GetOptions::new().with_range(Some(0..1));
-        let size = self.send(Duration::ZERO, |stores| async move {
+        let request = self.send(Duration::ZERO, |stores| async move {
             Ok(stores.current().get_opts(path, first_byte()).await?.meta.size)
         });
-        size.await
+        request.await
     }
 
     async fn delete(&self, key: &str) -> Result<(), BucketError> {
@@ -144,7 +151,7 @@ impl Bucket for S3 {
             Ok(folder) => format!("{folder}/"),
             Err(error) => return stream::iter([Err(error)]).boxed(),
         };
-        // The last part is the token of the next page, and `None` after the last.
+        // `next` is `Some` with the token of the next page (the first page has no token), and `None` after the last page.
         let pages = stream::try_unfold((self.clone(), prefix, Some(None)), |(s3, prefix, next)| async move {
             let Some(page_token) = next else { return Ok(None) };
             let (keys, next) = s3.list_page(&prefix, page_token).await?;
@@ -165,10 +172,10 @@ impl S3 {
             page_token,
             ..PaginatedListOptions::default()
         };
-        let page = self.send(Duration::ZERO, |stores| {
+        let request = self.send(Duration::ZERO, |stores| {
             stores.current().list_paginated(Some(prefix), options.clone())
         });
-        let page = page.await?;
+        let page = request.await?;
         let keys = page.result.objects.iter().map(|object| object.location.as_ref());
         let keys = keys.map(|key| key.strip_prefix(prefix).unwrap_or(key).to_owned());
         Ok((keys.collect(), page.page_token.filter(|token| !token.is_empty())))
@@ -180,7 +187,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_throttling_is_waited_for() {
+    async fn retry_throttled_retries_only_throttling() {
         for (kind, seconds, succeeds) in [
             (Kind::Throttled, 14, true),
             (Kind::Throttled, 31, false),
@@ -193,11 +200,7 @@ mod tests {
                 }
                 Ok(())
             };
-            assert_eq!(
-                outlast_throttling(request).await.is_ok(),
-                succeeds,
-                "{kind:?} {seconds}"
-            );
+            assert_eq!(retry_throttled(request).await.is_ok(), succeeds, "{kind:?} {seconds}");
         }
     }
 }

@@ -45,21 +45,21 @@ impl HttpService for Transport {
 impl Transport {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let progress = Progress::current();
-        let request = request.map(|body| reporting(body, Arc::clone(&progress)));
-        let response = self.0.execute(request.try_into().map_err(failed)?).await;
+        let request = request.map(|body| with_progress(body, Arc::clone(&progress)));
+        let response = self.0.execute(request.try_into().map_err(to_http_error)?).await;
         progress.report();
-        let response = http::Response::from(response.map_err(failed)?);
+        let response = http::Response::from(response.map_err(to_http_error)?);
         Ok(response.map(|body| {
             let body = body.map_frame(move |frame| {
                 progress.report();
                 frame
             });
-            HttpResponseBody::new(body.map_err(failed))
+            HttpResponseBody::new(body.map_err(to_http_error))
         }))
     }
 }
 
-fn failed(error: reqwest::Error) -> HttpError {
+fn to_http_error(error: reqwest::Error) -> HttpError {
     // The library retries the second kind, which is safe for all of Weir's requests.
     let kind = if error.is_builder() {
         HttpErrorKind::InvalidRequest
@@ -81,8 +81,8 @@ fn written_key(request: &HttpRequest) -> Option<String> {
     writes.then(|| format!("{}{}", uri.host().unwrap_or_default(), uri.path()))
 }
 
-/// A body that reports how the connection takes it.
-fn reporting(body: HttpRequestBody, progress: Arc<Progress>) -> reqwest::Body {
+/// Wraps a body so that it reports progress as the connection consumes it.
+fn with_progress(body: HttpRequestBody, progress: Arc<Progress>) -> reqwest::Body {
     if let Some(bytes) = body.as_bytes() {
         return bytes.clone().into();
     }
@@ -100,11 +100,11 @@ fn reporting(body: HttpRequestBody, progress: Arc<Progress>) -> reqwest::Body {
     }))
 }
 
-/// How long the buffers may need to send what they hold, once the connection has `taken` so many bytes in `elapsed`.
+/// How long the buffers may need to send what they hold, once the connection has consumed `taken` bytes in `elapsed`.
 fn time_to_drain(taken: u64, elapsed: Duration) -> Duration {
     let buffered = taken.min(BUFFER_BYTES);
-    let shown_rate = (taken - buffered) as f64 / elapsed.as_secs_f64().max(0.001);
-    Duration::from_secs_f64(buffered as f64 / shown_rate.max(MIN_BYTES_PER_SECOND))
+    let measured_rate = (taken - buffered) as f64 / elapsed.as_secs_f64().max(0.001);
+    Duration::from_secs_f64(buffered as f64 / measured_rate.max(MIN_BYTES_PER_SECOND))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crate::hedge::Stalled;
 use crate::parts::refresh_tags;
 use crate::remote::{Client, Pending, Remote, start};
 
-/// The metadata with an upload's random id. It tells whether an object is this upload's, if the response was lost.
+/// The metadata with an upload's random id. After a lost response, it shows whether this upload stored the object.
 const UPLOAD_ID: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("weir-upload"));
 
 /// How long a server may need to store a MiB that it has received, and to add a part to an object.
@@ -28,10 +28,10 @@ const TIME_PER_PART: Duration = Duration::from_secs(1);
 /// How often a completion is repeated because a late request has replaced a part.
 const MAX_TAG_REFRESHES: usize = 2;
 
-/// S3 takes at most so many parts.
+/// S3's limit on the number of parts.
 const MAX_PARTS: usize = 10_000;
 
-/// The size of the part with this index. Some servers want equal parts, so they grow only beyond 31 GiB, to reach 2.4 TiB.
+/// The size of the part with this index. Some servers require equal parts, so they grow only beyond 31 GiB, to reach 2.4 TiB.
 fn part_bytes(index: usize) -> usize {
     (16 << 20) << (index / 1000).saturating_sub(1).min(5)
 }
@@ -85,18 +85,16 @@ impl Upload {
         let index = self.begun;
         let data = std::mem::take(&mut self.buffer).into();
         self.begun += 1;
-        self.last_part = Some(start(Arc::clone(&self.object).put_part(
-            multipart.clone(),
-            index,
-            data,
-        ))?);
+        let request = Arc::clone(&self.object).put_part(multipart.clone(), index, data);
+        self.last_part = Some(start(request)?);
         Ok(())
     }
 
     pub(crate) fn finish(mut self) -> io::Result<()> {
         let object = Arc::clone(&self.object);
         let Some(multipart) = self.multipart.clone() else {
-            return start(object.put(std::mem::take(&mut self.buffer).into()))?.wait();
+            let data = PutPayload::from(std::mem::take(&mut self.buffer));
+            return start(object.put(data))?.wait();
         };
         if !self.buffer.is_empty() {
             self.send_part()?;
@@ -121,7 +119,9 @@ impl Write for Upload {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.parts.extend(self.last_part.take().map(Pending::wait).transpose()?);
+        if let Some(pending) = self.last_part.take() {
+            self.parts.push(pending.wait()?);
+        }
         if self.parts.len() < self.begun {
             return Err(io::Error::other("a part of the upload has failed"));
         }
@@ -244,12 +244,12 @@ impl Object {
         if !matches!(refusal.kind, Kind::Exists | Kind::NoSuchUpload) {
             return Err(refusal);
         }
-        // The response to a HEAD could not say why it fails.
+        // A GET, as the response to a HEAD has no body with the reason for a failure.
         let response = self.client.stores.current().get(&self.path).await;
         match response.map_err(Failure::from) {
-            Ok(found) if found.attributes.get(&UPLOAD_ID) == self.attributes.get(&UPLOAD_ID) => Ok(()),
+            Ok(stored) if stored.attributes.get(&UPLOAD_ID) == self.attributes.get(&UPLOAD_ID) => Ok(()),
             Ok(_) => Err(refusal),
-            // The earlier request may still be at work.
+            // The earlier request may still be in progress.
             Err(failure) if failure.error == BucketError::Missing => Err(Failure {
                 kind: Kind::Transient,
                 ..refusal
@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_keep_to_the_limits_of_s3() {
+    fn part_sizes_stay_within_s3_limits() {
         let sizes: Vec<u64> = (0..MAX_PARTS).map(|index| part_bytes(index) as u64).collect();
         assert!(sizes.iter().all(|size| (5 << 20..=5 << 30).contains(size)));
         assert!(sizes[..2000].iter().all(|size| *size == sizes[0]));

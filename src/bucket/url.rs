@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_have_one_spelling() {
+    fn parse_normalizes_url() {
         for (text, canonical, key) in [
             ("s3://b-1", "s3://b-1", "x/y"),
             ("s3://b-1/", "s3://b-1", "x/y"),
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused_without_being_repeated() {
+    fn parse_rejects_invalid_url_without_quoting() {
         for text in [
             "bucket",
             "s3://",
