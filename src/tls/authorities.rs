@@ -59,8 +59,8 @@ impl Authorities {
         let mut issuers = self
             .certificates
             .iter()
-            .filter(|each| each.is_ca || each.is_self_issued());
-        if issuers.any(|each| each.check_validity(now).is_ok()) {
+            .filter(|certificate| certificate.is_ca || certificate.is_self_issued());
+        if issuers.any(|issuer| issuer.check_validity(now).is_ok()) {
             Ok(())
         } else {
             Err(Defect::NoAuthority)
@@ -84,13 +84,13 @@ impl Authorities {
         // A CA that was renewed with the same key appears twice.
         let roots = valid.filter(|(_, anchor)| *anchor == path.anchor());
         let root_expiry = roots.map(|(authority, _)| authority.expiry()).max().unwrap_or(0);
-        let below = path
+        let issued = path
             .intermediate_certificates()
-            .map(|each| each.der())
+            .map(|certificate| certificate.der())
             .chain([leaf.clone()]);
-        Ok(below
+        Ok(issued
             .filter_map(|der| Certificate::parse(&der))
-            .map(|each| each.expiry())
+            .map(|certificate| certificate.expiry())
             .fold(root_expiry, u64::min))
     }
 }

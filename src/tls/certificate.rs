@@ -24,6 +24,21 @@ enum Name {
     Ip(Vec<u8>),
 }
 
+impl Name {
+    /// Whether the names are equal, or one is a wildcard that covers the other.
+    fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Dns(left), Self::Dns(right)) if wildcard_covers(left, right) || wildcard_covers(right, left) => true,
+            _ => self == other,
+        }
+    }
+}
+
+fn wildcard_covers(wildcard: &str, host: &str) -> bool {
+    host.split_once('.')
+        .is_some_and(|(_, parent)| wildcard.strip_prefix("*.") == Some(parent))
+}
+
 /// A parsed certificate.
 #[derive(Debug, Clone)]
 pub(crate) struct Certificate {
@@ -105,7 +120,7 @@ impl Certificate {
     /// Compares names and key ids only, without verifying the signature.
     pub(crate) fn is_issued_by(&self, other: &Self) -> bool {
         let ids = self.issuer_key_id.as_ref().zip(other.key_id.as_ref());
-        self.issuer == other.subject && ids.is_none_or(|(named, own)| named == own)
+        self.issuer == other.subject && ids.is_none_or(|(issuer_id, other_id)| issuer_id == other_id)
     }
 
     pub(crate) fn is_self_issued(&self) -> bool {
@@ -118,17 +133,9 @@ impl Certificate {
 
     /// Whether some host name or address is valid for both.
     pub(crate) fn shares_name_with(&self, other: &Self) -> bool {
-        let covers = |wildcard: &str, host: &str| {
-            host.split_once('.')
-                .is_some_and(|(_, parent)| wildcard.strip_prefix("*.") == Some(parent))
-        };
-        let overlap = |left: &Name, right: &Name| match (left, right) {
-            (Name::Dns(left), Name::Dns(right)) if covers(left, right) || covers(right, left) => true,
-            _ => left == right,
-        };
         self.names
             .iter()
-            .any(|own| other.names.iter().any(|name| overlap(own, name)))
+            .any(|name| other.names.iter().any(|other_name| name.overlaps(other_name)))
     }
 
     pub(crate) fn check_validity(&self, now: UnixTime) -> Result<(), Defect> {

@@ -25,7 +25,7 @@ pub struct ServerFiles {
     pub certificate: PathBuf,
     /// The certificate's private key.
     pub key: PathBuf,
-    /// The CAs of clients. If there is one, a client needs a certificate.
+    /// The CAs of clients. If set, a client needs a certificate.
     pub client_authorities: Option<PathBuf>,
 }
 
@@ -64,7 +64,7 @@ impl ClientsTls {
             return handshake::accept(Arc::clone(&self.0.current().config), stream).await;
         }
         stream.write_all(NOT_ENCRYPTED).await?;
-        handshake::end(stream).await;
+        handshake::drain_and_close(stream).await;
         Err(io::Error::new(io::ErrorKind::InvalidData, "a request without TLS"))
     }
 
@@ -97,14 +97,17 @@ impl Loaded for Server {
     }
 
     fn check(&self, previous: Option<&Self>, now: UnixTime) -> Result<(), TlsError> {
-        if let Some((path, authorities)) = self.files.client_authorities.as_ref().zip(self.authorities()) {
+        if let Some(path) = &self.files.client_authorities
+            && let Some(authorities) = self.authorities()
+        {
             authorities.check(now).map_err(|defect| TlsError::unfit(path, defect))?;
         }
         let unfit = |defect| TlsError::unfit(&self.files.certificate, defect);
         self.identity.check(Role::Server, now).map_err(unfit)?;
-        previous.map_or(Ok(()), |previous| {
-            self.identity.check_replaces(&previous.identity).map_err(unfit)
-        })
+        if let Some(previous) = previous {
+            self.identity.check_replaces(&previous.identity).map_err(unfit)?;
+        }
+        Ok(())
     }
 }
 
@@ -113,7 +116,7 @@ fn load(files: &ServerFiles, contents: &[Vec<u8>]) -> Result<Server, TlsError> {
     let [certificate, key, authorities @ ..] = contents else {
         return Err(TlsError::NoCertificate(files.certificate.clone()));
     };
-    let identity = Identity::parse((&files.certificate, certificate), (&files.key, key))?;
+    let identity = Identity::parse(&files.certificate, certificate, &files.key, key)?;
     let builder = ServerConfig::builder_with_provider(provider());
     let builder = builder.with_safe_default_protocol_versions().map_err(unfit)?;
     let (builder, authorities) = match (&files.client_authorities, authorities) {

@@ -15,7 +15,7 @@ use tokio_rustls::server::TlsStream;
 const LINGER_BYTES: u64 = 64 * 1024;
 /// How long a refused client may take to close its side. It is shorter than any deadline of a handshake, so that the log has
 /// the reason of the refusal.
-const LINGER: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A resumed session would skip verification of the client's certificate, and could be renewed indefinitely.
 pub(crate) fn disable_resumption(config: &mut ServerConfig) {
@@ -31,7 +31,7 @@ where
     match TlsAcceptor::from(config).accept(io).into_fallible().await {
         Ok(stream) => Ok(stream),
         Err((error, io)) => {
-            end(io).await;
+            drain_and_close(io).await;
             Err(error)
         }
     }
@@ -39,11 +39,11 @@ where
 
 /// Closes a connection after draining it. With TLS 1.3, a client sends its request before its certificate is checked.
 /// Closing with that request unread would reset the connection, and the client could miss the alert.
-pub(crate) async fn end(mut io: impl AsyncRead + AsyncWrite + Unpin) {
-    let end = async {
+pub(crate) async fn drain_and_close(mut io: impl AsyncRead + AsyncWrite + Unpin) {
+    let drain = async {
         io.shutdown().await?;
         copy(&mut io.take(LINGER_BYTES), &mut sink()).await
     };
     // The client may have disconnected, or may never do so.
-    let _ = timeout(LINGER, end).await;
+    let _ = timeout(LINGER_TIMEOUT, drain).await;
 }

@@ -21,26 +21,26 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Each file comes as its path and its content. An error names the file that is at fault.
-    pub(crate) fn parse((path, chain): (&Path, &[u8]), (key_path, key): (&Path, &[u8])) -> Result<Self, TlsError> {
+    /// Parses the contents of a certificate file and a key file. The paths are for errors, which name the file at fault.
+    pub(crate) fn parse(path: &Path, chain: &[u8], key_path: &Path, key: &[u8]) -> Result<Self, TlsError> {
         let chain = Certificate::parse_all(path, chain)?;
         let key = provider().key_provider.load_private_key(pem::key(key_path, key)?);
         let key = key.map_err(|_| TlsError::unfit(key_path, KEY_TYPES))?;
-        let key = CertifiedKey::new(chain.iter().map(|each| each.der.clone()).collect(), key);
-        let cause = match key.keys_match() {
-            Ok(()) => {
-                return Ok(Self {
-                    chain,
-                    key: Arc::new(key),
-                });
-            }
-            Err(rustls::Error::InconsistentKeys(_)) => format!(
-                "its first certificate does not belong to the key {}",
-                key_path.display()
-            ),
-            Err(error) => explain(&error),
-        };
-        Err(TlsError::unfit(path, cause))
+        let key = CertifiedKey::new(chain.iter().map(|certificate| certificate.der.clone()).collect(), key);
+        if let Err(error) = key.keys_match() {
+            let cause = match &error {
+                rustls::Error::InconsistentKeys(_) => format!(
+                    "its first certificate does not belong to the key {}",
+                    key_path.display()
+                ),
+                _ => explain(&error),
+            };
+            return Err(TlsError::unfit(path, cause));
+        }
+        Ok(Self {
+            chain,
+            key: Arc::new(key),
+        })
     }
 
     pub(crate) fn resolver(&self) -> Arc<SingleCertAndKey> {
@@ -61,7 +61,7 @@ impl Identity {
             let issuers = self
                 .chain
                 .iter()
-                .filter(|each| !child.is_self_issued() && child.is_issued_by(each));
+                .filter(|certificate| !child.is_self_issued() && child.is_issued_by(certificate));
             issuers.max_by_key(|issuer| issuer.expiry())
         });
         path.take(self.chain.len())
@@ -74,7 +74,7 @@ impl Identity {
 
     /// Checks that the other side can accept it in this role, whichever CAs it trusts.
     pub(crate) fn check(&self, role: Role, now: UnixTime) -> Result<(), Defect> {
-        self.path().try_for_each(|each| each.check(role, now))?;
+        self.path().try_for_each(|certificate| certificate.check(role, now))?;
         let leaf = self.leaf();
         if !leaf.has_names() {
             return Err(Defect::NoNames);
@@ -82,11 +82,8 @@ impl Identity {
         if !leaf.signs {
             return Err(Defect::Usage(leaf.subject.clone(), "digitalSignature"));
         }
-        match self
-            .path()
-            .skip(1)
-            .find(|issuer| !issuer.is_ca && !issuer.is_self_issued())
-        {
+        let mut issuers = self.path().skip(1);
+        match issuers.find(|issuer| !issuer.is_ca && !issuer.is_self_issued()) {
             Some(issuer) => Err(Defect::NotAnAuthority(issuer.subject.clone())),
             None => Ok(()),
         }
@@ -103,7 +100,7 @@ impl Identity {
         if lacks_issuer(self) && !leaf.is_self_issued() && !lacks_issuer(previous) {
             let was_intermediate = previous
                 .path()
-                .any(|each| leaf.is_issued_by(each) && !each.is_self_issued());
+                .any(|certificate| leaf.is_issued_by(certificate) && !certificate.is_self_issued());
             if was_intermediate || self.chain.len() > 1 {
                 return Err(Defect::MissingIssuer(leaf.issuer.clone()));
             }

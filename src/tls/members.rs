@@ -56,8 +56,8 @@ impl MembersTls {
     pub fn open(files: MemberFiles, name: &str) -> Result<Self, TlsError> {
         let name = ServerName::try_from(name.to_owned()).map_err(|cause| TlsError::unfit(Path::new(name), cause))?;
         let paths = vec![files.certificate.clone(), files.key.clone(), files.authorities.clone()];
-        let own = name.clone();
-        let configs = Reloading::open("nodes", paths, move |contents| load(&files, &own, contents))?;
+        let member_name = name.clone();
+        let configs = Reloading::open("nodes", paths, move |contents| load(&files, &member_name, contents))?;
         Ok(Self { configs, name })
     }
 
@@ -92,7 +92,7 @@ impl MembersTls {
         TlsConnector::from(config).connect(self.name.clone(), io).await
     }
 
-    /// Does the handshake as the node that is connected to. The caller sets a deadline.
+    /// Does the handshake as the node that accepts the connection. The caller sets a deadline.
     ///
     /// # Errors
     /// If the peer is not a member.
@@ -119,8 +119,9 @@ impl Configs {
             self.identity.leaf().check(role, now)?;
             self.authorities.verify(self.identity.chain(), role, now)?;
         }
-        let named = EndEntityCert::try_from(&self.identity.leaf().der)?.verify_is_valid_for_subject_name(&self.name);
-        named.map_err(|_| Defect::NotAMember(self.name.to_str().into_owned()))
+        let leaf = EndEntityCert::try_from(&self.identity.leaf().der)?;
+        leaf.verify_is_valid_for_subject_name(&self.name)
+            .map_err(|_| Defect::NotAMember(self.name.to_str().into_owned()))
     }
 }
 
@@ -159,7 +160,7 @@ impl Loaded for Configs {
 }
 
 /// The first byte of every TLS connection. HTTP/2 without TLS begins with a letter.
-const HANDSHAKE: u8 = 22;
+const TLS_HANDSHAKE_BYTE: u8 = 22;
 
 /// Whether a connection begins with TLS. Waits for the first byte, and leaves it to the next read. The caller sets a
 /// deadline.
@@ -168,7 +169,7 @@ const HANDSHAKE: u8 = 22;
 /// When the connection breaks.
 pub async fn begins_tls(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
-    Ok(stream.peek(&mut first).await? == 1 && first[0] == HANDSHAKE)
+    Ok(stream.peek(&mut first).await? == 1 && first[0] == TLS_HANDSHAKE_BYTE)
 }
 
 fn load(files: &MemberFiles, name: &ServerName<'static>, contents: &[Vec<u8>]) -> Result<Configs, TlsError> {
@@ -176,7 +177,7 @@ fn load(files: &MemberFiles, name: &ServerName<'static>, contents: &[Vec<u8>]) -
     let [certificate, key, authorities] = contents else {
         return Err(TlsError::NoCertificate(files.certificate.clone()));
     };
-    let identity = Identity::parse((&files.certificate, certificate), (&files.key, key))?;
+    let identity = Identity::parse(&files.certificate, certificate, &files.key, key)?;
     let authorities = Authorities::parse(&files.authorities, authorities)?;
     let verifier = Arc::new(MemberVerifier {
         by_authority: authorities.client_verifier(&files.authorities)?,

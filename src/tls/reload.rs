@@ -46,7 +46,7 @@ pub(crate) struct Reloading<T> {
     current: watch::Sender<Arc<T>>,
     /// The contents that `current` was loaded from.
     loaded_from: Mutex<Contents>,
-    /// The problem that was logged last, while it lasts.
+    /// The last logged problem, until it is resolved.
     reported: Mutex<Option<String>>,
 }
 
@@ -78,7 +78,7 @@ impl<T: Loaded> Reloading<T> {
             reported: Mutex::default(),
         });
         reloading.report(Ok(()));
-        tokio::spawn(follow(Arc::downgrade(&reloading)));
+        tokio::spawn(watch_files(Arc::downgrade(&reloading)));
         Ok(reloading)
     }
 
@@ -114,8 +114,9 @@ impl<T: Loaded> Reloading<T> {
         let now = UnixTime::now();
         if let Err(error) = new.check(Some(&current), now) {
             // Clients evidently tolerate a defect that the current files have too, so it must not block renewals.
-            let known = current.check(None, now).err().map(|known| known.to_string());
-            if known != Some(error.to_string()) || new.identity().leaf().check_validity(now).is_err() {
+            let current_error = current.check(None, now).err().map(|error| error.to_string());
+            let is_new_defect = current_error != Some(error.to_string());
+            if is_new_defect || new.identity().leaf().check_validity(now).is_err() {
                 return Err(error);
             }
         }
@@ -164,14 +165,14 @@ impl<T: Loaded> Reloading<T> {
                 let now = UnixTime::now();
                 let verified = current.authorities().map(|trusted| trusted.verify(&chain, role, now));
                 drop(current);
-                let left = match verified {
+                let remaining = match verified {
                     None => return std::future::pending().await,
                     Some(Err(defect)) => return defect.to_string(),
                     Some(Ok(expiry)) => Duration::from_secs(expiry.saturating_sub(now.as_secs()) + 1),
                 };
                 tokio::select! {
                     Ok(()) = configurations.changed() => {}
-                    () = sleep(left.min(RECHECK_INTERVAL)) => {}
+                    () = sleep(remaining.min(RECHECK_INTERVAL)) => {}
                 }
             }
         }
@@ -183,7 +184,7 @@ fn read(paths: &[PathBuf]) -> Result<Contents, TlsError> {
 }
 
 /// Polls the files until the configuration is dropped.
-async fn follow<T: Loaded>(reloading: Weak<Reloading<T>>) {
+async fn watch_files<T: Loaded>(reloading: Weak<Reloading<T>>) {
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(reloading) = reloading.upgrade() else {

@@ -34,10 +34,10 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(end_entity)?;
-        let is_presented = |known: &&Certificate| known.der == *end_entity;
+        let is_presented = |trusted: &&Certificate| trusted.der == *end_entity;
         let pinned = self.pinned.as_ref().filter(is_presented);
         match pinned.or_else(|| self.listed.iter().find(is_presented)) {
-            Some(known) => known.check_validity(now).map_err(|defect| match defect {
+            Some(trusted) => trusted.check_validity(now).map_err(|defect| match defect {
                 Defect::NotYetValid(_) => CertificateError::NotValidYet,
                 _ => CertificateError::Expired,
             })?,

@@ -60,7 +60,7 @@ impl ClientFiles {
         let mut config = match &self.identity {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
-                let identity = Identity::parse((certificate, &read(certificate)?), (key, &read(key)?))?;
+                let identity = Identity::parse(certificate, &read(certificate)?, key, &read(key)?)?;
                 builder.with_client_cert_resolver(identity.resolver())
             }
         };
@@ -69,11 +69,11 @@ impl ClientFiles {
     }
 }
 
-/// The CAs of the system. Ones that cannot be used are left out.
+/// The CAs of the system. Unusable certificates are skipped.
 fn system_roots() -> Result<RootCertStore, TlsError> {
-    let found = rustls_native_certs::load_native_certs();
+    let native = rustls_native_certs::load_native_certs();
     let mut roots = RootCertStore::empty();
-    let (usable, _) = roots.add_parsable_certificates(found.certs.into_iter().map(CertificateDer::into_owned));
+    let (usable, _) = roots.add_parsable_certificates(native.certs.into_iter().map(CertificateDer::into_owned));
     if usable == 0 {
         return Err(TlsError::NoSystemRoots);
     }

@@ -95,7 +95,7 @@ struct Node {
 const NAME: &str = "weir-node";
 const LATER: i32 = 3000;
 
-/// Connects two nodes, and returns what the one that connects and the other one see.
+/// Connects two nodes, and returns the results of the connecting and of the accepting side.
 async fn meet(from: &Node, to: &Node) -> (Result<u8, String>, Result<u8, String>) {
     let (near, far) = duplex(1 << 16);
     let connects = async {
@@ -114,7 +114,7 @@ async fn meet(from: &Node, to: &Node) -> (Result<u8, String>, Result<u8, String>
 }
 
 #[tokio::test]
-async fn only_members_meet() {
+async fn handshake_succeeds_only_between_members() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     let member = ours.node(NAME, LATER);
     assert_eq!(meet(&ours.node(NAME, LATER), &member).await, (Ok(2), Ok(1)));
@@ -132,9 +132,9 @@ async fn only_members_meet() {
     }
 }
 
-/// Somebody without a certificate, who does not go away.
+/// The client has no certificate, and keeps its connection open.
 #[tokio::test]
-async fn a_refusal_does_not_wait_for_the_stranger() {
+async fn refusal_does_not_wait_for_client_to_close() {
     let member = Authority::new().node(NAME, LATER);
     let stranger = ClientFiles {
         authorities: Some(files(&member).authorities),
@@ -150,7 +150,7 @@ async fn a_refusal_does_not_wait_for_the_stranger() {
 }
 
 #[tokio::test]
-async fn a_cluster_moves_from_one_authority_to_the_next() {
+async fn ca_rotation_keeps_nodes_connected() {
     let (old, new) = (Authority::new(), Authority::new());
     let nodes = [old.node(NAME, LATER), old.node(NAME, LATER)];
     let both = format!("{}{}", old.pem, new.pem);
@@ -179,7 +179,7 @@ async fn a_cluster_moves_from_one_authority_to_the_next() {
 }
 
 #[tokio::test]
-async fn broken_files_change_nothing() {
+async fn reload_ignores_broken_files() {
     let ours = Authority::new();
     let (node, other) = (ours.node(NAME, LATER), ours.node(NAME, LATER));
     let path = |name: &str| -> PathBuf { node.dir.path().join(name) };
@@ -257,7 +257,7 @@ fn files(node: &Node) -> MemberFiles {
 }
 
 #[tokio::test]
-async fn a_request_without_tls_is_told_so() {
+async fn request_without_tls_gets_400() {
     let dir = tempfile::tempdir().unwrap();
     let files = Authority::new().write(dir.path(), "localhost", LATER);
     let tls = ClientsTls::open(ServerFiles {

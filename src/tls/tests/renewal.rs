@@ -30,7 +30,7 @@ fn assert_names(problem: Option<String>, reason: &str) {
 }
 
 #[tokio::test]
-async fn a_node_keeps_its_certificate_if_members_would_refuse_the_new_one() {
+async fn reload_skips_certificate_members_would_refuse() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     let (node, other) = (ours.node(NAME, LATER), ours.node(NAME, LATER));
     for (issuer, change, reason) in [
@@ -60,7 +60,7 @@ async fn a_node_keeps_its_certificate_if_members_would_refuse_the_new_one() {
 }
 
 #[tokio::test]
-async fn a_server_keeps_its_certificate_if_clients_would_refuse_the_new_one() {
+async fn reload_skips_certificate_clients_would_refuse() {
     let (root, dir) = (Authority::new(), tempfile::tempdir().unwrap());
     let [issuer, next, expired] = [LATER, LATER, 2001].map(|year| Authority::below(Some(&root), year));
     let client = trusting(&root.write(dir.path(), NAME, LATER).authorities)
@@ -96,7 +96,7 @@ async fn a_server_keeps_its_certificate_if_clients_would_refuse_the_new_one() {
 }
 
 #[tokio::test]
-async fn a_certificate_takes_effect_when_it_becomes_valid() {
+async fn reload_applies_certificate_once_valid() {
     let ours = Authority::new();
     let node = ours.node(NAME, 2001);
     assert_names(node.tls.poll(), "has expired");
@@ -112,13 +112,15 @@ async fn a_certificate_takes_effect_when_it_becomes_valid() {
 
 fn identity(files: &MemberFiles) -> Result<Identity, crate::TlsError> {
     Identity::parse(
-        (&files.certificate, &pem::read(&files.certificate)?),
-        (&files.key, &pem::read(&files.key)?),
+        &files.certificate,
+        &pem::read(&files.certificate)?,
+        &files.key,
+        &pem::read(&files.key)?,
     )
 }
 
 #[test]
-fn a_chain_expires_with_its_earliest_certificate() {
+fn chain_expires_with_earliest_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let end_of = |year| date_time_ymd(year, 12, 31).unix_timestamp().unsigned_abs();
     for (root_year, verified) in [(LATER, Some(2500)), (2400, Some(2400)), (2001, None)] {
@@ -137,7 +139,7 @@ fn a_chain_expires_with_its_earliest_certificate() {
 }
 
 #[test]
-fn pem_is_read_as_editors_save_it() {
+fn pem_accepts_editor_encodings_and_white_space() {
     let forms: [fn(&str) -> Vec<u8>; 6] = [
         |text| format!("\u{feff}{text}").into(),
         |text| text.replace('\n', "\r\n").into(),
@@ -168,7 +170,7 @@ fn pem_is_read_as_editors_save_it() {
 }
 
 #[test]
-fn an_error_names_the_file_at_fault() {
+fn parse_error_names_faulty_file() {
     let dir = tempfile::tempdir().unwrap();
     let files = Authority::new().write(dir.path(), NAME, LATER);
     let p521 = std::process::Command::new("openssl")

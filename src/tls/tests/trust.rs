@@ -8,7 +8,7 @@ use rustls::HandshakeKind;
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const DISTRUST_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn client(server: &MemberFiles, own: MemberFiles) -> ClientConfig {
     let files = ClientFiles {
@@ -19,12 +19,12 @@ fn client(server: &MemberFiles, own: MemberFiles) -> ClientConfig {
 }
 
 #[tokio::test]
-async fn an_expired_client_loses_its_connection_and_cannot_resume() {
+async fn expired_client_is_disconnected_and_cannot_resume() {
     let (ours, dir) = (Authority::new(), tempfile::tempdir().unwrap());
     let node = ours.node(NAME, LATER);
     let files = files(&node);
     let server = server(&files, Some(&files.authorities));
-    // A slow machine needs a longer life for the first handshake.
+    // A slow machine needs a longer validity for the first handshake.
     for seconds in [1, 5, 30] {
         let end = SystemTime::now() + Duration::from_secs(seconds);
         let client = client(
@@ -34,7 +34,7 @@ async fn an_expired_client_loses_its_connection_and_cannot_resume() {
         let Ok(stream) = visit(&server, &client, NAME).await else {
             continue;
         };
-        let reason = timeout(PATIENCE, server.distrusted(&stream)).await.unwrap();
+        let reason = timeout(DISTRUST_TIMEOUT, server.distrusted(&stream)).await.unwrap();
         assert!(reason.contains("expired") && SystemTime::now() >= end, "{reason}");
         let refused = visit(&server, &client, NAME).await.unwrap_err();
         assert!(refused.to_string().contains("CertificateExpired"), "{refused}");
@@ -55,7 +55,7 @@ async fn sessions_without_client_certificates_are_resumed() {
 }
 
 #[tokio::test]
-async fn a_connection_ends_when_its_authority_leaves_the_directory() {
+async fn connection_ends_when_ca_file_is_removed() {
     let (old, new, bundle) = (Authority::new(), Authority::new(), tempfile::tempdir().unwrap());
     let (node, ann) = (new.node(NAME, LATER), old.node("ann", LATER));
     let path = |name| bundle.path().join(name);
@@ -68,13 +68,18 @@ async fn a_connection_ends_when_its_authority_leaves_the_directory() {
     assert!(timeout(Duration::ZERO, &mut distrusted).await.is_err());
     fs::rename(path("old.crt"), path(".old.crt")).unwrap();
     assert_eq!(server.poll(), None);
-    assert!(timeout(PATIENCE, distrusted).await.unwrap().contains("UnknownIssuer"));
+    assert!(
+        timeout(DISTRUST_TIMEOUT, distrusted)
+            .await
+            .unwrap()
+            .contains("UnknownIssuer")
+    );
     fs::copy(files(&ann).certificate, path("new.crt")).unwrap();
     assert!(server.poll().unwrap().contains("no CA"));
 }
 
 #[tokio::test]
-async fn a_server_is_trusted_by_its_own_certificate() {
+async fn server_is_trusted_by_listed_or_pinned_certificate() {
     let stranger = Authority::new().node(NAME, LATER);
     let (other, dir) = (files(&stranger), tempfile::tempdir().unwrap());
     for (year, is_valid) in [(LATER, true), (2001, false)] {
