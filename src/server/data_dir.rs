@@ -48,7 +48,7 @@ struct Lock {
     file: File,
     /// The directory is locked too, as somebody may delete the file. `None` where the file system does not allow that.
     directory: Option<File>,
-    /// The node that had the directory at the last check.
+    /// The UUID of the node that owned the directory at the last check.
     node: Option<String>,
 }
 
@@ -78,41 +78,47 @@ impl DataDir {
 }
 
 fn verify(dir: &Path, lock: &Mutex<Lock>) {
-    if let Err(cause) = held(lock).renew(dir) {
+    if let Err(cause) = lock_state(lock).renew(dir) {
         tracing::error!(cause, "the data directory was replaced by another node's; exiting");
         std::process::exit(Exit::DataDir as i32);
     }
 }
 
-fn held(lock: &Mutex<Lock>) -> MutexGuard<'_, Lock> {
+fn lock_state(lock: &Mutex<Lock>) -> MutexGuard<'_, Lock> {
     lock.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn is_at(file: &File, path: &Path) -> bool {
+fn is_same_file(file: &File, path: &Path) -> bool {
     let id = |file: fs::Metadata| (file.dev(), file.ino());
     fs::metadata(path).map(id).ok() == file.metadata().map(id).ok()
 }
 
 impl Lock {
-    /// Fails if the directory is another node's.
+    /// Reacquires the lock if its file was deleted or replaced. Fails if the directory belongs to another node.
     fn renew(&mut self, dir: &Path) -> Result<(), String> {
-        let found = node_of(dir);
-        if is_at(&self.file, &dir.join(LOCK_FILE)) {
-            self.node = found.or(self.node.take());
+        let current_node = node_uuid(dir);
+        if is_same_file(&self.file, &dir.join(LOCK_FILE)) {
+            if current_node.is_some() {
+                self.node = current_node;
+            }
             return Ok(());
         }
-        if found.is_some() && self.node.is_some() && found != self.node {
+        if current_node.is_some() && self.node.is_some() && current_node != self.node {
             return Err(format!("{} has another identity", dir.display()));
         }
-        match self.take_again(dir) {
+        match self.reacquire(dir) {
             Err(error @ DataDirError::Held { .. }) => Err(error.to_string()),
-            // The node reports a directory that is missing or closed, and the next check tries again.
+            // The node reports a directory that is missing or inaccessible, and the next check tries again.
             _ => Ok(()),
         }
     }
 
-    fn take_again(&mut self, dir: &Path) -> Result<(), DataDirError> {
-        if !self.directory.as_ref().is_some_and(|directory| is_at(directory, dir)) {
+    fn reacquire(&mut self, dir: &Path) -> Result<(), DataDirError> {
+        let is_directory_locked = self
+            .directory
+            .as_ref()
+            .is_some_and(|directory| is_same_file(directory, dir));
+        if !is_directory_locked {
             self.directory = lock_directory(dir)?;
         }
         self.file = lock_file(dir)?;
@@ -121,7 +127,7 @@ impl Lock {
 }
 
 /// The UUID in a directory's identity.
-fn node_of(dir: &Path) -> Option<String> {
+fn node_uuid(dir: &Path) -> Option<String> {
     let identity = fs::read(dir.join("identity.json")).ok()?;
     let file: serde_json::Value = serde_json::from_slice(&identity).ok()?;
     // The first releases wrote no checksum around it.
@@ -137,7 +143,7 @@ impl Drop for DataDir {
             let _ = fs::remove_file(self.dir.join(STORAGE_FILE));
         }
         // Closing the file is not enough: a child process shares the lock between its fork and its exec.
-        let lock = held(&self.lock);
+        let lock = lock_state(&self.lock);
         for file in lock.directory.iter().chain([&lock.file]) {
             let _ = file.unlock();
         }
@@ -147,8 +153,8 @@ impl Drop for DataDir {
 /// Why a data directory cannot be used.
 #[derive(Debug, Error)]
 pub enum DataDirError {
-    /// Another process has it.
-    #[error("the data directory {} is in use by another process{}", dir.display(), of(owner))]
+    /// Another process has locked the directory.
+    #[error("the data directory {} is in use by another process{}", dir.display(), owner_suffix(owner))]
     Held {
         /// The directory.
         dir: PathBuf,
@@ -192,7 +198,7 @@ pub enum DataDirError {
         /// The directory.
         dir: PathBuf,
     },
-    /// A backup was not restored to the end.
+    /// A restore did not finish.
     #[error(
         "the data directory {} is left from a failed or interrupted restore. Restore the backup into it again",
         dir.display()
@@ -217,7 +223,7 @@ pub enum DataDirError {
     },
 }
 
-fn of(owner: &str) -> String {
+fn owner_suffix(owner: &str) -> String {
     if owner.is_empty() {
         String::new()
     } else {
@@ -227,7 +233,7 @@ fn of(owner: &str) -> String {
 
 /// Whether the directory has data, of one node or of several.
 pub(crate) fn has_streams(dir: &Path) -> bool {
-    is_of_one(dir) || is_of_several(dir)
+    has_single_node_data(dir) || has_multi_node_data(dir)
 }
 
 /// Makes the files and directories that this process creates from now on private to their owner: they hold streams and keys.
@@ -240,12 +246,12 @@ fn is_unfinished(dir: &Path) -> bool {
     fs::read_to_string(dir.join(STORAGE_FILE)).is_ok_and(|text| text.trim() == UNFINISHED)
 }
 
-fn is_of_one(dir: &Path) -> bool {
+fn has_single_node_data(dir: &Path) -> bool {
     dir.join(STORAGE_FILE).is_file() && !is_empty(dir)
 }
 
-fn is_of_several(dir: &Path) -> bool {
-    is_of_one(&node_dir(dir, 1))
+fn has_multi_node_data(dir: &Path) -> bool {
+    has_single_node_data(&node_dir(dir, 1))
 }
 
 /// The directory of node `number`, where several nodes share a data directory.
@@ -266,7 +272,7 @@ fn is_empty(dir: &Path) -> bool {
 /// # Errors
 /// When it has the streams of a single node, and of no others.
 pub fn check_for_several(dir: &Path) -> Result<(), DataDirError> {
-    if is_of_one(dir) && !is_of_several(dir) {
+    if has_single_node_data(dir) && !has_multi_node_data(dir) {
         return Err(DataDirError::OfOne { dir: dir.to_owned() });
     }
     Ok(())
@@ -274,7 +280,7 @@ pub fn check_for_several(dir: &Path) -> Result<(), DataDirError> {
 
 /// Creates the directory if it is missing, and locks it for this process.
 pub(crate) fn take(dir: &Path, storage: Storage) -> Result<DataDir, DataDirError> {
-    check(lock(dir)?, storage)
+    check_storage(lock(dir)?, storage)
 }
 
 /// Like [`take`], for a node that restores a backup at startup. An interrupted restore starts over.
@@ -282,25 +288,25 @@ pub(crate) fn take_for_restore(dir: &Path) -> Result<DataDir, DataDirError> {
     let taken = lock(dir)?;
     if is_unfinished(dir) {
         taken.discard_restore()?;
-        taken.name(Storage::Redb.name())?;
+        taken.record_storage(Storage::Redb.name())?;
     }
-    check(taken, Storage::Redb)
+    check_storage(taken, Storage::Redb)
 }
 
 /// Runs a restore into a directory that this process has locked. The directory cannot be served unless that succeeds.
 pub(crate) fn while_unfinished<T>(dir: &Path, restore: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-    let name = |storage| write_storage(dir, storage).map_err(|cause| format!("{}: {cause}", dir.display()));
-    // A restore that fails removes what it finds.
+    let record_storage = |storage| write_storage(dir, storage).map_err(|cause| format!("{}: {cause}", dir.display()));
+    // A failed restore cleans up the directory, which would also delete existing data.
     if !is_empty(dir) {
         return Err(DataDirError::NotEmpty { dir: dir.to_owned() }.to_string());
     }
-    name(UNFINISHED)?;
+    record_storage(UNFINISHED)?;
     let restored = restore()?;
-    name(Storage::Redb.name())?;
+    record_storage(Storage::Redb.name())?;
     Ok(restored)
 }
 
-fn check(taken: DataDir, storage: Storage) -> Result<DataDir, DataDirError> {
+fn check_storage(taken: DataDir, storage: Storage) -> Result<DataDir, DataDirError> {
     let dir = taken.dir.clone();
     if is_unfinished(&dir) {
         return Err(DataDirError::Unfinished { dir });
@@ -314,10 +320,10 @@ fn check(taken: DataDir, storage: Storage) -> Result<DataDir, DataDirError> {
 }
 
 fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
-    if is_of_several(dir) && !is_of_one(dir) {
+    if has_multi_node_data(dir) && !has_single_node_data(dir) {
         return Err(DataDirError::OfSeveral { dir: dir.to_owned() });
     }
-    if dir.join(BACKUP_FILE).is_file() && !is_of_one(dir) {
+    if dir.join(BACKUP_FILE).is_file() && !has_single_node_data(dir) {
         return Err(DataDirError::Backup { dir: dir.to_owned() });
     }
     create_files_private();
@@ -345,7 +351,7 @@ fn lock_directory(dir: &Path) -> Result<Option<File>, DataDirError> {
         Err(TryLockError::WouldBlock) => Err(DataDirError::Held {
             dir: dir.to_owned(),
             owner: File::open(dir.join(LOCK_FILE))
-                .map(|mut file| owner(&mut file))
+                .map(|mut file| read_pid(&mut file))
                 .unwrap_or_default(),
         }),
         Err(TryLockError::Error(_)) => Ok(None),
@@ -369,7 +375,7 @@ fn lock_file(dir: &Path) -> Result<File, DataDirError> {
         Err(TryLockError::WouldBlock) => {
             return Err(DataDirError::Held {
                 dir: dir.to_owned(),
-                owner: owner(&mut file),
+                owner: read_pid(&mut file),
             });
         }
         Err(TryLockError::Error(cause)) => return Err(unusable(cause)),
@@ -377,7 +383,7 @@ fn lock_file(dir: &Path) -> Result<File, DataDirError> {
     match write_pid(&mut file) {
         // Existing data can be served even from a full disk.
         Err(cause) if cause.kind() == io::ErrorKind::StorageFull => {}
-        signed => signed.map_err(unusable)?,
+        written => written.map_err(unusable)?,
     }
     Ok(file)
 }
@@ -396,7 +402,7 @@ pub fn take_new(dir: &Path) -> Result<DataDir, DataDirError> {
     if !is_empty(dir) {
         return Err(not_empty());
     }
-    taken.name(UNFINISHED)?;
+    taken.record_storage(UNFINISHED)?;
     Ok(taken)
 }
 
@@ -410,10 +416,10 @@ impl DataDir {
 
     /// Marks the restore as complete, so that the directory can be served.
     pub fn keep(self) -> Result<(), DataDirError> {
-        self.name(Storage::Redb.name())
+        self.record_storage(Storage::Redb.name())
     }
 
-    fn name(&self, storage: &str) -> Result<(), DataDirError> {
+    fn record_storage(&self, storage: &str) -> Result<(), DataDirError> {
         write_storage(&self.dir, storage).map_err(|cause| DataDirError::Unusable {
             dir: self.dir.clone(),
             cause,
@@ -450,7 +456,7 @@ fn write_storage(dir: &Path, storage: &str) -> io::Result<()> {
     file.sync_all()
 }
 
-fn owner(file: &mut File) -> String {
+fn read_pid(file: &mut File) -> String {
     let mut text = String::new();
     match file.read_to_string(&mut text) {
         Ok(_) if text.trim().bytes().all(|byte| byte.is_ascii_digit()) => text.trim().to_owned(),
@@ -463,7 +469,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_locked_once_and_free_again_afterwards() {
+    fn lock_is_exclusive_until_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
         let lock = take(&path, Storage::Redb).unwrap();
@@ -478,13 +484,14 @@ mod tests {
         take(&path, Storage::Redb).unwrap();
     }
 
+    /// Fails if the directory now belongs to another node or process.
     #[test]
-    fn a_replaced_directory_is_locked_again_unless_it_is_another_nodes() {
+    fn renew_relocks_replaced_directory_of_same_node() {
         let home = tempfile::tempdir().unwrap();
         let dir = home.path().join("data");
         let taken = take(&dir, Storage::Redb).unwrap();
-        held(&taken.lock).node = Some("own".to_owned());
-        let renew = || held(&taken.lock).renew(&dir);
+        lock_state(&taken.lock).node = Some("own".to_owned());
+        let renew = || lock_state(&taken.lock).renew(&dir);
         fs::remove_file(dir.join(LOCK_FILE)).unwrap();
         take(&dir, Storage::Redb).expect_err("the directory itself is locked");
         renew().unwrap();
@@ -509,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_its_place_is_refused() {
+    fn take_refuses_regular_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         fs::write(&path, "").unwrap();
@@ -518,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_keeps_its_kind_of_storage() {
+    fn take_refuses_other_storage_kind() {
         let dir = tempfile::tempdir().unwrap();
         // Left by a process that died before it wrote the kind.
         fs::write(dir.path().join(STORAGE_FILE), "").unwrap();
@@ -536,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_in_which_nothing_was_stored_is_for_any_storage() {
+    fn empty_directory_accepts_any_storage_kind() {
         let dir = tempfile::tempdir().unwrap();
         drop(take(dir.path(), Storage::File).unwrap());
         assert!(!dir.path().join(STORAGE_FILE).exists());
@@ -547,10 +554,10 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_to_which_a_backup_is_restored_is_served_when_that_is_done() {
+    fn take_refuses_unfinished_restore() {
         let dir = tempfile::tempdir().unwrap();
         let refused = |taken: Result<DataDir, DataDirError>| taken.expect_err("taken").to_string();
-        // Nothing came of it.
+        // A restore that wrote nothing.
         drop(take_new(dir.path()).unwrap());
         let taken = take_new(dir.path()).unwrap();
         fs::write(dir.path().join("data"), "").unwrap();
@@ -565,7 +572,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_of_one_node_and_of_several_are_not_passed_over() {
+    fn single_and_multi_node_layouts_are_not_confused() {
         let home = tempfile::tempdir().unwrap();
         let store = |dir: &Path| {
             let _taken = take(dir, Storage::Redb).unwrap();

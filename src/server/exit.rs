@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reference_lists_every_code() {
+    fn reference_lists_every_code() {
         let reference = include_str!("../docs/reference/commands.md");
         for exit in Exit::ALL {
             let row = format!("\n| {} | ", exit as u8);

@@ -15,7 +15,7 @@ struct OpenPort {
 }
 
 /// Warns of each open port.
-pub(crate) fn warn_of(auth: Switch, peer_tls: PeerTls, bound: &Bound) {
+pub(crate) fn warn_of_open_ports(auth: Switch, peer_tls: PeerTls, bound: &Bound) {
     for OpenPort { key, address, remedy } in open_ports(auth, peer_tls, bound) {
         tracing::warn!(
             key,
@@ -44,18 +44,18 @@ fn open_ports(auth: Switch, peer_tls: PeerTls, bound: &Bound) -> Vec<OpenPort> {
 
 /// Whether the cluster has several nodes, and not all on this machine. A node that listens on loopback would be cut off from
 /// them.
-pub(crate) fn has_others_elsewhere(nodes: &[NodeStatus]) -> bool {
+pub(crate) fn has_remote_peers(nodes: &[NodeStatus]) -> bool {
     let in_use = nodes.iter().filter(|node| node.state != "removed");
-    are_apart(&in_use.map(|node| node.peer_address.as_str()).collect::<Vec<_>>())
+    spans_machines(&in_use.map(|node| node.peer_address.as_str()).collect::<Vec<_>>())
 }
 
-fn are_apart(addresses: &[&str]) -> bool {
-    let is_here = |address: &&str| {
+fn spans_machines(addresses: &[&str]) -> bool {
+    let is_loopback = |address: &&str| {
         let host = address.rsplit_once(':').map_or(*address, |(host, _)| host);
         let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
         host == "localhost" || ip.is_ok_and(|ip| ip.to_canonical().is_loopback())
     };
-    addresses.len() > 1 && !addresses.iter().all(is_here)
+    addresses.len() > 1 && !addresses.iter().all(is_loopback)
 }
 
 #[cfg(test)]
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_is_open_unless_its_own_guard_is_on() {
+    fn port_is_open_unless_authenticated_or_loopback() {
         for ip in ["0.0.0.0", "::", "10.0.0.1", "::ffff:10.0.0.1"] {
             let all = ["listen", "admin_listen", "peer_listen"];
             assert_eq!(open(Switch::Off, PeerTls::Off, ip), all, "{ip}");
@@ -89,11 +89,12 @@ mod tests {
             assert!(open(Switch::Off, PeerTls::Off, ip).is_empty(), "{ip}");
         }
     }
+
     #[test]
-    fn nodes_are_apart_unless_all_are_on_loopback() {
-        assert!(!are_apart(&["node-1.example:4436"]));
-        assert!(!are_apart(&["127.0.0.1:4436", "[::1]:4446", "localhost:4456"]));
-        assert!(are_apart(&["127.0.0.1:4436", "node-2.example:4436"]));
-        assert!(are_apart(&["10.0.0.1:4436", "10.0.0.2:4436"]));
+    fn cluster_spans_machines_unless_all_on_loopback() {
+        assert!(!spans_machines(&["node-1.example:4436"]));
+        assert!(!spans_machines(&["127.0.0.1:4436", "[::1]:4446", "localhost:4456"]));
+        assert!(spans_machines(&["127.0.0.1:4436", "node-2.example:4436"]));
+        assert!(spans_machines(&["10.0.0.1:4436", "10.0.0.2:4436"]));
     }
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+
 /// How often the same failure is logged. Nodes reconnect ten times a second.
 const INTERVAL: Duration = Duration::from_secs(30);
 
@@ -17,8 +18,8 @@ pub(crate) struct FailureLog(Mutex<BTreeMap<(String, String), Logged>>);
 
 struct Logged {
     at: Instant,
-    /// Failures since then.
-    more: u64,
+    /// Failures since then that were not logged.
+    suppressed: u64,
 }
 
 impl FailureLog {
@@ -31,17 +32,17 @@ impl FailureLog {
         if let Some(logged) = all.get_mut(&key)
             && logged.at.elapsed() < INTERVAL
         {
-            logged.more += 1;
+            logged.suppressed += 1;
             return;
         }
-        let more = all.remove(&key).map_or(0, |logged| logged.more);
+        let suppressed = all.remove(&key).map_or(0, |logged| logged.suppressed);
         if all.len() >= MAX_CAUSES {
             all.retain(|_, logged| logged.at.elapsed() < INTERVAL);
         }
         if all.len() < MAX_CAUSES {
-            tracing::warn!(address = peer, %error, since_the_last_line = more, "{what}");
+            tracing::warn!(address = peer, %error, since_the_last_line = suppressed, "{what}");
             let at = Instant::now();
-            all.insert(key, Logged { at, more: 0 });
+            all.insert(key, Logged { at, suppressed: 0 });
         }
     }
 }

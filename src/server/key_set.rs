@@ -9,13 +9,13 @@ use weir_tls::{ClientFiles, describe_http_error};
 
 use crate::http_client::client;
 
-/// How often it is read again.
+/// Interval between reads of the JWKS.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// The backoff after failures, which doubles each time. Until the first success, no JWT is valid.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_RETRY_PAUSE: Duration = Duration::from_secs(16);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(16);
 /// The minimum delay after a success, since anyone can send tokens with unknown keys.
-pub(crate) const SHORTEST_PAUSE: Duration = Duration::from_secs(5);
+pub(crate) const MIN_PAUSE: Duration = Duration::from_secs(5);
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_BYTES: usize = 1024 * 1024;
@@ -33,7 +33,7 @@ pub(crate) struct KeySet {
 pub(crate) fn pause_after(failures: u32) -> Duration {
     let retries = ExponentialBuilder::new()
         .with_min_delay(FIRST_RETRY_PAUSE)
-        .with_max_delay(LONGEST_RETRY_PAUSE);
+        .with_max_delay(MAX_RETRY_PAUSE);
     retries
         .with_max_times(failures as usize)
         .build()
@@ -42,7 +42,7 @@ pub(crate) fn pause_after(failures: u32) -> Duration {
 }
 
 impl KeySet {
-    /// Its text, or why it cannot be read.
+    /// Reads the text of the JWKS, or returns why it cannot be read.
     pub(crate) async fn read(&self) -> Result<Vec<u8>, String> {
         let bytes = if self.location.expose().contains("://") {
             self.fetch().await?

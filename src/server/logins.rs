@@ -21,12 +21,12 @@ use crate::config::{Config, Switch};
 use crate::key_set::{self, KeySet};
 use crate::secret_files::{Contents, MIN_TOKEN_CHARS, SecretFiles};
 
-/// How often it is checked whether a JWT named an unknown key.
+/// Interval between checks for JWTs that named an unknown key.
 const UNKNOWN_KEY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often the lease on the simple tokens is renewed within its term, so that a few attempts may fail.
 const RENEWALS_PER_LEASE: u32 = 6;
-const LONGEST_RENEWAL_PAUSE: Duration = Duration::from_secs(1);
+const MAX_RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why authentication cannot be set up.
 #[derive(Debug, Error)]
@@ -74,7 +74,7 @@ pub(crate) struct Logins {
     files: SecretFiles,
     /// What was read from `files` at the start.
     contents: Contents,
-    /// Whether an attempt to read the JWKS has ended. Also true without one.
+    /// Whether an attempt to read the JWKS has ended. Also true if no JWKS is configured.
     jwks_attempted: watch::Sender<bool>,
 }
 
@@ -184,8 +184,13 @@ impl Logins {
     fn update_tokens(&self, node: &Admin) {
         let state = Arc::clone(&node.states().borrow());
         let before = self.tokens_from.lock().replace(Arc::clone(&state));
-        if before.is_none_or(|before| !Arc::ptr_eq(&before, &state) && before.tokens() != state.tokens()) {
-            let tokens: BTreeMap<String, Token> = state.tokens().iter().map(known).collect();
+        let has_changed =
+            before.is_none_or(|before| !Arc::ptr_eq(&before, &state) && before.tokens() != state.tokens());
+        if has_changed {
+            let mut tokens = BTreeMap::new();
+            for (name, info) in state.tokens() {
+                tokens.insert(name.clone(), stored_token(info));
+            }
             self.change(|policy| policy.tokens = tokens);
         }
     }
@@ -195,12 +200,12 @@ impl Logins {
         let Some((lease, term)) = &self.lease else { return };
         loop {
             // The lease counts from the request, since the process may be paused before it sees the response.
-            let asked = Instant::now();
+            let requested_at = Instant::now();
             if node.confirm_state().await {
                 self.update_tokens(node);
-                lease.renew(asked + *term);
+                lease.renew(requested_at + *term);
             }
-            sleep_until(asked + LONGEST_RENEWAL_PAUSE.min(*term / RENEWALS_PER_LEASE)).await;
+            sleep_until(requested_at + MAX_RENEWAL_PAUSE.min(*term / RENEWALS_PER_LEASE)).await;
         }
     }
 
@@ -233,16 +238,21 @@ impl Logins {
 
     /// Keeps the keys of the JWKS up to date. While it cannot be read, the last ones stay.
     async fn follow_key_set(&self, key_set: &KeySet) {
-        let mut last = None;
+        let mut last: Option<Vec<u8>> = None;
         let mut failures = 0;
         loop {
-            let result = key_set.read().await.and_then(|text| {
-                if last.as_ref() != Some(&text) {
-                    self.replace_key_set(jwt::KeySet::parse(&text).map_err(|error| error.to_string())?);
-                    last = Some(text);
-                }
-                Ok(())
-            });
+            let result = match key_set.read().await {
+                Ok(text) if last.as_ref() == Some(&text) => Ok(()),
+                Ok(text) => match jwt::KeySet::parse(&text) {
+                    Ok(parsed) => {
+                        self.replace_key_set(parsed);
+                        last = Some(text);
+                        Ok(())
+                    }
+                    Err(error) => Err(error.to_string()),
+                },
+                Err(error) => Err(error),
+            };
             let has_keys = !self.keys.lock().key_set.is_empty();
             failures = if result.is_ok() && has_keys { 0 } else { failures + 1 };
             set_refused("jwks", failures > 0);
@@ -253,9 +263,11 @@ impl Logins {
             }
             self.jwks_attempted.send_replace(true);
             let pause = key_set::pause_after(failures);
-            match failures {
-                0 => drop(timeout(pause, self.key_missed()).await),
-                _ => sleep(pause).await,
+            if failures == 0 {
+                // A JWT with an unknown key ends the pause early.
+                let _ = timeout(pause, self.wait_for_unknown_key()).await;
+            } else {
+                sleep(pause).await;
             }
         }
     }
@@ -271,9 +283,9 @@ impl Logins {
     }
 
     /// Waits until a JWT names an unknown key, and at least for the minimum delay.
-    async fn key_missed(&self) {
+    async fn wait_for_unknown_key(&self) {
         let misses_key = Arc::clone(&self.policy.borrow().jwt.misses_key);
-        sleep(key_set::SHORTEST_PAUSE).await;
+        sleep(key_set::MIN_PAUSE).await;
         while !misses_key.swap(false, Ordering::Relaxed) {
             sleep(UNKNOWN_KEY_POLL_INTERVAL).await;
         }
@@ -301,13 +313,12 @@ fn warn_of_grants(config: &Config) {
     }
 }
 
-fn known((name, info): (&String, &TokenInfo)) -> (String, Token) {
-    let token = Token {
+fn stored_token(info: &TokenInfo) -> Token {
+    Token {
         hash: SecretHash::from_bytes(info.hash),
         grants: Grants::of_stored(info.grants.iter().map(String::as_str)),
         expires_at: info.expires_at,
-    };
-    (name.clone(), token)
+    }
 }
 
 /// Authentication and rate limits for clients. `None` if there are neither.
@@ -324,7 +335,8 @@ pub(crate) fn for_clients(logins: Option<&Logins>, limits: Limits) -> Option<wei
                 anonymous,
                 ..Policy::default()
             };
-            watch::channel(Arc::new(policy)).1
+            let (_, policies) = watch::channel(Arc::new(policy));
+            policies
         }
     };
     Some(weir_http::Logins { policies, limiter })

@@ -28,20 +28,22 @@ impl ObjectStorage {
             .map(S3::from_env)
             .transpose()
             .map_err(|error| format!("tier_url: {error}"))?;
-        let restore = config.restore_from.as_deref().map(|backup| {
-            let mut restore = Restore::new(Folder::parse(backup)?);
-            restore.tier = url.map(Folder::bucket).transpose()?;
-            Ok(restore)
-        });
+        let restore = match &config.restore_from {
+            Some(backup) => {
+                let invalid = |error: BucketError| format!("restore_from: {error}");
+                let mut restore = Restore::new(Folder::parse(backup).map_err(invalid)?);
+                restore.tier = url.map(Folder::bucket).transpose().map_err(invalid)?;
+                Some(restore)
+            }
+            None => None,
+        };
         Ok(Self {
             tier: bucket.map(|bucket| TierOptions::new(Arc::new(bucket), config.tier_after)),
-            restore: restore
-                .transpose()
-                .map_err(|error: BucketError| format!("restore_from: {error}"))?,
+            restore,
         })
     }
 
-    /// Adds both to a node's setup.
+    /// Adds the cold tier and the restore, if they are configured, to a node's setup.
     pub(crate) fn set_up(&self, setup: NodeSetup, config: &Config) -> NodeSetup {
         let setup = setup.with_tier(self.tier.clone());
         let dir = config.data_dir.clone();
@@ -51,7 +53,7 @@ impl ObjectStorage {
         setup.with_restore(move |node: NodeUuid| {
             let latest = Series(restore.backup).find_latest().map_err(|error| error.to_string())?;
             let backup = latest.folder.path().display();
-let cluster = &latest.manifest.cluster;
+            let cluster = &latest.manifest.cluster;
             tracing::info!(%backup, cluster, begun = latest.when(), "restoring a backup as a new cluster");
             for warning in &latest.warnings {
                 tracing::warn!(%backup, "{warning}");
@@ -60,7 +62,7 @@ let cluster = &latest.manifest.cluster;
                 tracing::warn!(%error, "cannot remove the objects of an interrupted restore; delete their folder by hand");
             }
             restore.backup = latest.folder;
-restore.node = Some(node);
+            restore.node = Some(node);
             let restored = data_dir::while_unfinished(&dir, || restore.run(&dir).map_err(|error| error.to_string()))?;
             tracing::info!(
                 cluster = restored.cluster,

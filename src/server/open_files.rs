@@ -24,8 +24,8 @@ pub fn raise_limit() -> Option<u64> {
 /// means as many as possible. The remaining files are for the storage, which must always be able to open one, and for other
 /// nodes.
 pub(crate) fn max_connections(limit: Option<u64>, wanted: u64) -> usize {
-    let kept = |limit: u64| (limit / 4).min(MOST_KEPT) + OTHERS;
-    let most = limit.map_or(u64::MAX, |limit| limit.saturating_sub(kept(limit)).max(1));
+    let reserved = |limit: u64| (limit / 4).min(MAX_STORAGE_FILES) + SPARE_CONNECTIONS;
+    let most = limit.map_or(u64::MAX, |limit| limit.saturating_sub(reserved(limit)).max(1));
     if wanted > most {
         tracing::warn!(
             wanted,
@@ -38,17 +38,17 @@ pub(crate) fn max_connections(limit: Option<u64>, wanted: u64) -> usize {
 }
 
 /// Upper bound of the files reserved for the storage: those of 1,024 groups, snapshots and the journal.
-const MOST_KEPT: u64 = 4096;
+const MAX_STORAGE_FILES: u64 = 4096;
 
-/// Connections of operators, and those that are being refused.
-const OTHERS: u64 = 128;
+/// Files reserved for the connections of operators, and for connections that are being refused.
+const SPARE_CONNECTIONS: u64 = 128;
 
 #[cfg(test)]
 mod tests {
     use super::max_connections;
 
     #[test]
-    fn the_storage_keeps_its_files() {
+    fn max_connections_reserves_files_for_storage() {
         for (limit, wanted, connections) in [
             (Some(64), 0, 1),
             (Some(1024), 0, 640),

@@ -25,8 +25,8 @@ use crate::failure_log::FailureLog;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent handshakes. Further connections are closed at once.
 const MAX_HANDSHAKES: usize = 1024;
-/// Accepted connections that wait for the node.
-const QUEUE: usize = 16;
+/// How many accepted connections may wait for the node to take them.
+const QUEUE_CAPACITY: usize = 16;
 /// The pause after a failed `accept`, which mostly means that file descriptors have run out.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -45,7 +45,7 @@ pub(crate) fn open(config: &Config, listener: TcpListener) -> Result<(Network, P
         authorities: file(&config.peer_tls_ca),
     };
     let tls = MembersTls::open(files, &config.peer_tls_name)?;
-    let (accepted, queue) = mpsc::channel(QUEUE);
+    let (accepted, queue) = mpsc::channel(QUEUE_CAPACITY);
     let admission = Admission {
         tls: tls.clone(),
         allows_plain: config.peer_tls != PeerTls::Require,
@@ -91,7 +91,7 @@ impl Connect for Dialer {
 /// A connection with another node. It fails once that node's certificate is no longer trusted.
 struct Encrypted {
     stream: TlsStream<TcpStream>,
-    /// `None` after it has completed.
+    /// Completes when the other node's certificate is no longer trusted. `None` after that.
     distrusted: Option<BoxFuture<'static, String>>,
     /// Present until the first read, if this node opened the connection. The other node checks this node's certificate only
     /// after the handshake, so a refusal arrives then.
@@ -177,7 +177,8 @@ impl Admission {
         if self.allows_plain && !begins_tls(&stream).await? {
             return Ok(Box::new(stream));
         }
-        Ok(Encrypted::boxed(&self.tls, self.tls.accept(stream).await?.into(), None))
+        let stream = self.tls.accept(stream).await?;
+        Ok(Encrypted::boxed(&self.tls, stream.into(), None))
     }
 }
 
@@ -205,8 +206,10 @@ async fn accept(listener: TcpListener, admission: Arc<Admission>, accepted: mpsc
             let _permit = permit;
             let admitted = timeout(HANDSHAKE_TIMEOUT, admission.admit(stream)).await;
             match admitted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-                // This only fails while the node is closing.
-                Ok(connection) => drop(accepted.send(connection).await),
+                Ok(connection) => {
+                    // This only fails while the node is closing.
+                    let _ = accepted.send(connection).await;
+                }
                 Err(error) => {
                     let what = "rejected a peer connection without a certificate of this cluster";
                     admission.refusals.record(what, &from.ip().to_string(), &error);

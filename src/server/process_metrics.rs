@@ -54,7 +54,7 @@ mod tests {
     use super::render;
 
     #[test]
-    fn cpu_time_is_a_counter() {
+    fn cpu_time_is_counter() {
         let text = render();
         assert!(text.contains("# TYPE process_cpu_seconds_total counter\n"), "{text}");
         assert!(text.contains("# TYPE process_resident_memory_bytes gauge\n"), "{text}");

@@ -39,7 +39,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a starting node waits for a majority before it accepts clients. If there is none by then, the node accepts them
 /// anyway, and its responses say so.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
-const READY_PAUSE: Duration = Duration::from_millis(20);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Backlog of connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
@@ -150,11 +150,11 @@ impl From<OpenError> for RunError {
 /// Runs a server until it is asked to end or the storage fails. Calls `started` once, when this node belongs to a cluster,
 /// has recovered and responds to requests.
 pub async fn serve(config: &Config, mode: Mode, parent: Parent, started: impl FnOnce(&Bound)) -> Result<(), RunError> {
-    let (report, bound) = oneshot::channel();
-    let mut running = start(config, mode, parent, report);
+    let (started_sender, started_receiver) = oneshot::channel();
+    let mut running = start(config, mode, parent, started_sender);
     tokio::select! {
         biased;
-        Ok(bound) = bound => started(&bound),
+        Ok(bound) = started_receiver => started(&bound),
         ended = &mut running => return ended,
     }
     running.await
@@ -187,14 +187,14 @@ async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Send
             return Ok(());
         }
     };
-    if config.is_standalone(mode) && exposure::has_others_elsewhere(&node.admin().nodes()) {
+    if config.is_standalone(mode) && exposure::has_remote_peers(&node.admin().nodes()) {
         let _ = timeout(CLOSE_TIMEOUT, node.close()).await;
-        return Err(config.cut_off(&ports.bound).into());
+        return Err(config.missing_peer_advertise(&ports.bound).into());
     }
     process.attach(&node);
     tokio::select! {
         // Without a majority, the node does not become ready.
-        _ = timeout(READY_TIMEOUT, ready(&node, process.logins.as_deref())) => {}
+        _ = timeout(READY_TIMEOUT, wait_until_ready(&node, process.logins.as_deref())) => {}
         cause = node.failed() => return Err(storage_failed(cause)),
         (signal, _) = signals.next() => {
             tracing::info!(signal, "shutdown requested before requests were served");
@@ -251,7 +251,7 @@ impl Ports {
         let (peer_listener, peer) = bind("peer_listen", config.peer_listen(mode)).await?;
         let bound = Bound { peer, client, admin };
         let advertised = config.advertised(&bound, mode)?;
-        exposure::warn_of(config.auth, config.peer_tls, &bound);
+        exposure::warn_of_open_ports(config.auth, config.peer_tls, &bound);
         Ok(Self {
             client: socket,
             admin: admin_listener,
@@ -268,7 +268,7 @@ impl<'a> Process<'a> {
         if let Some((key, reason)) = config.missing_file() {
             return Err(RunError::MissingFile(key, reason));
         }
-        Ok(Self {
+        let process = Self {
             config,
             mode,
             max_connections: open_files::max_connections(open_files::raise_limit(), config.max_connections),
@@ -279,8 +279,12 @@ impl<'a> Process<'a> {
             poster: Arc::new(poster(config, mode)?),
             object_storage: ObjectStorage::new(config).map_err(RunError::Bucket)?,
             readiness: Readiness::default(),
-            data_dir: take_data_dir(config)?.inspect(|dir| drop(tokio::spawn(dir.keep_locked()))),
-        })
+            data_dir: take_data_dir(config)?,
+        };
+        if let Some(dir) = &process.data_dir {
+            tokio::spawn(dir.keep_locked());
+        }
+        Ok(process)
     }
 
     fn observer(&self, port: &'static str, quiet_paths: &'static [&'static str]) -> Observer {
@@ -411,7 +415,8 @@ impl<'a> Process<'a> {
         let front_end = |settings| self.front_end(node, settings, logins.clone(), shutdown.clone());
         self.readiness.serve_streams(front_end(config.admin_http(client_url)));
         let mut front_end = front_end(config.http()).with_reads(config.response_limit(), config.compat);
-        if client.ip().is_loopback() && admin.ip().is_loopback() && config.http().base_url().is_none() {
+        let is_local = client.ip().is_loopback() && admin.ip().is_loopback();
+        if is_local && config.http().base_url().is_none() {
             front_end = front_end.with_console_url(format!("{}://{admin}/", config.scheme()));
         }
         let limits = ConnectionLimits {
@@ -441,7 +446,7 @@ impl<'a> Process<'a> {
             (signal, _) = signals.next() => signal,
             cause = node.failed() => return Err(storage_failed(cause)),
             ended = &mut clients.server => {
-                served(ended)?;
+                server_result(ended)?;
                 return Err(RunError::Serve("it stopped unexpectedly".to_owned()));
             }
         };
@@ -450,16 +455,20 @@ impl<'a> Process<'a> {
         signals.end_at_once_on_the_next();
         clients.drain.run().await;
         clients.trigger.fire();
-        let bound = self.config.drain_timeout + CLOSE_TIMEOUT;
-        let end = async {
+        let time_limit = self.config.drain_timeout + CLOSE_TIMEOUT;
+        let shutdown = async {
             tokio::select! {
-                ended = clients.server => served(ended)?,
+                ended = clients.server => server_result(ended)?,
                 cause = node.failed() => return Err(storage_failed(cause)),
             }
-            self.data_dir.iter().for_each(DataDir::verify);
+            if let Some(dir) = &self.data_dir {
+                dir.verify();
+            }
             node.close().await.map_err(|cause| RunError::Close(cause.to_string()))
         };
-        timeout(bound, end).await.map_err(|_| RunError::TooSlow(bound))??;
+        timeout(time_limit, shutdown)
+            .await
+            .map_err(|_| RunError::TooSlow(time_limit))??;
         tracing::info!("ended");
         Ok(())
     }
@@ -497,10 +506,10 @@ fn take_data_dir(config: &Config) -> Result<Option<DataDir>, DataDirError> {
 }
 
 /// Waits until the node can respond to requests.
-async fn ready(node: &Node, logins: Option<&Logins>) {
+async fn wait_until_ready(node: &Node, logins: Option<&Logins>) {
     let admin = node.admin();
     while admin.is_ready().is_err() {
-        sleep(READY_PAUSE).await;
+        sleep(READY_POLL_INTERVAL).await;
     }
     if let Some(logins) = logins {
         logins.first_jwks_attempt().await;
@@ -530,7 +539,7 @@ async fn bind(key: &'static str, address: SocketAddr) -> Result<(TcpListener, So
 }
 
 fn node_options(config: &Config, mode: Mode, peer_listener: PeerListener, advertised: Advertised) -> NodeOptions {
-    let join = config.joins(&advertised.peer).to_vec();
+    let join = config.join_addresses(&advertised.peer).to_vec();
     NodeOptions {
         storage: match config.storage {
             Storage::Memory => StorageKind::Memory,
@@ -575,7 +584,7 @@ fn storage_failed(cause: String) -> RunError {
     RunError::Storage(cause)
 }
 
-fn served(ended: Result<io::Result<()>, JoinError>) -> Result<(), RunError> {
+fn server_result(ended: Result<io::Result<()>, JoinError>) -> Result<(), RunError> {
     match ended {
         Ok(Ok(())) => Ok(()),
         Ok(Err(cause)) => Err(RunError::Serve(cause.to_string())),

@@ -55,10 +55,10 @@ impl SecretFiles {
     /// # Errors
     /// When one cannot be read.
     pub(crate) fn read(&self) -> Result<Contents, LoginsError> {
-        let one = |key, path: &Option<PathBuf>| path.as_deref().map(|path| read(key, path)).transpose();
+        let read_optional = |key, path: &Option<PathBuf>| path.as_deref().map(|path| read(key, path)).transpose();
         Ok(Contents {
-            operator: one("auth_token_file", &self.operator)?,
-            jwt: one("auth_jwt_secret_file", &self.jwt)?,
+            operator: read_optional("auth_token_file", &self.operator)?,
+            jwt: read_optional("auth_jwt_secret_file", &self.jwt)?,
         })
     }
 
@@ -117,18 +117,17 @@ fn jwt_keys(bytes: &[u8]) -> Result<Keys, KeyError> {
     let text = decode_text(bytes);
     let secret = text.as_ref().map_or(bytes, |text| text.as_bytes().trim_ascii());
     let line = bytes.strip_suffix(b"\n").unwrap_or(bytes);
-    let others = BTreeSet::from([
+    let variants = BTreeSet::from([
         bytes,
         line,
         line.strip_suffix(b"\r").unwrap_or(line),
         bytes.trim_ascii(),
     ]);
     let mut keys = Keys::from_secret(secret)?;
-    for other in others
-        .into_iter()
-        .filter(|other| *other != secret && other.len() >= MIN_SECRET_BYTES)
-    {
-        keys = keys.and(Keys::from_secret(other)?);
+    for variant in variants {
+        if variant != secret && variant.len() >= MIN_SECRET_BYTES {
+            keys = keys.and(Keys::from_secret(variant)?);
+        }
     }
     Ok(keys)
 }

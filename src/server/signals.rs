@@ -53,8 +53,10 @@ impl Signals {
     pub async fn next(&mut self) -> (&'static str, Option<i32>) {
         let parent = async {
             match &mut self.parent {
-                // This also ends if the reading thread is gone, as nothing would report the parent's end then.
-                Some(parent) => drop(parent.await),
+                Some(parent) => {
+                    // This also ends if the reading thread is gone, as nothing would report the parent's end then.
+                    let _ = parent.await;
+                }
                 None => future::pending().await,
             }
         };
@@ -64,7 +66,7 @@ impl Signals {
                 None => future::pending().await,
             }
         };
-        let next = tokio::select! {
+        let (name, number) = tokio::select! {
             _ = self.terminate.recv() => ("SIGTERM", Some(SignalKind::terminate().as_raw_value())),
             _ = self.interrupt.recv() => ("SIGINT", Some(SignalKind::interrupt().as_raw_value())),
             _ = hangup => ("SIGHUP", Some(SignalKind::hangup().as_raw_value())),
@@ -72,10 +74,10 @@ impl Signals {
         };
         // Later SIGHUPs are ignored: the handler stays installed, but nothing listens to it.
         self.hangup = None;
-        if next.1.is_none() {
+        if number.is_none() {
             self.parent = None;
         }
-        next
+        (name, number)
     }
 
     /// From now on, the next signal ends the process at once, with the exit code that a shell reports for an unhandled
@@ -95,8 +97,8 @@ impl Signals {
     }
 }
 
-/// Whether the process was started with SIGHUP ignored; `None` if the system does not tell. In that case no handler is
-/// installed either, as it would undo `nohup`.
+/// Whether the process was started with SIGHUP ignored; `None` if the system does not report that. In that case no
+/// handler is installed either, as it would undo `nohup`.
 fn hangup_is_ignored() -> Option<bool> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;

@@ -118,12 +118,12 @@ impl Metrics {
         self.render_recorded() + &process_metrics::render()
     }
 
-    /// The same without those of the process.
+    /// The recorder's metrics in Prometheus' text format, without the standard process metrics.
     pub(crate) fn render_recorded(&self) -> String {
         self.recorder.render()
     }
 
-    /// Drains the histograms' buffers, which otherwise grow until the next scrape, and there may be none.
+    /// Drains the histograms' buffers, which otherwise grow until the next scrape. There may be no scraper.
     pub(crate) fn upkeep(&self) {
         self.recorder.run_upkeep();
     }
@@ -134,7 +134,7 @@ mod tests {
     use super::wants_colour;
 
     #[test]
-    fn colour_is_left_out_for_who_does_not_want_it() {
+    fn no_color_disables_colour() {
         assert!(wants_colour(None) && wants_colour(Some("".into())));
         assert!(!wants_colour(Some("1".into())));
     }

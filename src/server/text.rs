@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stands_around_a_value_is_none_of_it() {
+    fn value_strips_white_space_quotes_and_comments() {
         for written in [
             "/data",
             " /data\r\n",
@@ -120,14 +120,14 @@ mod tests {
     }
 
     #[test]
-    fn control_characters_are_shown() {
+    fn shown_escapes_control_characters() {
         assert_eq!(shown("redb\r\n\u{1b}[2J ä"), "redb\\r\\n\\u{1b}[2J ä");
         assert_eq!(shown_lines("a\r\nb"), "a\\r\nb");
         assert!(matches!(shown("plain ä"), Cow::Borrowed("plain ä")));
     }
 
     #[test]
-    fn a_text_begins_with_its_encoding() {
+    fn mark_bytes_detects_encoding() {
         let cases: [(&[u8], Result<usize, &str>); 10] = [
             (b"", Ok(0)),
             (b"1", Ok(0)),

@@ -18,13 +18,13 @@ use super::changes::receive;
 use super::problem::Problem;
 use super::streams;
 
-/// The target of those lines.
+/// The log target of audit lines.
 pub(crate) const TARGET: &str = "weir::audit";
 
 /// Fields that would let a reader of the log act as somebody else.
 const SECRETS: [&str; 2] = ["hash", "token"];
 
-/// It is written when it is dropped, as a change may take effect although its client has gone.
+/// An audit line. It is logged on drop, as a change may take effect although its client has disconnected.
 struct Line {
     login: String,
     method: String,
@@ -42,7 +42,7 @@ impl Drop for Line {
             arguments,
             status,
         } = self;
-        // Only a success shows that a long name in the path was that of a token, and not a token itself.
+        // Only a success shows that a long name in the path was a token's name, and not the token itself.
         let path = match status {
             Some(200) => Cow::Borrowed(path.as_str()),
             _ => redact_path(path),
@@ -52,18 +52,18 @@ impl Drop for Line {
     }
 }
 
-/// The ids of the last erasures that were asked for. A request with an id begins that erasure or polls it.
+/// The ids of recently requested erasures. A request with an id either begins that erasure or polls it.
 #[derive(Clone, Default)]
 pub(super) struct Erasures(Arc<Mutex<VecDeque<u64>>>);
 
 impl Erasures {
-    const KEPT: usize = 16;
+    const MAX_IDS: usize = 16;
 
-    fn note(&self, id: u64) {
+    fn remember(&self, id: u64) {
         let mut ids = self.0.lock();
         if !ids.contains(&id) {
             ids.push_front(id);
-            ids.truncate(Self::KEPT);
+            ids.truncate(Self::MAX_IDS);
         }
     }
 }
@@ -81,41 +81,48 @@ pub(super) async fn record(
     }
     let (parts, mut body) = request.into_parts();
     let mut arguments = serde_json::Map::new();
-    // That route takes a part of a backup.
+    // The body of that route is backup data, not JSON arguments.
     if !path.ends_with("/tier/blocks") {
         let received = receive(body).await?;
         arguments = serde_json::from_slice(&received).unwrap_or_default();
         body = Body::from(received);
     }
-    let erasure = arguments
-        .get("id")
-        .and_then(Value::as_u64)
-        .filter(|_| path == "/v1/cluster/erase");
+    let erasure = if path == "/v1/cluster/erase" {
+        arguments.get("id").and_then(Value::as_u64)
+    } else {
+        None
+    };
     let is_poll = erasure.is_some_and(|id| erasures.0.lock().contains(&id));
     let changes_nothing = is_poll || arguments.get("dry_run") == Some(&Value::Bool(true));
     arguments.retain(|name, _| !SECRETS.contains(&name.as_str()));
     // The operator's token has no form by which the log could recognize it.
     if let Some(token) = bearer_token(&parts.headers) {
-        let own = arguments.values_mut().filter(|value| value.as_str() == Some(token));
-        own.for_each(|value| *value = HIDDEN.into());
+        for value in arguments.values_mut() {
+            if value.as_str() == Some(token) {
+                *value = HIDDEN.into();
+            }
+        }
     }
-    let mut line = (!changes_nothing).then(|| Line {
-        login: parts
-            .extensions
-            .get::<Login>()
-            .and_then(Login::name)
-            .unwrap_or("anonymous")
-            .to_owned(),
-        method: parts.method.to_string(),
-        path,
-        arguments: Value::Object(arguments).to_string(),
-        status: None,
-    });
+    let mut line = if changes_nothing {
+        None
+    } else {
+        let login = parts.extensions.get::<Login>().and_then(Login::name);
+        Some(Line {
+            login: login.unwrap_or("anonymous").to_owned(),
+            method: parts.method.to_string(),
+            path,
+            arguments: Value::Object(arguments).to_string(),
+            status: None,
+        })
+    };
     let response = next.run(Request::from_parts(parts, body)).await;
-    if let Some(id) = erasure.filter(|_| response.status().is_success()) {
-        erasures.note(id);
+    if let Some(id) = erasure
+        && response.status().is_success()
+    {
+        erasures.remember(id);
     }
-    line.iter_mut()
-        .for_each(|line| line.status = Some(response.status().as_u16()));
+    if let Some(line) = &mut line {
+        line.status = Some(response.status().as_u16());
+    }
     Ok(response)
 }

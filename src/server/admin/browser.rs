@@ -18,12 +18,12 @@ use axum::response::{IntoResponse as _, Response};
 use super::problem::{Code, Problem};
 use crate::config::{Config, Switch};
 
-const SITE: &str = "sec-fetch-site";
+const SEC_FETCH_SITE: &str = "sec-fetch-site";
 
 /// Pages that other sites may link to.
 const LINKABLE: [&str; 5] = ["/", "/livez", "/readyz", "/metrics", "/openapi.json"];
 
-/// Paths under any host name. Uptime monitors imitate browsers, and learn nothing here.
+/// Paths that are allowed under any host name. Uptime monitors imitate browsers, and learn nothing here.
 const PROBES: [&str; 2] = ["/livez", "/readyz"];
 
 /// The content security policy of everything but the console: no scripts, and an opaque origin.
@@ -40,16 +40,16 @@ const ISOLATION: [(&str, &str); 4] = [
 #[derive(Clone)]
 pub(crate) enum Hosts {
     Any,
-    /// These, IP addresses and `localhost`.
+    /// These names, IP addresses and `localhost`.
     Only(Arc<[String]>),
 }
 
 impl Hosts {
     pub(crate) fn new(config: &Config, advertised: &str) -> Self {
-        let named = config.admin_hosts.iter().map(String::as_str).chain([advertised]);
+        let configured = config.admin_hosts.iter().map(String::as_str).chain([advertised]);
         match config.auth {
             Switch::On => Self::Any,
-            Switch::Off => Self::Only(named.filter_map(host_of).collect()),
+            Switch::Off => Self::Only(configured.filter_map(host_of).collect()),
         }
     }
 
@@ -62,14 +62,8 @@ impl Hosts {
 }
 
 fn host_of(authority: &str) -> Option<String> {
-    Some(
-        authority
-            .parse::<Authority>()
-            .ok()?
-            .host()
-            .trim_end_matches('.')
-            .to_ascii_lowercase(),
-    )
+    let authority = authority.parse::<Authority>().ok()?;
+    Some(authority.host().trim_end_matches('.').to_ascii_lowercase())
 }
 
 /// Refuses what other sites send, and isolates every response from them.
@@ -105,7 +99,7 @@ fn check(hosts: &Hosts, request: &Request) -> Result<(), Problem> {
 }
 
 fn is_same_origin(headers: &HeaderMap, authority: &str) -> bool {
-    match (headers.get(SITE), headers.get(ORIGIN)) {
+    match (headers.get(SEC_FETCH_SITE), headers.get(ORIGIN)) {
         // `same-site` includes the client port, which serves whatever was appended to a stream.
         (Some(site), _) => site == "same-origin" || site == "none",
         (None, Some(origin)) => {
@@ -129,8 +123,8 @@ fn follows_link(request: &Request) -> bool {
 /// too, with `Sec-Fetch-Mode`, which a page cannot set and a browser only sends with `Sec-Fetch-Site`.
 fn is_browser(headers: &HeaderMap) -> bool {
     let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
-    headers.contains_key(SITE)
-        || headers.contains_key(ORIGIN)
-        || (headers.contains_key(ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode"))
-        || agent.is_some_and(|agent| agent.contains("Gecko"))
+    let has_browser_agent = agent.is_some_and(|agent| agent.contains("Gecko"));
+    let has_browser_language = headers.contains_key(ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode");
+    let has_origin_header = headers.contains_key(SEC_FETCH_SITE) || headers.contains_key(ORIGIN);
+    has_origin_header || has_browser_language || has_browser_agent
 }

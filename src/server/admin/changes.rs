@@ -114,9 +114,9 @@ async fn move_replica(
 async fn replica_on(admin: &weir_cluster::Admin, group: u64, node: u64) -> Result<u64, Problem> {
     let unknown = |text: String| Problem::new(Code::Unknown, text);
     let groups = admin.groups().await;
-    let known = groups.iter().find(|known| known.id == group);
-    let known = known.ok_or_else(|| unknown(format!("there is no group {group}")))?;
-    let replica = known.replicas.iter().find(|replica| replica.node == node);
+    let status = groups.iter().find(|status| status.id == group);
+    let status = status.ok_or_else(|| unknown(format!("there is no group {group}")))?;
+    let replica = status.replicas.iter().find(|replica| replica.node == node);
     let replica = replica.ok_or_else(|| unknown(format!("group {group} has no replica on node {node}")))?;
     Ok(replica.id)
 }
@@ -135,13 +135,11 @@ async fn upgrade(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> 
 
 async fn scrub(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
     let NoArguments {} = parse(&headers, body).await?;
-    Ok(response(
-        StatusCode::ACCEPTED,
-        &json!({ "nodes": node(&admin)?.start_scrub().await }),
-    ))
+    let nodes = node(&admin)?.start_scrub().await;
+    Ok(response(StatusCode::ACCEPTED, &json!({ "nodes": nodes })))
 }
 
-/// An erasure that has begun, or none for a new one.
+/// The id of an erasure that has begun, or none to begin a new one.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Erase {
@@ -150,7 +148,8 @@ struct Erase {
 
 async fn erase(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
     let Erase { id } = parse(&headers, body).await?;
-    Ok(response(StatusCode::ACCEPTED, &json!(node(&admin)?.erase(id).await?)))
+    let erasure = node(&admin)?.erase(id).await?;
+    Ok(response(StatusCode::ACCEPTED, &json!(erasure)))
 }
 
 async fn split(
@@ -262,7 +261,7 @@ pub(super) async fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: Body) 
     serde_json::from_slice(text).map_err(|error| Problem::new(Code::InvalidRequest, error.to_string()))
 }
 
-/// The whole body, within the limits of time and size.
+/// Reads the complete body, within the limits of time and size.
 pub(super) async fn receive(body: Body) -> Result<axum::body::Bytes, Problem> {
     let invalid = |text: String| Problem::new(Code::InvalidRequest, text);
     let received = timeout(BODY_TIMEOUT, axum::body::to_bytes(body, MAX_BODY_BYTES)).await;

@@ -26,7 +26,7 @@ async fn file(uri: Uri, request: HeaderMap) -> Result<Response, Problem> {
     let asset = Asset::at(uri.path()).ok_or_else(|| Problem::new(Code::UnknownPath, "the console is at /"))?;
     let etag = asset.etag();
     // A proxy that compresses the file makes the tag weak.
-    let mut known = request
+    let mut cached_tags = request
         .get_all(IF_NONE_MATCH)
         .iter()
         .filter_map(|tags| tags.to_str().ok());
@@ -36,7 +36,7 @@ async fn file(uri: Uri, request: HeaderMap) -> Result<Response, Problem> {
         (CACHE_CONTROL, "no-cache"),
         (CONTENT_SECURITY_POLICY, POLICY),
     ];
-    Ok(if known.any(|tags| tags == "*" || tags.contains(&etag)) {
+    Ok(if cached_tags.any(|tags| tags == "*" || tags.contains(&etag)) {
         (StatusCode::NOT_MODIFIED, headers).into_response()
     } else {
         (headers, [(CONTENT_TYPE, asset.content_type)], asset.bytes).into_response()

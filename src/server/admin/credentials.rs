@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_follow_the_gauges() {
+    fn warnings_follow_gauges() {
         let metrics = "weir_tls_files_refused{purpose=\"clients\"} 0\n\
                        weir_tls_files_refused{purpose=\"nodes\"} 1\n\
                        weir_auth_source_refused{source=\"jwks\"} 1\n";

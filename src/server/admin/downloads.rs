@@ -43,13 +43,14 @@ const HEADERS: [(axum::http::HeaderName, &str); 2] =
 
 pub(super) fn routes() -> Router<Admin> {
     Router::new()
-        .route("/v1/cluster/groups/{group}/backup", get(whole).post(begin))
+        .route("/v1/cluster/groups/{group}/backup", get(full_file).post(begin))
         .route("/v1/cluster/backup/downloads/{id}", get(piece).delete(end))
 }
 
-async fn whole(State(admin): State<Admin>, Path(group): Path<String>) -> Result<Response, Problem> {
+async fn full_file(State(admin): State<Admin>, Path(group): Path<String>) -> Result<Response, Problem> {
     let group = number("group", &group)?;
-    Ok((HEADERS, Body::from_stream(node(&admin)?.backup(group).await?)).into_response())
+    let file = node(&admin)?.backup(group).await?;
+    Ok((HEADERS, Body::from_stream(file)).into_response())
 }
 
 async fn begin(
@@ -60,7 +61,8 @@ async fn begin(
 ) -> Result<Response, Problem> {
     let NoArguments {} = parse(&headers, body).await?;
     let group = number("group", &group)?;
-    let id = admin.downloads.begin(group, node(&admin)?.backup(group).await?);
+    let file = node(&admin)?.backup(group).await?;
+    let id = admin.downloads.begin(group, file);
     Ok(response(StatusCode::OK, &json!({ "download": id })))
 }
 
@@ -92,7 +94,7 @@ struct Download {
 
 struct Reader {
     group: u64,
-    /// After the file's end, all are empty.
+    /// After the end of the file, all pieces are empty.
     pieces: mpsc::Receiver<io::Result<Bytes>>,
     /// The piece that was sent last, and its offset.
     piece: Bytes,
@@ -110,23 +112,23 @@ impl Downloads {
             start: 0,
         };
         let mut all = self.0.lock();
-        let idlest = all
-            .iter()
-            .min_by_key(|(_, download)| download.used_at)
-            .map(|(id, _)| id.clone());
-        if let Some(idlest) = idlest.filter(|_| all.len() >= MAX_DOWNLOADS) {
-            all.remove(&idlest);
+        if all.len() >= MAX_DOWNLOADS {
+            let idlest = all.iter().min_by_key(|(_, download)| download.used_at);
+            let idlest_id = idlest.map(|(id, _)| id.clone());
+            if let Some(idlest_id) = idlest_id {
+                all.remove(&idlest_id);
+            }
         }
         let used_at = Instant::now();
         let reader = Arc::new(reader.into());
         all.insert(id.clone(), Download { used_at, reader });
         let downloads = self.clone();
-        let own_id = id.clone();
+        let download_id = id.clone();
         tokio::spawn(async move {
             tokio::select! {
                 () = cut_into_pieces(file, &sender) => {}
                 () = sender.closed() => {}
-                () = downloads.expire(&own_id) => {}
+                () = downloads.expire(&download_id) => {}
             }
         });
         id
@@ -160,23 +162,30 @@ impl Downloads {
         }
         if offset == end {
             let next = reader.pieces.recv().await.ok_or_else(unknown)?;
-            reader.piece = next.map_err(|error| {
-                self.end(id);
-                let is_of_bucket = error.get_ref().is_some_and(|cause| cause.is::<BucketError>());
-                let cause = if is_of_bucket {
-                    "the node cannot read the cold tier's bucket: "
-                } else {
-                    ""
-                };
-                Problem::new(
-                    Code::Unavailable,
-                    format!("group {} cannot be backed up: {cause}{error}", reader.group),
-                )
-            })?;
+            reader.piece = match next {
+                Ok(piece) => piece,
+                Err(error) => {
+                    self.end(id);
+                    return Err(backup_failed(reader.group, &error));
+                }
+            };
             reader.start = end;
         }
         Ok(reader.piece.slice((offset - reader.start) as usize..))
     }
+}
+
+fn backup_failed(group: u64, error: &io::Error) -> Problem {
+    let is_bucket_error = error.get_ref().is_some_and(|cause| cause.is::<BucketError>());
+    let cause = if is_bucket_error {
+        "the node cannot read the cold tier's bucket: "
+    } else {
+        ""
+    };
+    Problem::new(
+        Code::Unavailable,
+        format!("group {group} cannot be backed up: {cause}{error}"),
+    )
 }
 
 /// Prepares each piece while the previous one is sent, until the download ends.
@@ -208,7 +217,7 @@ mod tests {
 
     use super::*;
 
-    /// A file of this many pieces. The second value has a further owner while the file is open.
+    /// A file of this many pieces. The returned `Arc` has a second reference while the file is open.
     fn file(pieces: u8) -> (impl Stream<Item = io::Result<Bytes>> + Send + 'static, Arc<()>) {
         let open = Arc::new(());
         let held = Arc::clone(&open);
@@ -224,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_download_continues_within_its_last_piece_after_long_pauses() {
+    async fn download_resumes_in_last_piece_after_long_pause() {
         let downloads = Downloads::default();
         let size = PIECE_BYTES as u64;
         let id = downloads.begin(1, file(2).0);
@@ -247,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_download_is_released_when_it_is_ended_displaced_or_idle() {
+    async fn download_is_released_when_ended_evicted_or_idle() {
         let downloads = Downloads::default();
         let mut begun = Vec::new();
         for _ in 0..=MAX_DOWNLOADS {

@@ -1,4 +1,4 @@
-//! The last hour of the whole cluster's load, for the console's charts. Each node samples its own metrics.
+//! The last hour of the cluster's total load, for the console's charts. Each node samples its own metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use super::{Admin, credentials};
 use crate::telemetry::Metrics;
 
 const INTERVAL_MS: u64 = 10_000;
-const KEPT: usize = 360;
+const MAX_SAMPLES: usize = 360;
 
-/// How long after its time every node has taken a sample.
+/// Every node has taken a sample at most this long after the sample's nominal time.
 const SETTLED_MS: u64 = 1000;
 
 pub(super) fn routes() -> Router<Admin> {
@@ -32,15 +32,15 @@ pub(super) fn routes() -> Router<Admin> {
 struct Sample {
     /// Successful appends, failed ones, catch-up reads and live reads.
     requests: [u64; 4],
-    /// By upper bound in microseconds, how many took at most that long.
+    /// Cumulative histograms: for each upper bound in microseconds, how many requests took at most that long.
     append_times: BTreeMap<u64, u64>,
     read_times: BTreeMap<u64, u64>,
-    /// Of the stores and of the journal.
+    /// Disk space of the stores and of the journal.
     bytes: [u64; 2],
 }
 
 impl Sample {
-    /// From Prometheus' text format.
+    /// Parses Prometheus' text format.
     fn parse(text: &str) -> Self {
         let mut sample = Self::default();
         for (series, value) in text.lines().filter_map(|line| line.rsplit_once(' ')) {
@@ -59,28 +59,31 @@ impl Sample {
             } else if series.starts_with("weir_http_request_duration_seconds_bucket{")
                 && let Some(seconds) = label("le=\"").and_then(|bound| bound.parse::<f64>().ok())
             {
-                match operation {
-                    "append" => drop(sample.append_times.insert((seconds * 1e6) as u64, count)),
-                    "read" => drop(sample.read_times.insert((seconds * 1e6) as u64, count)),
-                    _ => {}
-                }
+                let times = match operation {
+                    "append" => &mut sample.append_times,
+                    "read" => &mut sample.read_times,
+                    _ => continue,
+                };
+                times.insert((seconds * 1e6) as u64, count);
             }
         }
         sample
     }
 
+    /// Applies `operator` to each count and the corresponding count of `other`.
     fn combine(mut self, other: &Self, operator: fn(u64, u64) -> u64) -> Self {
         let counts = self.requests.iter_mut().chain(&mut self.bytes);
-        counts
-            .zip(other.requests.iter().chain(&other.bytes))
-            .for_each(|(own, other)| *own = operator(*own, *other));
-        for (own, other) in [
+        let other_counts = other.requests.iter().chain(&other.bytes);
+        for (count, other_count) in counts.zip(other_counts) {
+            *count = operator(*count, *other_count);
+        }
+        for (times, other_times) in [
             (&mut self.append_times, &other.append_times),
             (&mut self.read_times, &other.read_times),
         ] {
-            for (bound, count) in other {
-                let own = own.entry(*bound).or_default();
-                *own = operator(*own, *count);
+            for (bound, other_count) in other_times {
+                let count = times.entry(*bound).or_default();
+                *count = operator(*count, *other_count);
             }
         }
         self
@@ -105,20 +108,29 @@ impl Sample {
     }
 }
 
-/// In seconds, interpolated within its bucket as Prometheus does.
+/// A quantile in seconds, interpolated within its bucket as Prometheus does.
 fn quantile(times: &BTreeMap<u64, u64>, part: f64) -> Option<f64> {
-    let rank = *times.values().last().filter(|total| **total > 0)? as f64 * part;
-    let mut below = (0.0, 0.0);
+    let total = *times.values().last()?;
+    if total == 0 {
+        return None;
+    }
+    let rank = total as f64 * part;
+    let mut lower_seconds = 0.0;
+    let mut lower_count = 0.0;
     for (bound, count) in times {
+        // The last bucket, `+Inf`, has no upper bound to interpolate to.
+        if *bound == u64::MAX {
+            break;
+        }
         let seconds = *bound as f64 / 1e6;
         let count = *count as f64;
-        if count >= rank && *bound < u64::MAX {
-            return Some(below.0 + (seconds - below.0) * (rank - below.1) / (count - below.1));
-        } else if *bound < u64::MAX {
-            below = (seconds, count);
+        if count >= rank {
+            return Some(lower_seconds + (seconds - lower_seconds) * (rank - lower_count) / (count - lower_count));
         }
+        lower_seconds = seconds;
+        lower_count = count;
     }
-    Some(below.0)
+    Some(lower_seconds)
 }
 
 /// Takes a sample whenever the time of day is a multiple of the interval, so that those of all nodes line up. Also
@@ -126,7 +138,8 @@ fn quantile(times: &BTreeMap<u64, u64>, part: f64) -> Option<f64> {
 pub(crate) async fn sample((node, metrics): (weir_cluster::Admin, Metrics)) {
     let mut before = Sample::default();
     loop {
-        tokio::time::sleep(Duration::from_millis(INTERVAL_MS - node.time_of_day_ms() % INTERVAL_MS)).await;
+        let wait_ms = INTERVAL_MS - node.time_of_day_ms() % INTERVAL_MS;
+        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
         let recorded = metrics.render_recorded();
         credentials::publish_warnings(&node, &recorded);
         let totals = Sample::parse(&recorded);
@@ -137,7 +150,7 @@ pub(crate) async fn sample((node, metrics): (weir_cluster::Admin, Metrics)) {
             report.journal.disk_bytes,
         ];
         let at = (node.time_of_day_ms() + INTERVAL_MS / 2) / INTERVAL_MS * INTERVAL_MS;
-        node.record_sample(at, serde_json::to_vec(&sample).unwrap_or_default().into(), KEPT);
+        node.record_sample(at, serde_json::to_vec(&sample).unwrap_or_default().into(), MAX_SAMPLES);
         before = totals;
         // A timer may fire just before the time of day has reached the multiple.
         tokio::time::sleep(Duration::from_millis(SETTLED_MS)).await;
@@ -155,13 +168,15 @@ async fn history(State(admin): State<Admin>, uri: Uri) -> Result<Response, Probl
     let node = node(&admin)?;
     let mut sums = BTreeMap::<u64, (Sample, usize)>::new();
     let settled = node.time_of_day_ms().saturating_sub(SETTLED_MS);
-    let found = node.samples(after.saturating_mul(1000)).await;
-    for (at, value) in found.values().flatten().flatten().filter(|(at, _)| *at <= settled) {
+    let samples_by_node = node.samples(after.saturating_mul(1000)).await;
+    let samples = samples_by_node.values().flatten().flatten();
+    for (at, value) in samples.filter(|(at, _)| *at <= settled) {
         let (sum, nodes) = sums.entry(*at).or_default();
-        *sum = std::mem::take(sum).combine(&serde_json::from_slice(value).unwrap_or_default(), u64::saturating_add);
+        let sample: Sample = serde_json::from_slice(value).unwrap_or_default();
+        *sum = std::mem::take(sum).combine(&sample, u64::saturating_add);
         *nodes += 1;
     }
-    let missing = found
+    let missing = samples_by_node
         .iter()
         .filter_map(|(node, samples)| samples.is_none().then_some(node));
     let document = json!({
@@ -177,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sample_has_what_happened_since_the_one_before() {
+    fn sample_covers_interval_since_previous() {
         let totals = |fast: u64, slow: u64| {
             let all = fast + slow;
             Sample::parse(&format!(

@@ -14,7 +14,7 @@ use super::changes::{NoArguments, parse};
 use super::cluster::{node, response};
 use super::problem::Problem;
 
-/// The route for replacing it.
+/// The route that rotates the key.
 pub(super) fn routes() -> Router<Admin> {
     Router::new().route("/v1/subscriptions/rotate-key", post(rotate))
 }

@@ -15,7 +15,7 @@ use super::{console, streams};
 use crate::logins::Logins;
 
 /// Paths without authentication: probes and API browsers cannot always send a token, and these reveal nothing.
-const OPEN: [&str; 3] = ["/livez", "/readyz", "/openapi.json"];
+const PUBLIC_PATHS: [&str; 3] = ["/livez", "/readyz", "/openapi.json"];
 
 /// Open to every valid token, so that scrapers do not need the administer permission.
 const METRICS: &str = "/metrics";
@@ -36,7 +36,7 @@ pub(super) async fn check(
     let (mut parts, body) = request.into_parts();
     let administers = match logins {
         None => true,
-        Some(_) if OPEN.contains(&parts.uri.path()) || console::serves(parts.uri.path()) => false,
+        Some(_) if PUBLIC_PATHS.contains(&parts.uri.path()) || console::serves(parts.uri.path()) => false,
         Some(logins) => {
             let login = authorize(&logins, &parts).await?;
             let administers = login.grants.allow_administration();
@@ -75,10 +75,13 @@ async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
     }
     // Metrics need no lease: they matter most while a node is cut off. The front end checks the lease itself.
     let is_own_usage = path == streams::USAGE && !login.grants.allow_administration();
-    if path == METRICS || path == WHOAMI || streams::serves(path) || is_own_usage {
+    let is_client_api = streams::serves(path) || is_own_usage;
+    if path == METRICS || path == WHOAMI || is_client_api {
         return Ok(login);
     }
-    if let Some(lease) = logins.token_lease().filter(|_| login.grants.allow_administration()) {
+    if let Some(lease) = logins.token_lease()
+        && login.grants.allow_administration()
+    {
         let covered = lease.covers(&login).await;
         covered.map_err(|fault| Problem::new(Code::Unavailable, format!("{fault}; use the operator's token")))?;
         login = authenticate()?;

@@ -31,7 +31,9 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
         let mut repairs = node.repair_report();
         if administrator.is_none() {
             // Any token may read the metrics, but not other tenants' stream names.
-            repairs.problems.iter_mut().for_each(|problem| problem.stream = None);
+            for problem in &mut repairs.problems {
+                problem.stream = None;
+            }
         }
         lines.repairs(&repairs);
         let state = node.states().borrow().clone();
@@ -50,22 +52,22 @@ impl Lines {
         let _ = writeln!(self.0, "{text}");
     }
 
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
+    fn header(&mut self, name: &str, kind: &str, help: &str) {
         self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}"));
     }
 
-    fn one(&mut self, name: &str, kind: &str, help: &str, value: impl Into<u64>) {
-        self.head(name, kind, help);
+    fn metric(&mut self, name: &str, kind: &str, help: &str, value: impl Into<u64>) {
+        self.header(name, kind, help);
         let value: u64 = value.into();
         self.line(format_args!("{name} {value}"));
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: impl Into<u64>) {
-        self.one(name, "gauge", help, value);
+        self.metric(name, "gauge", help, value);
     }
 
     fn counter(&mut self, name: &str, help: &str, value: u64) {
-        self.one(name, "counter", help, value);
+        self.metric(name, "counter", help, value);
     }
 
     fn repairs(&mut self, report: &RepairReport) {
@@ -81,7 +83,7 @@ impl Lines {
         self.counter("weir_erasure_rewritten_bytes_total", help, report.erasure_bytes);
         let help = "1 if this node has failed to erase deleted data within erase_within.";
         self.gauge("weir_erasure_overdue", help, report.is_erasure_overdue);
-        self.head(
+        self.header(
             "weir_replica_problem",
             "gauge",
             "1 for each replica that is damaged, out of space or far behind.",
@@ -144,7 +146,7 @@ impl Lines {
             self.gauge(name, &format!("{what}, of the groups that this node leads."), value);
         }
         let name = "weir_tier_requests_total";
-        self.head(name, "counter", "Requests to the bucket.");
+        self.header(name, "counter", "Requests to the bucket.");
         for (kind, count) in &tier.requests {
             self.line(format_args!("{name}{{kind=\"{kind}\"}} {count}"));
         }
@@ -166,10 +168,10 @@ impl Lines {
     }
 
     /// Writes a gauge for each replica that has a value.
-    fn per_group(&mut self, report: &Report, name: &str, help: &str, of: impl Fn(&ReplicaReport) -> Option<u64>) {
-        self.head(name, "gauge", help);
+    fn per_group(&mut self, report: &Report, name: &str, help: &str, value_of: impl Fn(&ReplicaReport) -> Option<u64>) {
+        self.header(name, "gauge", help);
         for replica in &report.replicas {
-            if let Some(value) = of(replica) {
+            if let Some(value) = value_of(replica) {
                 self.line(format_args!("{name}{{group=\"{}\"}} {value}", replica.group));
             }
         }
@@ -198,7 +200,7 @@ impl Lines {
             "disk space of the stores' free pages",
             report.stores.reusable_bytes,
         );
-        self.head("weir_cluster_nodes", "gauge", "nodes by state, as known to this node");
+        self.header("weir_cluster_nodes", "gauge", "nodes by state, as known to this node");
         for (state, count) in &report.nodes {
             self.line(format_args!("weir_cluster_nodes{{state=\"{state}\"}} {count}"));
         }
@@ -209,12 +211,12 @@ impl Lines {
             report.cluster_version,
         );
         let name = "weir_clock_offset_seconds";
-        self.head(name, "gauge", "how far this machine's clock is ahead of most nodes'");
+        self.header(name, "gauge", "how far this machine's clock is ahead of most nodes'");
         let sign = if report.clock_ahead_ms < 0 { "-" } else { "" };
         let offset = seconds(report.clock_ahead_ms.unsigned_abs().saturating_mul(1000));
         self.line(format_args!("{name} {sign}{offset}"));
         let name = "weir_subscriptions";
-        self.head(
+        self.header(
             name,
             "gauge",
             "subscriptions by condition, in the groups that this node leads",
@@ -256,7 +258,7 @@ impl Lines {
 
     fn journal(&mut self, stats: &JournalStats) {
         let name = "weir_journal_write_seconds";
-        self.head(name, "histogram", "time to write and sync one batch");
+        self.header(name, "histogram", "time to write and sync one batch");
         let mut count = 0;
         for (bound_us, times) in WRITE_TIME_BOUNDS_US.iter().zip(stats.write_times) {
             count += times;
@@ -299,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nodes_numbers_are_prometheus_text() {
+    fn report_renders_as_prometheus_text() {
         let replica = |group, leads| ReplicaReport {
             group,
             leads,
@@ -357,7 +359,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|own| own == line), "{line} in\n{text}");
         }
-        is_all_that_is_asked_for(&text);
+        assert_monitored_metrics_exist(&text);
         let reference = include_str!("../../docs/reference/metrics.md");
         for name in text
             .lines()
@@ -374,7 +376,7 @@ mod tests {
     }
 
     /// Checks that all metrics in alerts and dashboard exist. A rule on a missing metric would never fire.
-    fn is_all_that_is_asked_for(text: &str) {
+    fn assert_monitored_metrics_exist(text: &str) {
         // Metrics of the front end and of subscriptions, which have their own tests, and some that need a running node.
         let others = [
             "weir_http_requests_total",

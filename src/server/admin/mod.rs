@@ -91,10 +91,10 @@ impl Readiness {
         self.phase.store(phase as u8, Ordering::Release);
     }
 
-    /// Makes the node available. `named` is how many nodes its configuration lists for bootstrapping the cluster.
-    pub(crate) fn opened(&self, node: weir_cluster::Admin, named: usize) {
+    /// Makes the node available. `configured_nodes` is how many nodes its configuration lists for bootstrapping the cluster.
+    pub(crate) fn opened(&self, node: weir_cluster::Admin, configured_nodes: usize) {
         // Only called once.
-        let _ = self.node.set((node, named));
+        let _ = self.node.set((node, configured_nodes));
     }
 
     /// Makes the client API available.
@@ -104,7 +104,7 @@ impl Readiness {
 
     /// How many nodes the configuration lists.
     fn named(&self) -> usize {
-        self.node.get().map_or(0, |(_, named)| *named)
+        self.node.get().map_or(0, |(_, configured_nodes)| *configured_nodes)
     }
 
     /// The node, once it is open.
@@ -156,7 +156,7 @@ pub(crate) fn router(
         settings: settings.into(),
         downloads: downloads::Downloads::default(),
     };
-    let (tokens, paths) = match logins {
+    let (tokens, known_paths) = match logins {
         Some(_) => (
             tokens::routes(),
             "there are /livez, /readyz, /metrics, /v1/cluster, /v1/subscriptions and /v1/tokens",
@@ -190,7 +190,7 @@ pub(crate) fn router(
                 "use GET to read and POST to change; /openapi.json lists all routes",
             )
         })
-        .fallback(async move || Problem::new(Code::UnknownPath, paths))
+        .fallback(async move || Problem::new(Code::UnknownPath, known_paths))
         .route_layer(from_fn_with_state(audit::Erasures::default(), audit::record))
         .layer(from_fn_with_state(admin.clone(), streams::divert))
         .layer(from_fn_with_state(logins, login::check))

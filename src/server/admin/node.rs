@@ -1,4 +1,4 @@
-//! `/v1/node`: what this process is, for bug reports.
+//! `/v1/node`: the version, platform and settings of this process, for bug reports.
 
 use axum::Router;
 use axum::extract::State;

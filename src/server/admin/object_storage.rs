@@ -99,8 +99,10 @@ async fn prune(
 }
 
 fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
-    let parsed = Query::try_from_uri(uri).map_err(|error| Problem::new(Code::InvalidRequest, error.body_text()));
-    Ok(parsed?.0)
+    match Query::<T>::try_from_uri(uri) {
+        Ok(Query(parameters)) => Ok(parameters),
+        Err(error) => Err(Problem::new(Code::InvalidRequest, error.body_text())),
+    }
 }
 
 #[derive(Deserialize)]

@@ -111,7 +111,8 @@ async fn set(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Resu
     if let Some(parent) = parent_of_pattern(&prefix.value) {
         // Earlier releases took the star for a name, and their policies keep that meaning.
         let is_literal = |state: &PolicyState| state.policy.prefix == prefix.value && !state.each_child;
-        policy.each_child = !node(&admin)?.policies().await?.iter().any(is_literal);
+        let policies = node(&admin)?.policies().await?;
+        policy.each_child = !policies.iter().any(is_literal);
         if policy.each_child {
             literal = parse_prefix(parent)?;
         }
@@ -149,16 +150,17 @@ async fn delete(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> R
     // Earlier releases stored `/v1/stream/x` as `v1/stream/x`. Deleting that must not remove the policy of `x`.
     let literal = request.prefix.trim_matches('/');
     let policies = node(&admin)?.policies().await?;
-    let prefix = &if !literal.is_empty() && policies.iter().any(|state| state.policy.prefix == literal) {
+    let has_literal_policy = !literal.is_empty() && policies.iter().any(|state| state.policy.prefix == literal);
+    let prefix = if has_literal_policy {
         literal.to_owned()
     } else {
         explicit_prefix(&request.prefix)?.value
     };
     if request.dry_run {
-        return preview(&admin, prefix, None).await;
+        return preview(&admin, &prefix, None).await;
     }
-    node(&admin)?.delete_policy(prefix).await.map_err(Problem::of_policy)?;
-    Ok(response(StatusCode::OK, &json!({ "prefix": render_prefix(prefix) })))
+    node(&admin)?.delete_policy(&prefix).await.map_err(Problem::of_policy)?;
+    Ok(response(StatusCode::OK, &json!({ "prefix": render_prefix(&prefix) })))
 }
 
 async fn preview(admin: &Admin, prefix: &str, policy: Option<&PolicyState>) -> Result<Response, Problem> {

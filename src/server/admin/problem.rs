@@ -60,6 +60,7 @@ impl Code {
         Self::Unavailable,
     ];
 
+    /// The status, the last part of the type's URN, and the title.
     const fn row(self) -> (StatusCode, &'static str, &'static str) {
         match self {
             Self::LoginNeeded => (StatusCode::UNAUTHORIZED, "login-needed", "Authentication is required"),
@@ -116,9 +117,10 @@ pub(super) struct Problem {
 impl Problem {
     /// A problem with a human-readable explanation.
     pub(super) fn new(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
+        let (_, _, title) = code.row();
         Self {
             code,
-            title: code.row().2,
+            title,
             detail: detail.into(),
             reasons: Vec::new(),
             challenge: None,
@@ -130,8 +132,8 @@ impl Problem {
         Self::new(Code::Unavailable, "this node is recovering, or waiting for other nodes")
     }
 
-    /// The token does not exist. Clients know this under the type of unknown nodes. The detail leaves out the name,
-    /// which may be a token's value.
+    /// The token does not exist. Clients expect the same problem type as for an unknown node. The detail leaves out
+    /// the name, which may be a token's value.
     pub(super) fn unknown_token() -> Self {
         let detail = "give a name from /v1/tokens; the name of weir_NAME_SECRET is NAME";
         Self {
@@ -222,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reference_lists_exactly_these_kinds() {
+    fn reference_lists_exactly_these_codes() {
         let reference = include_str!("../../docs/reference/admin.md");
         let listed: Vec<&str> = reference
             .lines()

@@ -20,7 +20,7 @@ const INERT_TYPES: [&str; 5] = [
     "text/plain",
 ];
 
-/// An administrator gets more there than the client API tells.
+/// Administrators get the admin API's more detailed response on this path. Other logins get that of the client API.
 pub(super) const USAGE: &str = "/v1/usage";
 
 pub(super) fn serves(path: &str) -> bool {
@@ -39,7 +39,7 @@ pub(super) async fn divert(State(admin): State<Admin>, request: Request, next: N
     let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     // The console's policy trusts scripts of its own origin, so a stream must never pass for one.
-    if has_content && !headers.get(CONTENT_TYPE).is_none_or(is_inert) {
+    if has_content && headers.get(CONTENT_TYPE).is_some_and(|value| !is_inert(value)) {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     }
     Ok(response)

@@ -12,7 +12,7 @@ use super::Admin;
 use super::cluster::{node, response};
 use super::problem::{Code, Problem};
 
-/// The route for reading it.
+/// The route that lists subscriptions.
 pub(super) fn routes() -> Router<Admin> {
     Router::new().route("/v1/subscriptions", get(list))
 }

@@ -20,7 +20,7 @@ use super::changes::{NoArguments, parse};
 use super::cluster::{node, response};
 use super::problem::{Code, Problem};
 
-/// One fails if the voters change meanwhile.
+/// Attempts to confirm the state with a majority. An attempt fails if the voters change meanwhile.
 const CONFIRM_ATTEMPTS: u32 = 3;
 
 /// Routes for tokens.
@@ -127,9 +127,12 @@ async fn revoke(
 fn unhex(text: &str) -> Option<[u8; 32]> {
     let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|value| u8::try_from(value).ok());
     let digits: Vec<u8> = text.bytes().map(digit).collect::<Option<_>>()?;
+    if digits.len() != 64 {
+        return None;
+    }
     let bytes: Vec<u8> = digits
         .chunks(2)
         .filter_map(|pair| Some(pair.first()? << 4 | pair.get(1)?))
         .collect();
-    (digits.len() == 64).then(|| bytes.try_into().ok())?
+    bytes.try_into().ok()
 }

@@ -71,10 +71,11 @@ pub(super) fn parse_prefix(text: &str) -> Result<Input<String>, Problem> {
 
 /// For a prefix that covers no stream: fails if it looks like a mistake.
 pub(super) fn refuse_mistake(prefix: &Input<String>) -> Result<(), Problem> {
-    prefix.advice.as_ref().map_or(Ok(()), |advice| {
+    if let Some(advice) = &prefix.advice {
         let text = format!("the prefix '{}' covers no stream; {advice}", prefix.value);
-        Err(Problem::new(Code::InvalidRequest, text))
-    })
+        return Err(Problem::new(Code::InvalidRequest, text));
+    }
+    Ok(())
 }
 
 pub(super) fn render_prefix(prefix: &str) -> &str {
@@ -88,7 +89,6 @@ pub(super) fn render(prefix: &str, usage: &Usage, limit: u32) -> Value {
         .iter()
         .take(limit as usize)
         .map(|(prefix, totals)| json!({"prefix": prefix, "bytes": totals.bytes, "streams": totals.streams}));
-    let stream = |stream: &StreamUsage| json!({"name": stream.name, "bytes": stream.bytes, "bytes_per_minute": stream.bytes_per_minute});
     json!({
         "prefix": render_prefix(prefix),
         "bytes": usage.total.bytes,
@@ -96,7 +96,11 @@ pub(super) fn render(prefix: &str, usage: &Usage, limit: u32) -> Value {
         "streams": usage.total.streams,
         "prefixes": prefixes.collect::<Value>(),
         "truncated": usage.truncated,
-        "largest": usage.largest.iter().map(stream).collect::<Value>(),
-        "busiest": usage.busiest.iter().map(stream).collect::<Value>(),
+        "largest": usage.largest.iter().map(render_stream).collect::<Value>(),
+        "busiest": usage.busiest.iter().map(render_stream).collect::<Value>(),
     })
+}
+
+fn render_stream(stream: &StreamUsage) -> Value {
+    json!({"name": stream.name, "bytes": stream.bytes, "bytes_per_minute": stream.bytes_per_minute})
 }

@@ -39,11 +39,12 @@ impl Config {
     /// Whether this is a standalone node: it serves clients on a wildcard address, and has no settings for peers. `weir
     /// dev` never counts as standalone, since it has always accepted peers.
     pub(crate) fn is_standalone(&self, mode: Mode) -> bool {
-        let knows_none = self.nodes.is_empty() && self.join.is_empty() && self.peer_advertise.is_none();
-        mode == Mode::Serve && knows_none && self.peer_listen.is_none() && self.listen.ip().is_unspecified()
+        let has_other_nodes = !self.nodes.is_empty() || !self.join.is_empty();
+        let has_peer_settings = has_other_nodes || self.peer_advertise.is_some() || self.peer_listen.is_some();
+        mode == Mode::Serve && !has_peer_settings && self.listen.ip().is_unspecified()
     }
 
-    /// The address for other nodes: by default the port before that of `listen`, on the same IP address. A standalone
+    /// The address for other nodes: by default the port of `listen` minus one, on the same IP address. A standalone
     /// node listens on loopback, as this port has no authentication.
     pub(crate) fn peer_listen(&self, mode: Mode) -> SocketAddr {
         let ip = if self.is_standalone(mode) {
@@ -57,7 +58,7 @@ impl Config {
     }
 
     /// The error for a standalone node whose data directory belongs to a cluster with nodes on other machines.
-    pub(crate) fn cut_off(&self, bound: &Bound) -> Unreachable {
+    pub(crate) fn missing_peer_advertise(&self, bound: &Bound) -> Unreachable {
         Unreachable {
             key: "peer_advertise",
             bound: SocketAddr::new(self.listen.ip(), bound.peer.port()),
@@ -91,7 +92,7 @@ impl Config {
     }
 
     /// The nodes that this node asks to join at its first start. Empty if it may bootstrap a cluster.
-    pub(crate) fn joins(&self, peer_address: &str) -> &[String] {
+    pub(crate) fn join_addresses(&self, peer_address: &str) -> &[String] {
         let is_listed = self.nodes.iter().any(|node| node == peer_address);
         // When more nodes are added, the list stays as it was: Kubernetes gives all pods the same one.
         if self.join.is_empty() && !is_listed {
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_can_be_connected_to() {
+    fn advertised_addresses_are_never_wildcards() {
         let bound = ["10.0.0.1:4436", "10.0.0.1:4437", "10.0.0.1:4439"].map(str::to_owned);
         assert_eq!(told(&[], "10.0.0.1", Mode::Serve).unwrap(), bound);
         let configured = [
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_peer_port_is_the_one_before() {
+    fn peer_port_defaults_to_client_port_minus_one() {
         let peer = |flags: &[(&'static str, &str)]| config(flags).peer_listen(Mode::Dev).to_string();
         assert_eq!(peer(&[]), "127.0.0.1:4436");
         assert_eq!(peer(&[("listen", "[::1]:0")]), "[::1]:0");
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_alone_listens_for_others_on_loopback() {
+    fn standalone_node_binds_peer_port_to_loopback() {
         let peer = |flags: &[(&'static str, &str)], mode| config(flags).peer_listen(mode).to_string();
         for (everywhere, loopback) in [("0.0.0.0:4437", "127.0.0.1:4436"), ("[::]:4437", "[::1]:4436")] {
             let listen = ("listen", everywhere);
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_images_default_command_can_start() {
+    fn docker_image_defaults_can_start() {
         let dockerfile = include_str!("../../../deploy/Dockerfile");
         assert!(dockerfile.ends_with("CMD [\"serve\"]\n"));
         let set = |key: &str| {
@@ -207,12 +208,18 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_listed_joins_those_that_are() {
+    fn unlisted_node_joins_listed_nodes() {
         let listed = config(&[("nodes", "A:1, b:2")]);
-        assert!(listed.joins("a:1").is_empty());
-        assert_eq!(listed.joins("c:3"), ["a:1", "b:2"]);
-        assert!(config(&[]).joins("a:1").is_empty());
-        assert_eq!(config(&[("nodes", "a:1"), ("join", "z:9")]).joins("c:3"), ["z:9"]);
-        assert_eq!(config(&[("nodes", "a:1"), ("join", "z:9")]).joins("a:1"), ["z:9"]);
+        assert!(listed.join_addresses("a:1").is_empty());
+        assert_eq!(listed.join_addresses("c:3"), ["a:1", "b:2"]);
+        assert!(config(&[]).join_addresses("a:1").is_empty());
+        assert_eq!(
+            config(&[("nodes", "a:1"), ("join", "z:9")]).join_addresses("c:3"),
+            ["z:9"]
+        );
+        assert_eq!(
+            config(&[("nodes", "a:1"), ("join", "z:9")]).join_addresses("a:1"),
+            ["z:9"]
+        );
     }
 }

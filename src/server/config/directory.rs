@@ -10,7 +10,7 @@ use crate::data_dir;
 ///
 /// If a folder with exactly that name exists and has streams, it is used.
 pub(super) fn read(written: &str, value: &str) -> Option<String> {
-    let is_plain = written == value && !value.starts_with(UNUSUAL);
+    let is_plain = written == value && !value.starts_with(UNEXPANDED_STARTS);
     if !is_plain && data_dir::has_streams(Path::new(written)) {
         return Some(literal_path(written));
     }
@@ -25,12 +25,12 @@ pub(super) fn read(written: &str, value: &str) -> Option<String> {
                 .into_string()
                 .ok()
         }
-        _ => (!value.starts_with(UNUSUAL)).then(|| value.to_owned()),
+        _ => (!value.starts_with(UNEXPANDED_STARTS)).then(|| value.to_owned()),
     }
 }
 
 /// Characters that begin a path only if no shell expanded it: home directory, variable, quote.
-const UNUSUAL: [char; 6] = ['~', '$', '"', '\'', '“', '‘'];
+const UNEXPANDED_STARTS: [char; 6] = ['~', '$', '"', '\'', '“', '‘'];
 
 /// The same path in a spelling that parsing leaves unchanged.
 fn literal_path(path: &str) -> String {

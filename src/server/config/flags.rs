@@ -77,17 +77,14 @@ impl ConfigArgs {
             if let Some((_, next)) = HEADINGS.iter().find(|(first, _)| *first == key.name) {
                 heading = next;
             }
+            let default = if key.default.is_empty() { "none" } else { key.default };
+            let allowed = key.kind.allowed();
             Arg::new(key.name)
                 .help_heading(heading)
                 .long(key.flag())
                 .value_name("VALUE")
                 .help(key.help)
-                .long_help(format!(
-                    "{}.\nAllowed: {}. Default: {}",
-                    key.help,
-                    key.kind.allowed(),
-                    if key.default.is_empty() { "none" } else { key.default }
-                ))
+                .long_help(format!("{}.\nAllowed: {allowed}. Default: {default}", key.help))
         });
         command
             .arg(file)
@@ -115,9 +112,13 @@ impl FromArgMatches for ConfigArgs {
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         let file: Option<&OsString> = matches.get_one(FILE);
         self.file = file.and_then(|written| path(written));
-        // Some commands lack the flags of certain keys.
-        let flag = |name: &'static str| Some((name, matches.try_get_one::<String>(name).ok()??.clone()));
-        self.flags = KEYS.iter().filter_map(|key| flag(key.name)).collect();
+        self.flags.clear();
+        for key in KEYS {
+            // Some commands lack the flags of certain keys.
+            if let Ok(Some(value)) = matches.try_get_one::<String>(key.name) {
+                self.flags.push((key.name, value.clone()));
+            }
+        }
         Ok(())
     }
 }
@@ -126,12 +127,17 @@ impl FromArgMatches for ConfigArgs {
 /// up like any other value. Empty counts as absent, as for every variable.
 fn path(written: &OsStr) -> Option<PathBuf> {
     let as_written = PathBuf::from(written);
-    let Some(text) = written.to_str().filter(|_| !as_written.exists()) else {
+    let Some(text) = written.to_str() else {
         return Some(as_written);
     };
+    if as_written.exists() {
+        return Some(as_written);
+    }
     let value = text::value(text, Place::Environment);
-    let meant = || directory::read(text, value).map_or(as_written, PathBuf::from);
-    (!value.is_empty()).then(meant)
+    if value.is_empty() {
+        return None;
+    }
+    Some(directory::read(text, value).map_or(as_written, PathBuf::from))
 }
 
 #[cfg(test)]
@@ -139,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_found_by_what_is_meant() {
+    fn config_path_is_cleaned_unless_file_exists() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("weir.toml");
         let quoted = format!("\"{}\"\r", file.display());

@@ -24,7 +24,7 @@ pub(crate) enum Kind {
     OptionalAddress,
     /// A DNS name or an IP address that others can connect to, and a port; or nothing.
     HostPort,
-    /// Any number of these, without duplicates.
+    /// Any number of hosts with ports, without duplicates.
     HostPorts,
     /// The name of a zone, or nothing.
     Zone,
@@ -34,13 +34,13 @@ pub(crate) enum Kind {
     File,
     /// A DNS name.
     DnsName,
-    /// Any number of these.
+    /// Any number of DNS names.
     DnsNames,
     /// The path of a file or the address of a web resource, or nothing.
     FileOrUrl,
     /// A path in a bucket, or nothing.
     Bucket,
-    /// The same, or a directory's path.
+    /// A path in a bucket, a directory's path, or nothing.
     DirectoryOrBucket,
     /// Any number of grants: permissions below a path.
     Grants,
@@ -50,7 +50,7 @@ pub(crate) enum Kind {
     Roots,
     /// Any text on one line, or nothing.
     Text,
-    /// One of some words.
+    /// One of the listed words.
     OneOf(&'static [&'static str]),
     /// A number.
     Integer {
@@ -73,7 +73,7 @@ pub(crate) enum Kind {
         /// The longest.
         max: Duration,
     },
-    /// `*` or some origins.
+    /// `*`, or a list of origins.
     Origins,
     /// An address of a server, or nothing.
     PublicUrl,
@@ -132,69 +132,74 @@ impl Kind {
     /// Parses a value and returns it in its canonical spelling; `None` if it is not allowed. `written` is the original
     /// text, with any quotes and comments.
     pub(crate) fn read(&self, value: &str, written: &str) -> Option<String> {
-        let same = |allowed: bool| allowed.then(|| value.to_owned());
+        let accept_if = |allowed: bool| allowed.then(|| value.to_owned());
         match self {
             Self::Address => address(value),
-            Self::OptionalAddress if value.is_empty() => same(true),
+            Self::OptionalAddress if value.is_empty() => accept_if(true),
             Self::OptionalAddress => address(value),
-            Self::HostPort => same(value.is_empty() || is_reachable(value)),
+            Self::HostPort => accept_if(value.is_empty() || is_reachable(value)),
             Self::HostPorts => {
                 let value = value.strip_suffix(',').unwrap_or(value);
                 let mut seen = BTreeSet::new();
                 let all = items(value).all(|item| is_reachable(item) && seen.insert(item.to_ascii_lowercase()));
                 all.then(|| value.to_owned())
             }
-            Self::Zone => same(value.parse::<Zone>().is_ok()),
+            Self::Zone => accept_if(value.parse::<Zone>().is_ok()),
             Self::Directory => directory::read(written, value),
-            Self::File | Self::FileOrUrl | Self::Bucket | Self::DirectoryOrBucket if value.is_empty() => same(true),
+            Self::File | Self::FileOrUrl | Self::Bucket | Self::DirectoryOrBucket if value.is_empty() => {
+                accept_if(true)
+            }
             Self::DirectoryOrBucket if !value.contains("://") => directory::read(written, value),
             Self::Bucket | Self::DirectoryOrBucket => value.parse::<BucketUrl>().ok().map(|url| url.to_string()),
             Self::File => directory::read(written, value),
-            Self::DnsName => same(weir_tls::is_dns_name(value)),
+            Self::DnsName => accept_if(weir_tls::is_dns_name(value)),
             Self::DnsNames => {
                 let value = value.strip_suffix(',').unwrap_or(value);
                 items(value).all(weir_tls::is_dns_name).then(|| value.to_owned())
             }
             Self::FileOrUrl if value.contains("://") => {
                 let url = Url::parse(value).ok();
-                same(url.is_some_and(|url| matches!(url.scheme(), "http" | "https")))
+                accept_if(url.is_some_and(|url| matches!(url.scheme(), "http" | "https")))
             }
             Self::FileOrUrl => directory::read(written, value),
-            Self::Grants => same(Grants::parse(items(value)).is_ok()),
-            Self::GrantTemplates => same(items(value).all(|item| item.parse::<GrantTemplate>().is_ok())),
-            Self::Roots => same(value.parse::<weir_http::Roots>().is_ok()),
-            Self::Text => same(!value.contains(char::is_control)),
+            Self::Grants => accept_if(Grants::parse(items(value)).is_ok()),
+            Self::GrantTemplates => accept_if(items(value).all(|item| item.parse::<GrantTemplate>().is_ok())),
+            Self::Roots => accept_if(value.parse::<weir_http::Roots>().is_ok()),
+            Self::Text => accept_if(!value.contains(char::is_control)),
             Self::OneOf(words) => one_of(words, value),
-            Self::Integer { min, max } => within(units::integer(value)?, *min, *max),
-            Self::Bytes { min, max } => within(units::bytes(value).ok()?, *min, *max),
+            Self::Integer { min, max } => in_range(units::integer(value)?, *min, *max),
+            Self::Bytes { min, max } => in_range(units::bytes(value).ok()?, *min, *max),
             Self::Duration { min, max } => {
                 let duration = units::duration(value).ok()?;
+                if !(*min..=*max).contains(&duration) {
+                    return None;
+                }
                 // Keeps the original spelling if it is a usual one.
-                (*min..=*max)
-                    .contains(&duration)
-                    .then(|| match humantime::parse_duration(value) {
-                        Ok(_) => value.to_owned(),
-                        Err(_) => humantime::format_duration(duration).to_string(),
-                    })
+                Some(match humantime::parse_duration(value) {
+                    Ok(_) => value.to_owned(),
+                    Err(_) => humantime::format_duration(duration).to_string(),
+                })
             }
             Self::Origins => {
                 let value = value.strip_suffix(',').unwrap_or(value);
-                let origins: Option<Vec<String>> = items(value).map(origin).collect();
-                let origins = origins.filter(|origins| !origins.is_empty());
+                let origins = items(value).map(origin).collect::<Option<Vec<String>>>()?;
                 // `*` includes every origin, so it must be the only one.
-                origins
-                    .filter(|all| all.len() == 1 || !all.iter().any(|origin| origin == "*"))?
-                    .join(",")
-                    .into()
+                let mixes_wildcard = origins.len() > 1 && origins.iter().any(|origin| origin == "*");
+                if origins.is_empty() || mixes_wildcard {
+                    return None;
+                }
+                Some(origins.join(","))
             }
-            Self::PublicUrl if value.is_empty() => same(true),
+            Self::PublicUrl if value.is_empty() => accept_if(true),
             Self::PublicUrl => {
-                let url = Url::parse(value).ok();
-                let is_page = |url: &Url| url.query().is_none() && url.fragment().is_none();
-                url.filter(|url| matches!(url.scheme(), "http" | "https") && is_page(url))?;
-                // As in the URLs that clients need. The server adds it itself.
-                let above = value.trim_end_matches('/').strip_suffix(weir_http::STREAM_ROOT);
-                Some(above.unwrap_or(value).to_owned())
+                let url = Url::parse(value).ok()?;
+                let is_http = matches!(url.scheme(), "http" | "https");
+                if !is_http || url.query().is_some() || url.fragment().is_some() {
+                    return None;
+                }
+                // People copy the stream root from the URLs that clients use, but the server appends it itself.
+                let base = value.trim_end_matches('/').strip_suffix(weir_http::STREAM_ROOT);
+                Some(base.unwrap_or(value).to_owned())
             }
             Self::LogFilter => log_filter::read(value),
         }
@@ -205,7 +210,7 @@ impl Kind {
         match (self, value) {
             (Self::Integer { .. } | Self::Bytes { .. }, ValueKind::I64(number)) => Some(number.to_string()),
             (Self::Integer { .. } | Self::Bytes { .. }, ValueKind::Float(number)) => {
-                units::whole(*number).map(|number| number.to_string())
+                units::float_to_integer(*number).map(|number| number.to_string())
             }
             (
                 Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates | Self::Roots,
@@ -263,20 +268,20 @@ fn one_of(words: &[&str], value: &str) -> Option<String> {
     let value = value.to_ascii_lowercase();
     let synonyms = [["on", "yes", "true", "1"], ["off", "no", "false", "0"]];
     let synonyms = synonyms.iter().find(|group| group.contains(&value.as_str()));
-    let is_meant = |word: &&&str| **word == value || synonyms.is_some_and(|group| group.contains(word));
-    words.iter().find(is_meant).map(ToString::to_string)
+    let is_match = |word: &&&str| **word == value || synonyms.is_some_and(|group| group.contains(word));
+    words.iter().find(is_match).map(ToString::to_string)
 }
 
-fn within(number: u64, min: u64, max: u64) -> Option<String> {
+fn in_range(number: u64, min: u64, max: u64) -> Option<String> {
     (min..=max).contains(&number).then(|| number.to_string())
 }
 
 /// Parses an address to listen on. `localhost` is the only name allowed, as no other one means the same on every machine.
 fn address(text: &str) -> Option<String> {
-    let port = text
-        .rsplit_once(':')
-        .filter(|(host, _)| host.eq_ignore_ascii_case("localhost"));
-    let text = port.map_or_else(|| text.to_owned(), |(_, port)| format!("127.0.0.1:{port}"));
+    let text = match text.rsplit_once(':') {
+        Some((host, port)) if host.eq_ignore_ascii_case("localhost") => format!("127.0.0.1:{port}"),
+        _ => text.to_owned(),
+    };
     text.parse::<SocketAddr>().is_ok().then_some(text)
 }
 
@@ -284,17 +289,15 @@ fn address(text: &str) -> Option<String> {
 /// returns that spelling. An origin with a path would never match.
 fn origin(text: &str) -> Option<String> {
     let text = text.strip_suffix('/').unwrap_or(text);
-    let authority = text.split_once("://").map(|(_, authority)| authority);
-    let is_origin = authority.is_some_and(|authority| !authority.is_empty() && !authority.contains(['/', ' ', ',']))
-        && HeaderValue::from_str(text).is_ok();
-    let spelled = Url::parse(text)
-        .map(|url| url.origin())
-        .ok()
-        .filter(|origin| origin.is_tuple());
-    match spelled {
-        _ if text == "*" => Some(text.to_owned()),
-        _ if !is_origin => None,
-        Some(origin) => Some(origin.ascii_serialization()),
-        None => Some(text.to_owned()),
+    if text == "*" {
+        return Some(text.to_owned());
+    }
+    let (_, authority) = text.split_once("://")?;
+    if authority.is_empty() || authority.contains(['/', ' ', ',']) || HeaderValue::from_str(text).is_err() {
+        return None;
+    }
+    match Url::parse(text).map(|url| url.origin()) {
+        Ok(origin) if origin.is_tuple() => Some(origin.ascii_serialization()),
+        _ => Some(text.to_owned()),
     }
 }

@@ -43,7 +43,7 @@ impl fmt::Display for Source {
 #[derive(Debug, Error)]
 pub enum ConfigError {
     /// The key does not exist.
-    #[error("unknown key '{key}' in {source_of}; allowed keys: {}", names())]
+    #[error("unknown key '{key}' in {source_of}; allowed keys: {}", key_names())]
     UnknownKey {
         /// As it was written.
         key: String,
@@ -51,7 +51,7 @@ pub enum ConfigError {
         source_of: Source,
     },
     /// The variable does not exist.
-    #[error("unknown environment variable {name}; allowed: {}", variables())]
+    #[error("unknown environment variable {name}; allowed: {}", variable_names())]
     UnknownVariable {
         /// As it was written.
         name: String,
@@ -95,12 +95,12 @@ pub enum ConfigError {
     Inconsistent(#[from] config::ConfigError),
 }
 
-fn names() -> String {
+fn key_names() -> String {
     let names: Vec<&str> = KEYS.iter().map(|key| key.name).collect();
     names.join(", ")
 }
 
-fn variables() -> String {
+fn variable_names() -> String {
     let keys = KEYS.iter().map(Key::env_name);
     let names: Vec<String> = OTHER_VARIABLES.iter().map(ToString::to_string).chain(keys).collect();
     names.join(", ")
@@ -158,21 +158,19 @@ pub(crate) fn apply_file(settings: &mut Settings, path: &Path) -> Result<(), Con
     for (name, value) in sorted(values) {
         let source = Source::File(path.to_owned());
         let Some(key) = Key::find(&name) else {
-            return Err(ConfigError::UnknownKey {
-                key: if looks_like_secret(&name) {
-                    HIDDEN.to_owned()
-                } else {
-                    name
-                },
-                source_of: source,
-            });
+            let key = if looks_like_secret(&name) {
+                HIDDEN.to_owned()
+            } else {
+                name
+            };
+            return Err(ConfigError::UnknownKey { key, source_of: source });
         };
         let Some(text) = key.kind.text_of(&value.kind) else {
             let advice = match value.kind {
                 ValueKind::I64(number) => mistakes::find(&key.kind, &number.to_string()),
                 _ => None,
             };
-            return Err(impossible(key, as_written(&key.kind, &value), source, advice));
+            return Err(invalid_value(key, as_written(&key.kind, &value), source, advice));
         };
         set(settings, key, &text, source)?;
     }
@@ -187,7 +185,7 @@ pub(crate) fn apply_environment(
     settings: &mut Settings,
     variables: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<(), ConfigError> {
-    let mut ours = Map::new();
+    let mut weir_variables = Map::new();
     for (name, value) in variables {
         let name = name.to_string_lossy().into_owned();
         if !name.starts_with(ENV_PREFIX) || OTHER_VARIABLES.contains(&name.as_str()) {
@@ -196,7 +194,7 @@ pub(crate) fn apply_environment(
         match value.into_string() {
             Ok(value) if is_service_link(&name, &value) => {}
             Ok(value) => {
-                ours.insert(name, value);
+                weir_variables.insert(name, value);
             }
             Err(_) => return Err(ConfigError::NotText { name }),
         }
@@ -204,7 +202,7 @@ pub(crate) fn apply_environment(
     let values = Environment::with_prefix(ENV_PREFIX.trim_end_matches('_'))
         .prefix_separator("_")
         .ignore_empty(true)
-        .source(Some(ours))
+        .source(Some(weir_variables))
         .collect()?;
     for (name, value) in sorted(values) {
         let variable = format!("{ENV_PREFIX}{}", name.to_ascii_uppercase());
@@ -247,7 +245,7 @@ fn set(settings: &mut Settings, key: &'static Key, written: &str, source: Source
         _ => Place::Elsewhere,
     };
     let value = text::value(written, place);
-    let refuse = |source, advice| impossible(key, format!("'{}'", shown(&key.kind, written)), source, advice);
+    let refuse = |source, advice| invalid_value(key, format!("'{}'", shown(&key.kind, written)), source, advice);
     if !value.is_empty()
         && let Some(advice) = mistakes::find(&key.kind, value)
     {
@@ -265,9 +263,9 @@ fn set(settings: &mut Settings, key: &'static Key, written: &str, source: Source
     Ok(())
 }
 
-fn impossible(key: &Key, value: String, source_of: Source, advice: Option<String>) -> ConfigError {
+fn invalid_value(key: &Key, value: String, source_of: Source, advice: Option<String>) -> ConfigError {
     let mut allowed = key.kind.allowed();
-    // Advice quotes parts of the value, which may be those of a secret.
+    // Advice quotes parts of the value, which may be a secret.
     let is_quotable = !value.contains(HIDDEN) || matches!(key.kind, Kind::File | Kind::FileOrUrl);
     if let Some(advice) = advice
         && is_quotable
@@ -304,7 +302,7 @@ fn as_written(kind: &Kind, value: &Value) -> String {
     }
 }
 
-/// Where the text is not TOML. The parser's own message quotes the line, which may have a secret.
+/// The position of a TOML syntax error. The parser's own message quotes the line, which may have a secret.
 fn syntax_error(text: &str) -> config::ConfigError {
     let Err(error) = text.parse::<toml::Table>() else {
         return config::ConfigError::Message("it is not a table of keys".to_owned());
@@ -323,10 +321,11 @@ fn sorted(values: Map<String, Value>) -> BTreeMap<String, Value> {
 /// Whether Kubernetes set the variable. It gives every pod the addresses of all services, and for services named `weir` or
 /// `weir-...` these variables have the same prefix.
 fn is_service_link(name: &str, value: &str) -> bool {
-    let port = |(_, rest): (&str, &str)| rest.starts_with(|first: char| first.is_ascii_digit());
-    name.ends_with("_SERVICE_HOST")
-        || name.ends_with("_SERVICE_PORT")
-        || name.contains("_SERVICE_PORT_")
-        || (name.ends_with("_PORT") && value.contains("://"))
-        || name.split_once("_PORT_").is_some_and(port)
+    let is_service_address =
+        name.ends_with("_SERVICE_HOST") || name.ends_with("_SERVICE_PORT") || name.contains("_SERVICE_PORT_");
+    let is_port_url = name.ends_with("_PORT") && value.contains("://");
+    let has_port_number = name
+        .split_once("_PORT_")
+        .is_some_and(|(_, rest)| rest.starts_with(|first: char| first.is_ascii_digit()));
+    is_service_address || is_port_url || has_port_number
 }

@@ -75,7 +75,7 @@ fn directive(text: &str) -> Option<String> {
 
 fn is_package(name: &str) -> bool {
     match name.strip_prefix("weir_") {
-        Some(own) => OWN_CRATES.contains(&own),
+        Some(suffix) => OWN_CRATES.contains(&suffix),
         None if name.starts_with("weir") => name == "weir",
         None if NOT_CRATES.contains(&name) || LEVELS.contains(&name) => false,
         None => !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'),
@@ -102,8 +102,8 @@ const MOVED: &[(&str, &str)] = &[
     ("weir_cluster::raft", "weir_consensus::raft"),
 ];
 
-/// Repeats the directives that cover a [`MOVED`] module for its present name. Those for its former parents give way to any for
-/// its present ones.
+/// Copies each directive that covers the earlier name of a [`MOVED`] module to the present name. A directive for a former parent
+/// module is not copied if another directive covers only the present name.
 pub(crate) fn with_moved_modules(log_filter: &str) -> String {
     let split = log_filter.split(',');
     let mut directives = Vec::from_iter(split.filter_map(|text| Some(text.split_at(text.find(['=', '['])?))));
@@ -111,12 +111,14 @@ pub(crate) fn with_moved_modules(log_filter: &str) -> String {
     directives.sort_by_key(|(module, _)| module.len());
     let mut filter = log_filter.to_owned();
     for (earlier, present) in MOVED {
-        let names_present = |module: &str| present.starts_with(module) && !earlier.starts_with(module);
-        let is_named = directives.iter().any(|(module, _)| names_present(module));
+        let has_present_directive = directives
+            .iter()
+            .any(|(module, _)| present.starts_with(module) && !earlier.starts_with(module));
         for (module, rest) in directives.iter().filter(|(module, _)| !module.is_empty()) {
-            let covers = !is_named && earlier.starts_with(module);
-            if let Some(inside) = module.strip_prefix(earlier).or(covers.then_some("")) {
+            if let Some(inside) = module.strip_prefix(earlier) {
                 filter = format!("{filter},{present}{inside}{rest}");
+            } else if !has_present_directive && earlier.starts_with(module) {
+                filter = format!("{filter},{present}{rest}");
             }
         }
     }
@@ -127,7 +129,8 @@ pub(crate) fn with_moved_modules(log_filter: &str) -> String {
 /// and `object_store` one for every retry.
 const NOISY: [(&str, &str); 2] = [("openraft", "error"), ("object_store", "warn")];
 
-/// Logs a membership change that an election interrupts as an error. The caller gets that error too, and tries again.
+/// The openraft module that logs an error when an election interrupts a membership change. The caller gets that error too,
+/// and tries again.
 const MEMBERSHIP_CHANGES: &str = "openraft::raft::api::management";
 
 /// The filter for this process. At the usual levels, it quiets the [`NOISY`] libraries that `log_filter` does not name.
@@ -135,10 +138,12 @@ pub(crate) fn without_noise(log_filter: &str) -> Cow<'_, str> {
     let is_usual = log_filter
         .split(',')
         .any(|directive| matches!(directive, "info" | "warn"));
-    let quieted = NOISY.iter().filter(|(name, _)| is_usual && !log_filter.contains(name));
-    let filter: Cow<'_, str> = quieted.fold(log_filter.into(), |filter, (name, level)| {
-        format!("{filter},{name}={level}").into()
-    });
+    let mut filter = Cow::Borrowed(log_filter);
+    for (name, level) in NOISY {
+        if is_usual && !log_filter.contains(name) {
+            filter = Cow::Owned(format!("{filter},{name}={level}"));
+        }
+    }
     if filter.contains("openraft=error") && !filter.contains("openraft::") {
         return format!("{filter},{MEMBERSHIP_CHANGES}=off").into();
     }
@@ -150,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directives_come_to_what_is_meant() {
+    fn read_normalizes_directives_and_rejects_mistakes() {
         for (text, expected) in [
             ("INFO", "info"),
             ("info,weir-http=debug", "info,weir_http=debug"),
@@ -179,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn directives_follow_a_module_that_has_moved() {
+    fn directives_follow_moved_module() {
         for (filter, expected) in [
             ("info,weir_http=debug", None),
             ("weir_cluster=debug", Some("weir_consensus::raft=debug")),
@@ -204,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn noisy_libraries_are_heard_when_they_are_asked_for() {
+    fn noisy_libraries_log_only_on_request() {
         for (filter, expected) in [
             ("info", "info,openraft=error,object_store=warn"),
             (

@@ -9,9 +9,10 @@ pub(super) const MIN_MEMORY_BYTES: u64 = 128 << 20;
 
 /// The budget for a value of `memory_bytes`.
 fn budget(memory_bytes: u64) -> MemoryBudget {
-    let bytes = Some(memory_bytes)
-        .filter(|bytes| *bytes > 0)
-        .or_else(memory_limit::detect);
+    let bytes = match memory_bytes {
+        0 => memory_limit::detect(),
+        bytes => Some(bytes),
+    };
     bytes.map_or(MemoryBudget::UNLIMITED, MemoryBudget::new)
 }
 
@@ -33,9 +34,8 @@ pub(super) fn apply_budget(settings: &mut Settings) {
         ),
         ("max_inflight_answer_bytes", budget.response_bytes().max(read_bytes)),
     ] {
-        if let Some(setting) = settings
-            .get_mut(name)
-            .filter(|setting| setting.source == Source::Default)
+        if let Some(setting) = settings.get_mut(name)
+            && setting.source == Source::Default
         {
             setting.text = bytes.to_string();
         }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_follow_the_budget_and_explicit_values_win() {
+    fn defaults_follow_budget_and_explicit_values_win() {
         let small = ("memory_bytes", "512MiB");
         assert_eq!(shares(&[small]).unwrap(), [64, 32, 32]);
         assert_eq!(shares(&[("memory_bytes", "64GiB")]).unwrap(), [256, 512, 512]);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_without_its_unit_is_refused() {
+    fn budget_without_unit_is_refused() {
         let refusal = shares(&[("memory_bytes", "512")]).unwrap_err().to_string();
         assert!(
             refusal.ends_with("--memory-bytes; allowed: 0, or at least 128MiB"),

@@ -36,18 +36,20 @@ fn machine_bytes(meminfo: &str) -> Option<u64> {
 
 /// The files with the limits of the process's cgroup and its ancestors, if this line of `mountinfo` mounts them.
 fn limit_files(mount: &str, cgroups: &str) -> Option<Vec<PathBuf>> {
-    let (place, file_system) = mount.split_once(" - ")?;
-    let has = |list: &str, wanted: &str| list.split(',').any(|item| item == wanted);
+    let (mount_fields, file_system) = mount.split_once(" - ")?;
+    let list_contains = |list: &str, wanted: &str| list.split(',').any(|item| item == wanted);
     let (controller, names): (_, &[_]) = match file_system.split(' ').collect::<Vec<_>>()[..] {
         ["cgroup2", ..] => ("", &["memory.max", "memory.high"]),
-        ["cgroup", _, options] if has(options, "memory") => ("memory", &["memory.limit_in_bytes", "memory.stat"]),
+        ["cgroup", _, options] if list_contains(options, "memory") => {
+            ("memory", &["memory.limit_in_bytes", "memory.stat"])
+        }
         _ => return None,
     };
     let (_, cgroup) = cgroups
         .lines()
         .filter_map(|line| line.split_once(':')?.1.split_once(':'))
-        .find(|(controllers, _)| has(controllers, controller))?;
-    let mut paths = place.split(' ').skip(3).map(unescape);
+        .find(|(controllers, _)| list_contains(controllers, controller))?;
+    let mut paths = mount_fields.split(' ').skip(3).map(unescape);
     let root = paths.next()?;
     let mount_point = paths.next()?;
     // A container may have only its own part of the hierarchy mounted.
@@ -88,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn version_2_takes_the_least_limit_of_all_ancestors() {
+    fn cgroup_v2_uses_lowest_limit_of_ancestors() {
         assert_eq!(limit("0::/", V2, &[("/cg/memory.max", "512")]), 512);
         let files = [
             ("/cg/pod/memory.max", "700"),
@@ -100,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn version_1_is_found_below_the_root_of_its_mount() {
+    fn cgroup_v1_is_found_below_mount_root() {
         let cgroups = "5:cpu:/elsewhere\n4:hugetlb,memory:/docker/a\\x2db/inner\n0::/";
         let mounts = format!(r"{V2}31 24 0:27 /docker/a\134x2db /m\040n ro - cgroup cgroup rw,hugetlb,memory");
         for (outer, inner) in [("512", "9223372036854771712"), ("900", "512")] {
@@ -113,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn version_1_has_the_limit_of_an_ancestor_outside_of_its_mount() {
+    fn cgroup_v1_inherits_limit_from_outside_mount() {
         let mounts = "31 24 0:27 /task/container /m ro - cgroup cgroup rw,memory";
         let files = [
             ("/m/memory.limit_in_bytes", "9223372036854771712"),
@@ -126,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_is_the_limit_otherwise() {
+    fn limit_falls_back_to_machine_memory() {
         for value in ["max", "", "-1", "100000"] {
             assert_eq!(limit("0::/", V2, &[("/cg/memory.max", value)]), MACHINE_BYTES);
         }

@@ -1,4 +1,4 @@
-//! Values that parse but cannot mean what their author meant, and the right spelling of those that do not parse.
+//! Detects values that parse but are certainly mistakes, and suggests corrections, also for values that do not parse.
 
 use std::path::Path;
 
@@ -55,23 +55,23 @@ fn template(text: &str) -> Option<String> {
 }
 
 fn roots(value: &str) -> Option<String> {
-    let meant: Vec<String> = items(value).flat_map(split_roots).map(root).collect();
+    let corrected: Vec<String> = items(value).flat_map(split_roots).map(root).collect();
     let written = items(value).filter(|item| !item.is_empty());
-    if meant.iter().any(String::is_empty) {
+    if corrected.iter().any(String::is_empty) {
         return Some(format!("{STREAM_ROOT} is always a root: leave it out"));
     }
-    if written
+    let is_unchanged = written
         .map(|item| item.trim_matches('/'))
-        .eq(meant.iter().map(String::as_str))
-    {
+        .eq(corrected.iter().map(String::as_str));
+    if is_unchanged {
         return value.parse::<Roots>().err().map(|error| error.to_string());
     }
     let with_space = items(value).find(|item| item.contains(' ') && !item.contains(';'));
     let as_one = with_space.map(|item| format!(", or '/{}/' if that is one path", item.trim_matches('/')));
-    Some(format!("write '{}'{}", meant.join(","), as_one.unwrap_or_default()))
+    Some(format!("write '{}'{}", corrected.join(","), as_one.unwrap_or_default()))
 }
 
-/// Splits an item at the separators and quotes of other lists. One between slashes is a single path, whatever it contains.
+/// Splits an item at the separators and quotes of other list syntaxes. An item between slashes is one path, even with separators.
 fn split_roots(item: &str) -> Vec<&str> {
     let is_separator = |char: char| char.is_whitespace() || matches!(char, ';' | '|' | '"' | '[' | ']');
     let parts: Vec<&str> = item.split(is_separator).filter(|part| !part.is_empty()).collect();
@@ -97,7 +97,7 @@ fn root(text: &str) -> String {
     segments.collect::<Vec<_>>().join("/")
 }
 
-/// Whether it has a variable of a shell, of Kubernetes or of a template, which should have been replaced.
+/// Whether the text has a variable of a shell, of Kubernetes or of a template, which should have been replaced.
 fn has_variable(text: &str) -> bool {
     ["${", "$(", "{{"].iter().any(|start| text.contains(start))
 }
@@ -106,7 +106,7 @@ fn unexpanded(text: &str) -> Option<String> {
     has_variable(text).then(|| "Weir does not expand variables: write the value".to_owned())
 }
 
-/// What exists under such a name stays in use.
+/// Like [`unexpanded`], but accepts a path that exists, so that its data stays in use.
 fn unexpanded_path(path: &str) -> Option<String> {
     if Path::new(path).exists() {
         return None;
@@ -136,7 +136,7 @@ fn key_set(value: &str) -> Option<String> {
     file(value)
 }
 
-/// An issuer or an audience, which is compared with a claim as it is.
+/// Checks an issuer or an audience, which is compared with a claim literally.
 fn claim(value: &str) -> Option<String> {
     if let Some(issuer) = value.strip_suffix(DISCOVERY) {
         return Some(format!("write the issuer that this document names, such as {issuer}"));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_refused_with_the_right_spelling() {
+    fn mistakes_are_refused_with_correction() {
         for (key, value, advice) in [
             ("stream_roots", "/v1/stream/acme", "write 'acme'"),
             ("stream_roots", "b, v1/stream/acme/", "write 'b,acme'"),

@@ -5,7 +5,7 @@
 //! | `keys` | the table of all keys |
 //! | `kind` | kinds of values: parsing and checking |
 //! | `units`, `directory`, `log_filter` | kinds with more complex rules |
-//! | `mistakes` | values that cannot mean what their author meant |
+//! | `mistakes` | values that are certainly mistakes, and their corrections |
 //! | `layers` | the layers, each checked by itself |
 //! | `flags` | command-line flags, generated from the keys |
 //! | `advertise` | the addresses that a node advertises |
@@ -284,6 +284,9 @@ impl Config {
 
     /// The keys that are set and have no effect, because `auth` is off.
     pub(crate) fn ignored_auth_keys(&self) -> Vec<&'static str> {
+        if self.auth == Switch::On {
+            return Vec::new();
+        }
         let keys = [
             ("auth_token_file", self.auth_token_file.is_some()),
             ("auth_anonymous", !self.auth_anonymous.is_empty()),
@@ -294,10 +297,8 @@ impl Config {
             ("auth_jwt_issuer", self.auth_jwt_issuer.is_some()),
             ("auth_jwt_grants", !self.auth_jwt_grants.is_empty()),
         ];
-        let ignored = keys
-            .into_iter()
-            .filter(|(_, is_set)| *is_set && self.auth == Switch::Off);
-        ignored.map(|(key, _)| key).collect()
+        let set_keys = keys.into_iter().filter(|(_, is_set)| *is_set);
+        set_keys.map(|(key, _)| key).collect()
     }
 
     /// The settings of the HTTP front end.
@@ -350,7 +351,7 @@ impl Config {
         }
     }
 
-    /// What each client may do.
+    /// The rate limits per client.
     pub(crate) fn limits(&self) -> weir_auth::Limits {
         weir_auth::Limits {
             requests: self.client_max_requests,
@@ -387,7 +388,8 @@ impl Config {
         if !config.auth_token_staleness.is_zero() && config.auth_token_staleness < Duration::from_secs(1) {
             return Err(conflict(settings, "auth_token_staleness", "0s, or at least 1s"));
         }
-        if config.storage != Storage::Redb && !(config.nodes.is_empty() && config.join.is_empty()) {
+        let has_other_nodes = !config.nodes.is_empty() || !config.join.is_empty();
+        if config.storage != Storage::Redb && has_other_nodes {
             return Err(conflict(
                 settings,
                 "storage",
@@ -401,12 +403,10 @@ impl Config {
     /// starts, so that `weir config` accepts each key by itself.
     pub(crate) fn missing_file(&self) -> Option<(&'static str, &'static str)> {
         let has_peer_tls = self.peer_tls != PeerTls::Off;
-        let beside_key = "tls_key is set";
-        let beside_cert = "tls_cert is set";
         let for_peers = "peer_tls is not off";
         let rules = [
-            ("tls_cert", self.tls_key.is_some(), &self.tls_cert, beside_key),
-            ("tls_key", self.tls_cert.is_some(), &self.tls_key, beside_cert),
+            ("tls_cert", self.tls_key.is_some(), &self.tls_cert, "tls_key is set"),
+            ("tls_key", self.tls_cert.is_some(), &self.tls_key, "tls_cert is set"),
             (
                 "tls_cert",
                 self.tls_client_ca.is_some(),
@@ -453,7 +453,7 @@ impl Config {
         options
     }
 
-    /// They were checked with the configuration.
+    /// The stream roots. Parsing cannot fail, as they were validated with the configuration.
     pub(crate) fn roots(&self) -> weir_http::Roots {
         self.stream_roots.join(",").parse().unwrap_or_default()
     }
@@ -502,7 +502,7 @@ pub enum Mode {
 /// A group must not lose its leader because of one slow heartbeat.
 const ELECTION_HEARTBEATS: u32 = 3;
 
-/// For a cluster that is founded together with nodes that cannot split groups.
+/// The number of groups of a cluster that is bootstrapped together with nodes that cannot split groups.
 const SERVE_GROUPS: u64 = 16;
 const DEV_GROUPS: u64 = 2;
 

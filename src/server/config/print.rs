@@ -56,7 +56,7 @@ pub(super) fn without_secrets(settings: &Settings) -> ShownSettings {
     shown.collect()
 }
 
-/// A valid value without secrets. Those are in files, which settings only name, but a URL may have a login or a key.
+/// Hides the secrets in a valid value. Secrets are kept in files, which settings only name, but a URL may have a login or a key.
 pub(super) fn redacted(text: &str) -> String {
     // Without a scheme, a grant such as `read:ada@example.org` would pass for a login.
     if text.contains("://") {

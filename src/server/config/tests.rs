@@ -53,7 +53,7 @@ impl Layers<'_> {
 }
 
 #[test]
-fn the_defaults_are_those_of_the_front_end() {
+fn defaults_match_front_end() {
     let config = Config::new(&defaults()).unwrap();
     assert_eq!(config.http(), weir_http::Settings::default());
     assert_eq!(config.listen.to_string(), "127.0.0.1:4437");
@@ -73,7 +73,7 @@ fn the_defaults_are_those_of_the_front_end() {
 }
 
 #[test]
-fn each_layer_wins_over_those_before_it() {
+fn later_layer_overrides_earlier() {
     let file = Some("long_poll_timeout = \"1s\"\n");
     let environment: &[_] = &[("WEIR_LONG_POLL_TIMEOUT", "2s")];
     let flags: &[_] = &[("long_poll_timeout", "3s")];
@@ -209,7 +209,7 @@ fn every_key_can_be_set_in_every_layer() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
+fn invalid_value_error_names_source_and_allowed_values() {
     let file = |text| Layers {
         file: Some(text),
         ..Layers::default()
@@ -403,7 +403,7 @@ fn what_cannot_be_is_refused_with_its_place_and_what_can_be() {
 }
 
 #[test]
-fn ordinary_spellings_come_to_the_same_in_every_layer() {
+fn common_spellings_normalize_in_every_layer() {
     let cases: &[(&str, &str, &[&str])] = &[
         ("data_dir", "/data", &["\"/data\"", "'/data'", " /data\r\n", "“/data”"]),
         ("storage", "file", &["FILE", "File ", "'file'\r"]),
@@ -480,8 +480,9 @@ fn ordinary_spellings_come_to_the_same_in_every_layer() {
     }
 }
 
+/// Other programs write numbers and lists in these forms.
 #[test]
-fn numbers_and_lists_in_a_file_may_be_those_of_other_programs() {
+fn file_accepts_floats_and_joined_lists() {
     let text = "cache_bytes = 5.36870912e+08\nnodes = [\"a.example:1, b.example:2\"]\n";
     let marked = format!("\u{feff}{text}");
     for file in [text, &marked] {
@@ -498,7 +499,7 @@ fn numbers_and_lists_in_a_file_may_be_those_of_other_programs() {
 }
 
 #[test]
-fn text_that_is_empty_means_the_default_and_a_variable_without_a_value_nothing() {
+fn empty_value_means_default_and_empty_variable_is_ignored() {
     for key in KEYS {
         let file = format!("{} = ''\n", key.name);
         let other = [(key.name, "")];
@@ -537,7 +538,7 @@ fn text_that_is_empty_means_the_default_and_a_variable_without_a_value_nothing()
 }
 
 #[test]
-fn a_file_in_another_encoding_is_refused_by_its_name() {
+fn non_utf8_file_error_names_encoding() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("weir.toml");
     for (bytes, name) in [
@@ -555,7 +556,7 @@ fn a_file_in_another_encoding_is_refused_by_its_name() {
 }
 
 #[test]
-fn a_directory_is_never_named_after_what_a_shell_would_have_done() {
+fn data_dir_expands_home_and_rejects_other_shell_syntax() {
     let home = std::env::home_dir().unwrap();
     let read = |written: &str| {
         let dir = Layers {
@@ -581,7 +582,7 @@ fn a_directory_is_never_named_after_what_a_shell_would_have_done() {
 }
 
 #[test]
-fn a_directory_that_has_streams_under_its_odd_name_stays_theirs() {
+fn data_dir_with_streams_keeps_unusual_name() {
     let home = tempfile::tempdir().unwrap();
     let odd = home.path().join("data ");
     std::fs::create_dir(&odd).unwrap();
@@ -602,7 +603,7 @@ fn a_directory_that_has_streams_under_its_odd_name_stays_theirs() {
 }
 
 #[test]
-fn a_wrong_value_is_refused_even_where_a_later_layer_sets_another() {
+fn invalid_value_is_refused_even_if_overridden() {
     let refusal = Layers {
         file: Some("storage = \"sqlite\"\n"),
         flags: &[("storage", "redb")],
@@ -613,14 +614,14 @@ fn a_wrong_value_is_refused_even_where_a_later_layer_sets_another() {
 }
 
 #[test]
-fn a_missing_file_is_refused() {
+fn missing_file_is_refused() {
     let error = apply_file(&mut defaults(), Path::new("/nonexistent/weir.toml")).expect_err("read");
     let expected = "the configuration file /nonexistent/weir.toml cannot be read";
     assert!(error.to_string().starts_with(expected), "{error}");
 }
 
 #[test]
-fn variables_that_kubernetes_sets_are_not_taken_for_keys() {
+fn kubernetes_service_variables_are_ignored() {
     let links: &[(&str, &str)] = &[
         ("WEIR_SERVICE_HOST", "10.0.0.1"),
         ("WEIR_SERVICE_PORT", "4437"),
@@ -641,7 +642,7 @@ fn variables_that_kubernetes_sets_are_not_taken_for_keys() {
 }
 
 #[test]
-fn what_is_printed_is_a_file_that_gives_the_same_again() {
+fn printed_configuration_round_trips() {
     let (config, settings) = Layers {
         file: Some("data_dir = 'a \"quoted\" # path'\n"),
         environment: &[("WEIR_STORAGE", "file")],
@@ -672,7 +673,7 @@ fn what_is_printed_is_a_file_that_gives_the_same_again() {
 }
 
 #[test]
-fn a_line_break_in_a_path_does_not_leave_the_comment() {
+fn line_break_in_source_path_stays_in_comment() {
     let mut settings = defaults();
     let source = Source::File(PathBuf::from("a\nlisten = 1"));
     let text = "memory".to_owned();
@@ -681,7 +682,7 @@ fn a_line_break_in_a_path_does_not_leave_the_comment() {
 }
 
 #[test]
-fn the_reference_has_every_key_and_no_other() {
+fn reference_lists_exactly_these_keys() {
     let page = include_str!("../../docs/reference/configuration.md");
     let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
     for key in KEYS {
@@ -698,7 +699,7 @@ fn the_reference_has_every_key_and_no_other() {
 }
 
 #[test]
-fn a_switch_takes_the_usual_words_for_on_and_off() {
+fn switch_accepts_synonyms_of_on_and_off() {
     for (file, expected) in [
         ("auth = true", "on"),
         ("auth = false", "off"),

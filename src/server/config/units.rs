@@ -16,12 +16,14 @@ pub(super) fn integer(text: &str) -> Option<u64> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().ok();
     }
-    let is_float = text.starts_with(|first: char| first.is_ascii_digit());
-    is_float.then(|| text.parse().ok()).flatten().and_then(whole)
+    if !text.starts_with(|first: char| first.is_ascii_digit()) {
+        return None;
+    }
+    float_to_integer(text.parse::<f64>().ok()?)
 }
 
 /// Converts a float that is a whole number.
-pub(super) fn whole(number: f64) -> Option<u64> {
+pub(super) fn float_to_integer(number: f64) -> Option<u64> {
     let is_whole = number.fract() == 0.0 && (SMALLEST_FLOAT..=LARGEST_FLOAT).contains(&number);
     // The range was checked, so the cast is exact.
     is_whole.then_some(number as u64)
@@ -72,14 +74,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formatted_sizes_parse_to_the_same_value() {
+    fn format_bytes_round_trips() {
         for (size, text) in [(0, "0"), (1000, "1000"), (1536 << 10, "1536KiB"), (1 << 40, "1TiB")] {
             assert_eq!((format_bytes(size).as_str(), bytes(text)), (text, Ok(size)));
         }
     }
 
     #[test]
-    fn sizes_have_units() {
+    fn bytes_parses_units() {
         for (text, expected) in [
             ("0", 0),
             ("536870912", 536_870_912),
@@ -113,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_have_units_that_are_clear() {
+    fn duration_requires_unambiguous_unit() {
         for (text, seconds) in [
             ("90s", 90),
             ("1m 30s", 90),

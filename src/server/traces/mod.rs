@@ -48,22 +48,26 @@ pub(crate) struct Traces(Option<SdkTracerProvider>);
 impl Traces {
     /// Installs the global tracer. Unusable variables only cause a warning: platforms set them for all their programs.
     pub(crate) fn start(instance: &str) -> Self {
-        if variable("OTEL_PROPAGATORS").is_none_or(|names| lists(&names, "tracecontext")) {
+        if variable("OTEL_PROPAGATORS").is_none_or(|names| list_contains(&names, "tracecontext")) {
             global::set_text_map_propagator(TraceContextPropagator::new());
         }
-        let exporter = endpoint().and_then(|url| url.map(exporter).transpose());
-        let exporter = exporter.inspect_err(|cause| tracing::warn!(%cause, "traces are not exported"));
-        Self(exporter.ok().flatten().map(|exporter| {
-            let name = variable("OTEL_TRACES_SAMPLER");
-            let argument = variable("OTEL_TRACES_SAMPLER_ARG");
-            let provider = SdkTracerProvider::builder()
-                .with_sampler(sampler(name.as_deref(), argument.as_deref()))
-                .with_resource(resource(instance))
-                .with_batch_exporter(exporter)
-                .build();
-            global::set_tracer_provider(provider.clone());
-            provider
-        }))
+        let exporter = match endpoint().and_then(|url| url.map(exporter).transpose()) {
+            Ok(Some(exporter)) => exporter,
+            Ok(None) => return Self(None),
+            Err(cause) => {
+                tracing::warn!(%cause, "traces are not exported");
+                return Self(None);
+            }
+        };
+        let name = variable("OTEL_TRACES_SAMPLER");
+        let argument = variable("OTEL_TRACES_SAMPLER_ARG");
+        let provider = SdkTracerProvider::builder()
+            .with_sampler(sampler(name.as_deref(), argument.as_deref()))
+            .with_resource(resource(instance))
+            .with_batch_exporter(exporter)
+            .build();
+        global::set_tracer_provider(provider.clone());
+        Self(Some(provider))
     }
 
     pub(crate) fn are_exported(&self) -> bool {
@@ -78,17 +82,21 @@ impl Traces {
     }
 }
 
-fn lists(names: &str, wanted: &str) -> bool {
+fn list_contains(names: &str, wanted: &str) -> bool {
     names.split(',').any(|name| name.trim().eq_ignore_ascii_case(wanted))
 }
 
 /// Where spans are posted. `None` if traces are off.
 fn endpoint() -> Result<Option<Url>, String> {
+    if variable("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        return Ok(None);
+    }
     match variable("OTEL_TRACES_EXPORTER") {
-        _ if variable("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) => return Ok(None),
         None if option("ENDPOINT").is_none() => return Ok(None),
-        Some(names) if lists(&names, "none") => return Ok(None),
-        Some(names) if !lists(&names, "otlp") => return Err("OTEL_TRACES_EXPORTER must be otlp or none".to_owned()),
+        Some(names) if list_contains(&names, "none") => return Ok(None),
+        Some(names) if !list_contains(&names, "otlp") => {
+            return Err("OTEL_TRACES_EXPORTER must be otlp or none".to_owned());
+        }
         _ => {}
     }
     if option("PROTOCOL").is_some_and(|protocol| !protocol.eq_ignore_ascii_case("http/protobuf")) {
@@ -149,7 +157,7 @@ fn resource(instance: &str) -> Resource {
         .build()
 }
 
-/// Posts for the SDK's thread, which has no async runtime.
+/// The HTTP client for the collector. It runs requests on the server's runtime, as the SDK's thread has none.
 struct Collector {
     client: reqwest::Client,
     /// The endpoint without its path and credentials, for logs.
@@ -159,7 +167,7 @@ struct Collector {
 }
 
 impl Collector {
-    fn failed(&self, cause: String) -> io::Error {
+    fn log_failure(&self, cause: String) -> io::Error {
         let error = io::Error::other(cause);
         self.failures
             .record("spans could not be exported", &self.origin, &error);
@@ -184,11 +192,11 @@ impl HttpClient for Collector {
             Ok((response, rejection))
         };
         let response = self.runtime.spawn(exchange).await?;
-        let (response, rejection) = response.map_err(|error| self.failed(weir_tls::describe_http_error(error)))?;
+        let (response, rejection) = response.map_err(|error| self.log_failure(weir_tls::describe_http_error(error)))?;
         if !response.status().is_success() {
-            self.failed(format!("the collector responded with {}", response.status()));
+            self.log_failure(format!("the collector responded with {}", response.status()));
         } else if let Some(rejection) = rejection {
-            self.failed(rejection);
+            self.log_failure(rejection);
         }
         // Status and headers decide about a retry.
         Ok(Response::from(response).map(|_| Bytes::new()))
