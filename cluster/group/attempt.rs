@@ -1,7 +1,7 @@
 //! Attempts to get a batch applied, by the local replica if it leads or else by the remote leader.
 //!
 //! A batch keeps its request ids across attempts, so it is applied once however often it is sent. If it was certainly
-//! not applied, the caller is told so. If it may have been applied, it is sent again until its deadline, but not to a
+//! not applied, the error says so. If it may have been applied, it is sent again until its deadline, but not to a
 //! replica that has it in its log and still leads. That leader will commit it, and a second copy would only slow it
 //! down.
 
@@ -53,9 +53,8 @@ impl Group {
     /// Starts an attempt with the current leader.
     pub(super) async fn attempt(&self, batch: &mut Batch, request_ids: &Mutex<RequestIds>) -> Attempt {
         batch.message.low_watermark = request_ids.lock().low_watermark();
-        let local = self.local();
-        let leads = local.filter(|local| local.replica.is_leader());
-        if let Some(local) = leads {
+        let local_leader = self.local().filter(|local| local.replica.is_leader());
+        if let Some(local) = local_leader {
             return match self.propose_here(&local, &mut batch.message, &batch.spans).await {
                 Ok(response) => Attempt::Local(Box::pin(response)),
                 Err(failure) => Attempt::Ended(failure),
@@ -72,10 +71,16 @@ impl Group {
                 let Ok(body) = encoded(&[], &batch.message).await else {
                     return Attempt::Ended(AttemptError::NotDone);
                 };
-                let left = batch.deadline.saturating_duration_since(Instant::now());
+                let time_left = batch.deadline.saturating_duration_since(Instant::now());
                 let peers = &self.context.peers;
                 let spans = batch.spans.forward(&address);
-                let call = peers.start(address, TrafficClass::Client, Method::Propose, spans.inject(body), left);
+                let call = peers.start(
+                    address,
+                    TrafficClass::Client,
+                    Method::Propose,
+                    spans.inject(body),
+                    time_left,
+                );
                 Attempt::Remote(replica, spans.during(Box::pin(call)))
             }
             _ => Attempt::Ended(AttemptError::NotLeader(LeaderHint::default())),
@@ -108,7 +113,7 @@ impl Group {
         let response = replica
             .propose_as(Some(leader), batch, Some(&self.context.rounds))
             .await
-            .map_err(|error| failure(&error))?;
+            .map_err(|error| attempt_error(&error))?;
         Ok(while_leading(Arc::downgrade(replica), term, response, commit))
     }
 
@@ -119,7 +124,7 @@ impl Group {
             let finished = tokio::select! {
                 biased;
                 finished = self.finish(attempt, &batch) => finished,
-                () = self.given_up(batch.deadline) => Err(AttemptError::Unknown),
+                () = self.until_giving_up(batch.deadline) => Err(AttemptError::Unknown),
             };
             let failure = match finished {
                 Ok(outcomes) => break Ok(outcomes),
@@ -137,7 +142,7 @@ impl Group {
                 AttemptError::Unknown => is_unknown = true,
                 AttemptError::NotDone | AttemptError::StorageFull => {}
             }
-            if Instant::now() >= batch.deadline || self.gives_up() {
+            if Instant::now() >= batch.deadline || self.should_give_up() {
                 break Err(if is_unknown { Fault::OutcomeUnknown } else { NO_LEADER });
             }
             // Boxed, so that retries do not enlarge the future of every write.
@@ -149,8 +154,8 @@ impl Group {
         };
         request_ids.lock().end(&batch.message.proposals);
         if batch_needs_room(&batch.message) {
-            self.is_refused
-                .store(matches!(result, Err(Fault::StorageFull)), Ordering::Relaxed);
+            let is_refused = matches!(result, Err(Fault::StorageFull));
+            self.was_refused_for_space.store(is_refused, Ordering::Relaxed);
         }
         match result {
             Ok(outcomes) => {
@@ -172,7 +177,7 @@ impl Group {
             Attempt::Ended(failure) => return Err(failure),
             Attempt::Local(response) => match response.await {
                 Ok(result) => result.downcast::<Outcomes>().ok_or(AttemptError::Unknown)?,
-                Err(error) => return Err(failure(&error)),
+                Err(error) => return Err(attempt_error(&error)),
             },
             Attempt::Remote(asked, call) => remote_outcomes(self.response_of(asked, call).await)?,
         };
@@ -194,13 +199,13 @@ impl Group {
         loop {
             match tokio::time::timeout(LEADER_CHECK_INTERVAL, &mut call).await {
                 Ok(response) => return response,
-                Err(_) if self.leader().is_some_and(|(leads, _)| leads != asked) => return Err(CallError::Timeout),
+                Err(_) if self.leader().is_some_and(|(leader, _)| leader != asked) => return Err(CallError::Timeout),
                 Err(_) => {}
             }
         }
     }
 
-    /// Pauses until a leader may be found. Short if one is already known.
+    /// Pauses before the next attempt. The pause is short if a leader is already known.
     async fn wait_for_leader(&self) {
         match self.serving() {
             Some(local) if self.leader().is_none() => local.replica.leader_changed(LEADER_PAUSE * 10).await,
@@ -217,8 +222,8 @@ impl Group {
         if self.leader().is_some() {
             return;
         }
-        let view = self.context.routing.now();
-        let replicas = view.replicas(self.id);
+        let table = self.context.routing.now();
+        let replicas = table.replicas(self.id);
         if replicas.is_empty() {
             return;
         }
@@ -243,14 +248,14 @@ async fn while_leading(
         if let Ok(response) = tokio::time::timeout(LEADER_CHECK_INTERVAL, &mut response).await {
             return response;
         }
-        let leads = |replica: Arc<Replica>| replica.leads_in() == term && replica.is_acknowledged();
-        if term.is_none() || !replica.upgrade().is_some_and(leads) {
+        let still_leads = |replica: Arc<Replica>| replica.leads_in() == term && replica.is_acknowledged();
+        if term.is_none() || !replica.upgrade().is_some_and(still_leads) {
             return Err(WriteError::Unknown(LeaderHint::default()));
         }
     }
 }
 
-fn failure(error: &WriteError) -> AttemptError {
+fn attempt_error(error: &WriteError) -> AttemptError {
     match error {
         WriteError::NotLeader(hint) => AttemptError::NotLeader(*hint),
         WriteError::Refused(_) => AttemptError::NotDone,
@@ -259,8 +264,8 @@ fn failure(error: &WriteError) -> AttemptError {
 }
 
 /// The error of a batch that was not proposed because a previous step failed with `error`.
-pub(super) fn not_begun(error: &WriteError) -> AttemptError {
-    match failure(error) {
+pub(super) fn not_proposed(error: &WriteError) -> AttemptError {
+    match attempt_error(error) {
         AttemptError::Unknown => AttemptError::NotDone,
         other => other,
     }

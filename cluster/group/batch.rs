@@ -19,7 +19,7 @@ use crate::limits::{BATCHES_UNDER_WAY, LARGE_BATCHES_UNDER_WAY, MAX_BATCH_BYTES,
 
 /// A write in flight.
 pub(super) struct Proposal {
-    /// It has no id yet.
+    /// The command. It gets its request id when it joins a batch.
     pub(super) message: pb::Proposal,
     /// See [`encoded_bytes`].
     pub(super) bytes: u64,
@@ -30,7 +30,7 @@ pub(super) struct Proposal {
 
 impl Proposal {
     /// Returns the proposal if its caller still waits. If its deadline has passed, responds that it was not applied.
-    pub(super) fn wanted(self: Box<Self>) -> Option<Box<Self>> {
+    pub(super) fn if_awaited(self: Box<Self>) -> Option<Box<Self>> {
         if self.response.is_closed() {
             return None;
         }
@@ -43,8 +43,8 @@ impl Proposal {
 }
 
 /// The next proposal in the queue whose caller still waits.
-fn next_wanted(queue: &mut mpsc::Receiver<Box<Proposal>>) -> Option<Box<Proposal>> {
-    std::iter::from_fn(|| queue.try_recv().ok()).find_map(Proposal::wanted)
+fn next_awaited(queue: &mut mpsc::Receiver<Box<Proposal>>) -> Option<Box<Proposal>> {
+    std::iter::from_fn(|| queue.try_recv().ok()).find_map(Proposal::if_awaited)
 }
 
 /// The response to a write that was not applied.
@@ -107,7 +107,8 @@ pub(super) fn gather(
     client: u64,
     limits: Limits,
 ) -> (Batch, Option<Box<Proposal>>) {
-    let kind = limits.one_kind.then(|| needs_room(&first.message));
+    // `None` if the batch may mix commands that need disk space with those that do not.
+    let first_needs_room = limits.one_kind.then(|| needs_room(&first.message));
     let mut bytes = 0;
     let deadline = first.deadline;
     // Proposals are large, and more arrive meanwhile. So they stay in their boxes until their number is known.
@@ -117,11 +118,10 @@ pub(super) fn gather(
         bytes += proposal.bytes;
         taken.push(proposal);
         let has_room = taken.len() < MAX_BATCH_COMMANDS && bytes < limits.max_bytes;
-        next = if has_room { next_wanted(queue) } else { None };
-        if next
-            .as_ref()
-            .zip(kind)
-            .is_some_and(|(next, kind)| needs_room(&next.message) != kind)
+        next = if has_room { next_awaited(queue) } else { None };
+        if let Some(candidate) = &next
+            && let Some(first_needs_room) = first_needs_room
+            && needs_room(&candidate.message) != first_needs_room
         {
             break;
         }
@@ -215,7 +215,7 @@ impl Batches {
     }
 
     /// Whether another batch may start.
-    pub(super) fn takes_another(&self) -> bool {
+    pub(super) fn can_start_another(&self) -> bool {
         let bytes: u64 = self.0.iter().map(|(_, bytes)| bytes).sum();
         let limit = match bytes {
             ..MAX_BATCH_BYTES => BATCHES_UNDER_WAY,
@@ -224,9 +224,9 @@ impl Batches {
         self.0.len() < limit
     }
 
-    /// Waits for `work` while the batches make progress: one of them may hold what `work` waits for, such as the turn to
-    /// switch the group to another version.
-    pub(super) async fn beside<T>(&mut self, work: impl Future<Output = T>) -> T {
+    /// Waits for `work`, and polls the batches meanwhile. One of them may hold a lock that `work` needs, such as the one for
+    /// switching the group to another version.
+    pub(super) async fn poll_during<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         poll_fn(|cx| {
             let polled = work.as_mut().poll(cx);
@@ -245,11 +245,11 @@ impl Batches {
         }
         poll_fn(|cx| {
             let mut batches = self.0.iter_mut();
-            let ended = batches.position(|(batch, _)| batch.as_mut().poll(cx).is_ready());
-            ended.map_or(Poll::Pending, |place| {
-                drop(self.0.swap_remove(place));
-                Poll::Ready(Some(()))
-            })
+            let Some(index) = batches.position(|(batch, _)| batch.as_mut().poll(cx).is_ready()) else {
+                return Poll::Pending;
+            };
+            drop(self.0.swap_remove(index));
+            Poll::Ready(Some(()))
         })
         .await
     }

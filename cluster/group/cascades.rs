@@ -1,5 +1,5 @@
-//! When releases last removed a fork from this replica. Each such removal releases the next source up the chain, so an erasure
-//! must know of them, and how long the rest of the chain can be. Replicas differ in this, and do not store it.
+//! Records when a release last removed a fork from this replica. Each such removal releases the next source up the chain, so
+//! an erasure needs to know of it, and how long the rest of the chain can be. This state is not replicated and not stored.
 
 use weir_storage::{ExtendedOp, MAX_FORK_DEPTH, Moment, Op, Reference, Storage};
 
@@ -17,7 +17,7 @@ pub(crate) struct Cascades {
 /// A release that is about to be applied.
 pub(super) struct Release {
     reference: Reference,
-    /// Of its source.
+    /// The fork depth of the released source.
     depth: u32,
 }
 
@@ -37,7 +37,7 @@ impl Release {
 }
 
 impl Cascades {
-    /// For a state of whose history up to `index` nothing is known.
+    /// The cascades of a state whose history up to `index` is unknown.
     pub(crate) fn unknown_until(index: u64) -> Self {
         Self {
             last_at: vec![index; CLASSES],

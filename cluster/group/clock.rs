@@ -1,4 +1,4 @@
-//! A group's steady clock, as one replica has it. From cluster version 6 on, each group has its own.
+//! One replica's copy of its group's steady clock. From cluster version 6 on, each group has its own steady clock.
 //!
 //! The clock is a reading plus the time that this machine's monotonic clock has counted since. A reading is the stamp of an
 //! applied entry, or the time that the leader sent with a read index. It is from the past, so the clock is never ahead of
@@ -46,7 +46,7 @@ struct Reading {
     offset_ms: i64,
 }
 
-/// See the module. Methods take the monotonic clock's time, in milliseconds.
+/// The clock that the module's documentation describes. Methods take the monotonic clock's time, in milliseconds.
 #[derive(Default)]
 pub(super) struct GroupClock(Mutex<Option<Reading>>);
 
@@ -68,32 +68,40 @@ pub(super) fn time_at(offset_ms: i64, monotonic_ms: i64) -> Timestamp {
 }
 
 /// The reading after `last` was applied.
-fn after(known: Option<Reading>, last: Stamp, now_ms: i64) -> Reading {
-    // Counting from an old stamp would undo what the leader has said about this machine's drift.
-    let has_heard = known.is_some_and(|known| known.leader >= last.leader && matches!(known.source, Source::Leader(_)));
-    let since_ms = last.applied_ms.filter(|_| !has_heard).unwrap_or(now_ms);
+fn reading_after(current: Option<Reading>, last: Stamp, now_ms: i64) -> Reading {
+    // Counting from an old stamp would undo the drift correction from the last sync with the leader.
+    let is_synced =
+        current.is_some_and(|current| current.leader >= last.leader && matches!(current.source, Source::Leader(_)));
+    let since_ms = if is_synced {
+        now_ms
+    } else {
+        last.applied_ms.unwrap_or(now_ms)
+    };
     let stamped = Reading {
         leader: last.leader,
         source: if last.is_stored { Source::Store } else { Source::Entry },
         offset_ms: offset_ms(last.at, since_ms),
     };
-    let is_outdated = |known: &Reading| {
-        known.leader < last.leader || known.leader == last.leader && known.source == Source::Store && !last.is_stored
+    let Some(current) = current else {
+        return stamped;
     };
-    known
-        .filter(|known| !is_outdated(known))
-        .map_or(stamped, |known| Reading {
-            offset_ms: known.offset_ms.max(stamped.offset_ms),
-            ..known
-        })
+    let has_later_leader = current.leader < last.leader;
+    let replaces_stored_stamp = current.leader == last.leader && current.source == Source::Store && !last.is_stored;
+    if has_later_leader || replaces_stored_stamp {
+        return stamped;
+    }
+    Reading {
+        offset_ms: current.offset_ms.max(stamped.offset_ms),
+        ..current
+    }
 }
 
 impl GroupClock {
     /// The time of a replica whose last command has the stamp `last`.
     pub(super) fn now(&self, last: Stamp, now_ms: i64) -> Steady {
-        let mut known = self.0.lock();
-        let reading = after(*known, last, now_ms);
-        *known = Some(reading);
+        let mut current = self.0.lock();
+        let reading = reading_after(*current, last, now_ms);
+        *current = Some(reading);
         Steady {
             at: time_at(reading.offset_ms, now_ms),
             is_binding: matches!(reading.source, Source::Leader(_)) && reading.leader == last.leader && !last.is_stored,
@@ -102,47 +110,47 @@ impl GroupClock {
 
     /// Like [`Self::now`], but changes nothing.
     pub(super) fn peek(&self, last: Stamp, now_ms: i64) -> Timestamp {
-        time_at(after(*self.0.lock(), last, now_ms).offset_ms, now_ms)
+        time_at(reading_after(*self.0.lock(), last, now_ms).offset_ms, now_ms)
     }
 
     /// Continues the clock as that of `leader`, which is this replica. It must have applied all entries of earlier leaders.
     pub(super) fn lead(&self, leader: Leader, last: Stamp, now_ms: i64) {
-        let mut known = self.0.lock();
-        let mut reading = after(*known, last, now_ms);
+        let mut current = self.0.lock();
+        let mut reading = reading_after(*current, last, now_ms);
         if reading.leader <= leader {
             reading.leader = leader;
             reading.source = Source::Leader(now_ms);
         }
-        *known = Some(reading);
+        *current = Some(reading);
     }
 
-    /// Takes over the time `steady`, which `leader` had at some moment between `asked_ms` and `now_ms`.
-    pub(super) fn hear(&self, leader: Leader, steady: Timestamp, asked_ms: i64, now_ms: i64) {
-        let least = offset_ms(steady, now_ms);
-        let most = offset_ms(steady, asked_ms);
-        let mut known = self.0.lock();
-        let offset_ms = match *known {
-            Some(known) if known.leader > leader => return,
+    /// Syncs the clock to the time `steady`, which `leader` had at some moment between `asked_ms` and `now_ms`.
+    pub(super) fn sync(&self, leader: Leader, steady: Timestamp, asked_ms: i64, now_ms: i64) {
+        let min_offset_ms = offset_ms(steady, now_ms);
+        let max_offset_ms = offset_ms(steady, asked_ms);
+        let mut current = self.0.lock();
+        let offset_ms = match *current {
+            Some(current) if current.leader > leader => return,
             // A slow response does not set the clock back, unless this machine's clock runs faster than the leader's.
-            Some(known) if known.leader == leader && known.source != Source::Store => {
-                known.offset_ms.min(most).max(least)
+            Some(current) if current.leader == leader && current.source != Source::Store => {
+                current.offset_ms.min(max_offset_ms).max(min_offset_ms)
             }
-            _ => least,
+            _ => min_offset_ms,
         };
-        *known = Some(Reading {
+        *current = Some(Reading {
             leader,
             source: Source::Leader(now_ms),
             offset_ms,
         });
     }
 
-    /// How long ago the time of `leader` was last heard, if it was.
-    pub(super) fn since_heard(&self, leader: Leader, now_ms: i64) -> Option<Duration> {
-        let known = self.0.lock().filter(|known| known.leader >= leader)?;
-        let Source::Leader(heard_ms) = known.source else {
+    /// The time since the last sync with `leader`. `None` if there was none.
+    pub(super) fn since_sync(&self, leader: Leader, now_ms: i64) -> Option<Duration> {
+        let current = self.0.lock().filter(|current| current.leader >= leader)?;
+        let Source::Leader(synced_ms) = current.source else {
             return None;
         };
-        Some(Duration::from_millis(now_ms.abs_diff(heard_ms)))
+        Some(Duration::from_millis(now_ms.abs_diff(synced_ms)))
     }
 }
 
@@ -168,21 +176,21 @@ mod tests {
     }
 
     #[test]
-    fn a_later_leader_sets_the_clock_back_and_an_earlier_one_is_ignored() {
+    fn later_leader_sets_clock_back_earlier_is_ignored() {
         let clock = GroupClock::default();
         assert_eq!(clock.now(entry(1, 1000), 0).at, ms(1000));
         assert_eq!(clock.now(entry(1, 1000), 40_000).at, ms(41_000));
         // The others were down for 40 s, and continue from the log.
         assert_eq!(clock.now(entry(2, 1500), 41_000).at, ms(1500));
-        clock.hear(leader(1), ms(42_000), 41_000, 41_000);
+        clock.sync(leader(1), ms(42_000), 41_000, 41_000);
         assert_eq!(clock.now(entry(2, 1500), 42_000).at, ms(2500));
-        // The same by a read index, before the entries arrive.
-        clock.hear(leader(3), ms(1600), 50_000, 50_000);
+        // A read index sets the clock back too, before the entries arrive.
+        clock.sync(leader(3), ms(1600), 50_000, 50_000);
         assert_eq!(clock.now(entry(2, 1550), 50_100).at, ms(1700));
     }
 
     #[test]
-    fn a_leader_loses_no_time_to_idleness_or_to_its_own_commits() {
+    fn lead_counts_idle_time_and_commit_delay() {
         let clock = GroupClock::default();
         clock.now(entry(1, 1000), 0);
         clock.lead(leader(2), entry(1, 1000), 60_000);
@@ -190,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_continues_from_entries_that_it_has_only_just_applied() {
+    fn lead_continues_from_last_applied_entry() {
         let clock = GroupClock::default();
         clock.now(entry(1, 1000), 0);
         clock.lead(leader(3), entry(2, 1500), 41_000);
@@ -198,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_stamp_gives_way_to_the_leader_of_the_stored_position() {
+    fn entry_of_same_leader_replaces_stored_stamp() {
         let stored = Stamp {
             is_stored: true,
             ..entry(2, 1000)
@@ -210,28 +218,28 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_stays_within_a_round_trip_of_the_leader() {
+    fn sync_keeps_follower_within_one_round_trip() {
         let last = Stamp {
             applied_ms: Some(-4000),
             ..entry(1, 1000)
         };
         let clock = GroupClock::default();
         assert_eq!(clock.peek(last, 0), ms(5000));
-        clock.hear(leader(1), ms(5000), 0, 2);
-        clock.hear(leader(1), ms(6000), 1000, 4000);
+        clock.sync(leader(1), ms(5000), 0, 2);
+        clock.sync(leader(1), ms(6000), 1000, 4000);
         assert_eq!(clock.now(last, 4000).at, ms(8998));
         // This machine's clock has gained a second.
-        clock.hear(leader(1), ms(104_000), 100_000, 100_002);
+        clock.sync(leader(1), ms(104_000), 100_000, 100_002);
         assert_eq!(clock.now(last, 100_002).at, ms(104_002));
-        assert_eq!(clock.since_heard(leader(1), 100_502), Some(Duration::from_millis(500)));
-        assert_eq!(clock.since_heard(leader(2), 100_502), None);
+        assert_eq!(clock.since_sync(leader(1), 100_502), Some(Duration::from_millis(500)));
+        assert_eq!(clock.since_sync(leader(2), 100_502), None);
     }
 
     #[test]
-    fn only_the_time_of_a_leader_that_has_stamped_is_binding() {
+    fn time_is_binding_only_after_leader_stamped() {
         let clock = GroupClock::default();
         assert!(!clock.now(entry(1, 1000), 0).is_binding);
-        clock.hear(leader(2), ms(1000), 0, 0);
+        clock.sync(leader(2), ms(1000), 0, 0);
         assert!(!clock.now(entry(1, 1000), 0).is_binding);
         assert!(clock.now(entry(2, 1000), 0).is_binding);
     }

@@ -14,7 +14,7 @@ use super::{Group, LocalReplica};
 use crate::disk::DiskSpace;
 use crate::limits::TIERED_READ_TIMEOUT;
 
-/// What a group needs of the cold tier.
+/// A group's interface to the cold tier.
 #[async_trait]
 pub(crate) trait ColdTier: Send + Sync {
     /// Adds the blocks for a read to `blocks`, within a limit in bytes and a deadline. Returns whether any of them is lost.
@@ -43,7 +43,7 @@ impl Group {
         mut read: impl Fn(&dyn Storage, &Blocks) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let mut blocks = Blocks::default();
-        let mut began = None;
+        let mut first_miss = None;
         let mut is_damaged = false;
         loop {
             let result;
@@ -55,7 +55,8 @@ impl Group {
             };
             drop(result);
             permit.acquire_for_tier(max_bytes).await?;
-            let (start, deadline) = *began.get_or_insert_with(|| (missing.at, Instant::now() + TIERED_READ_TIMEOUT));
+            let (start, deadline) =
+                *first_miss.get_or_insert_with(|| (missing.at, Instant::now() + TIERED_READ_TIMEOUT));
             if Instant::now() >= deadline {
                 return Err(TIERED.into());
             }
@@ -65,7 +66,7 @@ impl Group {
                 .checked_sub(passed_bytes)
                 .filter(|left| *left > 0)
                 .unwrap_or(passed_bytes);
-            // Behind lost bytes, the read only looks for the next message.
+            // After lost bytes, the read only searches for the next message.
             let wanted_bytes = if is_damaged { 1 } else { wanted_bytes };
             let tier = &self.context.cold_tier;
             let this = self.this.upgrade().ok_or(TIERED)?;

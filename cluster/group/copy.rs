@@ -84,11 +84,8 @@ async fn chunk(local: &LocalReplica, request: pb::CopyChunk) -> io::Result<(Byte
     let (data, next) = blocking(move || reader.chunk(&request.cursor, SNAPSHOT_CHUNK_BYTES)).await??;
     if next.is_some() {
         let used_at = Instant::now();
-        local
-            .copies
-            .0
-            .lock()
-            .insert(request.session, Session { source, used_at });
+        let mut sessions = local.copies.0.lock();
+        sessions.insert(request.session, Session { source, used_at });
     }
     Ok((data, next))
 }

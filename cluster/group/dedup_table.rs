@@ -6,7 +6,8 @@
 //!
 //! The table is part of the replicated state: all replicas have the same table after the same entry.
 //!
-//! An idle session keeps its last results for good, so those with users' text are stored as lost. They would outlast an erasure.
+//! An idle session keeps its last results indefinitely. Results with users' text would survive an erasure, so they are stored
+//! as lost.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +22,13 @@ use crate::codec::{Malformed, outcome_from_pb, outcome_to_pb};
 /// A session that proposed nothing for this long expires, as its process has ended. The time is the log's own. It comes
 /// from leaders' clocks, and one that jumps must not expire sessions with proposals in flight. So the latest
 /// [`KEPT_SESSIONS`] never expire.
-const FORGET_AFTER_MS: u64 = 60 * 60 * 1000;
+const SESSION_IDLE_TIMEOUT_MS: u64 = 60 * 60 * 1000;
 
 /// Sessions that are kept however long they are idle. More than any cluster has nodes.
 const KEPT_SESSIONS: usize = 64;
 
 /// Interval between checks for expired sessions, by the log's own time.
-const FORGET_INTERVAL_MS: u64 = 60 * 1000;
+const EXPIRY_INTERVAL_MS: u64 = 60 * 1000;
 
 /// The sessions of all clients.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -42,7 +43,7 @@ struct ClientSession {
     low_watermark: u64,
     last_at: u64,
     /// Results by request id. `None` if the result was lost with the process that applied the proposal.
-    answered: BTreeMap<u64, Option<Outcome>>,
+    results: BTreeMap<u64, Option<Outcome>>,
 }
 
 /// What the table has for a proposal.
@@ -62,8 +63,8 @@ impl DedupTable {
     pub(crate) fn advance(&mut self, at: u64) -> u64 {
         let before = self.last_at;
         self.last_at = before.max(at);
-        if self.last_at / FORGET_INTERVAL_MS != before / FORGET_INTERVAL_MS {
-            self.forget_ended();
+        if self.last_at / EXPIRY_INTERVAL_MS != before / EXPIRY_INTERVAL_MS {
+            self.expire_sessions();
         }
         self.last_at
     }
@@ -73,12 +74,16 @@ impl DedupTable {
         self.last_at = at;
     }
 
-    fn forget_ended(&mut self) {
-        let oldest = self.last_at.saturating_sub(FORGET_AFTER_MS);
-        let mut known: Vec<(u64, u64)> = self.sessions.iter().map(|(id, client)| (client.last_at, *id)).collect();
-        known.sort_unstable();
-        let spare = known.len().saturating_sub(KEPT_SESSIONS);
-        for (_, id) in known.iter().take(spare).take_while(|(last_at, _)| *last_at < oldest) {
+    fn expire_sessions(&mut self) {
+        let oldest = self.last_at.saturating_sub(SESSION_IDLE_TIMEOUT_MS);
+        let mut by_age: Vec<(u64, u64)> = self
+            .sessions
+            .iter()
+            .map(|(id, session)| (session.last_at, *id))
+            .collect();
+        by_age.sort_unstable();
+        let excess = by_age.len().saturating_sub(KEPT_SESSIONS);
+        for (_, id) in by_age.iter().take(excess).take_while(|(last_at, _)| *last_at < oldest) {
             self.sessions.remove(id);
         }
     }
@@ -86,9 +91,9 @@ impl DedupTable {
     /// Records that a client proposed a batch, at the time of the last [`DedupTable::advance`]. Returns true if its
     /// session is new.
     pub(crate) fn heard_of(&mut self, client: u64) -> bool {
-        let known = self.sessions.len();
+        let count_before = self.sessions.len();
         self.sessions.entry(client).or_default().last_at = self.last_at;
-        self.sessions.len() > known
+        self.sessions.len() > count_before
     }
 
     pub(crate) fn last_at(&self) -> u64 {
@@ -97,20 +102,18 @@ impl DedupTable {
 
     /// Raises a client's low watermark, and drops the results below it.
     pub(crate) fn raise_low_watermark(&mut self, client: u64, low_watermark: u64) {
-        if let Some(known) = self
-            .sessions
-            .get_mut(&client)
-            .filter(|known| low_watermark > known.low_watermark)
+        if let Some(session) = self.sessions.get_mut(&client)
+            && low_watermark > session.low_watermark
         {
-            known.low_watermark = low_watermark;
-            known.answered = known.answered.split_off(&low_watermark);
+            session.low_watermark = low_watermark;
+            session.results = session.results.split_off(&low_watermark);
         }
     }
 
     pub(crate) fn lookup(&self, client: u64, id: u64) -> Lookup {
         match self.sessions.get(&client) {
-            Some(known) if id < known.low_watermark => Lookup::Forgotten,
-            Some(known) => match known.answered.get(&id) {
+            Some(session) if id < session.low_watermark => Lookup::Forgotten,
+            Some(session) => match session.results.get(&id) {
                 Some(Some(outcome)) => Lookup::Answered(outcome.clone()),
                 Some(None) => Lookup::Forgotten,
                 None => Lookup::New,
@@ -122,8 +125,10 @@ impl DedupTable {
     /// Records a result, unless it is below the low watermark. A later entry of the same chunk may have raised that
     /// already, and chunks differ from replica to replica.
     pub(crate) fn answered(&mut self, client: u64, id: u64, outcome: Outcome) {
-        if let Some(known) = self.sessions.get_mut(&client).filter(|known| id >= known.low_watermark) {
-            known.answered.insert(id, Some(outcome));
+        if let Some(session) = self.sessions.get_mut(&client)
+            && id >= session.low_watermark
+        {
+            session.results.insert(id, Some(outcome));
         }
     }
 
@@ -132,7 +137,7 @@ impl DedupTable {
         let mut outcomes = self
             .sessions
             .values()
-            .flat_map(|known| known.answered.values().flatten());
+            .flat_map(|session| session.results.values().flatten());
         outcomes.any(has_user_text)
     }
 
@@ -144,25 +149,22 @@ impl DedupTable {
         rules: RulesVersion,
     ) -> Vec<pb::ClientSession> {
         let is_stored = |outcome: &&Outcome| !rules.has(Feature::NameErasure) || !has_user_text(outcome);
-        let answered = |(id, outcome): (&u64, &Option<Outcome>)| pb::Answered {
+        let result_to_pb = |(id, outcome): (&u64, &Option<Outcome>)| pb::Answered {
             id: *id,
             outcome: outcome_to_pb(outcome.as_ref().filter(is_stored)).encode_to_vec().into(),
         };
-        let client = |(client, known): (&u64, &ClientSession)| pb::ClientSession {
+        let session_to_pb = |(client, session): (&u64, &ClientSession)| pb::ClientSession {
             client: *client,
-            low_watermark: known.low_watermark,
-            last_at: known.last_at,
-            answered: known.answered.iter().map(answered).collect(),
+            low_watermark: session.low_watermark,
+            last_at: session.last_at,
+            answered: session.results.iter().map(result_to_pb).collect(),
         };
-        let mut sessions: Vec<pb::ClientSession> = self.sessions.iter().map(client).collect();
+        let mut sessions: Vec<pb::ClientSession> = self.sessions.iter().map(session_to_pb).collect();
         for (client, id) in pending {
-            let known = sessions.binary_search_by_key(&client, |known| known.client);
-            if let Some(known) = known
-                .ok()
-                .map(|at| &mut sessions[at])
-                .filter(|known| id >= known.low_watermark)
+            if let Ok(index) = sessions.binary_search_by_key(&client, |session| session.client)
+                && id >= sessions[index].low_watermark
             {
-                known.answered.push(pb::Answered {
+                sessions[index].answered.push(pb::Answered {
                     id,
                     outcome: outcome_to_pb(None).encode_to_vec().into(),
                 });
@@ -181,22 +183,22 @@ impl DedupTable {
             sessions: BTreeMap::new(),
         };
         for client in sessions {
-            let mut known = ClientSession {
+            let mut session = ClientSession {
                 low_watermark: client.low_watermark,
                 last_at: client.last_at,
-                answered: BTreeMap::new(),
+                results: BTreeMap::new(),
             };
             for answered in client.answered {
                 let outcome = outcome_from_pb(entry::Outcome::decode(answered.outcome)?)?;
-                known.answered.insert(answered.id, outcome);
+                session.results.insert(answered.id, outcome);
             }
-            dedup_table.sessions.insert(client.client, known);
+            dedup_table.sessions.insert(client.client, session);
         }
         Ok(dedup_table)
     }
 }
 
-/// Part of the rules, as it decides what replicas store.
+/// Whether a result has users' text. This is part of the replicated rules, as it decides what replicas store.
 fn has_user_text(outcome: &Outcome) -> bool {
     let is_custom = |content_type: &ContentType| {
         !["application/json", "application/octet-stream", "text/plain"].contains(&content_type.as_str())
@@ -253,10 +255,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_does_not_depend_on_the_pieces() {
+    fn table_is_independent_of_chunk_size() {
         let minute = 60_000_u64;
         let busy = (1_u64..200).map(|number| (minute + number, 1 + number % 3, number, number.saturating_sub(4)));
-        // Many clients that end, a long silence, and a last client.
+        // Many clients that end, a long idle period, and a last client.
         let ended = (0_u64..100).map(|number| (10 * minute + number, 1000 + number, 1, 1));
         let last = (0_u64..3).map(|number| (200 * minute + number, 1, 300 + number, 300));
         let batches: Vec<_> = busy.chain(ended).chain(last).collect();
@@ -280,11 +282,11 @@ mod tests {
             (reopened.lookup(1, 303), reopened.lookup(1, 304)),
             (Lookup::Forgotten, Lookup::New)
         );
-        assert!(!reopened.sessions[&1].answered.contains_key(&299));
+        assert!(!reopened.sessions[&1].results.contains_key(&299));
     }
 
     #[test]
-    fn results_with_user_text_are_stored_as_lost_from_version_7_on() {
+    fn user_text_is_stored_as_lost_from_version_7() {
         let mismatch = |text| Outcome::Append(Err(AppendError::ContentTypeMismatch(ContentType::parse(text).unwrap())));
         let mut dedup_table = replay(&[(1000, 1, 1, 1)], 1);
         dedup_table.answered(1, 2, mismatch("text/plain"));
@@ -303,9 +305,9 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_jumps_makes_nobody_forget() {
+    fn clock_jump_expires_no_session() {
         let mut dedup_table = replay(&[(1000, 1, 1, 1)], 1);
-        dedup_table.advance(1000 + 10 * FORGET_AFTER_MS);
+        dedup_table.advance(1000 + 10 * SESSION_IDLE_TIMEOUT_MS);
         assert_eq!(dedup_table.lookup(1, 1), Lookup::Answered(Outcome::Release));
     }
 }

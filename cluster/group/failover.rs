@@ -55,7 +55,7 @@ pub(crate) fn read_reply<T, E: AsFault, M: prost::Message>(
     }
 }
 
-/// As [`read_reply`], for a message that has no field for a fault.
+/// The response to another node's read, for a message that has no field for a fault. See [`read_reply`].
 pub(crate) fn plain_reply<M: prost::Message + Default>(result: Result<M, Fault>) -> (Status, Bytes) {
     match result {
         Err(fault) if !matches!(fault, NOT_SERVING | WRONG_GROUP | Fault::Damaged { .. }) => {
@@ -80,20 +80,20 @@ impl Group {
         }
         // The other replica may lack what this one has served already.
         let is_member = self.voting().is_some() || self.offline().is_some();
-        let result = Box::pin(remote(if is_member {
+        let consistency = if is_member {
             Consistency::Linearizable
         } else {
             consistency
-        }))
-        .await;
+        };
+        let result = Box::pin(remote(consistency)).await;
         self.forwarded.count.fetch_add(1, Ordering::SeqCst);
         result
     }
 
     /// The group's replicas on other nodes, as replica and node ids.
     pub(crate) fn other_replicas(&self) -> Vec<(u64, u64)> {
-        let view = self.context.routing.now();
-        let replicas = view.replicas(self.id).iter().copied();
+        let table = self.context.routing.now();
+        let replicas = table.replicas(self.id).iter().copied();
         replicas.filter(|(_, node)| *node != self.context.node).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! What is wrong with a group's replica on this node.
+//! The health of a group's replica on this node.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
@@ -32,11 +32,11 @@ pub(crate) struct Offline {
 
 impl LocalReplica {
     fn damage(&self) -> Option<Damage> {
-        let of_log = || self.replica.log_damage().map(Damage::new);
-        self.machine.store().damage().or_else(of_log)
+        let log_damage = || self.replica.log_damage().map(Damage::new);
+        self.machine.store().damage().or_else(log_damage)
     }
 
-    /// Has the store record it as damage if its file was deleted or replaced. May block if so.
+    /// Marks the store as damaged if its file was deleted or replaced. May block in that case.
     pub(crate) fn verify_name(&self) {
         if !self.machine.is_in_place() && self.damage().is_none() {
             // A snapshot replaces the file under this lock. A failure is left to the next scrub.

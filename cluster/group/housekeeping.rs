@@ -16,7 +16,7 @@ use crate::limits::{
     IDLE_STEADY_LOG_INTERVAL, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, STEADY_LOG_INTERVAL,
 };
 
-/// At how many points of an interval the groups' rounds begin.
+/// The groups' rounds are staggered over this many start times within an interval.
 const PHASES: u32 = 4;
 
 /// Makes checkpoints periodically, until the group is dropped.
@@ -26,7 +26,8 @@ pub(super) async fn make_checkpoints(group: Weak<Group>) {
     let id = group.upgrade().map_or(0, |group| group.id);
     let mut pause = HOUSEKEEPING_INTERVAL - HOUSEKEEPING_INTERVAL / PHASES * (id as u32 % PHASES);
     for round in 1 + id / u64::from(PHASES).. {
-        rest(std::mem::replace(&mut pause, HOUSEKEEPING_INTERVAL)).await;
+        rest(pause).await;
+        pause = HOUSEKEEPING_INTERVAL;
         let Some(group) = group.upgrade() else {
             return;
         };
@@ -38,7 +39,8 @@ pub(super) async fn make_checkpoints(group: Weak<Group>) {
         let has_space = group.has_space();
         let is_due = round.is_multiple_of(CHECKPOINT_EVERY) || !has_space;
         let state = (local.replica.id(), local.replica.view().applied);
-        if has_space && checkpointed_at == Some(state) && !round.is_multiple_of(IDLE_CHECKPOINT_EVERY) {
+        let is_idle = checkpointed_at == Some(state);
+        if has_space && is_idle && !round.is_multiple_of(IDLE_CHECKPOINT_EVERY) {
             continue;
         }
         let _flushing = local.flushing.lock().await;
@@ -64,7 +66,9 @@ pub(super) async fn maintain_store(group: Weak<Group>) {
         // Do not hold the replica while waiting: closing it waits until nothing holds it.
         match local.map(|local| Arc::clone(&local.checkpointed)) {
             // After a checkpoint, applied changes are in the file, and freed space can be reused.
-            Some(checkpointed) => drop(tokio::time::timeout(MAINTENANCE_INTERVAL, checkpointed.notified()).await),
+            Some(checkpointed) => {
+                let _ = tokio::time::timeout(MAINTENANCE_INTERVAL, checkpointed.notified()).await;
+            }
             None => tokio::time::sleep(HOUSEKEEPING_INTERVAL).await,
         }
         let Some(group) = group.upgrade() else {
@@ -91,7 +95,7 @@ impl Group {
         HOUSEKEEPING_INTERVAL
     }
 
-    /// Makes a checkpoint out of turn, which also purges the log. A failure is left to the periodic one.
+    /// Makes a checkpoint immediately, which also purges the log. A failure is left to the periodic one.
     pub(crate) async fn checkpoint(&self) {
         if let Some(local) = self.local() {
             let _flushing = local.flushing.lock().await;
@@ -138,38 +142,40 @@ impl Group {
 async fn expire(group: &Group, local: &LocalReplica) {
     group.context.time.compared().await;
     let now = local.now(&group.context.time);
-    let earlier = |at: Timestamp| Timestamp::from_millis(at.as_millis().saturating_sub(EXPIRY_GRACE_MS));
-    let wall = earlier(group.context.time.removable_wall().min(now.wall));
+    let minus_grace = |at: Timestamp| Timestamp::from_millis(at.as_millis().saturating_sub(EXPIRY_GRACE_MS));
+    let wall = minus_grace(group.context.time.removable_wall().min(now.wall));
     let cutoff = Moment {
-        steady: earlier(now.steady),
+        steady: minus_grace(now.steady),
         wall,
         settled: wall,
     };
     let unlogged = local.unlogged(&group.context.time);
-    if unlogged >= IDLE_STEADY_LOG_INTERVAL || unlogged >= STEADY_LOG_INTERVAL && has_deadlines(group, local) {
+    let must_log_clock =
+        unlogged >= IDLE_STEADY_LOG_INTERVAL || (unlogged >= STEADY_LOG_INTERVAL && has_deadlines(group, local));
+    if must_log_clock {
         group.log_steady().await;
     }
     let limit = EXPIRED_PER_COMMAND;
-    let mut reach = cutoff;
+    let mut due_by = cutoff;
     if group.rules().has(Feature::ExpiryByLife) {
-        reach.wall = earlier(now.wall);
+        due_by.wall = minus_grace(now.wall);
     }
     // An idle group must not write to its log every second.
-    if !matches!(local.machine.store().has_due(reach), Ok(true)) {
+    if !matches!(local.machine.store().has_due(due_by), Ok(true)) {
         return;
     }
     while let Ok(Outcome::Expire(Expired { more: true, .. })) = group.propose(Op::Expire { cutoff, limit }).await {}
 }
 
-/// Whether a TTL, an age limit or a subscription waits for the steady clock.
+/// Whether a TTL, an age limit or a subscription has a deadline on the steady clock.
 fn has_deadlines(group: &Group, local: &LocalReplica) -> bool {
-    let any = Moment {
+    let end_of_time = Moment {
         steady: Timestamp::MAX,
         ..Moment::default()
     };
     let sweeps = || group.peek(|store| retention::due(store, Timestamp::MAX, 1));
     let store = local.machine.store();
-    matches!(store.has_due(any), Ok(true))
+    matches!(store.has_due(end_of_time), Ok(true))
         || sweeps().is_some_and(|due| !due.is_empty())
         || !matches!(subscriptions::has_work(&*store), Ok(false))
 }
@@ -177,8 +183,8 @@ fn has_deadlines(group: &Group, local: &LocalReplica) -> bool {
 async fn maintain(group: &Group, local: &Arc<LocalReplica>) -> Result<(), StorageError> {
     while group.is_current(local) {
         let storage = local.machine.store();
-        let piece = blocking(move || storage.maintain()).await;
-        match piece.map_err(|error| StorageError::Failed(error.to_string()))? {
+        let step = blocking(move || storage.maintain()).await;
+        match step.map_err(|error| StorageError::Failed(error.to_string()))? {
             Ok(true) => tokio::time::sleep(MAINTENANCE_PAUSE).await,
             // Writers get the error of a full disk; maintenance waits for space.
             Ok(false) | Err(StorageError::Full) => return reclaim(group, local).await,

@@ -15,8 +15,8 @@ use weir_proto::{entry, raft};
 use super::batch::batch_needs_room;
 use super::{Group, LocalReplica};
 
-/// A full follower takes an entry after all if the others have not committed it for this long: the group needs this replica,
-/// and deletes may be waiting behind the entry.
+/// A follower with a full disk accepts an entry anyway if the others have not committed it for this long. The group needs this
+/// replica, and deletes may be waiting behind the entry.
 const NEEDED_AFTER: Duration = Duration::from_secs(1);
 
 /// Pause after a snapshot that did not fit, so that attempts do not keep the disk full.
@@ -47,20 +47,22 @@ impl Lag {
         self.0.lock().refused_at.is_some_and(|at| at.elapsed() < FULL_FOR)
     }
 
-    /// The replica has reached a read index.
+    /// Clears the lag, because the replica has reached a read index.
     pub(super) fn end(&self) {
         let mut state = self.0.lock();
         state.behind_since = None;
         state.refused_at = None;
     }
 
+    /// Records that the uncommitted entry at `index` was offered. Returns whether to accept it: see [`NEEDED_AFTER`].
     fn is_needed_for(&self, index: u64, committed: u64) -> bool {
         let mut state = self.0.lock();
         // Pipelined requests offer later entries, too. The earliest one counts.
         let earlier = state
             .offered
             .filter(|(offered, at)| (committed + 1..=index).contains(offered) && at.elapsed() < FULL_FOR);
-        let (offered, at) = *state.offered.insert(earlier.unwrap_or((index, Instant::now())));
+        let (offered, at) = earlier.unwrap_or((index, Instant::now()));
+        state.offered = Some((offered, at));
         let is_needed = offered == index && at.elapsed() >= NEEDED_AFTER;
         if is_needed {
             state.offered = None;
@@ -86,12 +88,12 @@ impl Group {
 
     /// Whether a write could only be committed from the reserves of full followers.
     pub(super) fn is_majority_full(&self) -> bool {
-        let view = self.context.routing.now();
-        let nodes = view.replicas(self.id).iter().map(|(_, node)| *node);
+        let table = self.context.routing.now();
+        let nodes = table.replicas(self.id).iter().map(|(_, node)| *node);
         self.context.peers.reachability().is_majority_full(nodes)
     }
 
-    /// Whether the local follower takes these entries.
+    /// Whether the local follower accepts these entries.
     pub(crate) fn admits_entries(&self, request: &raft::AppendRequest) -> bool {
         // An append to a full journal would block the replica's Raft task.
         let is_journal_full = self.context.journal.space() == SpaceStatus::Full;
@@ -102,28 +104,32 @@ impl Group {
             let batch = command_of(entry).and_then(|command| entry::Batch::decode(command).ok());
             batch.is_some_and(|batch| batch_needs_room(&batch))
         };
-        let local = self.local().filter(|local| is_journal_full || !local.can_reuse_space());
-        let Some((local, first)) = local.zip(request.entries.iter().find(needs_room)) else {
+        let Some(local) = self.local() else {
             return true;
         };
-        let index = |id: Option<raft::LogId>| id.map_or(0, |id| id.index);
-        if index(first.log_id) > index(request.leader_commit) {
-            return local
-                .lag
-                .is_needed_for(index(first.log_id), index(request.leader_commit));
+        if !is_journal_full && local.can_reuse_space() {
+            return true;
+        }
+        let Some(first) = request.entries.iter().find(needs_room) else {
+            return true;
+        };
+        let first_index = first.log_id.map_or(0, |id| id.index);
+        let committed = request.leader_commit.map_or(0, |id| id.index);
+        if first_index > committed {
+            return local.lag.is_needed_for(first_index, committed);
         }
         self.refuse_for_space(&local);
         false
     }
 
-    /// Receives a chunk of a snapshot, or gives the snapshot up if it does not fit on the disk.
+    /// Receives a chunk of a snapshot, or aborts the snapshot if it does not fit on the disk.
     pub(super) async fn serve_snapshot(&self, local: &LocalReplica, chunk: Bytes) -> (Status, Bytes) {
         let failed_at = local.lag.0.lock().snapshot_failed_at;
         if failed_at.is_none_or(|at| at.elapsed() >= SNAPSHOT_PAUSE) {
             if self.context.disk.has_room_to_follow() {
-                let response = local.replica.handle(Method::Snapshot, chunk).await;
-                if response.0 != Status::StorageFull {
-                    return response;
+                let (status, body) = local.replica.handle(Method::Snapshot, chunk).await;
+                if status != Status::StorageFull {
+                    return (status, body);
                 }
             }
             local.replica.abort_snapshot().await;

@@ -5,13 +5,13 @@ use prost::Message as _;
 use weir_consensus::raft::LeaderHint;
 use weir_proto::raft;
 
-/// The known leader, for a node that asked another replica.
+/// Encodes the known leader, for a node that sent its request to another replica.
 pub(super) fn encode_hint(hint: LeaderHint) -> Bytes {
     let (replica, node) = hint.leader.unwrap_or_default();
     raft::Member { replica, node }.encode_to_vec().into()
 }
 
-/// No leader, where the bytes name none.
+/// Decodes a hint. It has no leader if the body is malformed or names none.
 pub(super) fn decode_hint(body: &Bytes) -> LeaderHint {
     let member = raft::Member::decode(body.clone()).unwrap_or_default();
     LeaderHint {

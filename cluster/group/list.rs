@@ -13,8 +13,8 @@ use super::remote::UNREACHABLE;
 use crate::codec::{Malformed, list_from_pb, list_response_from_pb, list_response_to_pb, list_to_pb};
 use crate::limits::{LISTED_BYTES, READ_TIMEOUT};
 
-/// Seeks past each folder, so that its size does not matter.
-fn level(storage: &dyn Storage, request: ListRequest, bytes: usize, now: Moment) -> Result<ListPage, ListError> {
+/// Lists one level of the hierarchy. Seeks past each folder, so that its size does not matter.
+fn scan_level(storage: &dyn Storage, request: ListRequest, bytes: usize, now: Moment) -> Result<ListPage, ListError> {
     let mut page = ListPage::default();
     let limit = request.limit;
     let mut next = ListRequest { limit: 1, ..request };
@@ -64,7 +64,7 @@ impl Group {
             .await?;
         let now = local.now(&self.context.time);
         self.with_storage(&local, move |storage| {
-            super::Scope::Whole.guard(storage, || level(storage, request, bytes, now))
+            super::Scope::Whole.guard(storage, || scan_level(storage, request, bytes, now))
         })
         .await?
     }

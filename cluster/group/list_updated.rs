@@ -20,7 +20,8 @@ type Scanned = (ListPage, u64);
 fn scan(
     storage: &dyn Storage,
     request: &ListRequest,
-    (updated_at, budget): (Option<Timestamp>, u64),
+    updated_at: Option<Timestamp>,
+    budget: u64,
     now: Moment,
 ) -> Result<Scanned, Fault> {
     let last = updated_at.map(std::cmp::Reverse).zip(request.after.as_deref());
@@ -36,11 +37,11 @@ fn scan(
             .list_streams(&next, now)
             .map_err(|ListError::Fault(fault)| fault)?;
         scanned += part.streams.len() as u64;
-        next.after = part
-            .streams
-            .last()
-            .filter(|_| part.more)
-            .map(|stream| stream.name.to_string());
+        next.after = if part.more {
+            part.streams.last().map(|stream| stream.name.to_string())
+        } else {
+            None
+        };
         part.more = false;
         part.streams.retain(|stream| Some(by_update(stream)) > last);
         merge_by_update(&mut page, part, request.limit);
@@ -51,7 +52,7 @@ fn scan(
 }
 
 impl Group {
-    /// One page with [`weir_protocol::ListFilter::Updated`]. It is of no use if more than `budget` streams were read.
+    /// One page with [`weir_protocol::ListFilter::Updated`]. The page is incomplete if more than `budget` streams were read.
     pub(crate) async fn list_updated(
         &self,
         request: &ListRequest,
@@ -59,7 +60,9 @@ impl Group {
         consistency: Consistency,
     ) -> Result<Scanned, Fault> {
         let permit = &mut MemoryPermit::default();
-        let result = self.list_updated_local(request.clone(), (updated_at, budget), consistency, permit);
+        let result = self
+            .list_updated_local(request.clone(), updated_at, budget, consistency, permit)
+            .await;
         let remote = |consistency| async move {
             let request = pb::ListUpdatedRequest {
                 list: Some(list_to_pb(request, consistency)),
@@ -70,21 +73,24 @@ impl Group {
             let page = list_response_from_pb(reply.list.unwrap_or_default()).map_err(|_| UNREACHABLE)?;
             Ok((page.map_err(|ListError::Fault(fault)| fault)?, reply.scanned))
         };
-        self.with_failover(result.await, consistency, remote).await
+        self.with_failover(result, consistency, remote).await
     }
 
     async fn list_updated_local(
         &self,
         request: ListRequest,
-        bounds: (Option<Timestamp>, u64),
+        updated_at: Option<Timestamp>,
+        budget: u64,
         consistency: Consistency,
         permit: &mut MemoryPermit,
     ) -> Result<Scanned, Fault> {
         let local = self.readable(consistency).await?.ok_or(NOT_SERVING)?;
-        let held = request.limit.saturating_add(LISTED_PER_STEP) as u64;
-        permit.acquire(LISTED_BYTES.saturating_mul(held)).await?;
+        let max_streams = request.limit.saturating_add(LISTED_PER_STEP) as u64;
+        permit.acquire(LISTED_BYTES.saturating_mul(max_streams)).await?;
         let now = local.now(&self.context.time);
-        let read = move |storage: &dyn Storage| Scope::Whole.guard(storage, || scan(storage, &request, bounds, now));
+        let read = move |storage: &dyn Storage| {
+            Scope::Whole.guard(storage, || scan(storage, &request, updated_at, budget, now))
+        };
         self.with_storage(&local, read).await?
     }
 
@@ -93,10 +99,12 @@ impl Group {
         body: Bytes,
         permit: &mut MemoryPermit,
     ) -> Result<(Status, Bytes), Malformed> {
-        let asked = pb::ListUpdatedRequest::decode(body)?;
-        let (request, consistency) = list_from_pb(asked.list.ok_or(Malformed)?)?;
-        let bounds = (asked.updated_at.map(Timestamp::from_millis), asked.budget);
-        let result = self.list_updated_local(request, bounds, consistency, permit).await;
+        let message = pb::ListUpdatedRequest::decode(body)?;
+        let (request, consistency) = list_from_pb(message.list.ok_or(Malformed)?)?;
+        let updated_at = message.updated_at.map(Timestamp::from_millis);
+        let result = self
+            .list_updated_local(request, updated_at, message.budget, consistency, permit)
+            .await;
         Ok(plain_reply(result.map(|(page, scanned)| pb::ListUpdatedReply {
             list: Some(list_response_to_pb(Ok(page))),
             scanned,

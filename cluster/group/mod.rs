@@ -1,27 +1,28 @@
-//! One Raft group, as seen from this node: its local replica, if there is one, and the way to the other replicas.
+//! One Raft group, as seen from this node: its local replica, if there is one, and access to the other replicas.
 //!
 //! Features keep their commands and reads in their own folders (`ops.rs`), and use a group through these methods:
 //!
 //! | to | call |
 //! |---|---|
 //! | write | [`Group::propose`] |
-//! | read the local store | [`Group::read_after_barrier`], [`Group::read_in`]; as it is: [`Group::read_store`], [`Group::read_replica_store`], [`Group::peek`] |
+//! | read the local store | [`Group::read_after_barrier`], [`Group::read_in`] |
+//! | read it without a barrier | [`Group::read_store`], [`Group::read_replica_store`], [`Group::peek`] |
 //! | read payload | [`Group::read`], [`Group::read_tiered`] |
 //! | read on another node | [`Group::with_failover`] and [`Group::ask`] here; [`read_reply`] or [`plain_reply`] there |
-//! | know its state | [`Group::leads`], [`Group::now`], [`Group::rules`] |
+//! | get its state | [`Group::leads`], [`Group::now`], [`Group::rules`] |
 //!
 //! | file | contents |
 //! |---|---|
 //! | `propose`, `batch` | writes: queueing, batching, waiting for the outcome |
-//! | `attempt`, `leader_hint` | sending a batch to the leader, and retries; where a refusal says the leader is |
+//! | `attempt`, `leader_hint` | sending a batch to the leader, and retries; the leader hint in a refusal |
 //! | `read`, `read_barrier` | reads; the read index that makes them linearizable |
-//! | `list` | one level of the hierarchy of names; a stream's forks |
+//! | `list`, `list_updated` | one level of the hierarchy of names, and a stream's forks; the most recently updated streams |
 //! | `time`, `clock` | stamping commands with the time; the group's steady clock |
 //! | `renew` | TTL renewals caused by reads |
 //! | `watch` | waking subscribers when a stream changes |
 //! | `remote` | reads and watches of a group without a local replica |
 //! | `failover` | which replica serves a read |
-//! | `lag`, `health` | a follower that is behind or out of space; what is wrong with the local replica |
+//! | `lag`, `health` | a follower that is behind or out of space; the health of the local replica |
 //! | `copy` | copies of the store for replicas that are being repaired |
 //! | `serve` | requests from other nodes |
 //! | `cold_read` | reads that need blocks from the cold tier |
@@ -137,7 +138,7 @@ pub(crate) struct NodeContext {
     pub(crate) releases: Arc<Trigger>,
     /// Raised when a group has work for subscriptions.
     pub(crate) subscription_work: Arc<Trigger>,
-    /// For tasks that end when their group is dropped. Also told when a store fails.
+    /// For tasks that end when their group is dropped. Also notified when a store fails.
     pub(crate) supervisor: Supervisor,
 }
 
@@ -156,7 +157,7 @@ impl NodeContext {
         }
     }
 
-    /// See [`Recent::gather`]. In an older cluster, no other node can be asked.
+    /// See [`Recent::gather`]. In an older cluster, only this node's entries are returned.
     pub(crate) async fn gather(&self, nodes: Vec<u64>, query: &recent::Query) -> BTreeMap<u64, Vec<recent::Entry>> {
         let others = if self.has(Feature::RecentHistory) {
             nodes
@@ -183,7 +184,7 @@ pub(crate) struct Group {
     barrier: ReadBarrier,
     renewals: Renewals,
     /// Whether the last batch was refused for lack of disk space.
-    is_refused: AtomicBool,
+    was_refused_for_space: AtomicBool,
     watchers: Arc<Watchers>,
     /// Limits concurrent reads that are sent to other nodes.
     remote_reads: Semaphore,
@@ -240,10 +241,10 @@ impl LocalReplica {
 /// Runs the read barrier until a new or lagging local replica has caught up, even without reads.
 async fn catch_up(group: Weak<Group>) {
     while let Some(group) = group.upgrade() {
-        if group
+        let is_done = group
             .local()
-            .is_none_or(|local| local.is_caught_up() && local.lag.duration().is_none())
-        {
+            .is_none_or(|local| local.is_caught_up() && local.lag.duration().is_none());
+        if is_done {
             return;
         }
         if group.barrier().await.is_err() {
@@ -279,7 +280,7 @@ impl Group {
             proposer,
             barrier,
             renewals: Renewals::default(),
-            is_refused: AtomicBool::new(false),
+            was_refused_for_space: AtomicBool::new(false),
             watchers: Arc::default(),
             remote_reads: Semaphore::new(MAX_GROUP_REMOTE_READS),
             upgrading: tokio::sync::Mutex::default(),
@@ -356,7 +357,7 @@ impl Group {
     /// Whether `local` is still the local replica. A replica is removed from here before it is closed and its files are
     /// deleted.
     pub(super) fn is_current(&self, local: &Arc<LocalReplica>) -> bool {
-        self.local().is_some_and(|now| Arc::ptr_eq(&now, local))
+        self.local().is_some_and(|current| Arc::ptr_eq(&current, local))
     }
 
     /// Sets or removes the local replica. Must be called within a runtime.
@@ -418,8 +419,8 @@ impl Group {
     /// Ignores a replica without a vote. It may have been removed from the group, and then never learns of a new
     /// leader.
     fn leader(&self) -> Option<(u64, u64)> {
-        let own = self.voting().and_then(|local| local.replica.leader().leader);
-        own.or_else(|| self.hint.read().leader)
+        let known_to_replica = self.voting().and_then(|local| local.replica.leader().leader);
+        known_to_replica.or_else(|| self.hint.read().leader)
     }
 
     /// Records the leader. A hint without a leader makes the next attempt ask another replica.
@@ -435,16 +436,17 @@ impl Group {
         }
     }
 
-    /// Writes down which streams were read lately and, on the leader, how far the steady clock has come.
+    /// Proposes the pending TTL renewals. On the leader, also writes the steady clock's time to the log.
     pub(crate) async fn flush_renewals(&self) {
         renew::flush(self).await;
         let unlogged = self.local().map(|local| local.unlogged(&self.context.time));
-        if self.leads() && unlogged >= Some(HOUSEKEEPING_INTERVAL) && !self.lacks_majority() {
+        let is_due = unlogged.is_some_and(|unlogged| unlogged >= HOUSEKEEPING_INTERVAL);
+        if self.leads() && is_due && !self.lacks_majority() {
             self.log_steady().await;
         }
     }
 
-    /// Lets no further write in, and waits for those that wait.
+    /// Refuses further writes, and waits until the queued ones have their response.
     pub(crate) async fn close(self: &Arc<Self>) {
         renew::flush(self).await;
         self.proposer.close().await;

@@ -18,7 +18,10 @@ pub(super) fn switch_late(mut entries: Vec<LogEntry>, kind: &StoreKind) -> Vec<L
     let key = folder
         .bytes()
         .fold(0, |key: u64, byte| key.wrapping_mul(31).wrapping_add(byte.into()));
-    for entry in entries.iter_mut().filter(|_| key % 2 == 0) {
+    if !key.is_multiple_of(2) {
+        return entries;
+    }
+    for entry in &mut entries {
         let Some(mut batch) = entry
             .command
             .clone()

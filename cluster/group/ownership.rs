@@ -9,17 +9,17 @@ use weir_storage::{Moment, Storage, StorageError};
 use super::{Group, NOT_SERVING, plain_reply};
 use crate::limits::READ_TIMEOUT;
 
-/// What a read is about. The store itself checks the reads of a stream's payload and metadata.
+/// The slots that a read covers. The store itself checks the reads of a stream's payload and metadata.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Scope {
-    /// Something in this slot.
+    /// Data in this slot.
     Slot(u16),
-    /// All that the group has. The caller must also confirm that it has asked all groups: see `Router::on_all`.
+    /// All of the group's data. The caller must also confirm that it has asked all groups: see `Router::on_all`.
     Whole,
 }
 
 impl Scope {
-    /// Runs `read`, and fails with [`WRONG_GROUP`] if a split may have taken what it has read.
+    /// Runs `read`, and fails with [`WRONG_GROUP`] if a split may have moved the data to another group.
     pub(crate) fn guard<T, E: From<Fault>>(
         self,
         storage: &dyn Storage,
@@ -33,16 +33,16 @@ impl Scope {
 
     fn check(self, storage: &dyn Storage) -> Result<(), Fault> {
         let ownership = split::ownership(storage);
-        let is_taken = match self {
+        let has_moved = match self {
             Self::Slot(slot) => ownership.foreign.contains(slot),
             Self::Whole => ownership.phase() == Some(Phase::Fenced),
         };
-        if is_taken { Err(WRONG_GROUP) } else { Ok(()) }
+        if has_moved { Err(WRONG_GROUP) } else { Ok(()) }
     }
 }
 
 impl Group {
-    /// Reads the local store linearizably, at the group's time, unless a split has taken the `scope`.
+    /// Reads the local store linearizably, at the group's time, unless a split has moved the `scope` to another group.
     pub(crate) async fn read_in<T: Send + 'static>(
         &self,
         scope: Scope,
@@ -54,7 +54,7 @@ impl Group {
         self.with_storage(&local, guarded).await?
     }
 
-    /// Whether the local replica knows that the slot has left.
+    /// Whether the local replica knows that the slot has moved to another group.
     pub(crate) fn has_lost(&self, slot: u16) -> bool {
         self.local()
             .is_some_and(|local| Scope::Slot(slot).check(&*local.machine.store()).is_err())

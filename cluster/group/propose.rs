@@ -47,10 +47,10 @@ impl Group {
         self.propose_at(&op.into(), None).await
     }
 
-    /// The same for a command that the caller keeps. `at` is the time of an event that happened earlier.
+    /// Proposes a borrowed command, as [`Group::propose`] does. `at` backdates it to an event that happened earlier.
     pub(crate) async fn propose_at(&self, op: &ExtendedOp, at: Option<Timestamp>) -> Result<Outcome, Fault> {
-        let answered = self.proposer.enqueue(self, op, at)?;
-        match answered.await {
+        let receiver = self.proposer.enqueue(self, op, at)?;
+        match receiver.await {
             Ok(Ok(outcome)) if outcome == split::REFUSED => Err(split::WRONG_GROUP),
             Ok(result) => result,
             // The task ended while it had this write.
@@ -59,7 +59,7 @@ impl Group {
     }
 
     /// Reduces a limit where the journal's segments are small, as in simulations.
-    fn fitting(&self, limit: u64) -> u64 {
+    fn fit_to_journal(&self, limit: u64) -> u64 {
         limit.min(self.context.journal.max_append_bytes() / 4)
     }
 
@@ -70,16 +70,16 @@ impl Group {
     }
 
     /// Whether to stop retrying writes that no leader has taken.
-    pub(super) fn gives_up(&self) -> bool {
-        let is_over = |at: &Instant| Instant::now() >= *at;
-        self.proposer.end_by.get().is_some_and(is_over) || self.lacks_majority()
+    pub(super) fn should_give_up(&self) -> bool {
+        let is_past_shutdown_deadline = self.proposer.end_by.get().is_some_and(|at| Instant::now() >= *at);
+        is_past_shutdown_deadline || self.lacks_majority()
     }
 
-    /// Waits until [`Group::gives_up`] returns true, or until `deadline`.
-    pub(super) async fn given_up(&self, deadline: Instant) {
+    /// Waits until [`Group::should_give_up`] returns true, or until `deadline`.
+    pub(super) async fn until_giving_up(&self, deadline: Instant) {
         loop {
             tokio::time::sleep_until(deadline.min(Instant::now() + LEADER_CHECK_INTERVAL)).await;
-            if Instant::now() >= deadline || self.gives_up() {
+            if Instant::now() >= deadline || self.should_give_up() {
                 return;
             }
         }
@@ -108,8 +108,8 @@ impl Proposer {
         // A batch may take one more command after it reaches its limit, and must still fit one submission to the
         // journal.
         let bytes = encoded_bytes(op);
-        let others = group.fitting(MAX_BATCH_BYTES) + group.fitting(BATCH_OVERHEAD_BYTES);
-        if bytes + others > group.context.journal.max_append_bytes() {
+        let rest_of_batch = group.fit_to_journal(MAX_BATCH_BYTES) + group.fit_to_journal(BATCH_OVERHEAD_BYTES);
+        if bytes + rest_of_batch > group.context.journal.max_append_bytes() {
             return Err(Fault::TooLarge);
         }
         let queue = self.queue.lock().clone().ok_or(CLOSED)?;
@@ -117,7 +117,7 @@ impl Proposer {
             return Err(NO_MAJORITY);
         }
         let rules = RulesVersion::new(group.context.versions.running()).unwrap_or_default();
-        let (response, answered) = oneshot::channel();
+        let (response, receiver) = oneshot::channel();
         let mut proposal = Box::new(Proposal {
             message: proposal_to_pb(op, rules),
             bytes,
@@ -130,7 +130,7 @@ impl Proposer {
             mpsc::error::TrySendError::Full(_) => Fault::Overloaded,
             mpsc::error::TrySendError::Closed(_) => CLOSED,
         })?;
-        Ok(answered)
+        Ok(receiver)
     }
 
     /// Refuses further writes, and waits until all queued ones have their response.
@@ -146,45 +146,45 @@ impl Proposer {
 pub(super) async fn run(group: Weak<Group>, proposals: Proposals) {
     let Proposals { mut queue, end } = proposals;
     let request_ids: Arc<Mutex<RequestIds>> = Arc::default();
-    let mut under_way = Batches::default();
+    let mut in_flight = Batches::default();
     let mut was_uncontended = true;
     let mut held_back = None;
     loop {
         let first = tokio::select! {
             biased;
-            Some(()) = under_way.next() => continue,
-            first = next(&mut held_back, &mut queue), if under_way.takes_another() => first,
+            Some(()) = in_flight.next() => continue,
+            first = next_proposal(&mut held_back, &mut queue), if in_flight.can_start_another() => first,
         };
         let (Some(first), Some(group)) = (first, group.upgrade()) else {
             break;
         };
         // The runtime runs this task as soon as the first write wakes it. Yielding lets other writers that are ready
         // join the batch, which about doubles its size under load. A single writer does not pay for this.
-        if !was_uncontended || !under_way.is_empty() {
+        if !was_uncontended || !in_flight.is_empty() {
             tokio::task::yield_now().await;
         }
         let limits = Limits {
-            max_bytes: group.fitting(MAX_BATCH_BYTES),
+            max_bytes: group.fit_to_journal(MAX_BATCH_BYTES),
             // After a refusal, commands that need no space go in batches of their own, which the leader accepts.
-            one_kind: group.is_refused.load(Ordering::Relaxed),
+            one_kind: group.was_refused_for_space.load(Ordering::Relaxed),
         };
-        let (mut batch, other) = gather(first, &mut queue, &request_ids, group.context.client, limits);
-        held_back = other;
+        let (mut batch, leftover) = gather(first, &mut queue, &request_ids, group.context.client, limits);
+        held_back = leftover;
         was_uncontended = batch.responses.len() == 1;
         // Awaited here, so that batches reach the leader in the order in which they were built.
-        let attempt = under_way.beside(group.attempt(&mut batch, &request_ids)).await;
+        let attempt = in_flight.poll_during(group.attempt(&mut batch, &request_ids)).await;
         let request_ids = Arc::clone(&request_ids);
         let bytes = batch.bytes;
         let drive = async move { group.drive(batch, attempt, &request_ids).await };
-        under_way.push(drive, bytes);
+        in_flight.push(drive, bytes);
     }
-    while under_way.next().await.is_some() {}
+    while in_flight.next().await.is_some() {}
     end.send_replace(true);
 }
 
 /// The proposal held back from the last batch, or else the next one in the queue that still has a waiting caller.
 /// Cancel-safe.
-async fn next(
+async fn next_proposal(
     held_back: &mut Option<Box<Proposal>>,
     queue: &mut mpsc::Receiver<Box<Proposal>>,
 ) -> Option<Box<Proposal>> {
@@ -192,8 +192,8 @@ async fn next(
         return Some(first);
     }
     loop {
-        if let Some(wanted) = queue.recv().await?.wanted() {
-            return Some(wanted);
+        if let Some(proposal) = queue.recv().await?.if_awaited() {
+            return Some(proposal);
         }
     }
 }

@@ -67,7 +67,7 @@ impl Group {
         };
         // Renewing may take a while, so excess memory is returned first.
         permit.resize(response_bytes(&result));
-        renew::renew(self, name, read, (at, result.ttl_deadline)).await?;
+        renew::renew(self, name, read, at, result.ttl_deadline).await?;
         Ok(result)
     }
 
@@ -76,12 +76,12 @@ impl Group {
     pub(crate) async fn inherited(&self, name: &StreamName, read: Read) -> Result<Described<Inherited>, ReadError> {
         let local = self.local().ok_or(NOT_SERVING)?;
         let at = local.read_time(&self.context.time);
-        let wanted = name.clone();
-        let inherited = self.with_storage(&local, move |storage| {
-            storage.replica().ok_or(ONE_GROUP)?.inherited(&wanted, at.now)
+        let owned_name = name.clone();
+        let lookup = self.with_storage(&local, move |storage| {
+            storage.replica().ok_or(ONE_GROUP)?.inherited(&owned_name, at.now)
         });
-        let inherited = inherited.await??;
-        renew::renew(self, name, read, (at, inherited.ttl_deadline)).await?;
+        let inherited = lookup.await??;
+        renew::renew(self, name, read, at, inherited.ttl_deadline).await?;
         Ok(inherited)
     }
 
@@ -144,14 +144,14 @@ impl Group {
         .await?
     }
 
-    /// All that the replica here holds, with whatever was acknowledged before; none of a backend that has no such form.
+    /// Exports the local store, including every write acknowledged before this call. `None` if the backend cannot export.
     pub(crate) async fn export(&self) -> Result<Option<Box<dyn Export>>, Fault> {
         let local = self.barrier().await?;
         let exported = self.with_storage(&local, |storage| storage.replica().map(ReplicaStore::export));
         Ok(exported.await?.transpose()?)
     }
 
-    /// Waits until the replica here may be read, and says which that is; none if others have to be asked.
+    /// Waits until the local replica may be read, and returns it. `None` if the read must go to another node.
     ///
     /// After a restart, the replica is at its last checkpoint, behind what it served before. So even eventually
     /// consistent reads wait once until it has caught up, and never go back in time.
@@ -181,7 +181,7 @@ impl Group {
         Ok(self.with_storage(&local, read).await??)
     }
 
-    /// Reads the local store as it is.
+    /// Reads the local store without a read barrier.
     pub(crate) async fn read_store<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
@@ -190,7 +190,7 @@ impl Group {
         Ok(self.with_storage(&local, read).await??)
     }
 
-    /// As [`Group::read_store`]. A backend without a [`ReplicaStore`] has nothing to read, so the result is empty.
+    /// Reads the local [`ReplicaStore`] without a read barrier. Returns the default if the backend has none.
     pub(crate) async fn read_replica_store<T: Default + Send + 'static>(
         &self,
         read: impl FnOnce(&dyn ReplicaStore) -> Result<T, StorageError> + Send + 'static,
@@ -215,8 +215,8 @@ impl Group {
             return Ok(read(&*storage));
         }
         // Limits concurrent reads, so that slow ones do not take all threads: committed entries must still be applied.
-        let permit = Arc::clone(&self.context.reads).acquire_owned();
-        let permit = match tokio::time::timeout(READ_TIMEOUT, permit).await {
+        let acquire = Arc::clone(&self.context.reads).acquire_owned();
+        let permit = match tokio::time::timeout(READ_TIMEOUT, acquire).await {
             Ok(Ok(permit)) => permit,
             _ => return Err(Fault::Overloaded),
         };

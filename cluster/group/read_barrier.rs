@@ -41,12 +41,15 @@ pub(super) const NO_MAJORITY: Fault =
 impl Group {
     /// Whether no replica can lead: the nodes of a majority have been silent for a while.
     pub(crate) fn lacks_majority(&self) -> bool {
-        let leads = |local: &LocalReplica| local.replica.is_leader() && local.replica.is_acknowledged();
-        let view = self.context.routing.now();
-        let nodes = || view.replicas(self.id).iter().map(|(_, node)| *node);
-        let reach = self.context.peers.reachability();
-        reach.is_majority_gone(nodes())
-            || reach.is_majority_silent(nodes()) && !self.local().is_some_and(|local| leads(&local))
+        let table = self.context.routing.now();
+        let nodes = || table.replicas(self.id).iter().map(|(_, node)| *node);
+        let reachability = self.context.peers.reachability();
+        if reachability.is_majority_gone(nodes()) {
+            return true;
+        }
+        let is_confirmed_leader =
+            |local: Arc<LocalReplica>| local.replica.is_leader() && local.replica.is_acknowledged();
+        reachability.is_majority_silent(nodes()) && !self.local().is_some_and(is_confirmed_leader)
     }
 
     /// Waits until [`Group::lacks_majority`] returns true.
@@ -63,7 +66,7 @@ impl Group {
     pub(crate) async fn barrier(&self) -> Result<Arc<LocalReplica>, Fault> {
         let forwarded = self.forwarded.count();
         if let Some(local) = self.local().filter(|local| local.replica.is_up_to_date()) {
-            self.pass(&local, forwarded).await;
+            self.record_passed(&local, forwarded).await;
             return Ok(local);
         }
         let (waiter, passed) = oneshot::channel();
@@ -93,7 +96,7 @@ pub(super) async fn run(group: Weak<Group>, mut waiting: mpsc::Receiver<Waiter>)
         let result = match group.local() {
             Some(local) => tokio::select! {
                 biased;
-                result = group.round(&local) => result.map(|()| local),
+                result = group.barrier_round(&local) => result.map(|()| local),
                 () = group.majority_lost() => Err(NO_MAJORITY),
             },
             None => Err(NO_LEADER),
@@ -121,7 +124,8 @@ async fn until_changed<T>(work: impl Future<Output = T>, has_changed: impl Fn() 
 }
 
 impl Group {
-    async fn round(&self, local: &Arc<LocalReplica>) -> Result<(), Fault> {
+    /// Gets a read index from the leader, and waits until `local` has applied it.
+    async fn barrier_round(&self, local: &Arc<LocalReplica>) -> Result<(), Fault> {
         let deadline = Instant::now() + READ_TIMEOUT;
         let forwarded = self.forwarded.count();
         // Removing the replica waits until nothing holds it, so a round ends when that begins.
@@ -138,7 +142,7 @@ impl Group {
                 };
                 match tokio::time::timeout_at(limit, applied).await {
                     Ok(Some(Ok(()))) => {
-                        self.pass(local, forwarded).await;
+                        self.record_passed(local, forwarded).await;
                         return Ok(());
                     }
                     // The index may be that of an entry that the new leader does not have. It would then never be
@@ -164,11 +168,11 @@ impl Group {
     }
 
     /// Records that `local` has reached a read index, which was requested after `forwarded` reads had gone to other nodes.
-    async fn pass(&self, local: &LocalReplica, forwarded: u64) {
+    async fn record_passed(&self, local: &LocalReplica, forwarded: u64) {
         local.caught_up.store(true, Ordering::Relaxed);
         local.lag.end();
         self.forwarded.cover(forwarded);
-        // The read's time of day must not be this machine's alone, which may be wrong.
+        // The read must not take the time of day from this machine's clock alone, which may be wrong.
         self.context.time.compared().await;
     }
 
@@ -202,7 +206,7 @@ impl Group {
         match self.response_of(replica, call).await {
             Ok(body) => {
                 let reply = pb::ReadIndex::decode(body).ok()?;
-                self.hear_time(local, &reply, asked_ms);
+                self.sync_time(local, &reply, asked_ms);
                 Some(reply.index)
             }
             Err(CallError::Refused {
@@ -252,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn an_index_that_a_lost_leader_gave_is_not_waited_for() {
+    async fn barrier_abandons_index_from_deposed_leader() {
         let world = World::new().await;
         let group = &world.groups[0];
         group.note_leader(LeaderHint { leader: Some((2, 2)) });

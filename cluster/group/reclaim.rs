@@ -9,7 +9,7 @@ use weir_storage::{DiskPressure, Reclaimed, Storage, StorageError};
 use super::{Group, LocalReplica};
 use crate::limits::MAINTENANCE_PAUSE;
 
-/// Returns what is due.
+/// Returns free space to the disk, as far as the disk pressure calls for it.
 pub(super) async fn reclaim(group: &Group, local: &Arc<LocalReplica>) -> Result<(), StorageError> {
     let disk = &group.context.disk;
     while group.is_current(local) && local.machine.store().replica().is_some() {
@@ -32,20 +32,15 @@ pub(super) async fn reclaim(group: &Group, local: &Arc<LocalReplica>) -> Result<
             }
             // The last resort, and the only one on a file system without holes. Writes are refused by now anyway.
             Reclaimed::Done => {
-                return copy_if(
-                    group,
-                    local,
-                    || !disk.has_room(),
-                    |store| store.require_replica()?.shrink(),
-                )
-                .await;
+                let is_full = || !disk.has_room();
+                return copy_if(group, local, is_full, |store| store.require_replica()?.shrink()).await;
             }
         }
     }
     Ok(())
 }
 
-/// Replaces the store's file with a copy. The stores of a node take turns, as a copy needs space before it frees any.
+/// Replaces the store's file with a copy. A node copies one store at a time, as a copy needs space before it frees any.
 async fn copy_if(
     group: &Group,
     local: &Arc<LocalReplica>,
@@ -55,7 +50,7 @@ async fn copy_if(
     if !is_wanted() {
         return Ok(());
     }
-    let _turn = group.context.disk.shrinking.lock().await;
+    let _shrinking = group.context.disk.shrinking.lock().await;
     if is_wanted() && group.is_current(local) && local.machine.is_in_place() {
         let machine = Arc::clone(&local.machine);
         blocking(move || machine.replace_file(copy)).await??;

@@ -73,9 +73,9 @@ impl Group {
         let mut attempt = 0;
         let mut damaged = Vec::new();
         let mut failure = UNREACHABLE;
-        while Instant::now() < deadline && !self.is_out_of_reach(&damaged) {
+        while Instant::now() < deadline && !self.has_no_usable_replica(&damaged) {
             if self.has_only_replica() {
-                // It has moved here meanwhile. The router tries again, and finds it.
+                // The only replica has moved to this node meanwhile. The router retries, and finds it.
                 return Err(weir_storage::split::WRONG_GROUP);
             }
             if let Some((replica, node)) = self.next_reader(attempt, &damaged) {
@@ -85,16 +85,19 @@ impl Group {
                     from: 0,
                     to: replica,
                 };
-                let left = deadline.saturating_duration_since(Instant::now());
+                let time_left = deadline.saturating_duration_since(Instant::now());
                 let spans = Spans::current().forward(&address);
-                let call = self.context.peers.call(address, class, method, body.clone(), left);
+                let call = self.context.peers.call(address, class, method, body.clone(), time_left);
                 let response = tokio::select! {
                     biased;
                     response = call => response,
                     // The node may be paused, or its connection cut.
-                    () = self.falls_silent(node) => Err(CallError::Timeout),
+                    () = self.until_silent(node) => Err(CallError::Timeout),
                 };
-                match response.inspect_err(|error| spans.fail(error)) {
+                if let Err(error) = &response {
+                    spans.fail(error);
+                }
+                match response {
                     Ok(response) => return R::decode(response).map_err(|_| UNREACHABLE),
                     Err(CallError::Refused {
                         status: Status::Damaged,
@@ -127,16 +130,14 @@ impl Group {
     }
 
     /// Whether all other nodes with a replica have been silent for a while, or are among the `damaged` ones.
-    fn is_out_of_reach(&self, damaged: &[u64]) -> bool {
+    fn has_no_usable_replica(&self, damaged: &[u64]) -> bool {
         let others = self.other_replicas();
-        let reach = self.context.peers.reachability();
-        !others.is_empty()
-            && others
-                .iter()
-                .all(|(_, node)| reach.is_silent(*node) || damaged.contains(node))
+        let reachability = self.context.peers.reachability();
+        let is_unusable = |(_, node): &(u64, u64)| reachability.is_silent(*node) || damaged.contains(node);
+        !others.is_empty() && others.iter().all(is_unusable)
     }
 
-    async fn falls_silent(&self, node: u64) {
+    async fn until_silent(&self, node: u64) {
         while !self.context.peers.reachability().is_silent(node) {
             tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
         }
@@ -144,12 +145,13 @@ impl Group {
 
     /// The remote replica to ask next: on even attempts the leader, on odd ones the others in turn.
     fn next_reader(&self, attempt: usize, damaged: &[u64]) -> Option<(u64, u64)> {
-        let reach = self.context.peers.reachability();
-        let is_elsewhere =
-            |(_, node): &(u64, u64)| *node != self.context.node && !reach.is_silent(*node) && !damaged.contains(node);
-        let leader = self.leader().filter(is_elsewhere);
-        let view = self.context.routing.now();
-        let mut others = view.replicas(self.id).iter().copied().filter(is_elsewhere);
+        let reachability = self.context.peers.reachability();
+        let is_candidate = |(_, node): &(u64, u64)| {
+            *node != self.context.node && !reachability.is_silent(*node) && !damaged.contains(node)
+        };
+        let leader = self.leader().filter(is_candidate);
+        let table = self.context.routing.now();
+        let mut others = table.replicas(self.id).iter().copied().filter(is_candidate);
         let count = others.clone().count();
         let next = others.nth((attempt / 2) % count.max(1));
         match attempt % 2 {
@@ -192,10 +194,10 @@ impl TailWatch for RemoteWatch {
                 was_closed,
                 timeout_ms: u64::try_from(WAIT_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             };
-            let asked = self
+            let call = self
                 .group
                 .ask::<pb::WaitReply>(Method::Wait, &request, WAIT_TIMEOUT * 2);
-            match asked.await {
+            match call.await {
                 Ok(reply) if reply.gone => self.gone = true,
                 Ok(reply) => {
                     let Some(next_offset) = Offset::new(reply.next_offset) else {

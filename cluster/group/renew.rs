@@ -74,9 +74,13 @@ pub(super) async fn renew(
     group: &Group,
     name: &StreamName,
     read: Read,
-    (at, deadline): (ReadTime, Option<Timestamp>),
+    at: ReadTime,
+    deadline: Option<Timestamp>,
 ) -> Result<(), Fault> {
-    let Some(deadline) = deadline.filter(|_| read.renews) else {
+    if !read.renews {
+        return Ok(());
+    }
+    let Some(deadline) = deadline else {
         return Ok(());
     };
     let left_ms = deadline.as_millis().saturating_sub(at.now.wall.as_millis());
@@ -86,8 +90,8 @@ pub(super) async fn renew(
         is_binding: at.is_binding,
     };
     // By the clock of a later leader, the deadline may be close. This leader's first command rules that out.
-    let is_first = !at.is_binding && read.consistency == Consistency::Linearizable;
-    if may_wait && is_first && renewal.propose(group, name).await.is_ok() {
+    let needs_first_command = !at.is_binding && read.consistency == Consistency::Linearizable;
+    if may_wait && needs_first_command && renewal.propose(group, name).await.is_ok() {
         return Ok(());
     }
     if may_wait && group.renewals.collect(name, renewal) {
@@ -111,28 +115,29 @@ pub(super) async fn run(group: Weak<Group>) {
     }
 }
 
-/// Proposes the collected renewals in batches, so that writes get in between. Renewals that fail are collected again:
+/// Proposes the collected renewals in batches, so that writes can interleave. Renewals that fail are collected again:
 /// none must be lost.
 pub(super) async fn flush(group: &Group) {
     let waiting: Vec<_> = group.renewals.take().into_iter().collect();
     let propose = async |(name, renewal): &(StreamName, Renewal)| {
         let proposed = renewal.propose(group, name).await;
         if proposed.is_err() {
-            // A split may have taken the stream. The clock of its new group continues this one's.
+            // A split may have moved the stream. The clock of its new group continues this one's.
             let owner = group.context.routing.owner(weir_protocol::slot::of_name(name.as_str()));
             owner.as_deref().unwrap_or(group).renewals.collect(name, *renewal);
         }
-        // Others need not wait for those that have left.
+        // A stream that has moved to another group must not delay the remaining renewals.
         proposed == Err(weir_storage::split::WRONG_GROUP) || proposed.is_ok()
     };
-    let mut pieces = waiting.chunks(MAX_BATCH_COMMANDS);
-    for piece in &mut pieces {
-        let taken = futures_util::future::join_all(piece.iter().map(&propose)).await;
-        if !taken.contains(&true) {
+    let mut chunks = waiting.chunks(MAX_BATCH_COMMANDS);
+    for chunk in &mut chunks {
+        let succeeded = futures_util::future::join_all(chunk.iter().map(&propose)).await;
+        // If all of them failed, the remaining ones wait for the next round.
+        if !succeeded.contains(&true) {
             break;
         }
     }
-    for (name, renewal) in pieces.flatten() {
+    for (name, renewal) in chunks.flatten() {
         group.renewals.collect(name, *renewal);
     }
 }

@@ -30,9 +30,9 @@ pub(crate) struct Routing {
 }
 
 impl Routing {
-    pub(crate) fn new(view: RoutingTable) -> Self {
+    pub(crate) fn new(table: RoutingTable) -> Self {
         Self {
-            table: watch::Sender::new(Arc::new(view)),
+            table: watch::Sender::new(Arc::new(table)),
             groups: Arc::default(),
             held: Arc::default(),
         }
@@ -44,7 +44,7 @@ impl Routing {
 
     /// Waits for the next table.
     pub(crate) async fn changed(&self) {
-        // This holds the sender.
+        // Cannot fail, as `self` holds the sender.
         let _ = self.table.subscribe().changed().await;
     }
 
@@ -63,19 +63,21 @@ impl Routing {
         self.held.lock().get_or_insert_default();
         tokio::time::sleep(time).await;
         let newest = self.held.lock().take();
-        newest.into_iter().for_each(|view| self.replace(view));
+        if let Some(newest) = newest {
+            self.replace(newest);
+        }
     }
 
     /// Installs a newer table. Ignores an older one.
-    pub(crate) fn replace(&self, view: RoutingTable) {
+    pub(crate) fn replace(&self, table: RoutingTable) {
         if let Some(held) = &mut *self.held.lock() {
-            *held = view;
+            *held = table;
             return;
         }
-        self.table.send_if_modified(|now| {
-            let is_newer = view.version > now.version;
+        self.table.send_if_modified(|current| {
+            let is_newer = table.version > current.version;
             if is_newer {
-                *now = Arc::new(view);
+                *current = Arc::new(table);
             }
             is_newer
         });

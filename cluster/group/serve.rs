@@ -33,7 +33,7 @@ fn check(batch: &pb::Batch) -> Result<(), Malformed> {
 }
 
 impl Group {
-    /// Serves a request for the group itself. `node/dispatch` has those of the features.
+    /// Serves a request for the group itself. `node/dispatch` serves the requests of features.
     pub(crate) async fn serve(
         &self,
         local: &LocalReplica,
@@ -71,15 +71,15 @@ impl Group {
         if !local.replica.is_leader() {
             return Ok((Status::NotLeader, encode_hint(local.replica.leader())));
         }
-        let response = match self.propose_here(local, &mut batch, &spans).await {
-            Ok(response) => response,
+        let applied = match self.propose_here(local, &mut batch, &spans).await {
+            Ok(applied) => applied,
             Err(AttemptError::NotLeader(hint)) => return Ok((Status::NotLeader, encode_hint(hint))),
             Err(AttemptError::NotDone) => return Ok((Status::Unavailable, Bytes::new())),
             Err(AttemptError::StorageFull) => return Ok((Status::StorageFull, Bytes::new())),
             Err(AttemptError::Unknown) => return Ok((Status::Unknown, Bytes::new())),
         };
         // The caller waits no longer than this.
-        let response = tokio::time::timeout(WRITE_TIMEOUT, response).await;
+        let response = tokio::time::timeout(WRITE_TIMEOUT, applied).await;
         let response = response.unwrap_or(Err(WriteError::Unknown(LeaderHint::default())));
         Ok(match response.map(ApplyResult::downcast::<Outcomes>) {
             Ok(Some(outcomes)) => {
@@ -103,10 +103,8 @@ impl Group {
 
     async fn serve_list(&self, body: Bytes, permit: &mut MemoryPermit) -> Result<Reply, Malformed> {
         let (request, consistency) = list_from_pb(pb::ListRequest::decode(body)?)?;
-        Ok(read_reply(
-            self.list_local(request, consistency, permit).await,
-            list_response_to_pb,
-        ))
+        let page = self.list_local(request, consistency, permit).await;
+        Ok(read_reply(page, list_response_to_pb))
     }
 
     /// Long-polls a stream: responds when its state differs from what the caller knows, or after a timeout.
@@ -120,7 +118,7 @@ impl Group {
                 reply.next_offset = metadata.next_offset.position();
                 reply.closed = metadata.closed;
             }
-            // After a split, the subscriber looks at the stream again, and finds its new group.
+            // After a split, the subscriber reads the stream again, and finds its new group.
             Err(HeadError::NotFound | HeadError::Gone | HeadError::Fault(weir_storage::split::WRONG_GROUP)) => {
                 reply.gone = true
             }
@@ -143,9 +141,12 @@ impl Group {
     }
 
     async fn serve_read_index(&self, local: &LocalReplica, body: Bytes) -> Result<Reply, Malformed> {
-        let asker = raft::CurrentVote::decode(body)?;
-        Ok(match local.replica.read_index(Some(asker)).await {
-            Ok(index) => (Status::Done, self.with_time(local, index).await.encode_to_vec().into()),
+        let caller_vote = raft::CurrentVote::decode(body)?;
+        Ok(match local.replica.read_index(Some(caller_vote)).await {
+            Ok(index) => {
+                let reply = self.with_time(local, index).await;
+                (Status::Done, reply.encode_to_vec().into())
+            }
             Err(WriteError::NotLeader(hint)) => (Status::NotLeader, encode_hint(hint)),
             Err(_) => (Status::Unavailable, Bytes::new()),
         })
@@ -159,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_replica_could_apply_is_not_let_into_the_log() {
+    fn check_refuses_commands_no_replica_can_apply() {
         let touch = |name: &str| Some(Op::Touch(Touch { name: name.to_owned() }));
         let checked = |ops: &[Option<Op>]| {
             let proposals = ops.iter().map(|op| pb::Proposal {
@@ -174,7 +175,7 @@ mod tests {
         };
         assert!(checked(&[]));
         assert!(checked(&[touch("a"), touch("b")]));
-        // One command of an unknown kind, and one that no front end lets in.
+        // One command of an unknown kind, and one that every front end refuses.
         assert!(!checked(&[touch("a"), None]));
         assert!(!checked(&[touch("a"), touch("b\n")]));
     }

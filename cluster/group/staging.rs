@@ -11,11 +11,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use weir_storage::StoreFiles;
 
-/// More than are ever needed at once, unless something is wrong.
+/// The limit on staging files of one replica. Normal operation never reaches it.
 const MAX_FILES: u32 = 4;
 
 /// Free disk space that receiving a snapshot never uses.
-const KEPT_BYTES: u64 = 32 << 20;
+const MIN_FREE_BYTES: u64 = 32 << 20;
 
 /// The file in which the replacement of a damaged or full store is built.
 pub(crate) fn rebuild_file(store: &Path) -> PathBuf {
@@ -48,9 +48,9 @@ impl Staging {
             used: Mutex::default(),
         };
         // The last path is what earlier versions used.
-        let left = (0..MAX_FILES).map(|number| staging.path(number));
-        for path in left.chain([rebuild_file(store), store.with_extension("incoming")]) {
-            remove_any(&**files, &path)?;
+        let leftovers = (0..MAX_FILES).map(|number| staging.path(number));
+        for path in leftovers.chain([rebuild_file(store), store.with_extension("incoming")]) {
+            remove_if_exists(&**files, &path)?;
         }
         Ok(Arc::new(staging))
     }
@@ -81,13 +81,13 @@ impl StagedFile {
     /// Whether the disk has space for `bytes` more, and for the stores besides.
     pub(super) fn has_room(&self, bytes: u64) -> io::Result<bool> {
         let dir = self.path.parent().unwrap_or(Path::new("."));
-        Ok(self.staging.files.free_bytes(dir)? >= bytes.saturating_add(KEPT_BYTES))
+        Ok(self.staging.files.free_bytes(dir)? >= bytes.saturating_add(MIN_FREE_BYTES))
     }
 }
 
 impl Drop for StagedFile {
     fn drop(&mut self) {
-        if let Err(error) = remove_any(&*self.staging.files, &self.path) {
+        if let Err(error) = remove_if_exists(&*self.staging.files, &self.path) {
             tracing::warn!(path = %self.path.display(), %error, "removing a snapshot file failed");
         }
         let mut used = self.staging.used.lock();
@@ -95,7 +95,7 @@ impl Drop for StagedFile {
     }
 }
 
-fn remove_any(files: &dyn StoreFiles, path: &Path) -> io::Result<()> {
+fn remove_if_exists(files: &dyn StoreFiles, path: &Path) -> io::Result<()> {
     match files.remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_to_be_installed_is_not_touched_by_what_comes_after_it() {
+    fn later_snapshots_leave_staged_one_intact() {
         let [here, first, second] = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let target = machine(here.path(), 3);
         let (whole, position) = send(&machine(first.path(), 7), target.receive().unwrap());
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_waits_for_a_copy_that_would_overwrite_it() {
+    fn install_waits_for_running_store_copy() {
         let [here, from] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let target = machine(here.path(), 3);
         let source = machine(from.path(), 7);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_installed_goes() {
+    fn uninstalled_snapshots_are_deleted() {
         let [here, from] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let target = machine(here.path(), 3);
         drop(target.receive().unwrap());

@@ -35,7 +35,7 @@ use crate::background::Trigger;
 use crate::codec::{Malformed, proposal_from_pb};
 use crate::time::ClusterTime;
 
-/// A guess at the proposals in an entry: one for so many bytes, and at most so many.
+/// Estimates the number of proposals in an entry: one per `USUAL_PROPOSAL_BYTES`, and at most `USUAL_PROPOSALS`.
 const USUAL_PROPOSAL_BYTES: usize = 256;
 const USUAL_PROPOSALS: usize = 64;
 
@@ -63,10 +63,10 @@ pub(super) struct Triggers {
 pub(crate) struct StreamsState {
     store: RwLock<Arc<dyn Storage>>,
     kind: StoreKind,
-    /// Shared by the store, and by those that snapshots put in its place.
+    /// The node's memtable budget. A store that a snapshot installs gets it too.
     memtables: Option<Arc<MemtableBudget>>,
     replicated: Mutex<Replicated>,
-    /// Only for a store that snapshots can replace, as is `staging`.
+    /// `mark` and `staging` are set only for a store that snapshots can replace.
     mark: Option<Arc<SnapshotMark>>,
     staging: Option<Arc<Staging>>,
     /// Held while the store's file is being replaced. Locked before `replicated`.
@@ -100,7 +100,7 @@ struct Replicated {
 struct PendingCommands {
     commands: Vec<(Moment, ExtendedOp)>,
     /// The result of each proposal, by entry. `None` for Raft's own entries.
-    slots: Vec<Option<Vec<ProposalResult>>>,
+    results: Vec<Option<Vec<ProposalResult>>>,
     /// Proposals that are not applied yet, by client and request id, with the number of their command.
     pending: std::collections::HashMap<(u64, u64), usize, foldhash::fast::FixedState>,
     /// The `apply` spans, which end with the chunk.
@@ -111,8 +111,8 @@ struct PendingCommands {
 enum ProposalResult {
     /// The outcome of the command with this number in the batch.
     Command(usize),
-    /// Already known.
-    Known(Option<Outcome>),
+    /// The outcome from the deduplication table.
+    Deduplicated(Option<Outcome>),
 }
 
 /// Whether a command may have deleted a stream that was a fork from another group.
@@ -218,9 +218,9 @@ impl StreamsState {
     /// Publishes the values that others read while entries are applied.
     fn publish(&self, replicated: &Replicated) {
         let at = replicated.dedup_table.last_at();
-        if let Some(leader) = replicated
-            .stamped_by
-            .filter(|_| replicated.rules.has(Feature::SteadyClock) && at != 0)
+        if let Some(leader) = replicated.stamped_by
+            && replicated.rules.has(Feature::SteadyClock)
+            && at != 0
         {
             let stamp = Stamp {
                 at: Timestamp::from_millis(at),
@@ -228,11 +228,13 @@ impl StreamsState {
                 is_stored: replicated.is_stamp_stored,
                 applied_ms: self.triggers.get().map(|triggers| triggers.time.monotonic_ms()),
             };
-            // Raft's own entries have no stamp.
+            // Raft's own entries have no stamp, so they must not change `applied_ms`.
             let is_same =
                 |last: &Stamp| (last.at, last.leader, last.is_stored) == (stamp.at, stamp.leader, stamp.is_stored);
             let mut last = self.last_stamp.lock();
-            *last = last.filter(is_same).or(Some(stamp));
+            if !last.as_ref().is_some_and(is_same) {
+                *last = Some(stamp);
+            }
         }
         self.rules.store(replicated.rules.number(), Ordering::Relaxed);
     }
@@ -329,8 +331,8 @@ impl StreamsState {
         batch.commands = chunk.commands;
         batch.applied = Some(encode(position, replicated.dedup_table.last_at(), dedup_table));
         let store = self.store();
-        let splits = batch.commands.iter().any(|(_, op)| matches!(op, ExtendedOp::Split(_)));
-        let owned = splits.then(|| weir_storage::split::ownership(&*store));
+        let has_split = batch.commands.iter().any(|(_, op)| matches!(op, ExtendedOp::Split(_)));
+        let ownership_before = has_split.then(|| weir_storage::split::ownership(&*store));
         let releases = Vec::from_iter(batch.commands.iter().filter_map(|(_, op)| Release::of(op, &*store)));
         let Applied {
             mut outcomes,
@@ -341,10 +343,10 @@ impl StreamsState {
         for release in &releases {
             replicated.cascades.note(release, &*store, position.index());
         }
-        if let Some(before) = owned {
-            let now = weir_storage::split::ownership(&*store);
-            if now.foreign != before.foreign {
-                self.watchers.end_unless(&|name| now.owns(name.as_str()));
+        if let Some(before) = ownership_before {
+            let after = weir_storage::split::ownership(&*store);
+            if after.foreign != before.foreign {
+                self.watchers.end_unless(&|name| after.owns(name.as_str()));
             }
         }
         if let Some(triggers) = self.triggers.get() {
@@ -355,22 +357,22 @@ impl StreamsState {
                 triggers.subscription_work.raise(triggers.group);
             }
         }
-        let outcome = |slot| match slot {
+        let outcome = |result| match result {
             ProposalResult::Command(number) => outcomes.get(number).cloned(),
-            ProposalResult::Known(outcome) => outcome,
+            ProposalResult::Deduplicated(outcome) => outcome,
         };
-        let result = |slots: Vec<_>| ApplyResult::new(slots.into_iter().map(outcome).collect::<Outcomes>());
+        let entry_result =
+            |proposals: Vec<_>| ApplyResult::new(proposals.into_iter().map(outcome).collect::<Outcomes>());
         let results = chunk
-            .slots
+            .results
             .into_iter()
-            .map(|slots| slots.map_or_else(ApplyResult::nothing, result))
+            .map(|proposals| proposals.map_or_else(ApplyResult::nothing, entry_result))
             .collect();
         // The map is unordered, but the table ends up the same in any order. Each outcome is moved out once.
         for ((client, id), number) in chunk.pending {
             if let Some(outcome) = outcomes.get_mut(number) {
-                replicated
-                    .dedup_table
-                    .answered(client, id, std::mem::replace(outcome, Outcome::Acknowledge));
+                let outcome = std::mem::replace(outcome, Outcome::Acknowledge);
+                replicated.dedup_table.answered(client, id, outcome);
             }
         }
         Ok(results)
@@ -389,9 +391,9 @@ impl StreamsState {
         let client = batch.client;
         if client != 0 && replicated.dedup_table.heard_of(client) {
             // Its pending proposals belong to a session that has expired, so the new one must not get their results.
-            chunk.pending.retain(|(of, _), _| *of != client);
+            chunk.pending.retain(|(proposer, _), _| *proposer != client);
         }
-        let mut slots = Vec::with_capacity(batch.proposals.len());
+        let mut results = Vec::with_capacity(batch.proposals.len());
         chunk.commands.reserve(batch.proposals.len());
         chunk.pending.reserve(batch.proposals.len());
         for proposal in batch.proposals {
@@ -400,10 +402,10 @@ impl StreamsState {
                 0 => Lookup::New,
                 client => replicated.dedup_table.lookup(client, id),
             };
-            let first = chunk.pending.get(&(client, id)).copied();
-            slots.push(match (lookup, first) {
-                (Lookup::Answered(outcome), _) => ProposalResult::Known(Some(outcome)),
-                (Lookup::Forgotten, _) => ProposalResult::Known(None),
+            let pending_number = chunk.pending.get(&(client, id)).copied();
+            let result = match (lookup, pending_number) {
+                (Lookup::Answered(outcome), _) => ProposalResult::Deduplicated(Some(outcome)),
+                (Lookup::Forgotten, _) => ProposalResult::Deduplicated(None),
                 // A retry within the same chunk. It gets the same result.
                 (Lookup::New, Some(number)) => ProposalResult::Command(number),
                 (Lookup::New, None) => {
@@ -417,18 +419,18 @@ impl StreamsState {
                         wall: Timestamp::from_millis(wall),
                         settled: Timestamp::from_millis(batch.settled.unwrap_or(wall)),
                     };
-                    chunk
-                        .commands
-                        .push((at, proposal_from_pb(proposal).map_err(malformed)?));
+                    let op = proposal_from_pb(proposal).map_err(malformed)?;
+                    chunk.commands.push((at, op));
                     let number = chunk.commands.len() - 1;
                     if client != 0 {
                         chunk.pending.insert((client, id), number);
                     }
                     ProposalResult::Command(number)
                 }
-            });
+            };
+            results.push(result);
         }
-        chunk.slots.push(Some(slots));
+        chunk.results.push(Some(results));
         if client != 0 {
             replicated.dedup_table.raise_low_watermark(client, batch.low_watermark);
         }
@@ -448,8 +450,8 @@ fn encode(position: &Position, last_at: u64, sessions: Vec<raft::ClientSession>)
     applied.encode_to_vec().into()
 }
 
-/// Encodes all of the state, with the deduplication table. No command may be on its way into the store.
-fn encode_whole(replicated: &Replicated) -> Bytes {
+/// Encodes all of the state, with the deduplication table. No command may be pending.
+fn encode_with_sessions(replicated: &Replicated) -> Bytes {
     let dedup_table = &replicated.dedup_table;
     encode(
         &replicated.position,
@@ -530,7 +532,7 @@ impl ReplicatedState for StreamsState {
                     replicated.stamped_by = Some(entry.leader);
                     replicated.is_stamp_stored = false;
                 }
-                None => chunk.slots.push(None),
+                None => chunk.results.push(None),
             }
         }
         let results = self.commit(&mut replicated, chunk, &position)?;
@@ -550,13 +552,17 @@ impl ReplicatedState for StreamsState {
 
     fn begin_checkpoint(&self, log_end: u64) -> io::Result<PendingCheckpoint> {
         let replicated = self.replicated();
-        let applied = encode_whole(&replicated);
+        let applied = encode_with_sessions(&replicated);
         let pending = begin_checkpoint(&*self.store(), applied).map_err(io_error)?;
-        let mark = self.mark.clone().filter(|_| replicated.position.index() <= log_end);
+        let is_covered_by_log = replicated.position.index() <= log_end;
+        let mark = if is_covered_by_log { self.mark.clone() } else { None };
         let times_set = mark.as_ref().map_or(0, |mark| mark.times_set());
         Ok(Box::new(move || {
             pending().map_err(io_error)?;
-            mark.map_or(Ok(()), |mark| mark.clear(times_set))
+            if let Some(mark) = mark {
+                mark.clear(times_set)?;
+            }
+            Ok(())
         }))
     }
 
@@ -583,7 +589,7 @@ impl ReplicatedState for StreamsState {
     fn state_hash(&self) -> io::Result<StateHash> {
         let (export, replicated) = self.export()?;
         let mut hash = Xxh3::new();
-        hash.update(&encode_whole(&replicated));
+        hash.update(&encode_with_sessions(&replicated));
         hash.update(&export.digest().map_err(io_error)?.to_le_bytes());
         Ok(StateHash {
             applied: replicated.position.index(),
@@ -613,16 +619,18 @@ impl ReplicatedState for StreamsState {
                 "this backend cannot receive streams from another node",
             ));
         };
-        let other = |_| io::Error::other("unexpected kind of snapshot");
-        let staged = staged.0.downcast::<StagedFile>().map_err(other)?;
+        let staged = staged
+            .0
+            .downcast::<StagedFile>()
+            .map_err(|_| io::Error::other("unexpected kind of snapshot"))?;
         let _replacing = self.replacing.lock();
         let mut replicated = self.replicated();
         // Verify the snapshot before it replaces a valid store.
-        let received = RedbOptions {
+        let staged_options = RedbOptions {
             path: staged.path().to_owned(),
             ..options.clone()
         };
-        let received = RedbStorage::open_in(&received, Arc::clone(files)).map_err(io_error)?;
+        let received = RedbStorage::open_in(&staged_options, Arc::clone(files)).map_err(io_error)?;
         let loaded = load(&received)?;
         drop(received);
         if loaded.rules > self.newest {
@@ -634,7 +642,9 @@ impl ReplicatedState for StreamsState {
                 "a snapshot's state does not match its metadata",
             ));
         }
-        self.mark.as_ref().map_or(Ok(()), |mark| mark.set())?;
+        if let Some(mark) = &self.mark {
+            mark.set()?;
+        }
         files.replace(staged.path(), &options.path)?;
         let options = RedbOptions {
             cache_bytes: self.with_replica_store(|store| store.cache_bytes()),
@@ -648,7 +658,7 @@ impl ReplicatedState for StreamsState {
         self.publish(&loaded);
         *replicated = loaded;
         drop(replicated);
-        // Subscribers look at the streams again, in the new state.
+        // Subscribers read the streams again, from the new store.
         self.watchers.end_all();
         Ok(())
     }
@@ -661,7 +671,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashing_and_installing_a_snapshot_may_block() {
+    fn may_block_during_hash_or_install() {
         let machine = StreamsState::open(Arc::new(MemoryStorage::new()), StoreKind::Fixed, Arc::default()).unwrap();
         assert!(!machine.may_block());
         let looking = machine.replicated();

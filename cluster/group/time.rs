@@ -15,7 +15,7 @@ use weir_proto::{entry as pb, raft};
 use weir_protocol::{Fault, Timestamp};
 use weir_storage::{Moment, Op};
 
-use super::attempt::{AttemptError, not_begun};
+use super::attempt::{AttemptError, not_proposed};
 use super::clock::{offset_ms, time_at};
 use super::{Group, LocalReplica};
 use crate::limits::{CLOCK_SYNC_INTERVAL, EXPIRY_GRACE_MS, HOUSEKEEPING_INTERVAL, READ_TIMEOUT};
@@ -52,8 +52,10 @@ impl LocalReplica {
 
     /// The group's own steady clock, with the leader that stamped the last command, if those are known. Changes nothing.
     pub(crate) fn peek_clock(&self, time: &ClusterTime) -> Option<(Leader, Timestamp)> {
-        let last = self.machine.last_stamp();
-        let last = last.filter(|last| self.machine.has_own_clock() && !last.is_stored)?;
+        let last = self.machine.last_stamp()?;
+        if !self.machine.has_own_clock() || last.is_stored {
+            return None;
+        }
         Some((last.leader, self.clock.peek(last, time.monotonic_ms())))
     }
 
@@ -65,21 +67,23 @@ impl LocalReplica {
     }
 
     /// Waits briefly until this replica leads and has applied the entries of all earlier leaders. Only then may it stamp
-    /// commands or tell others the time: those entries may set its clock back.
+    /// commands or send its time to other nodes: those entries may set its clock back.
     pub(super) async fn lead_clock(&self, time: &ClusterTime) -> Result<Leader, AttemptError> {
         let leader = match self.replica.established() {
             Some(leader) => leader,
             None => {
                 // Boxed, so that it does not enlarge the future of every write.
-                let established = Box::pin(tokio::time::timeout(
+                let wait = Box::pin(tokio::time::timeout(
                     LEADER_CHECK_INTERVAL,
                     self.replica.until_established(),
                 ));
-                let established = established.await.map_err(|_| AttemptError::NotDone)?;
-                established.map_err(|error| not_begun(&error))?
+                let established = wait.await.map_err(|_| AttemptError::NotDone)?;
+                established.map_err(|error| not_proposed(&error))?
             }
         };
-        if let Some(last) = self.machine.last_stamp().filter(|_| self.machine.has_own_clock()) {
+        if let Some(last) = self.machine.last_stamp()
+            && self.machine.has_own_clock()
+        {
             self.clock.lead(leader, last, time.monotonic_ms());
         }
         Ok(leader)
@@ -111,7 +115,7 @@ fn limit_cutoffs(batch: &mut pb::Batch) {
     }
 }
 
-/// Gets a follower the time of each new leader, and corrects the drift between their machines, until the group is dropped.
+/// Syncs a follower's clock with each new leader, and corrects the drift between their machines, until the group is dropped.
 pub(super) async fn follow_leader(group: Weak<Group>) {
     loop {
         rest(HOUSEKEEPING_INTERVAL).await;
@@ -121,7 +125,7 @@ pub(super) async fn follow_leader(group: Weak<Group>) {
         let Some(local) = group.local().filter(|local| local.machine.has_own_clock()) else {
             continue;
         };
-        if !local.replica.is_leader() && !group.has_leaders_time(&local) && !group.lacks_majority() {
+        if !local.replica.is_leader() && !group.is_synced_with_leader(&local) && !group.lacks_majority() {
             // A replica is closed only once nothing holds it. The next round asks again.
             let _ = tokio::time::timeout(LEADER_CHECK_INTERVAL * 2, group.read_index(&local)).await;
         }
@@ -139,14 +143,14 @@ impl Group {
     pub(crate) fn reported_now(&self) -> Moment {
         let time = &self.context.time;
         let is_local = self.serving().is_some_and(|local| local.is_caught_up());
-        let remote_offset_ms = self.remote_offset_ms.lock().filter(|_| !is_local);
-        remote_offset_ms.map_or_else(
-            || self.now(),
-            |offset_ms| time.moment(time_at(offset_ms, time.monotonic_ms())),
-        )
+        let remote_offset_ms = *self.remote_offset_ms.lock();
+        match remote_offset_ms {
+            Some(offset_ms) if !is_local => time.moment(time_at(offset_ms, time.monotonic_ms())),
+            _ => self.now(),
+        }
     }
 
-    /// Records the steady clock in a response from another node, which is 0 if that has sent none.
+    /// Records the steady clock in a response from another node. `steady` is 0 if the response has none.
     pub(crate) fn hear_remote(&self, steady: u64) {
         let now_ms = self.context.time.monotonic_ms();
         *self.remote_offset_ms.lock() = (steady != 0).then(|| offset_ms(Timestamp::from_millis(steady), now_ms));
@@ -155,14 +159,14 @@ impl Group {
     /// The steady clock, for a deadline that this group will check. Asks the leader, unless the local replica has its time.
     pub(crate) async fn ask_steady(&self) -> Result<Timestamp, Fault> {
         let time = &self.context.time;
-        if let Some(local) = self.serving().filter(|local| self.has_leaders_time(local)) {
+        if let Some(local) = self.serving().filter(|local| self.is_synced_with_leader(local)) {
             return Ok(local.now(time).steady);
         }
         if self.leads() {
             return Ok(self.barrier().await?.now(time).steady);
         }
-        let asker = raft::CurrentVote::default();
-        let reply: raft::ReadIndex = self.ask(Method::ReadIndex, &asker, READ_TIMEOUT).await?;
+        let vote = raft::CurrentVote::default();
+        let reply: raft::ReadIndex = self.ask(Method::ReadIndex, &vote, READ_TIMEOUT).await?;
         Ok(match reply.steady {
             // A new group's clock will start at the time of day.
             0 => time.wall(),
@@ -170,9 +174,9 @@ impl Group {
         })
     }
 
-    fn has_leaders_time(&self, local: &LocalReplica) -> bool {
+    fn is_synced_with_leader(&self, local: &LocalReplica) -> bool {
         let (leader, _) = local.replica.view().vote;
-        let since = local.clock.since_heard(leader, self.context.time.monotonic_ms());
+        let since = local.clock.since_sync(leader, self.context.time.monotonic_ms());
         since.is_some_and(|since| since < CLOCK_SYNC_INTERVAL)
     }
 
@@ -181,23 +185,24 @@ impl Group {
         let time = &self.context.time;
         let leader = local.lead_clock(time).await.ok();
         let has_time = local.machine.last_stamp().is_some() && (leader.is_some() || !local.machine.has_own_clock());
+        let steady = if has_time {
+            local.now(time).steady.as_millis()
+        } else {
+            0
+        };
         raft::ReadIndex {
             leader: leader.map(|leader| raft::LeaderId {
                 term: leader.term,
                 replica: leader.node,
             }),
             index,
-            steady: if has_time {
-                local.now(time).steady.as_millis()
-            } else {
-                0
-            },
+            steady,
         }
     }
 
     /// Takes the leader's time from a read index that was requested at the monotonic time `asked_ms`. Reads must not use an
     /// earlier time than the leader uses for writes.
-    pub(super) fn hear_time(&self, local: &LocalReplica, reply: &raft::ReadIndex, asked_ms: i64) {
+    pub(super) fn sync_time(&self, local: &LocalReplica, reply: &raft::ReadIndex, asked_ms: i64) {
         let time = &self.context.time;
         let steady = Timestamp::from_millis(reply.steady);
         if reply.steady == 0 {
@@ -207,18 +212,18 @@ impl Group {
             time.hear_steady(steady);
         } else if let Some(raft::LeaderId { term, replica }) = reply.leader {
             let leader = Leader { term, node: replica };
-            local.clock.hear(leader, steady, asked_ms, time.monotonic_ms());
+            local.clock.sync(leader, steady, asked_ms, time.monotonic_ms());
         }
     }
 
     /// Writes the steady clock's time to the log. After a restart, the clock resumes from there.
     pub(crate) async fn log_steady(&self) {
-        let nothing = Op::Expire {
+        let no_op = Op::Expire {
             cutoff: Moment::default(),
             limit: 0,
         };
         // If this fails, durations end later after a restart.
-        let _ = self.propose(nothing).await;
+        let _ = self.propose(no_op).await;
     }
 }
 
@@ -227,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cutoff_from_a_faster_clock_is_limited_to_the_time_of_its_batch() {
+    fn cutoff_is_limited_to_batch_time() {
         let limited = |cutoff, wall_cutoff| {
             let expire = pb::Expire {
                 cutoff,

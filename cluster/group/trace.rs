@@ -76,8 +76,9 @@ impl Spans {
 
     /// Marks the spans as failed, unless they have ended.
     pub(super) fn fail(&self, cause: &impl ToString) {
-        self.iter()
-            .for_each(|context| context.span().set_status(Status::error(cause.to_string())));
+        for context in self.iter() {
+            context.span().set_status(Status::error(cause.to_string()));
+        }
     }
 
     /// Ends the spans with `call`.
@@ -152,13 +153,13 @@ fn id_of(batch: &pb::Batch) -> BatchId {
 /// Lets the state machine find the traces of a log entry.
 #[derive(Default)]
 pub(super) struct Commits {
-    /// Spares untraced entries the lock.
+    /// Whether `waiting` has entries. Untraced log entries check this instead of taking the lock.
     has_any: AtomicBool,
     waiting: Mutex<Vec<Weak<Commit>>>,
 }
 
 impl Commits {
-    /// Begins the `commit` spans of a batch that is about to be proposed.
+    /// Begins the `commit` spans of a batch that is about to be proposed. `None` if the batch is not traced.
     pub(super) fn begin(&self, group: u64, batch: &pb::Batch, parents: &Spans) -> Option<Arc<Commit>> {
         parents.0.as_ref()?;
         let numbers = [
@@ -185,7 +186,9 @@ impl Commits {
             let mut waiting = self.waiting.lock();
             waiting.retain(|commit| match commit.upgrade() {
                 Some(commit) if commit.batch == id_of(batch) => {
-                    commit.spans.iter().for_each(|context| context.span().end());
+                    for context in commit.spans.iter() {
+                        context.span().end();
+                    }
                     spans.add(commit.parents.step("apply", commit.group));
                     false
                 }

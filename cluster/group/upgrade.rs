@@ -22,7 +22,7 @@ impl Group {
     }
 
     async fn switch(&self, local: &LocalReplica, version: u32) -> Result<(), AttemptError> {
-        let _turn = self.upgrading.lock().await;
+        let _upgrading = self.upgrading.lock().await;
         if local.machine.rules() >= version {
             return Ok(());
         }
@@ -35,7 +35,7 @@ impl Group {
         match tokio::time::timeout(COMMAND_ATTEMPT_TIMEOUT, catch_up).await {
             Ok(Ok(())) if local.machine.rules() >= version => return Ok(()),
             Ok(Ok(())) => {}
-            Ok(Err(error)) => return Err(super::attempt::not_begun(&error)),
+            Ok(Err(error)) => return Err(super::attempt::not_proposed(&error)),
             Err(_) => return Err(AttemptError::NotDone),
         }
         let mut upgrade = pb::Batch {
@@ -47,13 +47,13 @@ impl Group {
         };
         let time = &self.context.time;
         let leader = local.lead_clock(time).await?;
-        // As all batches: the time of day would move a steady clock that is behind it.
+        // Stamped like any other batch: the time of day would move a steady clock that is behind it.
         local.stamp(time, &mut upgrade);
         if !local.machine.has_own_clock() {
             // The group's own clock starts at this stamp.
             let at = Timestamp::from_millis(upgrade.at);
             let now_ms = time.monotonic_ms();
-            local.clock.hear(leader, at, now_ms, now_ms);
+            local.clock.sync(leader, at, now_ms, now_ms);
         }
         let write = async { local.replica.propose_as(Some(leader), &upgrade, None).await?.await };
         match tokio::time::timeout(COMMAND_ATTEMPT_TIMEOUT, write).await {
@@ -62,7 +62,7 @@ impl Group {
                 Ok(())
             }
             // The caller's own command was not applied, whatever became of the switch.
-            Ok(Err(error)) => Err(super::attempt::not_begun(&error)),
+            Ok(Err(error)) => Err(super::attempt::not_proposed(&error)),
             Err(_) => Err(AttemptError::NotDone),
         }
     }

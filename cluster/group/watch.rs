@@ -12,7 +12,7 @@ use weir_storage::Change;
 
 const SHARDS: usize = 64;
 
-type Waiting = HashMap<StreamName, watch::Sender<Option<TailEvent>>>;
+type Senders = HashMap<StreamName, watch::Sender<Option<TailEvent>>>;
 
 /// Subscribers by stream. A stream without subscribers has no entry.
 pub(crate) struct Watchers {
@@ -20,7 +20,7 @@ pub(crate) struct Watchers {
 }
 
 #[derive(Default)]
-struct Shard(Mutex<Waiting>);
+struct Shard(Mutex<Senders>);
 
 impl Default for Watchers {
     fn default() -> Self {
@@ -31,7 +31,7 @@ impl Default for Watchers {
 }
 
 impl Watchers {
-    fn shard(&self, name: &StreamName) -> MutexGuard<'_, Waiting> {
+    fn shard(&self, name: &StreamName) -> MutexGuard<'_, Senders> {
         // Names that collide here only share a lock.
         let hash = foldhash::fast::FixedState::default().hash_one(name);
         let index = usize::try_from(hash % SHARDS as u64).unwrap_or_default();
@@ -41,8 +41,8 @@ impl Watchers {
 
     /// Subscribes to `name`.
     pub(crate) fn watch(self: &Arc<Self>, name: &StreamName) -> Watch {
-        let mut waiting = self.shard(name);
-        let sender = waiting.entry(name.clone()).or_insert_with(|| watch::Sender::new(None));
+        let mut senders = self.shard(name);
+        let sender = senders.entry(name.clone()).or_insert_with(|| watch::Sender::new(None));
         Watch {
             receiver: Some(sender.subscribe()),
             name: name.clone(),
@@ -51,12 +51,12 @@ impl Watchers {
         }
     }
 
-    /// Ends all subscriptions, so that subscribers look at the streams again.
+    /// Ends all subscriptions, so that subscribers read the streams again.
     pub(crate) fn end_all(&self) {
         self.end_unless(&|_| false);
     }
 
-    /// The same for the streams that do not `stay`.
+    /// Ends the subscriptions to all streams for which `stays` returns false.
     pub(crate) fn end_unless(&self, stays: &dyn Fn(&StreamName) -> bool) {
         for shard in &self.shards {
             for (_, sender) in shard.0.lock().extract_if(|name, _| !stays(name)) {
@@ -68,12 +68,12 @@ impl Watchers {
     /// Notifies the subscribers of the changed streams, in order.
     pub(crate) fn notify(&self, changes: Vec<Change>) {
         for Change { name, event } in changes {
-            let mut waiting = self.shard(&name);
+            let mut senders = self.shard(&name);
             if event == TailEvent::Gone {
-                if let Some(sender) = waiting.remove(&name) {
+                if let Some(sender) = senders.remove(&name) {
                     sender.send_replace(Some(event));
                 }
-            } else if let Some(sender) = waiting.get(&name) {
+            } else if let Some(sender) = senders.get(&name) {
                 sender.send_replace(Some(event));
             }
         }
@@ -92,7 +92,10 @@ pub(crate) struct Watch {
 #[async_trait]
 impl TailWatch for Watch {
     async fn changed(&mut self) -> TailEvent {
-        let Some(receiver) = self.receiver.as_mut().filter(|_| !self.gone) else {
+        if self.gone {
+            return TailEvent::Gone;
+        }
+        let Some(receiver) = self.receiver.as_mut() else {
             return TailEvent::Gone;
         };
         let event = match receiver.changed().await {
@@ -108,13 +111,13 @@ impl TailWatch for Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut waiting = self.watchers.shard(&self.name);
+        let mut senders = self.watchers.shard(&self.name);
         self.receiver.take();
-        let is_last = waiting
+        let is_last = senders
             .get(&self.name)
             .is_some_and(|sender| sender.receiver_count() == 0);
         if is_last {
-            waiting.remove(&self.name);
+            senders.remove(&self.name);
         }
     }
 }

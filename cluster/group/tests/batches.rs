@@ -1,4 +1,4 @@
-//! Batches that hold what the next one waits for.
+//! A batch in flight holds a lock that the next batch needs.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::remote::PATIENCE;
 use crate::group::batch::Batches;
 
 #[tokio::test]
-async fn a_batch_lets_go_while_the_next_one_waits_for_it() {
+async fn batch_releases_lock_while_next_one_waits() {
     let turn = Arc::new(Mutex::new(()));
     let mut batches = Batches::default();
     let held = Arc::clone(&turn).lock_owned().await;
@@ -18,7 +18,7 @@ async fn a_batch_lets_go_while_the_next_one_waits_for_it() {
         drop(held);
     };
     batches.push(switches, 0);
-    let next = timeout(PATIENCE, batches.beside(turn.lock())).await;
+    let next = timeout(PATIENCE, batches.poll_during(turn.lock())).await;
     assert!(next.is_ok(), "it waits for ever");
     assert!(batches.is_empty());
 }

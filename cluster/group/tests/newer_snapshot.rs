@@ -20,7 +20,7 @@ fn options(dir: &TempDir, name: &str) -> RedbOptions {
     }
 }
 
-/// The streams of a replica whose state has come to entry `index`.
+/// The streams of a replica that has applied entry `index`.
 pub(crate) fn machine_at(options: RedbOptions, index: u64) -> StreamsState {
     let store = RedbStorage::open(&options).unwrap();
     let leader = Some(pb::LeaderId { term: 1, replica: 1 });
@@ -39,12 +39,12 @@ pub(crate) fn machine_at(options: RedbOptions, index: u64) -> StreamsState {
 }
 
 #[test]
-fn the_parts_of_the_program_agree_on_the_newest_version() {
+fn consensus_and_storage_agree_on_newest_version() {
     assert_eq!(Versions::KNOWN.newest, RulesVersion::NEWEST.number());
 }
 
 #[test]
-fn a_mark_beside_the_store_says_that_it_came_by_snapshot() {
+fn open_reads_snapshot_mark() {
     let dir = tempfile::tempdir().unwrap();
     let open = || machine_at(options(&dir, "streams.redb"), 5);
     assert!(!open().came_by_snapshot());
@@ -54,7 +54,7 @@ fn a_mark_beside_the_store_says_that_it_came_by_snapshot() {
 }
 
 #[test]
-fn a_snapshot_with_newer_rules_leaves_the_store_as_it_is() {
+fn install_with_newer_rules_keeps_old_store() {
     let dir = tempfile::tempdir().unwrap();
     let upgraded = RedbStorage::open(&options(&dir, "newer.redb")).unwrap();
     let batch = Batch {

@@ -29,6 +29,6 @@ fn open() -> (TempDir, Journal, Arc<dyn ReplicatedState>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_suite_of_openraft_passes() {
+async fn openraft_storage_suite_passes() {
     run_storage_suite(open).await.unwrap();
 }

@@ -149,7 +149,7 @@ fn name() -> StreamName {
 
 /// Like a leader whose disk is stalled, or whose followers' disks are.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_takes_its_time_gets_a_write_once() {
+async fn write_to_slow_leader_is_sent_once() {
     let world = World::new().await;
     let group = Arc::clone(&world.groups[0]);
     let writing = tokio::spawn(async move { group.propose(Op::Touch(name())).await });
@@ -166,7 +166,7 @@ async fn a_leader_that_takes_its_time_gets_a_write_once() {
 
 /// The leader may be overloaded, and still leads.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_refuses_reads_is_not_sent_its_writes_again() {
+async fn refused_reads_do_not_resend_writes() {
     let world = World::new().await;
     let group = Arc::clone(&world.groups[0]);
     let writing = tokio::spawn(async move { group.propose(Op::Touch(name())).await });
@@ -185,7 +185,7 @@ async fn who_refuses_reads_is_not_sent_its_writes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reads_of_one_group_leave_room_for_those_of_others() {
+async fn remote_reads_are_limited_per_group() {
     let world = World::new().await;
     let head = |group: usize| {
         let group = Arc::clone(&world.groups[group]);

@@ -100,7 +100,7 @@ fn outcomes(results: Vec<ApplyResult>) -> Vec<Outcomes> {
 }
 
 #[test]
-fn a_proposal_that_comes_twice_in_one_piece_is_applied_once() {
+fn retry_in_same_chunk_is_applied_once() {
     for open in [redb, file] {
         let dir = tempfile::tempdir().unwrap();
         let machine = open(dir.path());
@@ -119,7 +119,7 @@ fn a_proposal_that_comes_twice_in_one_piece_is_applied_once() {
 /// The file backend's own log makes each batch durable together with the deduplication table, which includes the batch
 /// itself.
 #[test]
-fn a_proposal_that_comes_again_after_a_crash_is_not_applied_again() {
+fn retry_after_crash_is_applied_once() {
     let dir = tempfile::tempdir().unwrap();
     let machine = file(dir.path());
     machine.apply(vec![entry(0, "")], position(1)).unwrap();

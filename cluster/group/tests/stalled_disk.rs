@@ -45,7 +45,7 @@ async fn open_replica(journal: Arc<Journal>) -> LocalReplica {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_is_in_the_log_once_however_long_that_takes() {
+async fn write_during_disk_stall_is_logged_once() {
     let dir = tempfile::tempdir().unwrap();
     let is_stalled = Arc::new(Mutex::new(false));
     let journal = open_journal(dir.path(), &is_stalled);
