@@ -67,7 +67,7 @@ fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
 fn basic_to_pb(op: &Op) -> PbOp {
     match op {
         Op::Create(name, create) => PbOp::Create(create_to_pb(name, create, None).into()),
-        Op::Fork(name, create, given) => PbOp::Create(create_to_pb(name, create, Some(given)).into()),
+        Op::Fork(name, create, origin) => PbOp::Create(create_to_pb(name, create, Some(origin)).into()),
         Op::Append(name, append) => PbOp::Append(pb::Append {
             name: name.as_str().to_owned(),
             content_type: append
@@ -132,14 +132,14 @@ fn conditional_to_pb(precondition: Precondition, op: &Op) -> PbOp {
     }))
 }
 
-fn create_to_pb(name: &StreamName, create: &Create, given: Option<&ResolvedOrigin>) -> pb::Create {
+fn create_to_pb(name: &StreamName, create: &Create, origin: Option<&ResolvedOrigin>) -> pb::Create {
     pb::Create {
         name: name.to_string(),
         content_type: create.content_type.as_ref().map(ToString::to_string),
         lifetime: Some(lifetime_to_pb(create.lifetime)),
         payload: Some(payload_to_pb(&create.payload)),
         closed: create.closed,
-        fork: create.fork.as_ref().map(|fork| fork_to_pb(fork, given)),
+        fork: create.fork.as_ref().map(|fork| fork_to_pb(fork, origin)),
         window: None,
     }
 }
@@ -169,17 +169,16 @@ fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
             return Ok(ExtendedOp::Install(Box::new(policies), install.scan));
         }
         PbOp::Split(command) => {
-            return Ok(ExtendedOp::Split(Box::new(weir_storage::split::Command::decode(
-                command,
-            )?)));
+            let command = weir_storage::split::Command::decode(command)?;
+            return Ok(ExtendedOp::Split(Box::new(command)));
         }
         PbOp::Create(create) => {
-            let given = create.fork.as_ref().map(resolved_origin_from_pb).transpose()?.flatten();
+            let origin = create.fork.as_ref().map(resolved_origin_from_pb).transpose()?.flatten();
             let name = name(&create.name)?;
             let window = window_from_pb(create.window)?;
             let create = create_from_pb(*create)?;
-            let op = match given {
-                Some(given) => Op::Fork(name, create, given),
+            let op = match origin {
+                Some(origin) => Op::Fork(name, create, origin),
                 None => Op::Create(name, create),
             };
             op.with_window(window)
@@ -215,18 +214,18 @@ fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
             None => Op::Retain(retain_from_pb(retain)?),
         },
         PbOp::Release(release) => Op::Release(reference_from_pb(release.reference)?),
-        PbOp::Acknowledge(settle) => Op::Acknowledge {
-            fork_id: settle.fork_id,
+        PbOp::Acknowledge(acknowledge) => Op::Acknowledge {
+            fork_id: acknowledge.fork_id,
         },
         PbOp::Probe(probe) => Op::Probe(reference_from_pb(probe.reference)?),
-        PbOp::Subscription(command) => Op::Subscription(subscription(command)?),
+        PbOp::Subscription(command) => Op::Subscription(subscription_from_pb(command)?),
         PbOp::Upgrade(upgrade) => Op::Upgrade(RulesVersion::new(upgrade.version).map_err(|_| Malformed)?),
     }))
 }
 
 /// # Errors
-/// [`Malformed`] unless the rules know what to do.
-fn subscription(command: Bytes) -> Result<weir_subscription::Command, Malformed> {
+/// [`Malformed`] unless the command has a known action.
+fn subscription_from_pb(command: Bytes) -> Result<weir_subscription::Command, Malformed> {
     let command = weir_subscription::Command::decode(command)?;
     match command.action {
         Some(_) => Ok(command),

@@ -88,7 +88,7 @@ pub(crate) fn fault_from_pb(failure: &pb::Failure) -> Result<Fault, Malformed> {
         104 if failure.a > 0 => Fault::Damaged {
             cause: failure.text.clone(),
             from: failure.a.checked_sub(2).and_then(Offset::new),
-            resume: Offset::new(failure.b).filter(|_| failure.b > 0),
+            resume: if failure.b > 0 { Offset::new(failure.b) } else { None },
         },
         104 => Fault::Storage(failure.text.clone()),
         105 => Fault::TooLarge,
@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_decoded_is_encoded_as_before() {
+    fn decoded_failures_encode_identically() {
         for why in ["no leader", UNAVAILABLE[0], UNAVAILABLE[1], UNAVAILABLE[2], ""] {
             let first = fault_to_pb(&Fault::Unavailable(why));
             let again = fault_to_pb(&fault_from_pb(&first).unwrap());
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_fork_is_told_as_such() {
+    fn late_fork_fault_survives_round_trip() {
         let fault = Fault::Unavailable(weir_storage::LATE_FORK);
         assert_eq!(fault_from_pb(&fault_to_pb(&fault)).unwrap(), fault);
     }

@@ -8,14 +8,14 @@ use super::failure::{Failure as _, maybe_offset};
 use super::read::{run_from_pb, run_to_pb};
 use super::{Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, offset};
 
-pub(super) fn fork_to_pb(fork: &ForkRequest, given: Option<&ResolvedOrigin>) -> pb::Fork {
+pub(super) fn fork_to_pb(fork: &ForkRequest, origin: Option<&ResolvedOrigin>) -> pb::Fork {
     let mut message = pb::Fork {
         source: fork.source.to_string(),
         offset: fork.offset.map(Offset::position),
         sub_offset: fork.sub_offset,
         ..pb::Fork::default()
     };
-    match given {
+    match origin {
         None => {}
         Some(ResolvedOrigin::Boundary(boundary)) => message.boundary = Some(boundary_to_pb(*boundary)),
         Some(ResolvedOrigin::Retained(retained)) => message.retained = Some(retained_to_pb(retained)),
@@ -125,25 +125,25 @@ pub(super) fn retained_from_pb(retained: pb::Retained) -> Result<Retained, Malfo
     })
 }
 
-fn place_to_pb(place: &RemoteRange) -> pb::RemoteRange {
+fn range_to_pb(range: &RemoteRange) -> pb::RemoteRange {
     pb::RemoteRange {
-        source: place.source.to_string(),
-        source_id: place.source_id,
-        until: place.until.position(),
+        source: range.source.to_string(),
+        source_id: range.source_id,
+        until: range.until.position(),
     }
 }
 
-fn place_from_pb(place: &pb::RemoteRange) -> Result<RemoteRange, Malformed> {
+fn range_from_pb(range: &pb::RemoteRange) -> Result<RemoteRange, Malformed> {
     Ok(RemoteRange {
-        source: name(&place.source)?,
-        source_id: place.source_id,
-        until: offset(place.until)?,
+        source: name(&range.source)?,
+        source_id: range.source_id,
+        until: offset(range.until)?,
     })
 }
 
-pub(crate) fn fetch_to_pb(place: &RemoteRange, from: Offset, max_bytes: u64) -> pb::FetchRequest {
+pub(crate) fn fetch_to_pb(range: &RemoteRange, from: Offset, max_bytes: u64) -> pb::FetchRequest {
     pb::FetchRequest {
-        place: Some(place_to_pb(place)),
+        place: Some(range_to_pb(range)),
         from: from.position(),
         max_bytes,
     }
@@ -152,8 +152,8 @@ pub(crate) fn fetch_to_pb(place: &RemoteRange, from: Offset, max_bytes: u64) -> 
 /// # Errors
 /// [`Malformed`] if the request is invalid.
 pub(crate) fn fetch_from_pb(request: &pb::FetchRequest) -> Result<(RemoteRange, Offset, u64), Malformed> {
-    let place = place_from_pb(request.place.as_ref().ok_or(Malformed)?)?;
-    Ok((place, offset(request.from)?, request.max_bytes))
+    let range = range_from_pb(request.place.as_ref().ok_or(Malformed)?)?;
+    Ok((range, offset(request.from)?, request.max_bytes))
 }
 
 pub(crate) fn fetched_to_pb(fetched: Result<Fetched, ReadError>) -> pb::FetchReply {
@@ -163,7 +163,7 @@ pub(crate) fn fetched_to_pb(fetched: Result<Fetched, ReadError>) -> pb::FetchRep
             runs: runs.into_iter().map(run_to_pb).collect(),
             next_offset: next_offset.position(),
         })),
-        Ok(Fetched::RemoteRange(place)) => Some(Reply::RemoteRange(place_to_pb(&place))),
+        Ok(Fetched::RemoteRange(range)) => Some(Reply::RemoteRange(range_to_pb(&range))),
         Ok(Fetched::Behind) => None,
         Err(error) => Some(Reply::Failed(error.to_pb())),
     };
@@ -179,7 +179,7 @@ pub(crate) fn fetched_from_pb(reply: pb::FetchReply) -> Result<Result<Fetched, R
             runs: messages.runs.into_iter().map(run_from_pb).collect::<Result<_, _>>()?,
             next_offset: offset(messages.next_offset)?,
         }),
-        Some(Reply::RemoteRange(place)) => Ok(Fetched::RemoteRange(place_from_pb(&place)?)),
+        Some(Reply::RemoteRange(range)) => Ok(Fetched::RemoteRange(range_from_pb(&range)?)),
         None => Ok(Fetched::Behind),
         Some(Reply::Failed(failure)) => Err(ReadError::from_pb(&failure)?),
     })

@@ -54,11 +54,11 @@ pub(crate) fn consistency(is_eventual: bool) -> Consistency {
 
 pub(crate) fn read_response_to_pb(response: Result<Described<ReadResult>, ReadError>) -> pb::ReadReply {
     use pb::read_reply::Reply;
-    let window = response.as_ref().ok().and_then(|found| window_to_pb(found.window));
-    let snapshot = response
-        .as_ref()
-        .ok()
-        .and_then(|found| Some(found.snapshot?.position()));
+    let described = response.as_ref().ok();
+    let window = described.and_then(|described| window_to_pb(described.window));
+    let snapshot = described
+        .and_then(|described| described.snapshot)
+        .map(|offset| offset.position());
     let reply = match response {
         Ok(Described { value: result, .. }) => Reply::Result(pb::ReadResult {
             incarnation: Some(incarnation_to_pb(result.incarnation)),
@@ -169,11 +169,11 @@ fn metadata_from_pb(metadata: &pb::Metadata) -> Result<StreamMetadata, Malformed
 
 pub(crate) fn head_response_to_pb(response: &Result<Described<StreamMetadata>, HeadError>) -> pb::HeadReply {
     use pb::head_reply::Reply;
-    let window = response.as_ref().ok().and_then(|found| window_to_pb(found.window));
-    let snapshot = response
-        .as_ref()
-        .ok()
-        .and_then(|found| Some(found.snapshot?.position()));
+    let described = response.as_ref().ok();
+    let window = described.and_then(|described| window_to_pb(described.window));
+    let snapshot = described
+        .and_then(|described| described.snapshot)
+        .map(|offset| offset.position());
     let reply = match response {
         Ok(metadata) => Reply::Metadata(metadata_to_pb(metadata)),
         Err(error) => Reply::Failed(error.to_pb()),
