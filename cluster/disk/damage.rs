@@ -1,4 +1,4 @@
-//! Tells damaged files from other reasons why a node does not open.
+//! Distinguishes damaged files from other reasons why a node does not open.
 
 use std::io;
 

@@ -76,22 +76,22 @@ impl DiskFile for MemoryFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let bytes = self.0.read();
         let start = usize::try_from(offset).unwrap_or(usize::MAX);
-        let found = bytes.get(start..start.saturating_add(buffer.len()));
-        buffer.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        let range = bytes.get(start..start.saturating_add(buffer.len()));
+        buffer.copy_from_slice(range.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let mut held = self.0.write();
+        let mut contents = self.0.write();
         let start = usize::try_from(offset).map_err(|_| io::ErrorKind::FileTooLarge)?;
         start.checked_add(bytes.len()).ok_or(io::ErrorKind::FileTooLarge)?;
-        if held.len() < start {
-            held.resize(start, 0);
+        if contents.len() < start {
+            contents.resize(start, 0);
         }
         // Only a gap is filled with zeros: test builds do that byte by byte.
-        let (within, beyond) = bytes.split_at(bytes.len().min(held.len() - start));
-        held[start..start + within.len()].copy_from_slice(within);
-        held.extend_from_slice(beyond);
+        let (within, beyond) = bytes.split_at(bytes.len().min(contents.len() - start));
+        contents[start..start + within.len()].copy_from_slice(within);
+        contents.extend_from_slice(beyond);
         Ok(())
     }
 

@@ -25,28 +25,28 @@ const MIN_RESERVED_BYTES: u64 = 32 << 20;
 const MAX_RESERVED_BYTES: u64 = 256 << 20;
 
 /// How often to check whether to delete or recreate the reserve file.
-const INTERVAL: Duration = Duration::from_millis(200);
+const RESERVE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a result of `statvfs` is reused. Writes take far less than the reserve in that time.
-const BELIEVED: Duration = Duration::from_millis(10);
+const ROOM_CACHE_TIME: Duration = Duration::from_millis(10);
 
 /// The size of a new file of the journal.
 const JOURNAL_FILE_BYTES: u64 = 64 << 20;
 
-/// The file that holds nothing.
+/// The reserve file. It holds no data, and only keeps disk space allocated.
 const RESERVE_FILE: &str = "RESERVE";
 
 /// How much a store's file may grow for each byte in its memtable: redb rounds the space for a row up to a power of two.
 const FILE_BYTES_PER_BYTE: u64 = 2;
 
-/// With more free space than this, what memtables hold need not be counted, and the reserve file is not made yet. Only
-/// a program that takes all of it at once finds the node without that file.
+/// With more free space than this, the memtables need not be counted, and the reserve file is not created yet. The node then
+/// lacks that file on a full disk only if another program takes all of this space at once.
 const AMPLE_BYTES: u64 = 16 << 30;
 
 /// With less free space than this, even an idle node allocates all that it needs on a full disk.
 const SCARCE_BYTES: u64 = 4 << 30;
 
-/// With more, the reserve file is not made before the memtables hold this much.
+/// With more free space than [`SCARCE_BYTES`], the reserve file is not created before the memtables hold this much.
 const BUSY_MEMTABLE_BYTES: u64 = 1 << 20;
 
 /// The disk of a node's data directory.
@@ -57,12 +57,12 @@ pub(crate) struct DiskSpace {
     has_reserve: AtomicBool,
     is_scarce: AtomicBool,
     /// Set if the file system cannot preallocate space.
-    is_impossible: AtomicBool,
+    cannot_preallocate: AtomicBool,
     /// Whether there was room at the last check, and when that was.
-    seen: Mutex<Option<(Instant, bool)>>,
-    /// Tells how much the stores' memtables hold.
+    last_check: Mutex<Option<(Instant, bool)>>,
+    /// Returns how much the stores' memtables hold.
     memtable_bytes: OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>,
-    /// Held by the store that is made smaller: for a moment it needs more.
+    /// Held while a store is being shrunk, which needs extra space for a moment.
     pub(crate) shrinking: tokio::sync::Mutex<()>,
 }
 
@@ -81,14 +81,14 @@ impl DiskSpace {
             has_reserve: AtomicBool::new(fs::metadata(dir.join(RESERVE_FILE)).is_ok_and(|file| file.len() > 0)),
             dir: Some(dir.to_owned()),
             is_scarce: AtomicBool::default(),
-            is_impossible: AtomicBool::default(),
-            seen: Mutex::default(),
+            cannot_preallocate: AtomicBool::default(),
+            last_check: Mutex::default(),
             memtable_bytes: OnceLock::new(),
             shrinking: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Registers who knows how much the stores' memtables hold. Only the first registration counts.
+    /// Registers the function that returns how much the stores' memtables hold. Only the first registration counts.
     pub(crate) fn count_memtables(&self, memtable_bytes: impl Fn() -> u64 + Send + Sync + 'static) {
         // There is one replica manager for each disk.
         let _ = self.memtable_bytes.set(Box::new(memtable_bytes));
@@ -106,7 +106,7 @@ impl DiskSpace {
 
     /// See [`SCARCE_BYTES`].
     pub(crate) fn is_scarce(&self) -> bool {
-        // The margin keeps the answer from changing with every file that comes and goes.
+        // The margin keeps the result from changing with every file that comes and goes.
         let margin_bytes = if self.is_scarce.load(Ordering::Relaxed) {
             SCARCE_BYTES / 4
         } else {
@@ -126,12 +126,12 @@ impl DiskSpace {
         if self.dir.is_none() {
             return true;
         }
-        let mut seen = self.seen.lock();
-        match *seen {
-            Some((at, has_room)) if at.elapsed() < BELIEVED => has_room,
+        let mut last_check = self.last_check.lock();
+        match *last_check {
+            Some((at, has_room)) if at.elapsed() < ROOM_CACHE_TIME => has_room,
             _ => {
                 let has_room = self.has_room_for(0);
-                *seen = Some((Instant::now(), has_room));
+                *last_check = Some((Instant::now(), has_room));
                 has_room
             }
         }
@@ -144,23 +144,23 @@ impl DiskSpace {
             reserved_bytes: room.reserved_bytes / 2,
             ..room
         };
-        self.has_room() || self.room().is_none_or(|room| self.has(halved(room), 0))
+        self.has_room() || self.room().is_none_or(|room| self.fits(halved(room), 0))
     }
 
-    /// Whether it will be a while until there is no room: time enough for others to take over what needs it. The journal
-    /// stops to grow before the rest does.
+    /// Whether enough space is left for other nodes to take over the work that needs it before the disk is full. The journal
+    /// stops growing before the stores do.
     pub(crate) fn has_plenty(&self) -> bool {
         self.room()
-            .is_none_or(|room| self.has(room, room.reserved_bytes / 2 + JOURNAL_FILE_BYTES))
+            .is_none_or(|room| self.fits(room, room.reserved_bytes / 2 + JOURNAL_FILE_BYTES))
     }
 
     /// If the file system does not report free space, writes are accepted, and fail when the disk is full.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
-        self.room().is_none_or(|room| self.has(room, bytes))
+        self.room().is_none_or(|room| self.fits(room, bytes))
     }
 
-    /// Whether this much is free beside the reserve and what is still to be written.
-    fn has(&self, room: Room, bytes: u64) -> bool {
+    /// Whether `bytes` are free in addition to the reserve and to the space that the memtables will need.
+    fn fits(&self, room: Room, bytes: u64) -> bool {
         let needed_bytes = room.reserved_bytes.saturating_add(bytes);
         room.free_bytes >= needed_bytes.saturating_add(AMPLE_BYTES)
             || room.free_bytes >= needed_bytes.saturating_add(self.memtable_bytes().saturating_mul(FILE_BYTES_PER_BYTE))
@@ -179,7 +179,7 @@ impl DiskSpace {
 
     /// Deletes the reserve file if the disk is nearly full, and creates it while the disk may fill but has the space.
     /// Blocks.
-    fn tend(&self) {
+    fn update_reserve_file(&self) {
         let (Some(dir), Some(room)) = (&self.dir, self.room()) else {
             return;
         };
@@ -195,36 +195,40 @@ impl DiskSpace {
                 let _ = fs::remove_file(path);
                 self.has_reserve.store(false, Ordering::Relaxed);
             }
-        } else if (room.reserved_bytes + 2 * bytes..AMPLE_BYTES).contains(&room.free_bytes)
-            && (self.is_scarce() || self.memtable_bytes() >= BUSY_MEMTABLE_BYTES)
-            && !self.is_impossible.load(Ordering::Relaxed)
-        {
-            match set_aside(&path, bytes) {
-                Ok(()) => self.has_reserve.store(true, Ordering::Relaxed),
-                Err(error) => {
-                    tracing::debug!(%error, "this file system cannot reserve space");
-                    let _ = fs::remove_file(path);
-                    self.is_impossible.store(true, Ordering::Relaxed);
-                }
+            return;
+        }
+        if !(room.reserved_bytes + 2 * bytes..AMPLE_BYTES).contains(&room.free_bytes) {
+            return;
+        }
+        let may_fill = self.is_scarce() || self.memtable_bytes() >= BUSY_MEMTABLE_BYTES;
+        if !may_fill || self.cannot_preallocate.load(Ordering::Relaxed) {
+            return;
+        }
+        match preallocate(&path, bytes) {
+            Ok(()) => self.has_reserve.store(true, Ordering::Relaxed),
+            Err(error) => {
+                tracing::debug!(%error, "this file system cannot reserve space");
+                let _ = fs::remove_file(path);
+                self.cannot_preallocate.store(true, Ordering::Relaxed);
             }
         }
     }
 
-    /// Tends the reserve file periodically.
+    /// Creates or deletes the reserve file as needed, periodically.
     pub(crate) async fn run(self: Arc<Self>) {
         while self.dir.is_some() {
             let is_ample = self.room().is_some_and(|room| room.free_bytes >= AMPLE_BYTES);
             if !is_ample {
                 let space = Arc::clone(&self);
                 // Fails only during shutdown of the runtime.
-                let _ = tokio::task::spawn_blocking(move || space.tend()).await;
+                let _ = tokio::task::spawn_blocking(move || space.update_reserve_file()).await;
             }
-            rest(INTERVAL).await;
+            rest(RESERVE_CHECK_INTERVAL).await;
         }
     }
 }
 
-fn set_aside(path: &Path, bytes: u64) -> io::Result<()> {
+fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
     let file = File::create(path)?;
     Ok(fallocate(&file, FallocateFlags::empty(), 0, bytes)?)
 }
