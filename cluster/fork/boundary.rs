@@ -1,5 +1,5 @@
 //! Finds a fork's boundary by reading: the offset where it leaves its source. This is needed if another group has the
-//! source's data at that place, or if the boundary is many messages away.
+//! source's data at that offset, or if the boundary is many messages away.
 //!
 //! Stored data never changes, so the boundary is still valid when the fork is applied, unless the source was deleted and
 //! created anew.
@@ -10,35 +10,33 @@ use weir_storage::Boundary;
 use super::Forks;
 use crate::limits::{BOUNDARY_READ_BYTES, BOUNDARY_TIMEOUT};
 
-const TOO_FAR: Fault = Fault::Unavailable("finding the fork's offset in its source timed out");
-const CHANGED: Fault = Fault::Unavailable("the fork's source was recreated during the request");
+const TIMED_OUT: Fault = Fault::Unavailable("finding the fork's offset in its source timed out");
+const SOURCE_RECREATED: Fault = Fault::Unavailable("the fork's source was recreated during the request");
 
 impl Forks {
     /// Finds the boundary of a fork at a given offset. The rules for boundaries are in `src/storage/rules/fork`.
     pub(super) async fn boundary(&self, request: &ForkRequest) -> Result<Boundary, CreateError> {
-        let found = tokio::time::timeout(BOUNDARY_TIMEOUT, self.find_boundary(request)).await;
-        found.unwrap_or(Err(TOO_FAR.into()))
+        let result = tokio::time::timeout(BOUNDARY_TIMEOUT, self.find_boundary(request)).await;
+        result.unwrap_or(Err(TIMED_OUT.into()))
     }
 
     async fn find_boundary(&self, request: &ForkRequest) -> Result<Boundary, CreateError> {
         let Some(anchor) = request.offset else {
             // Without an offset, the fork leaves its source at the tail. No other group has data there, unless the source
             // was created anew between the two commands.
-            return Err(CHANGED.into());
+            return Err(SOURCE_RECREATED.into());
         };
         let overshoot = CreateError::ForkSubOffsetOvershoot;
         let mut page = self.source_page(request, anchor).await?;
         let source_id = page.incarnation.id;
         let is_json = page.content_type.is_json();
-        let found = |base| Ok(Boundary { source_id, base });
         if !is_json {
             // A boundary may cut only the first message after the offset.
             let first = page.runs.iter().find_map(|run| run.lengths.first());
-            let room = first.copied().map_or(0, u64::from);
-            let base = anchor.checked_add(request.sub_offset);
-            return match base.filter(|_| request.sub_offset <= room) {
-                Some(base) => found(base),
-                None => Err(overshoot),
+            let first_length = first.copied().map_or(0, u64::from);
+            return match anchor.checked_add(request.sub_offset) {
+                Some(base) if request.sub_offset <= first_length => Ok(Boundary { source_id, base }),
+                _ => Err(overshoot),
             };
         }
         let mut at = anchor;
@@ -48,7 +46,7 @@ impl Forks {
                 at = at.checked_add(u64::from(*length)).ok_or(overshoot.clone())?;
                 left -= 1;
                 if left == 0 {
-                    return found(at);
+                    return Ok(Boundary { source_id, base: at });
                 }
             }
             if page.at_tail || page.is_empty() {
@@ -56,10 +54,10 @@ impl Forks {
             }
             page = self.source_page(request, page.next_offset).await?;
             if page.incarnation.id != source_id {
-                return Err(CHANGED.into());
+                return Err(SOURCE_RECREATED.into());
             }
         }
-        found(at)
+        Ok(Boundary { source_id, base: at })
     }
 
     async fn source_page(&self, request: &ForkRequest, from: Offset) -> Result<ReadResult, CreateError> {
@@ -76,7 +74,7 @@ impl Forks {
             ReadError::OffsetBeyondTail => CreateError::ForkOffsetBeyondTail,
             ReadError::OffsetInvalid => CreateError::ForkOffsetInvalid,
             ReadError::OffsetTrimmed(earliest) => CreateError::ForkOffsetTrimmed(earliest),
-            ReadError::Elsewhere => CHANGED.into(),
+            ReadError::Elsewhere => SOURCE_RECREATED.into(),
             ReadError::Fault(fault) => fault.into(),
         })
     }

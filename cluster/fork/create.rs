@@ -11,7 +11,7 @@ use crate::group::unexpected_outcome;
 use crate::limits::{NEAR_SUB_OFFSET, RELEASE_WAIT};
 use crate::replicas::write;
 
-const NOT_FOUND_OUT: Fault = Fault::Unavailable("the fork's source changed during the request");
+const SOURCE_CHANGED: Fault = Fault::Unavailable("the fork's source changed during the request");
 
 impl Forks {
     /// Creates a fork, or confirms that it exists.
@@ -22,12 +22,12 @@ impl Forks {
         window: Window,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
-        let mut patience = crate::replicas::Patience::default();
+        let mut deadline = crate::replicas::Patience::default();
         loop {
             match self.create_once(name, create.clone(), window, request).await {
-                // A split has parted the two since this node's routing table.
+                // A split that this node's routing table lacks has put the fork and its source into different groups.
                 Err(CreateError::Fault(weir_storage::split::SOURCE_MOVED)) => {
-                    self.router.await_table(&mut patience).await?
+                    self.router.await_table(&mut deadline).await?
                 }
                 result => return result,
             }
@@ -42,11 +42,11 @@ impl Forks {
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         if self.router.group(name)?.id() == self.router.group(&request.source)?.id() {
-            return self.create_beside(name, create, window, request).await;
+            return self.create_in_source_group(name, create, window, request).await;
         }
         if self.is_taken(name).await? {
             match self
-                .create_given(name, create.clone(), window, ResolvedOrigin::Existing)
+                .create_with_origin(name, create.clone(), window, ResolvedOrigin::Existing)
                 .await
             {
                 // The stream was deleted meanwhile.
@@ -60,20 +60,19 @@ impl Forks {
         }
         // Before the retain, so that a snapshot that is appended meanwhile does not hide the one before.
         let snapshot = self.snapshot_of(&request.source).await?;
-        let (retained, earliest) = self
-            .retain(name, &create, request, uuid::Uuid::new_v4().as_u64_pair().0)
-            .await?;
+        let (fork_id, _) = uuid::Uuid::new_v4().as_u64_pair();
+        let (retained, earliest) = self.retain(name, &create, request, fork_id).await?;
         let reference = retained.reference.clone();
         let snapshot = snapshot
             .filter(|(id, _)| *id == reference.source_id)
             .map(|(_, offset)| Some(offset));
         let op = Op::Fork(name.clone(), create, ResolvedOrigin::Retained(retained));
-        let op = (op.with_window(Window { earliest, ..window }), snapshot);
+        let op = op.with_window(Window { earliest, ..window });
         let written = self
             .router
-            .write_marked(name, op, Precondition::default(), write::created);
+            .write_marked(name, (op, snapshot), Precondition::default(), write::created);
         let result = written.await.map_err(write::unconditional);
-        if made_nothing(&result) {
+        if created_nothing(&result) {
             // The client need not wait any longer. The background task releases what is left.
             let _ = tokio::time::timeout(RELEASE_WAIT, self.release(reference)).await;
         }
@@ -81,7 +80,7 @@ impl Forks {
     }
 
     /// Creates a fork in the group of its source. If that group cannot find the boundary, finds it by reading.
-    async fn create_beside(
+    async fn create_in_source_group(
         &self,
         name: &StreamName,
         create: Create,
@@ -90,20 +89,18 @@ impl Forks {
     ) -> Result<Written<Created>, CreateError> {
         // An existing fork is recognized by its request alone, without a boundary.
         if !is_far(request) || self.is_taken(name).await? {
-            match self
-                .create_here(Op::Create(name.clone(), create.clone()).with_window(window), name)
-                .await
-            {
+            let op = Op::Create(name.clone(), create.clone()).with_window(window);
+            match self.propose_create(op, name).await {
                 Err(CreateError::Elsewhere) => {}
                 response => return response,
             }
         }
         let boundary = self.boundary(request).await?;
         match self
-            .create_given(name, create, window, ResolvedOrigin::Boundary(boundary))
+            .create_with_origin(name, create, window, ResolvedOrigin::Boundary(boundary))
             .await
         {
-            Err(CreateError::Elsewhere) => Err(NOT_FOUND_OUT.into()),
+            Err(CreateError::Elsewhere) => Err(SOURCE_CHANGED.into()),
             response => response,
         }
     }
@@ -123,6 +120,7 @@ impl Forks {
         }
     }
 
+    /// Whether the name is in use, also by a deleted stream that is kept for its forks.
     async fn is_taken(&self, name: &StreamName) -> Result<bool, Fault> {
         match self
             .router
@@ -154,19 +152,19 @@ impl Forks {
             boundary: None,
         };
         if !is_far(request) {
-            match self.retain_given(retain.clone()).await {
+            match self.propose_retain(retain.clone()).await {
                 Err(CreateError::Elsewhere) => {}
                 response => return response,
             }
         }
         retain.boundary = Some(self.boundary(request).await?);
-        match self.retain_given(retain).await {
-            Err(CreateError::Elsewhere) => Err(NOT_FOUND_OUT.into()),
+        match self.propose_retain(retain).await {
+            Err(CreateError::Elsewhere) => Err(SOURCE_CHANGED.into()),
             response => response,
         }
     }
 
-    async fn retain_given(&self, retain: Retain) -> Result<(Retained, Offset), CreateError> {
+    async fn propose_retain(&self, retain: Retain) -> Result<(Retained, Offset), CreateError> {
         let source = retain.request.source.clone();
         let retained = if self.router.context().has(Feature::ClockPerGroup) {
             // The fork's group checks the time limit, by its own clock.
@@ -190,29 +188,26 @@ impl Forks {
     }
 
     /// Second step: creates the fork.
-    pub(super) async fn create_given(
+    pub(super) async fn create_with_origin(
         &self,
         name: &StreamName,
         create: Create,
         window: Window,
-        given: ResolvedOrigin,
+        origin: ResolvedOrigin,
     ) -> Result<Written<Created>, CreateError> {
-        self.create_here(Op::Fork(name.clone(), create, given).with_window(window), name)
-            .await
+        let op = Op::Fork(name.clone(), create, origin).with_window(window);
+        self.propose_create(op, name).await
     }
 
-    async fn create_here(&self, op: Op, name: &StreamName) -> Result<Written<Created>, CreateError> {
+    async fn propose_create(&self, op: Op, name: &StreamName) -> Result<Written<Created>, CreateError> {
         let written = self.router.write(name, op, Precondition::default(), write::created);
         written.await.map_err(write::unconditional)
     }
 
     /// Last step, if no fork was created or the fork is gone: releases the source.
     pub(super) async fn release(&self, reference: Reference) -> Result<(), Fault> {
-        match self
-            .router
-            .propose(&reference.source.clone(), Op::Release(reference).into())
-            .await?
-        {
+        let source = reference.source.clone();
+        match self.router.propose(&source, Op::Release(reference).into()).await? {
             Outcome::Release => Ok(()),
             other => Err(unexpected_outcome(&other)),
         }
@@ -226,7 +221,7 @@ fn is_far(request: &ForkRequest) -> bool {
 }
 
 /// Whether a create has certainly created nothing, and never will.
-fn made_nothing(result: &Result<Written<Created>, CreateError>) -> bool {
+fn created_nothing(result: &Result<Written<Created>, CreateError>) -> bool {
     match result {
         Ok(created) => created.result.status == CreateStreamResult::AlreadyExists,
         Err(CreateError::Fault(Fault::OutcomeUnknown | Fault::Storage(_))) => false,

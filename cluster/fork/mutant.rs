@@ -28,7 +28,7 @@ impl Forks {
             ..request.clone()
         };
         let Boundary { source_id, base } = self.boundary(&request).await?;
-        let fork_id = uuid::Uuid::new_v4().as_u64_pair().0;
+        let (fork_id, _) = uuid::Uuid::new_v4().as_u64_pair();
         let retained = Retained {
             reference: Reference {
                 fork_id,
@@ -44,7 +44,7 @@ impl Forks {
             depth: 0,
         };
         let created = self
-            .create_given(
+            .create_with_origin(
                 name,
                 create.clone(),
                 Window {

@@ -41,20 +41,20 @@ async fn fetch_local(
 ) -> Result<Fetched, ReadError> {
     group.serving().ok_or(NOT_SERVING)?;
     permit.acquire(max_bytes).await?;
-    let fetched = fetch_here(group, range, from, max_bytes, permit).await?;
+    let fetched = fetch_from_store(group, range, from, max_bytes, permit).await?;
     if fetched != Fetched::Behind {
         return Ok(fetched);
     }
     permit.release();
     group.barrier().await?;
     permit.acquire(max_bytes).await?;
-    match fetch_here(group, range, from, max_bytes, permit).await? {
+    match fetch_from_store(group, range, from, max_bytes, permit).await? {
         Fetched::Behind => Err(Fault::Storage(MISSING.to_owned()).into()),
         fetched => Ok(fetched),
     }
 }
 
-async fn fetch_here(
+async fn fetch_from_store(
     group: &Group,
     range: &RemoteRange,
     from: Offset,
@@ -78,8 +78,6 @@ pub(crate) async fn serve_fetch(
     permit: &mut MemoryPermit,
 ) -> Result<(Status, Bytes), Malformed> {
     let (range, from, max_bytes) = fetch_from_pb(&pb::FetchRequest::decode(body)?)?;
-    Ok(read_reply(
-        fetch_local(group, &range, from, max_bytes, permit).await,
-        fetched_to_pb,
-    ))
+    let fetched = fetch_local(group, &range, from, max_bytes, permit).await;
+    Ok(read_reply(fetched, fetched_to_pb))
 }

@@ -13,11 +13,11 @@ use super::Forks;
 use crate::group::Group;
 use crate::limits::{REFERENCES_PER_ROUND, RELEASES_PER_ROUND};
 
-/// Long enough for the release of a fork that was just deleted, and for a create that is under way.
+/// Pause before each round of probes. Long enough for the release of a fork that was just deleted, and for a create in flight.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// A fork cannot be created for longer than this after its source was retained.
-const PATIENCE: Duration = Duration::from_millis(2 * RETAINED_FOR_MS);
+/// How long to wait for undecided references. A fork cannot be created later than this after its source was retained.
+const DECISION_TIMEOUT: Duration = Duration::from_millis(2 * RETAINED_FOR_MS);
 
 impl Forks {
     /// Releases the references that keep deleted or trimmed data of a group for forks that do not exist. Returns whether there
@@ -25,16 +25,16 @@ impl Forks {
     pub(crate) async fn release_orphans(&self, streams: &dyn Streams, group: &Group) -> Result<bool, Fault> {
         let began = Instant::now();
         let mut has_released = false;
-        let mut suspects = references_to_dropped(group).await?;
-        suspects = self.without_forks(streams, suspects).await?;
-        while !suspects.is_empty() {
-            if began.elapsed() >= PATIENCE {
+        let references = references_to_dropped(group).await?;
+        let mut candidates = self.without_forks(streams, references).await?;
+        while !candidates.is_empty() {
+            if began.elapsed() >= DECISION_TIMEOUT {
                 return Err(Fault::Unavailable("a fork of a deleted stream may still be created"));
             }
             sleep(PAUSE).await;
             let remaining = BTreeSet::from_iter(references_to_dropped(group).await?);
             let mut undecided = Vec::new();
-            for reference in suspects.into_iter().filter(|reference| remaining.contains(reference)) {
+            for reference in candidates.into_iter().filter(|reference| remaining.contains(reference)) {
                 let probed = self.probe(reference.clone()).await?;
                 if probed.exists {
                     continue;
@@ -46,12 +46,12 @@ impl Forks {
                     undecided.push(reference);
                 }
             }
-            suspects = undecided;
+            candidates = undecided;
         }
         Ok(has_released)
     }
 
-    /// Those of the references whose forks do not exist now.
+    /// Returns the references whose forks do not exist now.
     async fn without_forks(&self, streams: &dyn Streams, references: Vec<Reference>) -> Result<Vec<Reference>, Fault> {
         let check = |reference: Reference| async move {
             // A read is cheaper than a probe, but does not show tombstones.
@@ -67,7 +67,7 @@ impl Forks {
 
 /// The references to streams that are deleted, expired or trimmed.
 async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, Fault> {
-    let mut found = Vec::new();
+    let mut references = Vec::new();
     let mut after = None;
     let now = group.now();
     loop {
@@ -83,10 +83,10 @@ async fn references_to_dropped(group: &Group) -> Result<Vec<Reference>, Fault> {
             Ok(page)
         };
         let page = group.read_after_barrier(read).await?;
-        found.extend(page.references);
+        references.extend(page.references);
         after = page.next;
         if after.is_none() {
-            return Ok(found);
+            return Ok(references);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Background work for forks between groups. A group's leader tells other groups about deleted forks, and releases
+//! Background work for forks between groups. A group's leader notifies other groups of deleted forks, and releases
 //! references whose forks were never created.
 
 use std::collections::{HashMap, HashSet};
@@ -18,12 +18,12 @@ use crate::limits::{
     RELAY_PAUSE, RELEASES_PER_ROUND,
 };
 
-/// What this node knows about references. If that is lost, it only checks them again.
+/// This node's progress in checking references. If it is lost, the node only checks them again.
 #[derive(Default)]
-pub(super) struct OutboxRelay(Mutex<Known>);
+pub(super) struct OutboxRelay(Mutex<ProbeProgress>);
 
 #[derive(Default)]
-struct Known {
+struct ProbeProgress {
     /// Fork ids of references whose forks exist. The forks' own groups release these references, so they need no further
     /// check.
     confirmed: HashSet<u64>,
@@ -32,17 +32,17 @@ struct Known {
 }
 
 impl OutboxRelay {
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn progress(&self) -> MutexGuard<'_, ProbeProgress> {
         // Both fields are hints, and consistent after every step.
         self.0.lock()
     }
 
     fn confirm(&self, fork_id: u64) {
-        let mut known = self.known();
-        if known.confirmed.len() >= MAX_CONFIRMED_REFERENCES {
-            known.confirmed.clear();
+        let mut progress = self.progress();
+        if progress.confirmed.len() >= MAX_CONFIRMED_REFERENCES {
+            progress.confirmed.clear();
         }
-        known.confirmed.insert(fork_id);
+        progress.confirmed.insert(fork_id);
     }
 }
 
@@ -82,21 +82,25 @@ impl Forks {
             if references.is_empty() {
                 return Ok(());
             }
-            let told = references.into_iter().map(|reference| self.settle(group, reference));
-            let told = join_all(told).await;
+            let releases = references
+                .into_iter()
+                .map(|reference| self.relay_release(group, reference));
+            let results = join_all(releases).await;
             // Failed releases stay in the outbox for the next round. Retrying them at once would not help.
-            told.into_iter().collect::<Result<(), Fault>>()?;
+            for result in results {
+                result?;
+            }
         }
     }
 
-    async fn settle(&self, group: &Group, reference: Reference) -> Result<(), Fault> {
+    async fn relay_release(&self, group: &Group, reference: Reference) -> Result<(), Fault> {
         let fork_id = reference.fork_id;
         self.release(reference).await?;
-        self.forget(group, fork_id).await
+        self.acknowledge_release(group, fork_id).await
     }
 
     /// Removes a completed release from the outbox of the fork's group.
-    pub(super) async fn forget(&self, group: &Group, fork_id: u64) -> Result<(), Fault> {
+    pub(super) async fn acknowledge_release(&self, group: &Group, fork_id: u64) -> Result<(), Fault> {
         match group.propose(Op::Acknowledge { fork_id }).await? {
             Outcome::Acknowledge => Ok(()),
             other => Err(unexpected_outcome(&other)),
@@ -105,26 +109,28 @@ impl Forks {
 
     /// Checks some of the references to a group's streams, and releases those without a fork.
     pub(super) async fn reconcile(&self, group: &Group) -> Result<(), Fault> {
-        let after = self.relay.known().cursors.remove(&group.id());
+        let after = self.relay.progress().cursors.remove(&group.id());
         let page = group
             .read_replica_store(move |store| store.references(after.as_ref(), REFERENCES_PER_ROUND))
             .await?;
-        let doubtful: Vec<Reference> = {
-            let mut known = self.relay.known();
+        let unconfirmed: Vec<Reference> = {
+            let mut progress = self.relay.progress();
             if let Some(next) = page.next {
-                known.cursors.insert(group.id(), next);
+                progress.cursors.insert(group.id(), next);
             }
             let references = page.references.into_iter();
             references
-                .filter(|reference| !known.confirmed.contains(&reference.fork_id))
+                .filter(|reference| !progress.confirmed.contains(&reference.fork_id))
                 .collect()
         };
-        let cleared = doubtful.into_iter().map(|reference| self.clear(reference));
-        join_all(cleared).await.into_iter().collect()
+        let checks = unconfirmed
+            .into_iter()
+            .map(|reference| self.release_if_orphaned(reference));
+        join_all(checks).await.into_iter().collect()
     }
 
-    /// Releases a reference if its fork does not exist and can no longer be created. A young one is left alone.
-    async fn clear(&self, reference: Reference) -> Result<(), Fault> {
+    /// Releases a reference if its fork does not exist and can no longer be created. Skips a recent reference.
+    async fn release_if_orphaned(&self, reference: Reference) -> Result<(), Fault> {
         let now = self.router.group(&reference.fork)?.ask_steady().await?;
         if now.as_millis() <= reference.retained_at.as_millis().saturating_add(REFERENCE_PROBE_AGE_MS) {
             return Ok(());
@@ -141,11 +147,8 @@ impl Forks {
 
     /// Asks the fork's group whether the fork exists.
     pub(super) async fn probe(&self, reference: Reference) -> Result<Probed, Fault> {
-        match self
-            .router
-            .propose(&reference.fork.clone(), Op::Probe(reference).into())
-            .await?
-        {
+        let fork = reference.fork.clone();
+        match self.router.propose(&fork, Op::Probe(reference).into()).await? {
             Outcome::Probe(probed) => Ok(probed),
             other => Err(unexpected_outcome(&other)),
         }

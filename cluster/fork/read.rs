@@ -7,30 +7,31 @@ use weir_storage::{Fetched, RemoteRange};
 use super::{Forks, ops};
 use crate::group::Group;
 
-const CHANGED: Fault = Fault::Unavailable("the stream was recreated during the request");
+const RECREATED: Fault = Fault::Unavailable("the stream was recreated during the request");
 
 /// The part of a response that has been read so far.
-struct Gathered {
+struct PartialResponse {
     runs: Vec<Run>,
     at: Offset,
-    left: u64,
+    bytes_left: u64,
 }
 
-impl Gathered {
-    /// Adds messages up to `next`, if they fit. Only the first ones of a response may exceed its limit.
-    fn take(&mut self, runs: Vec<Run>, next: Offset) -> bool {
+impl PartialResponse {
+    /// Adds messages up to `next`, if they fit. Only the first ones of a response may exceed its limit. Returns whether any
+    /// bytes were added.
+    fn try_add(&mut self, runs: Vec<Run>, next: Offset) -> bool {
         let bytes = next.position().saturating_sub(self.at.position());
-        let fits = bytes <= self.left || self.runs.is_empty();
+        let fits = bytes <= self.bytes_left || self.runs.is_empty();
         if fits {
             self.runs.extend(runs.into_iter().filter(|run| !run.lengths.is_empty()));
             self.at = next;
-            self.left = self.left.saturating_sub(bytes);
+            self.bytes_left = self.bytes_left.saturating_sub(bytes);
         }
         fits && bytes > 0
     }
 
     fn is_full(&self) -> bool {
-        self.left == 0 && !self.runs.is_empty()
+        self.bytes_left == 0 && !self.runs.is_empty()
     }
 }
 
@@ -64,42 +65,43 @@ impl Forks {
             // A trim has passed the inherited part meanwhile.
             return group.read(name, read, &mut MemoryPermit::default()).await;
         }
-        let mut gathered = Gathered {
+        let mut partial = PartialResponse {
             runs: Vec::new(),
             at: start,
-            left: read.max_bytes,
+            bytes_left: read.max_bytes,
         };
-        let place = &inherited.place;
-        let mut goes_on = true;
-        let mut chain = vec![place.clone()];
-        while goes_on && gathered.at < place.until && !gathered.is_full() {
-            let (runs, next) = self.fetch(&mut chain, gathered.at, gathered.left).await?;
-            goes_on = gathered.take(runs, next);
+        let range = &inherited.place;
+        let mut can_continue = true;
+        let mut chain = vec![range.clone()];
+        while can_continue && partial.at < range.until && !partial.is_full() {
+            let (runs, next) = self.fetch(&mut chain, partial.at, partial.bytes_left).await?;
+            can_continue = partial.try_add(runs, next);
         }
         let mut result = ReadResult {
             incarnation: inherited.incarnation,
             content_type: inherited.content_type,
             start,
             runs: Vec::new(),
-            next_offset: gathered.at,
-            at_tail: gathered.at == inherited.tail,
+            next_offset: partial.at,
+            at_tail: partial.at == inherited.tail,
             closed: inherited.closed,
             ttl_deadline: inherited.ttl_deadline,
         };
-        if goes_on && gathered.at >= place.until && !gathered.is_full() && !result.at_tail {
+        let has_all_inherited = can_continue && partial.at >= range.until;
+        if has_all_inherited && !partial.is_full() && !result.at_tail {
             let rest = Read {
-                from: ReadFrom::At(gathered.at),
-                max_bytes: gathered.left,
+                from: ReadFrom::At(partial.at),
+                max_bytes: partial.bytes_left,
                 // The read that found the remote range has already passed the read barrier.
                 consistency: Consistency::Eventual,
                 renews: false,
             };
             // The memory permit taken above covers this read as well.
             match group.read(name, rest, &mut MemoryPermit::default()).await {
-                Ok(rest) if rest.incarnation != result.incarnation => return Err(CHANGED.into()),
+                Ok(rest) if rest.incarnation != result.incarnation => return Err(RECREATED.into()),
                 Ok(Described { value: rest, .. }) => {
                     result.closed = rest.closed;
-                    if gathered.take(rest.runs, rest.next_offset) {
+                    if partial.try_add(rest.runs, rest.next_offset) {
                         result.at_tail = rest.at_tail;
                     }
                 }
@@ -108,8 +110,8 @@ impl Forks {
                 Err(error) => return Err(error),
             }
         }
-        result.runs = gathered.runs;
-        result.next_offset = gathered.at;
+        result.runs = partial.runs;
+        result.next_offset = partial.at;
         Ok(described.with(result))
     }
 
@@ -122,13 +124,13 @@ impl Forks {
         from: Offset,
         max_bytes: u64,
     ) -> Result<(Vec<Run>, Offset), ReadError> {
-        while chain.len() > 1 && chain.last().is_some_and(|place| place.until <= from) {
+        while chain.len() > 1 && chain.last().is_some_and(|range| range.until <= from) {
             chain.pop();
         }
         loop {
-            let place = chain.last().ok_or(CHANGED)?;
-            let fetched = self.router.on(&place.source, |group| async move {
-                ops::fetch(&group, place, from, max_bytes, &mut MemoryPermit::default()).await
+            let range = chain.last().ok_or(RECREATED)?;
+            let fetched = self.router.on(&range.source, |group| async move {
+                ops::fetch(&group, range, from, max_bytes, &mut MemoryPermit::default()).await
             });
             match fetched.await? {
                 Fetched::Messages { runs, next_offset } => return Ok((runs, next_offset)),

@@ -1,4 +1,4 @@
-//! A backup copies one group after the other, while forks come and go, and subscriptions work.
+//! A backup copies one group after the other, while forks are created and deleted, and subscriptions run.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ async fn restored(world: &World, backup: &Path) -> (World, BTreeSet<StreamName>)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn forks_that_come_or_go_between_two_groups_are_left_out_whole() {
+async fn restore_omits_forks_created_or_deleted_during_backup() {
     let world = World::new().await;
     let [early, late] = [("early", 1), ("late", 6)].map(|(name, group)| world.name(name, group));
     let [kept, came, went, beside] = ["kept", "came", "went", "beside"].map(|name| world.name(name, 4));
@@ -52,9 +52,9 @@ async fn forks_that_come_or_go_between_two_groups_are_left_out_whole() {
     let backup = tempfile::tempdir().unwrap();
     for number in 0..GROUPS {
         match number {
-            // Its source is copied by now.
+            // The source of this fork has been copied already.
             3 => world.made(&came, fork(&early, Some(1), 0)).await,
-            // Their source is not, and goes with them.
+            // The source of these forks has not been copied yet, and is removed with them.
             5 => {
                 for fork in [&went, &beside, &far] {
                     world.delete(fork).await;
@@ -90,7 +90,7 @@ async fn forks_that_come_or_go_between_two_groups_are_left_out_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscription_hears_of_streams_that_were_copied_during_its_wake() {
+async fn restore_rewatches_streams_copied_during_wake() {
     let world = World::new().await;
     let (early, late) = (world.name("early", 1), world.name("late", 6));
     let group_of = |id: &str| world.streams().router.control_group(id).unwrap().id();

@@ -19,7 +19,7 @@ async fn pair(world: &World, case: &str) -> (StreamName, StreamName) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_that_ends_loses_and_leaks_nothing() {
+async fn crash_during_create_loses_and_leaks_nothing() {
     let mut world = World::new().await;
     for step in [Step::Retained, Step::Made, Step::Answered] {
         for deletes_source_first in [true, false] {
@@ -76,7 +76,7 @@ async fn a_driver_that_ends_loses_and_leaks_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_create_that_comes_too_late_is_refused_for_good() {
+async fn late_create_is_refused_permanently() {
     let world = World::new().await;
     let (source, name) = pair(&world, "late").await;
     let create = fork(&source, None, 0);
@@ -114,7 +114,7 @@ async fn a_create_that_comes_too_late_is_refused_for_good() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_create_that_makes_nothing_keeps_nothing() {
+async fn create_without_effect_leaks_no_reference() {
     let world = World::new().await;
     let (source, name) = pair(&world, "taken").await;
     world.made(&name, text()).await;
@@ -182,7 +182,7 @@ async fn a_create_that_makes_nothing_keeps_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_release_is_told_until_it_is_settled() {
+async fn release_is_resent_until_acknowledged() {
     let world = World::new().await;
     for steps in 0..=2 {
         let (source, name) = pair(&world, &format!("told-{steps}")).await;
@@ -195,7 +195,12 @@ async fn a_release_is_told_until_it_is_settled() {
             world.streams().forks.release(reference.clone()).await.unwrap();
         }
         if steps >= 2 {
-            world.streams().forks.forget(&group, reference.fork_id).await.unwrap();
+            world
+                .streams()
+                .forks
+                .acknowledge_release(&group, reference.fork_id)
+                .await
+                .unwrap();
         }
         // The name is free at once, and a new stream with that name is not the fork.
         world.made(&name, text()).await;
@@ -211,7 +216,7 @@ async fn a_release_is_told_until_it_is_settled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn chains_of_hidden_forks_go_with_the_last_one() {
+async fn delete_of_last_fork_removes_deleted_chain() {
     let world = World::new().await;
     let names: Vec<StreamName> = (0..5).map(|group| world.name("chain", group)).collect();
     world.made(&names[0], text()).await;
@@ -242,7 +247,7 @@ async fn chains_of_hidden_forks_go_with_the_last_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_expired_fork_lets_go_by_itself() {
+async fn expired_fork_releases_source() {
     let world = World::new().await;
     let (source, name) = pair(&world, "expired").await;
     let create = Create {

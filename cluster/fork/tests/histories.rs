@@ -146,7 +146,7 @@ async fn run(seed: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn several_groups_answer_as_one() {
+async fn random_histories_match_single_store() {
     for seed in 1..=3 {
         run(seed).await;
     }

@@ -217,7 +217,7 @@ impl World {
         let written = self
             .streams()
             .forks
-            .create_given(name, create.clone(), Window::default(), given)
+            .create_with_origin(name, create.clone(), Window::default(), given)
             .await;
         written.map(|written| written.result)
     }

@@ -4,7 +4,7 @@ use super::*;
 use crate::limits::NEAR_SUB_OFFSET;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_go_on_across_groups_and_stop_at_their_limit() {
+async fn read_across_groups_stops_at_limit() {
     let world = World::new().await;
     let (source, middle, name) = (world.name("s", 0), world.name("m", 3), world.name("n", 6));
     world.made(&source, text()).await;
@@ -57,7 +57,7 @@ async fn reads_go_on_across_groups_and_stop_at_their_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn boundaries_may_lie_in_what_the_source_inherited() {
+async fn create_with_boundary_in_inherited_data() {
     let world = World::new().await;
     let json = |create: Create| Create {
         content_type: Some(ContentType::parse("application/json").unwrap()),
@@ -103,7 +103,7 @@ async fn boundaries_may_lie_in_what_the_source_inherited() {
 
 /// The messages are counted before the fork is proposed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_boundary_may_be_many_messages_away() {
+async fn create_with_large_sub_offset() {
     let world = World::new().await;
     let json = ContentType::parse("application/json").unwrap();
     let source = world.name("s", 0);
