@@ -10,18 +10,18 @@ use weir_storage::StoreFiles;
 
 use super::store_file;
 
-/// Where the store is while it is being built.
+/// The path of the store while it is being built.
 pub(crate) fn building_file(replica: &Path) -> PathBuf {
     replica.join("child.building")
 }
 
-/// Where it waits until the replica is opened for the first time.
+/// The path of the complete store until the replica is opened for the first time.
 pub(crate) fn built_file(replica: &Path) -> PathBuf {
     replica.join("child.built")
 }
 
-/// Makes a built store the replica's, unless that has been opened before. Without one, the replica starts empty and without
-/// members, and so waits for a snapshot.
+/// Moves a built store into place, unless the replica has been opened before. Without a built store, the replica starts empty
+/// and without members, and so waits for a snapshot.
 pub(super) fn adopt(replica: &Path, files: &dyn StoreFiles) -> io::Result<()> {
     let built = built_file(replica);
     let store = store_file(replica);
@@ -29,9 +29,9 @@ pub(super) fn adopt(replica: &Path, files: &dyn StoreFiles) -> io::Result<()> {
         SnapshotMark::at(store.with_extension("snapshot"))?.set()?;
         files.replace(&built, &store)?;
     }
-    for left in [built, building_file(replica)] {
-        if files.exists(&left)? {
-            files.remove(&left)?;
+    for leftover in [built, building_file(replica)] {
+        if files.exists(&leftover)? {
+            files.remove(&leftover)?;
         }
     }
     Ok(())

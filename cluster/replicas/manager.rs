@@ -1,4 +1,4 @@
-//! Opens and removes the replicas on this node, as the meta group's state wants them.
+//! Opens and removes the replicas on this node, according to the meta group's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
@@ -31,12 +31,12 @@ const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Where in a data directory the replicas have their directories.
 pub(crate) const GROUPS_DIR: &str = "groups";
 
-/// The directory of a replica among those of the others.
+/// The directory of a replica, inside the directory `groups`.
 pub(crate) fn replica_dir(groups: &Path, group: u64, replica: u64) -> PathBuf {
     groups.join(format!("{group}-{replica}"))
 }
 
-/// The store of a replica in its directory, if that is redb's.
+/// The path of a replica's redb store, inside its directory.
 pub(crate) fn store_file(replica: &Path) -> PathBuf {
     replica.join("streams.redb")
 }
@@ -105,7 +105,7 @@ fn advice(error: &StorageError) -> String {
     }
 }
 
-/// redb does not return from a page that cannot be one, but panics.
+/// The error for a panic while a store is opened. redb panics on an invalid page instead of returning an error.
 fn panicked(dir: &Path) -> HostError {
     HostError::Store {
         path: dir.to_owned(),
@@ -121,7 +121,7 @@ pub(crate) struct ReplicaManager {
     /// Locked while replicas are opened or removed. True once the node shuts down, and no replica may change any more.
     is_ended: tokio::sync::Mutex<bool>,
     /// Whether each replica becomes the only member of its group when it is opened.
-    leaves_others: AtomicBool,
+    becomes_only_member: AtomicBool,
     builds: Arc<Builds>,
 }
 
@@ -133,12 +133,15 @@ struct Builds {
 }
 
 /// Keeps a replica from being opened while its store is being built.
-pub(crate) struct Building(Arc<Builds>, u64);
+pub(crate) struct Building {
+    builds: Arc<Builds>,
+    replica: u64,
+}
 
 impl Drop for Building {
     fn drop(&mut self) {
-        self.0.replicas.lock().remove(&self.1);
-        self.0.ended.notify_one();
+        self.builds.replicas.lock().remove(&self.replica);
+        self.builds.ended.notify_one();
     }
 }
 
@@ -172,7 +175,7 @@ impl ReplicaManager {
             options,
             groups: RwLock::default(),
             is_ended: tokio::sync::Mutex::default(),
-            leaves_others: AtomicBool::new(false),
+            becomes_only_member: AtomicBool::new(false),
             builds: Arc::default(),
         }
     }
@@ -204,33 +207,41 @@ impl ReplicaManager {
         }
         for (id, info) in state.groups() {
             let group = self.group_or_new(id.0);
-            let mut wanted = info.replicas.iter().copied().chain(info.incoming());
-            let own = wanted.find(|replica| replica.node == NodeId(self.context.node));
-            let local = group.local().map(|local| local.replica.id());
-            if let Some(gone) = local.filter(|id| own.is_none_or(|own| own.id.0 != *id)) {
-                self.remove_replica(&group, gone).await;
+            let mut replicas = info.replicas.iter().copied().chain(info.incoming());
+            let assigned = replicas.find(|replica| replica.node == NodeId(self.context.node));
+            let assigned = assigned.map(|replica| replica.id.0);
+            let hosted = group.local().map(|local| local.replica.id());
+            if let Some(hosted) = hosted
+                && assigned != Some(hosted)
+            {
+                self.remove_replica(&group, hosted).await;
             }
-            group.set_offline(
-                group
-                    .offline()
-                    .filter(|offline| own.is_some_and(|own| own.id.0 == offline.replica)),
-            );
-            let own = own.filter(|own| !self.builds.replicas.lock().contains(&own.id.0));
-            if let Some(own) = own.filter(|_| group.local().is_none() && group.offline().is_none()) {
-                self.host_or_await_rebuild(&group, own.id.0, state).await?;
+            let offline = group.offline().filter(|offline| assigned == Some(offline.replica));
+            group.set_offline(offline);
+            let Some(replica) = assigned else {
+                continue;
+            };
+            let is_building = self.builds.replicas.lock().contains(&replica);
+            if !is_building && group.local().is_none() && group.offline().is_none() {
+                self.host_or_await_rebuild(&group, replica, state).await?;
             }
         }
         self.sweep(state).await;
         Ok(())
     }
 
-    /// `None` if the replica has been opened, now or by an earlier process.
+    /// Marks a replica's store as being built. `None` if the replica has been opened, by this process or an earlier one.
     pub(crate) async fn begin_build(&self, group: u64, replica: u64) -> Option<Building> {
         let _lock = self.lock().await?;
         let store = store_file(&self.replica_dir(group, replica));
-        self.options.files.exists(&store).is_ok_and(|exists| !exists).then(|| {
-            self.builds.replicas.lock().insert(replica);
-            Building(Arc::clone(&self.builds), replica)
+        let is_missing = matches!(self.options.files.exists(&store), Ok(false));
+        if !is_missing {
+            return None;
+        }
+        self.builds.replicas.lock().insert(replica);
+        Some(Building {
+            builds: Arc::clone(&self.builds),
+            replica,
         })
     }
 
@@ -241,9 +252,9 @@ impl ReplicaManager {
 
     /// Like [`Self::follow`], for a forced new cluster: each replica becomes the only member of its group.
     pub(crate) async fn follow_as_only_node(&self, state: &MetaState) -> Result<(), HostError> {
-        self.leaves_others.store(true, Ordering::Relaxed);
+        self.becomes_only_member.store(true, Ordering::Relaxed);
         let followed = self.follow(state).await;
-        self.leaves_others.store(false, Ordering::Relaxed);
+        self.becomes_only_member.store(false, Ordering::Relaxed);
         followed
     }
 
@@ -271,7 +282,8 @@ impl ReplicaManager {
 
     /// Keeps replicas from being opened or removed until the result is dropped. `None` during shutdown.
     pub(crate) async fn lock(&self) -> Option<tokio::sync::MutexGuard<'_, bool>> {
-        Some(self.is_ended.lock().await).filter(|is_ended| !**is_ended)
+        let is_ended = self.is_ended.lock().await;
+        if *is_ended { None } else { Some(is_ended) }
     }
 
     /// Opens a replica. If its store is damaged, the replica stays offline, and the node serves its other groups. Needs
@@ -285,7 +297,10 @@ impl ReplicaManager {
         let offline = match self.host(group, replica, state).await {
             Ok(()) => None,
             Err(error) => {
-                let cause = error.damage().filter(|_| group.can_be_rebuilt()).ok_or(error)?;
+                let cause = match error.damage() {
+                    Some(cause) if group.can_be_rebuilt() => cause,
+                    _ => return Err(error),
+                };
                 let issue = HealthIssue::Damaged(Damage::new(cause));
                 let machine = Weak::new();
                 Some(Offline {
@@ -299,7 +314,7 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// A group's part of the cache follows its slots, so that a parent and its child add up to what the parent had.
+    /// A group's share of the cache. It is proportional to its slots, so a parent and its child add up to the parent's old share.
     pub(crate) fn cache_share(&self, state: &MetaState, group: u64) -> usize {
         self.options.cache_bytes / usize::from(weir_meta::limits::SLOTS) * state.slots_of(GroupId(group)).len()
     }
@@ -311,26 +326,26 @@ impl ReplicaManager {
         let path = dir.clone();
         let watchers = Arc::clone(group.watchers());
         // Opening a store after a crash may take long. It must not occupy a thread of the pool that serves reads.
-        let opened = on_its_own_thread("weir-open", move || open_machine(&options, &path, share, watchers));
-        let opened = opened.map_err(|source| HostError::Directory {
+        let spawned = on_its_own_thread("weir-open", move || open_machine(&options, &path, share, watchers));
+        let opening_store = spawned.map_err(|source| HostError::Directory {
             path: dir.clone(),
             source,
         })?;
-        let machine = opened.await.unwrap_or_else(|_| Err(panicked(&dir)))?;
+        let machine = opening_store.await.unwrap_or_else(|_| Err(panicked(&dir)))?;
         let machine = Arc::new(machine);
         let key = ReplicaKey {
             group: group.id(),
             replica,
         };
-        if self.leaves_others.load(Ordering::Relaxed) {
-            let left = become_only_member(&self.context.journal, key, self.context.node, &*machine).await;
-            left.map_err(|source| HostError::State {
+        if self.becomes_only_member.load(Ordering::Relaxed) {
+            let result = become_only_member(&self.context.journal, key, self.context.node, &*machine).await;
+            result.map_err(|source| HostError::State {
                 path: dir.clone(),
                 source,
             })?;
         }
         let initial_members = initial_members(state, GroupId(group.id()), replica);
-        let opened = Replica::open(ReplicaOptions {
+        let opening_replica = Replica::open(ReplicaOptions {
             group: group.id(),
             replica,
             journal: Arc::clone(&self.context.journal),
@@ -340,30 +355,26 @@ impl ReplicaManager {
             keep_log_bytes: self.options.keep_log_bytes,
             initial_members: initial_members.clone(),
         });
-        // It applies what the log has beyond the store.
-        let opened = AssertUnwindSafe(opened).catch_unwind().await;
-        let replica = opened
-            .map_err(|_| panicked(&dir))?
-            .map_err(|error| match machine.store().damage() {
-                Some(damage) => HostError::Store {
-                    path: dir,
-                    source: StorageError::Damaged(damage.to_string()),
-                },
-                None if is_log_lost(&self.context.journal, key, &*machine) => HostError::LogLost {
-                    path: self.options.dir.with_file_name(JOURNAL_DIR),
-                    source: error,
-                },
-                None => error.into(),
-            })?;
+        // Opening applies the log entries that the store lacks, so redb may panic here too.
+        let unwound = AssertUnwindSafe(opening_replica).catch_unwind().await;
+        let opened = unwound.map_err(|_| panicked(&dir))?;
+        let replica = opened.map_err(|error| match machine.store().damage() {
+            Some(damage) => HostError::Store {
+                path: dir,
+                source: StorageError::Damaged(damage.to_string()),
+            },
+            None if is_log_lost(&self.context.journal, key, &*machine) => HostError::LogLost {
+                path: self.options.dir.with_file_name(JOURNAL_DIR),
+                source: error,
+            },
+            None => error.into(),
+        })?;
         tracing::info!(group = group.id(), replica = replica.id(), "hosting a replica");
         group.set_local(Some(Arc::new(LocalReplica::new(Arc::clone(&replica), machine))));
         if let Some(initial_members) = initial_members {
             first_election(&replica, initial_members, false, Arc::clone(&self.context.peers));
-        } else if let Some(split) = state
-            .splits()
-            .current
-            .as_ref()
-            .filter(|split| split.child.0 == group.id())
+        } else if let Some(split) = state.splits().current.as_ref()
+            && split.child.0 == group.id()
         {
             let replicas = state.group(split.child).into_iter().flat_map(|info| &info.replicas);
             let members = replicas.map(|replica| (replica.id.0, replica.node.0)).collect();
@@ -391,8 +402,10 @@ impl ReplicaManager {
     /// Removes a replica's log, and deletes its files once that is durable. The other order could leave a log without its
     /// state, which the next start would refuse. If this fails, the next sweep tries again.
     async fn remove(&self, key: ReplicaKey, dir: &Path) {
-        let (on_removed, done) = oneshot::channel();
-        let on_removed = Box::new(move |result| drop(on_removed.send(result)));
+        let (sender, done) = oneshot::channel();
+        let on_removed = Box::new(move |result| {
+            let _ = sender.send(result);
+        });
         match self.context.journal.remove_replica(key, on_removed) {
             Ok(()) => {}
             // The journal is already removing the log.
@@ -419,11 +432,11 @@ impl ReplicaManager {
         }
     }
 
-    /// The replicas that still have a directory here, but are not in the state. Ids that are newer than it do not count.
+    /// The replicas that still have a directory here, but are not in the state. Ignores ids that are newer than the state.
     pub(crate) fn former_replicas(&self, state: &MetaState) -> Vec<(ReplicaKey, PathBuf)> {
         let names = self.options.disk.list(&self.options.dir).unwrap_or_default();
         let mut former = Vec::new();
-        let known: BTreeSet<(u64, u64)> = state
+        let in_state: BTreeSet<(u64, u64)> = state
             .groups()
             .iter()
             .flat_map(|(id, info)| {
@@ -438,7 +451,7 @@ impl ReplicaManager {
             let Some((group, replica)) = ids else {
                 continue;
             };
-            if replica <= state.last_replica_id() && !known.contains(&(group, replica)) {
+            if replica <= state.last_replica_id() && !in_state.contains(&(group, replica)) {
                 former.push((ReplicaKey { group, replica }, self.options.dir.join(name)));
             }
         }
@@ -461,9 +474,9 @@ impl ReplicaManager {
 fn initial_members(state: &MetaState, group: GroupId, replica: u64) -> Option<BTreeMap<u64, u64>> {
     let info = state.group(group)?;
     let last = state.last_initial_replica()?;
-    let is_as_at_first = info.change.is_none() && info.replicas.iter().all(|replica| replica.id.0 <= last);
+    let is_unchanged = info.change.is_none() && info.replicas.iter().all(|replica| replica.id.0 <= last);
     let members: BTreeMap<u64, u64> = info.replicas.iter().map(|r| (r.id.0, r.node.0)).collect();
-    (is_as_at_first && members.contains_key(&replica)).then_some(members)
+    (is_unchanged && members.contains_key(&replica)).then_some(members)
 }
 
 fn open_machine(

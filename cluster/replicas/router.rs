@@ -23,7 +23,7 @@ pub(crate) struct Router {
 /// This node has not received the cluster's state yet.
 pub(crate) const NO_GROUP: Fault = Fault::Unavailable("this node has not received the cluster's state yet");
 
-/// When a request that a split holds up is given up. It is set at the first refusal.
+/// The deadline of a request that waits for a split. It is set at the first refusal.
 #[derive(Default)]
 pub(crate) struct Patience(Option<Instant>);
 
@@ -60,7 +60,7 @@ impl Router {
         self.owner(slot::of_name(name.as_str()))
     }
 
-    /// The same for a subscription, or whatever else is named by a control path.
+    /// The group of a subscription, or of anything else that a control path names, as far as this node knows.
     pub(crate) fn control_group(&self, path: &str) -> Result<Arc<Group>, Fault> {
         self.owner(slot::of_control_path(path))
     }
@@ -83,7 +83,7 @@ impl Router {
         self.propose_to(slot::of_name(name.as_str()), &op).await
     }
 
-    /// The same for any slot.
+    /// Proposes a command to the group of a slot.
     pub(crate) fn propose_to(&self, slot: u16, op: &ExtendedOp) -> impl Future<Output = Result<Outcome, Fault>> {
         self.on_slot(slot, move |group| async move { group.propose_at(op, None).await })
     }
@@ -95,7 +95,7 @@ impl Router {
         slot: u16,
         attempt: impl Fn(Arc<Group>) -> F,
     ) -> Result<T, E> {
-        let mut patience = Patience::default();
+        let mut deadline = Patience::default();
         loop {
             let group = self.owner(slot)?;
             let id = group.id();
@@ -104,13 +104,15 @@ impl Router {
                 return result;
             }
             drop(result);
-            Box::pin(self.await_owner(slot, id, &mut patience)).await?;
+            Box::pin(self.await_owner(slot, id, &mut deadline)).await?;
         }
     }
 
     /// Waits for a new routing table, or for a moment: an aborted split gives its slots back without one.
-    pub(crate) async fn await_table(&self, patience: &mut Patience) -> Result<(), Fault> {
-        if Instant::now() >= *patience.0.get_or_insert_with(|| Instant::now() + REROUTE_TIMEOUT) {
+    pub(crate) async fn await_table(&self, deadline: &mut Patience) -> Result<(), Fault> {
+        let now = Instant::now();
+        let give_up_at = *deadline.0.get_or_insert_with(|| Instant::now() + REROUTE_TIMEOUT);
+        if now >= give_up_at {
             return Err(WRONG_GROUP);
         }
         let _ = tokio::time::timeout(REROUTE_PAUSE, self.routing.changed()).await;
@@ -118,9 +120,9 @@ impl Router {
     }
 
     /// Waits until another attempt for a slot may succeed, after this group has refused one.
-    async fn await_owner(&self, slot: u16, refusing: u64, patience: &mut Patience) -> Result<(), Fault> {
+    async fn await_owner(&self, slot: u16, refusing: u64, deadline: &mut Patience) -> Result<(), Fault> {
         while self.owner(slot)?.id() == refusing {
-            self.await_table(patience).await?;
+            self.await_table(deadline).await?;
             // A write that is certain to be refused would only fill the log.
             if !self.owner(slot)?.has_lost(slot) {
                 break;
@@ -129,32 +131,33 @@ impl Router {
         Ok(())
     }
 
-    /// Runs `attempt` on all groups, and again until they turn out to have had every slot between them.
+    /// Runs `attempt` on all groups, and repeats it until the groups confirm that together they owned every slot.
     pub(crate) async fn on_all<T, E: AsFault, F: Future<Output = Result<T, E>>>(
         &self,
         consistency: Consistency,
         attempt: impl Fn(Vec<Arc<Group>>) -> F,
     ) -> Result<T, E> {
-        let mut patience = Patience::default();
+        let mut deadline = Patience::default();
         loop {
             let table = self.routing.now();
             let groups: Option<Vec<_>> = table.groups.keys().map(|id| self.manager.group(*id)).collect();
             let groups = groups.filter(|groups| !groups.is_empty()).ok_or(NO_GROUP)?;
             let result = match attempt(groups.clone()).await {
-                Ok(value) => confirm(&groups, table.version, consistency)
-                    .await
-                    .map_or_else(|fault| Err(fault.into()), |()| Ok(value)),
+                Ok(value) => match confirm(&groups, table.version, consistency).await {
+                    Ok(()) => Ok(value),
+                    Err(fault) => Err(fault.into()),
+                },
                 failed => failed,
             };
             if !is_wrong_group(&result) {
                 return result;
             }
             drop(result);
-            self.await_table(&mut patience).await?;
+            self.await_table(&mut deadline).await?;
         }
     }
 
-    /// What all groups of this node use.
+    /// The context that all groups of this node share.
     pub(crate) fn context(&self) -> &NodeContext {
         self.manager.context()
     }

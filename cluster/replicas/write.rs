@@ -13,7 +13,7 @@ use crate::group::unexpected_outcome;
 pub(crate) const SWITCHING: Fault = Fault::Unavailable("the stream's group is switching to a new cluster version");
 
 impl Router {
-    /// Proposes `op` to the group of `name`. `unpack` selects the operation's kind of outcome. It is no `async fn`, whose
+    /// Proposes `op` to the group of `name`. `unpack` selects the operation's kind of outcome. Not an `async fn`, whose
     /// future would hold the command twice.
     pub(crate) fn write<T, E: From<Fault>>(
         &self,
@@ -25,7 +25,8 @@ impl Router {
         self.write_marked(name, (op, None), precondition, unpack)
     }
 
-    /// The same with the first argument of [`ExtendedOp::Snapshot`], which needs its version.
+    /// Proposes `op` as [`Self::write`] does. If `snapshot` is set, wraps `op` in an [`ExtendedOp::Snapshot`] with that first
+    /// argument. The cluster version must then have snapshots.
     pub(crate) fn write_marked<T, E: From<Fault>>(
         &self,
         name: &StreamName,
