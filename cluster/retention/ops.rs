@@ -17,18 +17,15 @@ pub(super) async fn propose_retention(group: &Group, command: Command) -> Result
     installed(group.propose(Op::Retention(command)).await?)
 }
 
-/// Returns false if the group has this revision or a later one already.
+/// Installs policies in a group. Returns false if the group has this revision or a later one already.
 pub(super) async fn install(group: &Group, policies: GroupPolicies) -> Result<bool, Fault> {
-    if policies
+    let needs_extended_op = policies
         .states
         .iter()
-        .any(|state| state.each_child || state.delete_when_empty)
-    {
-        return installed(
-            group
-                .propose(ExtendedOp::Install(Box::new(policies), SWEPT_PER_COMMAND))
-                .await?,
-        );
+        .any(|state| state.each_child || state.delete_when_empty);
+    if needs_extended_op {
+        let op = ExtendedOp::Install(Box::new(policies), SWEPT_PER_COMMAND);
+        return installed(group.propose(op).await?);
     }
     let command = Command {
         install: Some((&policies).into()),
@@ -46,7 +43,7 @@ fn installed(outcome: Outcome) -> Result<bool, Fault> {
     }
 }
 
-/// Frees now what only deleted forks had kept. A delete leaves that to the next sweep, by queueing it for the time 0.
+/// Frees the data that only deleted forks had pinned. A delete leaves that to the next sweep, by queueing it for the time 0.
 pub(crate) async fn free_unpinned(group: &Group) -> Result<(), Fault> {
     let due = |store: &dyn Storage| retention::due(store, Timestamp::default(), SWEPT_PER_COMMAND as usize);
     loop {
@@ -78,11 +75,10 @@ pub(super) async fn policies(group: &Group) -> Result<GroupPolicies, Fault> {
 }
 
 pub(crate) async fn serve_policies(group: &Group) -> (Status, Bytes) {
-    plain_reply(
-        group
-            .read_in(Scope::Whole, |storage, _| retention::policies(storage))
-            .await,
-    )
+    let result = group
+        .read_in(Scope::Whole, |storage, _| retention::policies(storage))
+        .await;
+    plain_reply(result)
 }
 
 /// Some children of policies' prefixes.
@@ -98,14 +94,12 @@ struct ChildTotals {
     totals: Vec<Totals>,
 }
 
-/// What the group has of each.
+/// The group's totals for each of the children.
 pub(super) async fn child_totals(group: &Group, children: &Children) -> Result<Vec<Totals>, Fault> {
     let result = child_totals_local(group, children.clone()).await;
     let remote = |_| group.ask(Method::ChildTotals, children, READ_TIMEOUT);
-    Ok(group
-        .with_failover(result, Consistency::Linearizable, remote)
-        .await?
-        .totals)
+    let reply = group.with_failover(result, Consistency::Linearizable, remote).await?;
+    Ok(reply.totals)
 }
 
 async fn child_totals_local(group: &Group, children: Children) -> Result<ChildTotals, Fault> {
@@ -120,7 +114,8 @@ async fn child_totals_local(group: &Group, children: Children) -> Result<ChildTo
 }
 
 pub(crate) async fn serve_child_totals(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
-    Ok(plain_reply(child_totals_local(group, Children::decode(body)?).await))
+    let children = Children::decode(body)?;
+    Ok(plain_reply(child_totals_local(group, children).await))
 }
 
 /// The revision of the local replica's policies.

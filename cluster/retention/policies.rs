@@ -15,48 +15,55 @@ use crate::limits::{HOUSEKEEPING_INTERVAL, MAINTENANCE_PAUSE, QUOTA_READ_TIMEOUT
 use crate::replicas::Router;
 use crate::streams::ClusterStreams;
 
-/// Each group's copy of the policies, and how many slots it had at most when that was read.
+/// Each group's copy of the policies.
 #[derive(Default)]
-pub(crate) struct Copies(BTreeMap<u64, GroupPolicies>, BTreeMap<u64, usize>);
+pub(crate) struct Copies {
+    by_group: BTreeMap<u64, GroupPolicies>,
+    /// By group: how many slots it had at most when its copy was read.
+    slot_counts: BTreeMap<u64, usize>,
+}
 
 impl Copies {
-    /// Reads all of them.
+    /// Reads the copies of all groups.
     pub(crate) async fn read(router: &Router) -> Result<Self, Fault> {
         router.context().require(Feature::Retention)?;
         let read = |group: Arc<Group>| async move { Ok::<_, Fault>((group.id(), ops::policies(&group).await?)) };
         let copies = router.on_all(Consistency::Linearizable, |groups| {
             try_join_all(groups.into_iter().map(read))
         });
-        Ok(Self(copies.await?.into_iter().collect(), BTreeMap::new()))
+        Ok(Self {
+            by_group: copies.await?.into_iter().collect(),
+            slot_counts: BTreeMap::new(),
+        })
     }
 
-    /// Reads those that respond in time, and keeps what it had of the others.
+    /// Reads the copies of `groups` again. Keeps the old copy of a group that does not respond in time.
     async fn refresh(&mut self, router: &Router, groups: &[Arc<Group>]) {
         let table = router.context().routing.now();
-        let copies = join_all(
+        let results = join_all(
             groups
                 .iter()
                 .map(|group| timeout(QUOTA_READ_TIMEOUT, ops::policies(group))),
         )
         .await;
-        let copies = groups
-            .iter()
-            .zip(copies)
-            .filter_map(|(group, copy)| Some((group.id(), copy.ok()?.ok()?)));
-        for (group, copy) in copies {
-            self.1
-                .insert(group, table.slots.iter().filter(|owner| **owner == group).count());
-            self.0.insert(group, copy);
+        for (group, result) in groups.iter().zip(results) {
+            let Ok(Ok(copy)) = result else {
+                continue;
+            };
+            let id = group.id();
+            let slot_count = table.slots.iter().filter(|owner| **owner == id).count();
+            self.slot_counts.insert(id, slot_count);
+            self.by_group.insert(id, copy);
         }
     }
 
-    /// Whether it has a child's totals, and its parent's from before the split. They would count some streams twice.
+    /// Whether the copies include a child's totals and its parent's from before the split. They would count some streams twice.
     fn overlap(&self) -> bool {
-        self.1.values().sum::<usize>() > usize::from(weir_protocol::slot::SLOTS)
+        self.slot_counts.values().sum::<usize>() > usize::from(weir_protocol::slot::SLOTS)
     }
 
     fn newest(&self) -> Option<&GroupPolicies> {
-        self.0.values().max_by_key(|copy| copy.revision)
+        self.by_group.values().max_by_key(|copy| copy.revision)
     }
 
     fn revision(&self) -> u64 {
@@ -73,13 +80,13 @@ impl Copies {
         let mut states = self.newest().map(|copy| copy.states.clone()).unwrap_or_default();
         for state in &mut states {
             state.used = Totals::default();
-            for copy in self.0.values() {
-                let found = copy
+            for copy in self.by_group.values() {
+                let index = copy
                     .states
-                    .binary_search_by_key(&&state.policy.prefix, |own| &own.policy.prefix);
-                let own = found.ok().map(|index| &copy.states[index]);
-                state.used += own.map(|own| own.used).unwrap_or_default();
-                state.pending |= own.is_none_or(|own| own.pending || !own.is_same(state));
+                    .binary_search_by_key(&&state.policy.prefix, |in_group| &in_group.policy.prefix);
+                let in_group = index.ok().map(|index| &copy.states[index]);
+                state.used += in_group.map(|in_group| in_group.used).unwrap_or_default();
+                state.pending |= in_group.is_none_or(|in_group| in_group.pending || !in_group.is_same(state));
             }
         }
         states
@@ -89,10 +96,10 @@ impl Copies {
     pub(crate) async fn install(router: &Router, set: &GroupPolicies) -> Result<bool, Fault> {
         let home = router.control_group(weir_meta::POLICIES_PATH)?;
         let slot = weir_protocol::slot::of_control_path(weir_meta::POLICIES_PATH);
-        if !router
+        let is_installed = router
             .on_slot(slot, |home| async move { install(&home, set.clone()).await })
-            .await?
-        {
+            .await?;
+        if !is_installed {
             return Ok(false);
         }
         let home = home.id();
@@ -117,21 +124,21 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
     loop {
         sleep_until(due).await;
         due = next_round(HOUSEKEEPING_INTERVAL);
-        let Ok(home) = router
-            .context()
-            .require(Feature::Retention)
-            .and_then(|()| router.control_group(weir_meta::POLICIES_PATH))
-        else {
+        if !router.context().has(Feature::Retention) {
+            continue;
+        }
+        let Ok(home) = router.control_group(weir_meta::POLICIES_PATH) else {
             continue;
         };
         let groups = router.groups();
-        let local = groups.iter().filter_map(|group| ops::policy_revision(group)).max();
-        if local.is_none() {
+        let local_revision = groups.iter().filter_map(|group| ops::policy_revision(group)).max();
+        if local_revision.is_none() {
             copies.refresh(router, &[home]).await;
         }
-        let revision = copies.revision().max(local.unwrap_or(0));
-        let is_behind =
-            |copies: &Copies, group: &Group| copies.0.get(&group.id()).map_or(0, |copy| copy.revision) < revision;
+        let revision = copies.revision().max(local_revision.unwrap_or(0));
+        let is_behind = |copies: &Copies, group: &Group| {
+            copies.by_group.get(&group.id()).map_or(0, |copy| copy.revision) < revision
+        };
         // Without quotas and changes, an idle cluster sends nothing for this.
         let has_totals = |state: &PolicyState| state.policy.has_quota() && !state.each_child;
         let has_quotas = copies.newest().is_some_and(|copy| copy.states.iter().any(has_totals));
@@ -144,7 +151,7 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
         let behind = groups
             .iter()
             .filter(|group| copies.revision() >= revision && is_behind(&copies, group));
-        // What fails is repeated in the next round.
+        // Failed installs are retried in the next round.
         join_all(behind.map(|group| timeout(QUOTA_READ_TIMEOUT, install(group, copies.current())))).await;
     }
 }
@@ -152,26 +159,27 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
 /// Adds up the children whose totals this node's writers need. The requests of one round share one read of each group.
 pub(crate) async fn follow_children(streams: Arc<ClusterStreams>) {
     let router = &streams.router;
-    let known = &streams.quotas.children;
+    let cache = &streams.quotas.children;
     loop {
         let children = ops::Children {
-            paths: known.wanted().await,
+            paths: cache.wanted().await,
         };
         let groups = router.groups();
         let began = Instant::now();
-        let parts = groups
+        let reads = groups
             .iter()
             .map(|group| timeout(QUOTA_READ_TIMEOUT, ops::child_totals(group, &children)));
-        let parts = Vec::from_iter(join_all(parts).await.into_iter().flatten().flatten());
+        let results = join_all(reads).await;
+        // Leaves out the groups that timed out or failed.
+        let parts = Vec::from_iter(results.into_iter().flatten().flatten());
         let mut totals = vec![Totals::default(); children.paths.len()];
         for part in &parts {
-            totals.iter_mut().zip(part).for_each(|(sum, part)| *sum += *part);
+            for (sum, in_group) in totals.iter_mut().zip(part) {
+                *sum += *in_group;
+            }
         }
-        known.learn(
-            children.paths.into_iter().zip(totals),
-            began,
-            parts.len() == groups.len(),
-        );
+        let is_complete = parts.len() == groups.len();
+        cache.learn(children.paths.into_iter().zip(totals), began, is_complete);
         sleep(MAINTENANCE_PAUSE).await;
     }
 }

@@ -30,35 +30,38 @@ pub(crate) fn spawn_sweeps(streams: &Arc<ClusterStreams>, supervisor: &Superviso
     });
 }
 
-/// Works off what was due at the start. Whatever fails stays queued for the next round.
+/// Sweeps the streams that were due at the start. Whatever fails stays queued for the next round.
 async fn sweep_group(streams: &ClusterStreams, group: &Group) {
     let mut now = group.now().steady;
     // Once a read has timed out, the streams that need the bucket wait for the next round, and hold up no others.
-    let is_slow = &AtomicBool::new(false);
+    let has_timed_out = &AtomicBool::new(false);
     while group.leads() {
         let due = ops::due_sweeps(group, now, SWEPT_PER_COMMAND as usize);
-        let scans = ops::has_policy_scans(group);
-        if due.is_empty() && !scans {
+        let has_scans = ops::has_policy_scans(group);
+        if due.is_empty() && !has_scans {
             return;
         }
         let sweeps = stream::iter(due).map(|name| async move {
-            let search = by_size(streams, &name, !is_slow.load(Ordering::Relaxed));
-            let found = timeout(SWEEP_READ_TIMEOUT, search).await;
-            is_slow.fetch_or(found.is_err(), Ordering::Relaxed);
+            let search = find_trim_by_size(streams, &name, !has_timed_out.load(Ordering::Relaxed));
+            let result = timeout(SWEEP_READ_TIMEOUT, search).await;
+            if result.is_err() {
+                has_timed_out.store(true, Ordering::Relaxed);
+            }
             Sweep {
                 stream: name.to_string(),
-                ..found.ok().flatten().unwrap_or_default()
+                ..result.ok().flatten().unwrap_or_default()
             }
         });
         let command = Command {
             install: None,
-            scan: if scans { SWEPT_PER_COMMAND } else { 0 },
+            scan: if has_scans { SWEPT_PER_COMMAND } else { 0 },
             sweeps: sweeps.buffer_unordered(CONCURRENT_READS).collect().await,
         };
         if let Err(fault) = ops::propose_retention(group, command).await {
-            return tracing::debug!(group = group.id(), %fault, "a retention sweep failed");
+            tracing::debug!(group = group.id(), %fault, "a retention sweep failed");
+            return;
         }
-        if scans {
+        if has_scans {
             // A long scan must not hold up other streams' trims.
             now = group.now().steady;
         }
@@ -67,7 +70,7 @@ async fn sweep_group(streams: &ClusterStreams, group: &Group) {
 
 /// Finds the last message boundary that the stream's size limit allows a trim at. The state machine queues the stream again if
 /// this fails.
-async fn by_size(streams: &ClusterStreams, name: &StreamName, may_use_bucket: bool) -> Option<Sweep> {
+async fn find_trim_by_size(streams: &ClusterStreams, name: &StreamName, may_use_bucket: bool) -> Option<Sweep> {
     let stream = streams.head_windowed(name, Consistency::Eventual).await.ok()?;
     let incarnation = stream.incarnation;
     let earliest = stream.window.earliest.position();
