@@ -28,8 +28,12 @@ pub(crate) async fn round_down(
         (result.incarnation == incarnation && !result.is_empty()).then(|| result.next_offset.position())
     };
     // Messages can only be read forwards, so first find any boundary shortly before the target.
-    let local = local_boundary(streams, name, incarnation, (earliest, target)).await;
-    let mut boundary = local.or(may_use_bucket.then_some(earliest))?;
+    let local = local_boundary(streams, name, incarnation, earliest, target).await;
+    let mut boundary = match local {
+        Some(boundary) => boundary,
+        None if may_use_bucket => earliest,
+        None => return None,
+    };
     let mut distance = SWEEP_LOOK_BACK_BYTES;
     while local.is_none() && target.saturating_sub(distance) > boundary {
         match read_end(target - distance, Read::TO_BOUNDARY).await? {
@@ -51,7 +55,8 @@ async fn local_boundary(
     streams: &ClusterStreams,
     name: &StreamName,
     incarnation: Incarnation,
-    (earliest, target): (u64, u64),
+    earliest: u64,
+    target: u64,
 ) -> Option<u64> {
     if target <= earliest {
         return Some(earliest);
@@ -60,9 +65,9 @@ async fn local_boundary(
     loop {
         let from = target.saturating_sub(distance).max(earliest);
         let range = Offset::new(from)?..Offset::new(target + 1)?;
-        let found = streams.local_boundary(name, incarnation, range).await;
-        if found.is_some() || from == earliest {
-            return found.map(|boundary| boundary.position());
+        let boundary = streams.local_boundary(name, incarnation, range).await;
+        if boundary.is_some() || from == earliest {
+            return boundary.map(|boundary| boundary.position());
         }
         distance = distance.saturating_mul(4);
     }

@@ -11,12 +11,13 @@ use weir_storage::retention::Totals;
 
 use crate::limits::QUOTA_READ_TIMEOUT;
 
-/// From this age on, a write has its child's totals read again. From the second on, it waits for that.
+/// A write triggers a new read of its child's totals once they are this old.
 const REFRESH_AGE: Duration = Duration::from_secs(1);
+/// A write waits for that read once the totals are this old.
 const MAX_AGE: Duration = Duration::from_millis(2500);
 
-/// Older totals still stand in for groups that do not respond.
-const FORGOTTEN_AGE: Duration = Duration::from_secs(60);
+/// Totals are evicted at this age. Until then, they are the fallback for groups that do not respond.
+const EVICTION_AGE: Duration = Duration::from_secs(60);
 
 /// How many children one round reads.
 const PER_ROUND: usize = 2048;
@@ -24,47 +25,46 @@ const PER_ROUND: usize = 2048;
 #[derive(Default)]
 pub(crate) struct ChildTotals {
     state: Mutex<State>,
-    asked: Notify,
-    learnt: Notify,
+    requested: Notify,
+    updated: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    /// By path, with the time before they were read.
-    known: HashMap<String, (Totals, Instant)>,
+    /// Totals by path, with the time at which their read began.
+    cached: HashMap<String, (Totals, Instant)>,
     wanted: BTreeSet<String>,
     swept_at: Option<Instant>,
 }
 
 impl ChildTotals {
-    /// `None` if the caller must wait for [`Self::read`].
+    /// The cached totals of a path. `None` if the caller must wait for [`Self::read`].
     pub(super) fn recent(&self, path: &str) -> Option<Totals> {
         let mut state = self.state.lock();
-        let known = state.known.get(path).map(|(totals, at)| (*totals, at.elapsed()));
-        if known.is_none_or(|(_, age)| age >= REFRESH_AGE) && !state.wanted.contains(path) {
+        let cached = state.cached.get(path).map(|(totals, at)| (*totals, at.elapsed()));
+        if cached.is_none_or(|(_, age)| age >= REFRESH_AGE) && !state.wanted.contains(path) {
             state.wanted.insert(path.to_owned());
-            self.asked.notify_one();
+            self.requested.notify_one();
         }
-        known.filter(|(_, age)| *age < MAX_AGE).map(|(totals, _)| totals)
+        cached.filter(|(_, age)| *age < MAX_AGE).map(|(totals, _)| totals)
     }
 
     /// Recent totals, or the last known ones if that takes too long.
     pub(super) async fn read(&self, path: &str) -> Totals {
         let recent = async {
             loop {
-                let learnt = self.learnt.notified();
+                let updated = self.updated.notified();
                 match self.recent(path) {
                     Some(totals) => return totals,
-                    None => learnt.await,
+                    None => updated.await,
                 }
             }
         };
-        let last = || self.state.lock().known.get(path).map(|(totals, _)| *totals);
-        timeout(2 * QUOTA_READ_TIMEOUT, recent)
-            .await
-            .ok()
-            .or_else(last)
-            .unwrap_or_default()
+        if let Ok(totals) = timeout(2 * QUOTA_READ_TIMEOUT, recent).await {
+            return totals;
+        }
+        let state = self.state.lock();
+        state.cached.get(path).map(|(totals, _)| *totals).unwrap_or_default()
     }
 
     /// Waits until some paths are to be read. [`Self::learn`] must follow.
@@ -74,26 +74,26 @@ impl ChildTotals {
             if !wanted.is_empty() {
                 return wanted;
             }
-            self.asked.notified().await;
+            self.requested.notified().await;
         }
     }
 
-    /// Totals that lack a group never lower the known ones.
-    pub(crate) fn learn(&self, found: impl Iterator<Item = (String, Totals)>, at: Instant, is_whole: bool) {
+    /// Stores the results of a round. Incomplete totals, which lack a group, never lower the cached ones.
+    pub(crate) fn learn(&self, results: impl Iterator<Item = (String, Totals)>, at: Instant, is_complete: bool) {
         let mut state = self.state.lock();
-        for (path, mut totals) in found {
-            if let Some((last, _)) = state.known.get(&path).filter(|_| !is_whole) {
+        for (path, mut totals) in results {
+            if !is_complete && let Some((last, _)) = state.cached.get(&path) {
                 totals.bytes = totals.bytes.max(last.bytes);
                 totals.streams = totals.streams.max(last.streams);
             }
             state.wanted.remove(&path);
-            state.known.insert(path, (totals, at));
+            state.cached.insert(path, (totals, at));
         }
-        if state.swept_at.is_none_or(|swept| at >= swept + FORGOTTEN_AGE) {
-            state.known.retain(|_, (_, read)| *read + FORGOTTEN_AGE > at);
+        if state.swept_at.is_none_or(|swept| at >= swept + EVICTION_AGE) {
+            state.cached.retain(|_, (_, read_at)| *read_at + EVICTION_AGE > at);
             state.swept_at = Some(at);
         }
         drop(state);
-        self.learnt.notify_waiters();
+        self.updated.notify_waiters();
     }
 }

@@ -21,7 +21,8 @@ use super::ClusterStreams;
 
 /// The command that begins a new epoch. A counter would repeat when one backup is restored twice.
 pub(crate) fn new_epoch() -> MetaCommand {
-    MetaCommand::SetEpoch(uuid::Uuid::new_v4().as_u64_pair().1)
+    let (_, epoch) = uuid::Uuid::new_v4().as_u64_pair();
+    MetaCommand::SetEpoch(epoch)
 }
 
 /// The cluster's streams, with the incarnations that clients see.
@@ -35,11 +36,11 @@ impl EpochStreams {
         Self { streams, states }
     }
 
-    fn publish(&self, incarnation: &mut Incarnation) {
+    fn add_epoch(&self, incarnation: &mut Incarnation) {
         incarnation.id = incarnation.id.wrapping_add(self.states.borrow().epoch());
     }
 
-    fn stored(&self, mut options: WriteOptions) -> WriteOptions {
+    fn with_stored_incarnation(&self, mut options: WriteOptions) -> WriteOptions {
         let incarnation = &mut options.precondition.incarnation;
         *incarnation = incarnation.map(|incarnation| self.stored_incarnation(incarnation));
         options
@@ -50,14 +51,14 @@ impl EpochStreams {
         incarnation
     }
 
-    fn published<T, E>(&self, mut result: WriteResult<T, E>) -> WriteResult<T, E> {
+    fn with_public_incarnation<T, E>(&self, mut result: WriteResult<T, E>) -> WriteResult<T, E> {
         let incarnation = match &mut result {
             Ok(written) => written.incarnation.as_mut(),
             Err(WriteError::Unmet(Unmet::Incarnation(current))) => current.as_mut(),
             Err(_) => None,
         };
         if let Some(incarnation) = incarnation {
-            self.publish(incarnation);
+            self.add_epoch(incarnation);
         }
         result
     }
@@ -70,7 +71,9 @@ impl StreamService for EpochStreams {
         create: Create,
         options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
-        self.published(self.streams.create(name, create, self.stored(options)).await)
+        let options = self.with_stored_incarnation(options);
+        let result = self.streams.create(name, create, options).await;
+        self.with_public_incarnation(result)
     }
 
     fn append(
@@ -79,28 +82,33 @@ impl StreamService for EpochStreams {
         append: Append,
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
+        let options = self.with_stored_incarnation(options);
         self.streams
-            .append(name, append, self.stored(options))
-            .map(|result| self.published(result))
+            .append(name, append, options)
+            .map(|result| self.with_public_incarnation(result))
     }
 
     async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {
-        self.published(self.streams.delete(name, self.stored(options)).await)
+        let options = self.with_stored_incarnation(options);
+        let result = self.streams.delete(name, options).await;
+        self.with_public_incarnation(result)
     }
 
     async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
-        self.published(self.streams.trim(name, before, self.stored(options)).await)
+        let options = self.with_stored_incarnation(options);
+        let result = self.streams.trim(name, before, options).await;
+        self.with_public_incarnation(result)
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {
         let mut metadata = self.streams.head(name, consistency).await?;
-        self.publish(&mut metadata.incarnation);
+        self.add_epoch(&mut metadata.incarnation);
         Ok(metadata)
     }
 
     async fn read(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
         let mut result = self.streams.read(name, read).await?;
-        self.publish(&mut result.incarnation);
+        self.add_epoch(&mut result.incarnation);
         Ok(result)
     }
 
@@ -134,7 +142,7 @@ impl StreamService for EpochStreams {
     ) -> Result<ListPage, ListError> {
         let mut page = self.streams.list(request, filter, consistency).await?;
         for stream in &mut page.streams {
-            self.publish(&mut stream.metadata.incarnation);
+            self.add_epoch(&mut stream.metadata.incarnation);
         }
         Ok(page)
     }

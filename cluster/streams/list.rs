@@ -49,21 +49,19 @@ pub(crate) async fn page(
             }
         }
     };
-    let mut all = ListPage::default();
-    for page in router
+    let pages = router
         .on_all(consistency, |groups| try_join_all(groups.into_iter().map(page)))
-        .await?
-    {
+        .await?;
+    let mut all = ListPage::default();
+    for page in pages {
         all.more |= page.more;
         all.streams.extend(page.streams);
     }
     all.streams.sort_by(|left, right| left.name.cmp(&right.name));
     // A folder's streams are spread over the groups. An eventual list may find a stream in a parent that lags, and in its child.
     all.streams.dedup_by(|next, first| {
-        next.name == first.name
-            || filter
-                .folder(first.name.as_str())
-                .is_some_and(|folder| next.name.as_str().starts_with(folder))
+        let folder = filter.folder(first.name.as_str());
+        next.name == first.name || folder.is_some_and(|folder| next.name.as_str().starts_with(folder))
     });
     all.more |= all.streams.len() > request.limit;
     all.streams.truncate(request.limit);
@@ -90,7 +88,7 @@ async fn updated(
         let budget = MAX_SCANNED_STREAMS * slots as u64 / u64::from(SLOTS) + BUDGET_MARGIN;
         match group.list_updated(request, (updated_at, budget), consistency).await? {
             (_, scanned) if scanned > budget => Err(TOO_MANY_STREAMS),
-            found => Ok(found),
+            part => Ok(part),
         }
     };
     let parts = router.on_all(consistency, |groups| try_join_all(groups.into_iter().map(part)));
@@ -100,10 +98,13 @@ async fn updated(
         merge_by_update(&mut page, part, request.limit);
         scanned += count;
     }
-    (scanned <= MAX_SCANNED_STREAMS).then_some(page).ok_or(TOO_MANY_STREAMS)
+    if scanned > MAX_SCANNED_STREAMS {
+        return Err(TOO_MANY_STREAMS);
+    }
+    Ok(page)
 }
 
-/// The source's group knows the names of its forks. Only a fork's own group knows whether it still exists.
+/// Lists a stream's forks. The source's group has their names, but only a fork's own group knows whether it still exists.
 async fn forks(
     router: &Router,
     source: &StreamName,
@@ -123,12 +124,12 @@ async fn forks(
         request.after = names.get(request.limit - 1).map(ToString::to_string);
         let lookups = stream::iter(names).map(|name| fork(router, source, name, consistency));
         let mut lookups = lookups.buffered(CONCURRENT_LOOKUPS);
-        while let Some(found) = lookups.next().await {
-            let Some(found) = found? else { continue };
+        while let Some(lookup) = lookups.next().await {
+            let Some(summary) = lookup? else { continue };
             if page.streams.len() == limit {
                 return Ok(ListPage { more: true, ..page });
             }
-            page.streams.push(found);
+            page.streams.push(summary);
         }
         if request.after.is_none() {
             return Ok(page);
@@ -148,7 +149,7 @@ async fn fork(
         .on(asked, |group| async move { group.head(asked, consistency).await })
         .await
     {
-        Ok(found) => found.value,
+        Ok(described) => described.value,
         Err(HeadError::NotFound | HeadError::Gone) => return Ok(None),
         Err(HeadError::Fault(fault)) => return Err(fault),
     };

@@ -102,13 +102,15 @@ impl ClusterStreams {
         if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
             return self.deduplicate_only(name, append, options.precondition, refusal).await;
         }
-        let op = (Op::Append(name.clone(), append), options.is_snapshot.then_some(None));
+        let op = Op::Append(name.clone(), append);
+        // The append is itself the snapshot, so there is no inherited offset.
+        let snapshot = if options.is_snapshot { Some(None) } else { None };
         self.router
-            .write_marked(name, op, options.precondition, write::appended)
+            .write_marked(name, (op, snapshot), options.precondition, write::appended)
             .await
     }
 
-    /// Asks the group of the query's stream.
+    /// Sends a boundary query to the group of its stream.
     async fn find_boundary(&self, query: BoundaryQuery) -> Option<LocalBoundary> {
         let group = self.router.group(&StreamName::new(&query.stream).ok()?).ok()?;
         tier::local_boundary(&group, &query).await.ok()
@@ -170,7 +172,8 @@ impl StreamService for ClusterStreams {
         append: Append,
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
-        if options.is_snapshot || !(append.payload.is_empty() || self.quotas.admits(name, Adds::Bytes)) {
+        let may_exceed_quota = || !append.payload.is_empty() && !self.quotas.admits(name, Adds::Bytes);
+        if options.is_snapshot || may_exceed_quota() {
             return Either::Left(Box::pin(self.append_checked(name, append, options)));
         }
         let op = Op::Append(name.clone(), append);
@@ -223,9 +226,9 @@ impl StreamService for ClusterStreams {
         let mut next = Some(query);
         let mut position = None;
         while let Some(query) = next {
-            let found = self.find_boundary(query).await.unwrap_or_default();
-            next = found.elsewhere;
-            position = found.position.or(position);
+            let reply = self.find_boundary(query).await.unwrap_or_default();
+            next = reply.elsewhere;
+            position = reply.position.or(position);
         }
         position.and_then(Offset::new)
     }
@@ -241,9 +244,12 @@ impl StreamService for ClusterStreams {
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
         let slot = weir_protocol::slot::of_name(name.as_str());
         let watch = |group: Arc<Group>| {
-            // A fence ends only the watches that it finds.
-            let watch = Some(group.watch(name)).filter(|_| !group.has_lost(slot));
-            std::future::ready(watch.ok_or(weir_storage::split::WRONG_GROUP))
+            // A fence ends only the watches that already exist, so check for one after subscribing.
+            let watch = group.watch(name);
+            if group.has_lost(slot) {
+                return std::future::ready(Err(weir_storage::split::WRONG_GROUP));
+            }
+            std::future::ready(Ok(watch))
         };
         Ok(self.router.on_slot(slot, watch).await?)
     }

@@ -22,10 +22,10 @@ pub(crate) struct Quotas {
 
 #[derive(Default)]
 struct Policies {
-    /// By prefix.
-    own: HashMap<String, Quota>,
-    /// Those for each child, by the parent's path.
-    shared: HashMap<String, Quota>,
+    /// Quotas for a prefix as a whole, by that prefix.
+    by_prefix: HashMap<String, Quota>,
+    /// Quotas for each child of a path, by that path.
+    for_each_child: HashMap<String, Quota>,
     may_refuse: bool,
 }
 
@@ -46,20 +46,32 @@ pub(super) enum Adds {
 impl Quota {
     /// A limit that is reached, and its unit.
     fn reached(&self, adds: Adds) -> Option<(u64, &'static str)> {
-        let bytes = self.max_bytes.filter(|limit| self.used.bytes >= *limit);
-        let streams = self
-            .max_streams
-            .filter(|limit| adds == Adds::Stream && self.used.streams >= *limit);
-        bytes.zip(Some("bytes")).or(streams.zip(Some("streams")))
+        if let Some(limit) = self.max_bytes
+            && self.used.bytes >= limit
+        {
+            return Some((limit, "bytes"));
+        }
+        if adds == Adds::Stream
+            && let Some(limit) = self.max_streams
+            && self.used.streams >= limit
+        {
+            return Some((limit, "streams"));
+        }
+        None
     }
 }
 
 impl Policies {
-    /// A path's quota, and whether it has that as a child. Its own replaces that of all its siblings.
-    fn of(&self, path: &str) -> Option<(Quota, bool)> {
-        let parent = (!path.is_empty()).then(|| path.rsplit_once('/').map_or("", |(parent, _)| parent));
-        let shared = || Some((*self.shared.get(parent?)?, true));
-        self.own.get(path).map(|quota| (*quota, false)).or_else(shared)
+    /// A path's quota, and whether it is its parent's quota for each child. A quota for the path itself takes precedence.
+    fn quota_of(&self, path: &str) -> Option<(Quota, bool)> {
+        if let Some(quota) = self.by_prefix.get(path) {
+            return Some((*quota, false));
+        }
+        if path.is_empty() {
+            return None;
+        }
+        let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
+        self.for_each_child.get(parent).map(|quota| (*quota, true))
     }
 }
 
@@ -81,32 +93,33 @@ impl Quotas {
                 max_streams: state.policy.max_streams,
                 used: state.used,
             };
-            let quotas = if state.each_child {
-                &mut policies.shared
+            let path = state.scope().to_owned();
+            if state.each_child {
+                policies.for_each_child.insert(path, quota);
             } else {
-                &mut policies.own
-            };
-            quotas.insert(state.scope().to_owned(), quota);
+                policies.by_prefix.insert(path, quota);
+            }
         }
         let exceeded = policies
-            .own
+            .by_prefix
             .values()
             .filter_map(|quota| quota.reached(Adds::Stream))
             .count();
         metrics::gauge!(EXCEEDED).set(u32::try_from(exceeded).unwrap_or(u32::MAX));
-        policies.may_refuse = exceeded > 0 || !policies.shared.is_empty();
+        policies.may_refuse = exceeded > 0 || !policies.for_each_child.is_empty();
         *self.policies.write() = policies;
     }
 
     /// Whether [`Self::admit`] would succeed at once.
     pub(super) fn admits(&self, name: &StreamName, adds: Adds) -> bool {
         let policies = self.policies.read();
-        let has_room = |path| match policies.of(path) {
+        let has_room = |path| match policies.quota_of(path) {
             Some((quota, true)) => self
                 .children
                 .recent(path)
                 .is_some_and(|used| Quota { used, ..quota }.reached(adds).is_none()),
-            own => own.is_none_or(|(quota, _)| quota.reached(adds).is_none()),
+            Some((quota, false)) => quota.reached(adds).is_none(),
+            None => true,
         };
         !policies.may_refuse || prefixes(name.as_str()).all(has_room)
     }
@@ -126,7 +139,7 @@ impl Quotas {
 
     /// The quota of exactly this path.
     pub(crate) async fn of_path(&self, path: &str) -> Option<Quota> {
-        let (mut quota, is_child) = self.policies.read().of(path)?;
+        let (mut quota, is_child) = self.policies.read().quota_of(path)?;
         if is_child {
             quota.used = self.children.read(path).await;
         }
@@ -145,22 +158,15 @@ impl ClusterStreams {
     ) -> WriteResult<Created, CreateError> {
         let refusal = Err(CreateError::Fault(refusal).into());
         let incarnation = match self.head(name, Consistency::Linearizable).await {
-            Ok(stream) => Some(stream.incarnation),
+            Ok(stream) => stream.incarnation,
             Err(HeadError::NotFound | HeadError::Gone) => return refusal,
             Err(HeadError::Fault(fault)) => return Err(CreateError::Fault(fault).into()),
         };
-        match self
-            .create_if(
-                name,
-                create,
-                retention,
-                Precondition {
-                    incarnation,
-                    tail: None,
-                },
-            )
-            .await
-        {
+        let precondition = Precondition {
+            incarnation: Some(incarnation),
+            tail: None,
+        };
+        match self.create_if(name, create, retention, precondition).await {
             Err(WriteError::Unmet(_)) => refusal,
             result => result,
         }
@@ -183,17 +189,11 @@ impl ClusterStreams {
             payload: Payload::empty(),
             ..append
         };
-        match self
-            .append_if(
-                name,
-                probe,
-                Precondition {
-                    tail: Some(Offset::MAX),
-                    ..precondition
-                },
-            )
-            .await
-        {
+        let impossible_tail = Precondition {
+            tail: Some(Offset::MAX),
+            ..precondition
+        };
+        match self.append_if(name, probe, impossible_tail).await {
             Err(WriteError::Unmet(Unmet::Tail(_)) | WriteError::Failed(AppendError::SequenceGap { .. })) => refusal,
             result => result,
         }

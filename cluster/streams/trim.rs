@@ -30,9 +30,8 @@ pub(crate) async fn trim(
             HeadError::Fault(fault) => fault.into(),
         })?;
     let incarnation = Some(stream.incarnation);
-    if precondition
-        .incarnation
-        .is_some_and(|expected| expected != stream.incarnation)
+    if let Some(expected) = precondition.incarnation
+        && expected != stream.incarnation
     {
         return Err(WriteError::Unmet(Unmet::Incarnation(incarnation)));
     }
@@ -45,18 +44,15 @@ pub(crate) async fn trim(
         // As for a read, an offset inside a binary message stands for the whole message.
         let range = (stream.window.earliest.position(), before.position());
         let boundary = round_down(streams, name, stream.incarnation, range, true).await;
-        let unread = Fault::Unavailable("the message at the offset cannot be read now");
-        before = boundary.and_then(Offset::new).ok_or(TrimError::from(unread))?;
+        let unreadable = Fault::Unavailable("the message at the offset cannot be read now");
+        before = boundary.and_then(Offset::new).ok_or(TrimError::from(unreadable))?;
     }
     let verified = Precondition {
         incarnation,
         ..precondition
     };
-    match streams
-        .router
-        .write(name, Op::Trim(name.clone(), before), verified, write::trimmed)
-        .await
-    {
+    let op = Op::Trim(name.clone(), before);
+    match streams.router.write(name, op, verified, write::trimmed).await {
         // The stream was deleted during the request, so there was a moment at which it did not exist.
         Err(WriteError::Unmet(Unmet::Incarnation(_))) if precondition.incarnation.is_none() => {
             Err(TrimError::NotFound.into())

@@ -29,7 +29,8 @@ pub(crate) async fn add_up(router: &Router, query: &UsageQuery, max_streams: u64
                 usage.merge(page, query.ranked);
                 if usage.total.streams > max_streams {
                     return Err(TOO_MANY_STREAMS);
-                } else if query.after.is_none() {
+                }
+                if query.after.is_none() {
                     break;
                 }
             }
@@ -40,7 +41,7 @@ pub(crate) async fn add_up(router: &Router, query: &UsageQuery, max_streams: u64
 }
 
 impl ClusterStreams {
-    /// All streams of one group. Reads the record of each.
+    /// The totals of all streams of one group. Reads the record of each.
     pub(crate) async fn totals_of(group: &Group) -> Result<Totals, Fault> {
         let mut query = UsageQuery::default();
         let mut totals = Totals::default();
@@ -68,10 +69,11 @@ async fn local_page(group: &Group, query: UsageQuery) -> Result<Usage, Fault> {
 }
 
 pub(crate) async fn serve_usage(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
-    Ok(plain_reply(local_page(group, UsageQuery::decode(body)?).await))
+    let query = UsageQuery::decode(body)?;
+    Ok(plain_reply(local_page(group, query).await))
 }
 
-/// For a client. A path with too many streams has the running totals of its quota.
+/// The usage below a path, for a client. If the path has too many streams to scan, returns the running totals of its quota.
 pub(super) async fn of_path(streams: &ClusterStreams, path: &str) -> Result<PrefixUsage, Fault> {
     let query = UsageQuery {
         prefix: path.to_owned(),
@@ -80,11 +82,11 @@ pub(super) async fn of_path(streams: &ClusterStreams, path: &str) -> Result<Pref
     let quota = streams.quotas.of_path(path).await;
     let mut usage = PrefixUsage::default();
     let total = match (add_up(&streams.router, &query, MAX_SCANNED_STREAMS).await, &quota) {
-        (Ok(found), _) => {
-            let prefixes = found.prefixes.into_iter();
+        (Ok(scanned), _) => {
+            let prefixes = scanned.prefixes.into_iter();
             usage.prefixes = prefixes.map(|(path, used)| (path, used.bytes, used.streams)).collect();
-            usage.truncated = found.truncated;
-            found.total
+            usage.truncated = scanned.truncated;
+            scanned.total
         }
         (Err(fault), Some(quota)) if fault == TOO_MANY_STREAMS => {
             usage.truncated = true;
@@ -94,6 +96,7 @@ pub(super) async fn of_path(streams: &ClusterStreams, path: &str) -> Result<Pref
     };
     usage.bytes = total.bytes;
     usage.streams = total.streams;
-    (usage.max_bytes, usage.max_streams) = quota.map_or((None, None), |quota| (quota.max_bytes, quota.max_streams));
+    usage.max_bytes = quota.and_then(|quota| quota.max_bytes);
+    usage.max_streams = quota.and_then(|quota| quota.max_streams);
     Ok(usage)
 }
