@@ -38,12 +38,12 @@ impl Service {
         };
         let fence = token.fence;
         let acks: Vec<Ack> = report.acks.iter().map(ack).collect();
-        let known = self.load_acked(id, &acks).await?;
-        known.check_worker(&fence, is_callback)?;
-        self.require_active(&known)?;
+        let subscription = self.load_acked(id, &acks).await?;
+        subscription.check_worker(&fence, is_callback)?;
+        self.require_active(&subscription)?;
         // Check this before reading any stream, so that the error reveals nothing about streams the worker may not
         // read.
-        if let Some(ack) = acks.iter().find(|ack| !known.links.contains_key(&ack.stream)) {
+        if let Some(ack) = acks.iter().find(|ack| !subscription.links.contains_key(&ack.stream)) {
             let text = format!("'{}' is not linked to the subscription", ack.stream);
             return Err(Refusal::new(Code::InvalidOffset, text));
         }
@@ -51,12 +51,12 @@ impl Service {
         // pending.
         let mut streams: BTreeSet<String> = acks.iter().map(|ack| ack.stream.clone()).collect();
         if report.done {
-            streams.extend(unwatched(&known));
+            streams.extend(unwatched(&subscription));
         }
         let seen = self
-            .positions(streams.into_iter().collect(), Some(&known), Policy::Required)
+            .positions(streams.into_iter().collect(), Some(&subscription), Policy::Required)
             .await?;
-        self.check_boundaries(&known, &acks, &seen).await?;
+        self.check_boundaries(&subscription, &acks, &seen).await?;
         let acknowledge = Acknowledge {
             fence,
             acks,
@@ -72,13 +72,13 @@ impl Service {
 
     pub(super) async fn release(&self, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
         let fence = self.authenticate_report(id, token, &report).await?.fence;
-        let known = self.load(id, Links::Active).await?;
-        known.check_worker(&fence, false)?;
+        let subscription = self.load(id, Links::Active).await?;
+        subscription.check_worker(&fence, false)?;
         let now = self.router().control_group(id)?.reported_now().steady.as_millis();
         let has_wake = |wake: &Wake| wake.id == fence.wake_id && wake.lease_until.is_some_and(|until| until > now);
-        let is_current = known.wake.as_ref().is_some_and(has_wake);
+        let is_current = subscription.wake.as_ref().is_some_and(has_wake);
         if is_current {
-            self.recheck(&known, Before::WakeEnds).await;
+            self.recheck(&subscription, Before::WakeEnds).await;
         }
         match self.command(id, Action::Release(fence)).await {
             // Recreating a stream has just ended the wake.
@@ -97,9 +97,9 @@ impl Service {
 
     /// Reads a subscription with the links that `acks` name.
     async fn load_acked(&self, id: &str, acks: &[Ack]) -> Result<Subscription, Refusal> {
-        let known = self.load(id, Links::Active).await?;
+        let subscription = self.load(id, Links::Active).await?;
         // A worker must be able to acknowledge all that its wake names.
-        let limit = MAX_STREAMS.max(known.link_count());
+        let limit = MAX_STREAMS.max(subscription.link_count());
         if acks.len() > limit {
             return Err(Refusal::new(
                 Code::InvalidRequest,
@@ -107,8 +107,8 @@ impl Service {
             ));
         }
         let streams = acks.iter().map(|ack| &ack.stream);
-        if known.links_apart == 0 || streams.clone().all(|stream| known.links.contains_key(stream)) {
-            return Ok(known);
+        if subscription.links_apart == 0 || streams.clone().all(|stream| subscription.links.contains_key(stream)) {
+            return Ok(subscription);
         }
         self.load(id, Links::Named(streams.cloned().collect())).await
     }
@@ -116,7 +116,7 @@ impl Service {
     /// Rejects acks whose offset is malformed or inside a JSON message, since reading could not resume there.
     async fn check_boundaries(
         &self,
-        known: &Subscription,
+        subscription: &Subscription,
         acks: &[Ack],
         seen: &StreamPositions,
     ) -> Result<(), Refusal> {
@@ -128,13 +128,14 @@ impl Service {
             return Err(refused(ack));
         }
         // The state machine drops the acks of re-created streams, wherever they point.
-        let is_same = |(stream, now): &(&String, &StreamPosition)| {
-            let link = &known.links[*stream];
-            link.recreated_in != Some(known.generation) && [0, now.incarnation].contains(&link.seen.incarnation)
+        let is_same_incarnation = |(stream, current): &(&String, &StreamPosition)| {
+            let link = &subscription.links[*stream];
+            link.recreated_in != Some(subscription.generation)
+                && [0, current.incarnation].contains(&link.seen.incarnation)
         };
         let tails: BTreeMap<&String, u64> = seen
             .pairs()
-            .filter(is_same)
+            .filter(is_same_incarnation)
             .map(|(stream, seen)| (stream, seen.tail))
             .collect();
         // The start and the tail are always message boundaries.

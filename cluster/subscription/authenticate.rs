@@ -55,11 +55,10 @@ impl Service {
         // Tokens of cluster versions 3 and 4 have only the subscription's number.
         let invalid = || Refusal::new(Code::TokenInvalid, "the token was not issued for this subscription");
         let fence = key.verify(text).ok_or_else(invalid)?;
-        let known = self.find(id, Links::None).await?;
-        let login = known
-            .filter(|known| known.number == fence.number)
-            .ok_or_else(invalid)?
-            .owner;
+        let login = match self.find(id, Links::None).await? {
+            Some(subscription) if subscription.number == fence.number => subscription.owner,
+            _ => return Err(invalid()),
+        };
         Ok(WakeToken {
             fence,
             login,

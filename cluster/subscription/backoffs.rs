@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_step_that_fails_waits_longer_each_time() {
+    async fn backoff_grows_with_each_failure() {
         let backoffs = Backoffs::new("a step", Duration::from_millis(300));
         let refusal = Refusal::new(Code::Unavailable, "");
         for delay in [100, 200, 300, 300] {

@@ -22,11 +22,11 @@ impl Service {
     }
 
     /// The address to store for a PUT that was sent to `requested`.
-    pub(super) fn base_url_to_store(&self, requested: &str, known: Option<&Subscription>) -> String {
+    pub(super) fn base_url_to_store(&self, requested: &str, existing: Option<&Subscription>) -> String {
         // A PUT through a port forward, or one without a host, must not replace an address that receivers can reach.
         let is_local = |url: &str| url.starts_with('/') || host(url).split(' ').next() == Some(LOOPBACK);
-        match known {
-            Some(known) if is_local(requested) && !is_local(&known.base_url) => known.base_url.clone(),
+        match existing {
+            Some(existing) if is_local(requested) && !is_local(&existing.base_url) => existing.base_url.clone(),
             _ => requested.to_owned(),
         }
     }
@@ -60,8 +60,8 @@ impl Service {
             None if !subscription.base_url_is_node && !address.is_empty() => None,
             _ => {
                 let state = self.states.borrow();
-                let (_, own) = state.nodes().iter().find(|(id, _)| id.0 == context.node)?;
-                Some(format!("{scheme}://{}{STREAM_ROOT}", own.addresses.client))
+                let (_, this_node) = state.nodes().iter().find(|(id, _)| id.0 == context.node)?;
+                Some(format!("{scheme}://{}{STREAM_ROOT}", this_node.addresses.client))
             }
         }
     }

@@ -16,24 +16,24 @@ impl Service {
         worker: String,
     ) -> Result<Claimed, Refusal> {
         let mut token = self.bind(login, expires_at);
-        let known = self.load(id, Links::Active).await?;
+        let stored = self.load(id, Links::Active).await?;
         let names_quiet_links =
             |subscription: &Subscription| subscription.links_apart > 0 && !subscription.is_pending_only();
-        if known.owner.is_some() && names_quiet_links(&known) {
+        if stored.owner.is_some() && names_quiet_links(&stored) {
             self.require_active(&self.load(id, Links::All).await?)?;
         } else {
-            self.require_active(&known)?;
+            self.require_active(&stored)?;
         }
-        let is_pending = known.links.values().any(Linked::is_pending);
+        let is_pending = stored.links.values().any(Linked::is_pending);
         let now = self.router().control_group(id)?.reported_now().steady.as_millis();
-        let lease = known.wake.as_ref().and_then(|wake| wake.lease_until);
-        let is_refused = known.config.is_webhook() || lease.is_some_and(|until| until > now);
+        let lease = stored.wake.as_ref().and_then(|wake| wake.lease_until);
+        let is_refused = stored.config.is_webhook() || lease.is_some_and(|until| until > now);
         let seen = if is_refused {
             StreamPositions::default()
         } else if is_pending {
             // Pending streams are not watched during a wake. The worker can start without those whose group is
             // unavailable.
-            self.positions(unwatched(&known), Some(&known), Policy::BestEffort)
+            self.positions(unwatched(&stored), Some(&stored), Policy::BestEffort)
                 .await?
         } else {
             self.barrier(id).await?
@@ -54,10 +54,10 @@ impl Service {
         let mut subscription = subscription_of(claimed)?;
         // If this read fails, the response omits the streams without pending data.
         if names_quiet_links(&subscription)
-            && let Ok(whole) = self.load(id, Links::All).await
-            && whole.number == subscription.number
+            && let Ok(complete) = self.load(id, Links::All).await
+            && complete.number == subscription.number
         {
-            for (stream, link) in whole.links {
+            for (stream, link) in complete.links {
                 subscription.links.entry(stream).or_insert(link);
             }
         }
@@ -70,7 +70,8 @@ impl Service {
     /// Makes every acknowledged append visible: delivers the notifications in flight, then reads the unwatched streams.
     async fn barrier(&self, id: &str) -> Result<StreamPositions, Refusal> {
         self.catch_up(id).await?;
-        let known = self.load(id, Links::Active).await?;
-        self.positions(unwatched(&known), Some(&known), Policy::Required).await
+        let stored = self.load(id, Links::Active).await?;
+        self.positions(unwatched(&stored), Some(&stored), Policy::Required)
+            .await
     }
 }

@@ -1,4 +1,4 @@
-//! Counts the subscriptions in each condition, for metrics. A group's leader does that, so each counts on one node.
+//! Counts the subscriptions in each condition, for metrics. Only a group's leader counts, so none is counted twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -18,18 +18,20 @@ impl Service {
     ) -> Result<Created, Refusal> {
         let spellings = std::mem::take(&mut config.spellings);
         let lints = config.lints.take().unwrap_or_default();
-        let known = self.find(id, Links::Active).await?;
-        if known.is_none() {
+        let existing = self.find(id, Links::Active).await?;
+        if existing.is_none() {
             lints.check()?;
             self.check_url(config.webhook_url.as_deref()).await?;
         }
         if config.pending_only || config.webhook_headers.is_some() {
             self.require(Feature::SubscriptionOptions, "pending_only and webhook.headers")?;
         }
-        let base_url = self.base_url_to_store(base_url, known.as_ref());
+        let base_url = self.base_url_to_store(base_url, existing.as_ref());
         // Repeating the create with sufficient permissions resumes a suspended subscription.
-        let takes_over = known.as_ref().is_some_and(|known| self.suspended(known).is_some());
-        let seen = match known {
+        let takes_over = existing
+            .as_ref()
+            .is_some_and(|existing| self.suspended(existing).is_some());
+        let seen = match existing {
             Some(_) => StreamPositions::default(),
             None => self.positions(config.streams.clone(), None, Policy::Required).await?,
         };

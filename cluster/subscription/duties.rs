@@ -30,8 +30,10 @@ pub(crate) fn spawn(service: &Arc<Service>, supervisor: &Supervisor) {
         let duty = Duty::every(SUBSCRIPTION_INTERVAL, name).and_on(&router.context().subscription_work);
         let service = Arc::clone(service);
         router.spawn_for_leaders(supervisor, duty, move |group| {
-            (service.has(Feature::Subscriptions) && ops::has_subscription_work(&group))
-                .then(|| Arc::clone(&service).round(group, task))
+            if !service.has(Feature::Subscriptions) || !ops::has_subscription_work(&group) {
+                return None;
+            }
+            Some(Arc::clone(&service).round(group, task))
         });
     }
     let duty = Duty::every(SUBSCRIPTION_COUNT_INTERVAL, "subscription-count");

@@ -1,7 +1,7 @@
-//! Removes what a group's subscription records still have of deleted streams and subscriptions, for an erasure.
+//! Removes the traces of deleted streams and subscriptions from a group's subscription records, for an erasure.
 //!
-//! Usually that goes by itself. But a pending link is not watched, and stays until its wake ends, which a failing receiver or a
-//! missing worker puts off for good. And a delete removes its watches and patterns only on a best-effort basis.
+//! Normal operation removes most of them. But a pending link is not watched, and stays until its wake ends, which a failing
+//! receiver or a missing worker delays indefinitely. And a delete removes its watches and patterns only on a best-effort basis.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,21 +20,21 @@ use super::positions::Policy;
 use crate::group::Group;
 use crate::limits::{COUNT_PAGE_ENTRIES, SUBSCRIPTION_PAUSE, SUBSCRIPTION_STEPS_UNDER_WAY};
 
-/// How long a wake that no worker holds may end by itself. Then it is replaced by a new one.
-const DELIVERY_PATIENCE: Duration = Duration::from_secs(2);
+/// How long to wait for the end of a wake that no worker holds. Then it is replaced by a new one.
+const UNCLAIMED_WAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a worker may keep its wake. Longer than the default lease.
-const WORKER_PATIENCE: Duration = Duration::from_secs(40);
+const CLAIMED_WAKE_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// One command tells a subscription that streams are gone, and another one ends its wake.
+/// One command notifies a subscription that streams are gone, and another one ends its wake.
 const STEPS: u32 = 2;
 
 impl Service {
-    /// The group's notifications of deleted streams must have been delivered.
+    /// Removes the traces from one group. Its notifications of deleted streams must have been delivered.
     pub(crate) async fn forget_deleted(&self, group: &Group) -> Result<(), Refusal> {
         self.forget_subscriptions(group).await?;
         let began = Instant::now();
-        let mut first_failure = Ok(());
+        let mut first_failure: Result<(), Refusal> = Ok(());
         let mut after: Option<String> = None;
         loop {
             let read = move |store: &dyn Storage| subscriptions::list(store, "", after.as_deref(), COUNT_PAGE_ENTRIES);
@@ -42,7 +42,9 @@ impl Service {
             after = page.subscriptions.last().map(|last| last.id.clone());
             let steps = stream::iter(page.subscriptions).map(|subscription| self.forget_streams(subscription, began));
             let results: Vec<_> = steps.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY).collect().await;
-            first_failure = first_failure.and(results.into_iter().collect());
+            if first_failure.is_ok() {
+                first_failure = results.into_iter().collect();
+            }
             if !page.more {
                 return first_failure;
             }
@@ -55,12 +57,12 @@ impl Service {
         while let Some(from) = next {
             let read = move |store: &dyn Storage| subscriptions::registrations(store, &from, COUNT_PAGE_ENTRIES);
             let page = group.read_after_barrier(read).await?;
-            let of_patterns = page.patterns.iter().map(|pattern| (pattern.id.clone(), pattern.number));
-            let of_watches = page
+            let pattern_owners = page.patterns.iter().map(|pattern| (pattern.id.clone(), pattern.number));
+            let watch_owners = page
                 .watches
                 .iter()
                 .map(|(_, watcher)| (watcher.id.clone(), watcher.number));
-            let deleted = self.deleted_among(of_patterns.chain(of_watches).collect()).await?;
+            let deleted = self.deleted_among(pattern_owners.chain(watch_owners).collect()).await?;
             let mut removals = Vec::new();
             for pattern in page.patterns {
                 if deleted.contains(&(pattern.id.clone(), pattern.number)) {
@@ -89,11 +91,11 @@ impl Service {
         Ok(())
     }
 
-    /// Subscriptions are given by id and number.
+    /// Returns those of the subscriptions that no longer exist. They are given by id and number.
     async fn deleted_among(&self, subscriptions: BTreeSet<(String, u64)>) -> Result<BTreeSet<(String, u64)>, Refusal> {
         let check = |(id, number): (String, u64)| async move {
-            let found = self.find(&id, Links::None).await?;
-            let is_deleted = found.is_none_or(|found| found.number != number);
+            let stored = self.find(&id, Links::None).await?;
+            let is_deleted = stored.is_none_or(|stored| stored.number != number);
             Ok::<_, Refusal>(is_deleted.then_some((id, number)))
         };
         let checked = stream::iter(subscriptions)
@@ -115,7 +117,7 @@ impl Service {
                 break;
             }
             let id = subscription.id.clone();
-            if attempt > STEPS && began.elapsed() >= WORKER_PATIENCE {
+            if attempt > STEPS && began.elapsed() >= CLAIMED_WAKE_TIMEOUT {
                 let text = format!("the subscription '{id}' still names a deleted stream, as a worker holds its wake");
                 return Err(Refusal::new(Code::AlreadyClaimed, text));
             }
@@ -151,12 +153,12 @@ fn unconfirmed_names(subscription: &Subscription) -> BTreeSet<String> {
     names
 }
 
-/// The command that brings a subscription closer to forgetting the streams that are `gone`. `None`: wait.
+/// The next command that removes the streams that are `gone` from a subscription. `None` if the caller must wait.
 fn next_step(subscription: &Subscription, gone: &StreamPositions, waited: Duration) -> Option<Action> {
-    let is_news = |name: &String| subscription.links.get(name).is_some_and(|link| link.seen.exists());
+    let is_recorded_as_existing = |name: &String| subscription.links.get(name).is_some_and(|link| link.seen.exists());
     match &subscription.wake {
-        Some(wake) if !gone.streams.iter().any(is_news) => {
-            let may_end = wake.lease_until.is_none() && waited >= DELIVERY_PATIENCE;
+        Some(wake) if !gone.streams.iter().any(is_recorded_as_existing) => {
+            let may_end = wake.lease_until.is_none() && waited >= UNCLAIMED_WAKE_TIMEOUT;
             let end = Acknowledge {
                 fence: subscription.fence(wake),
                 done: true,

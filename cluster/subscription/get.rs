@@ -66,19 +66,22 @@ impl Service {
         let stale = links.filter(|(_, link)| link.seen.exists() && !link.watched);
         let stale: BTreeSet<String> = stale.map(|(stream, _)| stream.clone()).collect();
         // If a group is unavailable, keep the stored positions.
-        let Ok(now) = self
+        let Ok(current) = self
             .positions(stale.into_iter().collect(), None, Policy::Required)
             .await
         else {
             return;
         };
-        let now: BTreeMap<&String, &StreamPosition> = now.pairs().collect();
+        let current: BTreeMap<&String, &StreamPosition> = current.pairs().collect();
         for (stream, link) in subscriptions
             .iter_mut()
             .flat_map(|subscription| &mut subscription.links)
         {
-            if let Some(now) = now.get(stream).filter(|now| now.incarnation == link.seen.incarnation) {
-                link.advance(now);
+            if let Some(current) = current
+                .get(stream)
+                .filter(|current| current.incarnation == link.seen.incarnation)
+            {
+                link.advance(current);
             }
         }
     }

@@ -70,7 +70,9 @@ impl<const PER_TENANT: usize, const PER_LANE: usize> Pool<PER_TENANT, PER_LANE> 
 fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
     match counts.get_mut(key) {
         Some(count) if *count > 1 => *count -= 1,
-        _ => drop(counts.remove(key)),
+        _ => {
+            counts.remove(key);
+        }
     }
 }
 
@@ -89,7 +91,7 @@ struct Posts {
 
 /// The slot of a webhook in flight. Dropping it frees the slot.
 pub(super) struct Permit {
-    of: Arc<InFlight>,
+    in_flight: Arc<InFlight>,
     id: String,
     lane: Lane,
     is_slow: bool,
@@ -98,15 +100,17 @@ pub(super) struct Permit {
 impl InFlight {
     /// Whether a webhook is neither in flight nor still waiting for a slot.
     pub(super) fn may_begin(&self, entry: &QueueEntry) -> bool {
+        let (_, id) = entry;
         let posts = self.0.lock();
         let has_room = posts.waiting.get(entry).is_none_or(|lane| posts.quick.has_room(lane));
-        has_room && !posts.subscriptions.contains(&entry.1)
+        has_room && !posts.subscriptions.contains(id)
     }
 
     /// Admits a webhook, unless it has to wait.
     pub(super) fn begin(self: &Arc<Self>, entry: &QueueEntry, lane: Lane) -> Option<Permit> {
+        let (_, id) = entry;
         let mut posts = self.0.lock();
-        if posts.subscriptions.contains(&entry.1) {
+        if posts.subscriptions.contains(id) {
             return None;
         }
         if !posts.quick.has_room(&lane) {
@@ -118,11 +122,11 @@ impl InFlight {
             return None;
         }
         posts.waiting.remove(entry);
-        posts.subscriptions.insert(entry.1.clone());
+        posts.subscriptions.insert(id.clone());
         posts.quick.take(&lane);
         Some(Permit {
-            of: Arc::clone(self),
-            id: entry.1.clone(),
+            in_flight: Arc::clone(self),
+            id: id.clone(),
             lane,
             is_slow: false,
         })
@@ -131,8 +135,8 @@ impl InFlight {
 
 impl Permit {
     /// Moves the webhook to the slow pool. Returns false if that is full, in which case the caller must abort it.
-    pub(super) fn slow_down(&mut self) -> bool {
-        let mut posts = self.of.0.lock();
+    pub(super) fn move_to_slow_pool(&mut self) -> bool {
+        let mut posts = self.in_flight.0.lock();
         if !self.is_slow && posts.slow.has_room(&self.lane) {
             posts.quick.free(&self.lane);
             posts.slow.take(&self.lane);
@@ -144,7 +148,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut posts = self.of.0.lock();
+        let mut posts = self.in_flight.0.lock();
         posts.subscriptions.remove(&self.id);
         if self.is_slow {
             posts.slow.free(&self.lane);
@@ -180,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_has_many_names() {
+    fn host_normalises_equivalent_names() {
         let local = host("http://127.0.0.1:80/a");
         for url in [
             "http://localhost/b?c",
@@ -207,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn tenants_with_hanging_receivers_leave_room_for_others() {
+    fn hanging_receivers_leave_slots_for_other_tenants() {
         let in_flight = Arc::new(InFlight::default());
         let flood = |tenant: usize| -> Vec<Permit> {
             let begin = |number: usize| {
@@ -225,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_host_hides_no_other() {
+    fn busy_host_does_not_block_other_hosts() {
         let in_flight = Arc::new(InFlight::default());
         let entry = |number: usize| (7, format!("{number:06}"));
         let slow = lane("a", "slow");
@@ -248,8 +252,9 @@ mod tests {
         assert!(in_flight.may_begin(&entry(100)));
         assert!(begin(100, &slow).is_some());
     }
+
     #[test]
-    fn a_slow_webhook_leaves_its_slot_to_others() {
+    fn slow_webhook_frees_quick_slot() {
         let in_flight = Arc::new(InFlight::default());
         let slow = lane("a", "slow");
         let mut begun = 0;
@@ -260,18 +265,18 @@ mod tests {
         let mut permits = Vec::new();
         for _ in 0..SLOW_WEBHOOKS_PER_HOST {
             let mut permit = begin().unwrap();
-            assert!(permit.slow_down());
+            assert!(permit.move_to_slow_pool());
             permits.push(permit);
         }
         // The slow pool is full, so these keep their slots until they are aborted.
         for _ in 0..WEBHOOKS_PER_HOST {
             let mut permit = begin().unwrap();
-            assert!(!permit.slow_down());
+            assert!(!permit.move_to_slow_pool());
             permits.push(permit);
         }
         assert!(begin().is_none());
         permits.remove(0);
-        assert!(permits.last_mut().unwrap().slow_down() && begin().is_some());
+        assert!(permits.last_mut().unwrap().move_to_slow_pool() && begin().is_some());
         permits.clear();
         let posts = in_flight.0.lock();
         assert_eq!(

@@ -37,8 +37,8 @@ impl SecretsCache {
     }
 
     fn set(&self, secrets: &Arc<Secrets>) {
-        let copy = (Arc::clone(secrets), Instant::now());
-        *self.0.lock() = Some(copy);
+        let cached = (Arc::clone(secrets), Instant::now());
+        *self.0.lock() = Some(cached);
     }
 }
 
@@ -55,11 +55,11 @@ impl Service {
     /// Returns the secrets with the current signing keys. Falls back to the cache while their group is unavailable, as
     /// no key can be rotated then.
     pub(super) async fn current_secrets(&self) -> Result<Arc<Secrets>, Refusal> {
-        let copy = match self.secrets.get() {
+        let cached = match self.secrets.get() {
             Some((secrets, read_at)) if read_at.elapsed() < KEYS_REREAD_AFTER => return Ok(secrets),
-            copy => copy,
+            cached => cached,
         };
-        match (self.read_secrets().await, copy) {
+        match (self.read_secrets().await, cached) {
             (Err(_), Some((secrets, _))) => {
                 // Refresh the timestamp, so that the next request does not wait for the group as well.
                 self.secrets.set(&secrets);
@@ -76,15 +76,15 @@ impl Service {
             self.router()
                 .on_slot(slot, |group| async move { ops::secrets(&group).await })
         };
-        let mut found = read().await?;
-        if found.is_none() {
+        let mut stored = read().await?;
+        if stored.is_none() {
             let generated = Secrets::new(random_key()?, random_key()?);
             self.command("", Action::KeepSecrets(generated)).await?;
             // Another node may have stored its secrets first.
-            found = read().await?;
+            stored = read().await?;
         }
         let missing = || Refusal::new(Code::Unavailable, "the cluster's keys have not been generated yet");
-        let secrets = Arc::new(found.ok_or_else(missing)?);
+        let secrets = Arc::new(stored.ok_or_else(missing)?);
         self.secrets.set(&secrets);
         Ok(secrets)
     }

@@ -10,7 +10,7 @@ use weir_consensus::peer::{Method, Status};
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Fault, StreamName};
 use weir_storage::subscriptions::{self, Links, Queue, QueueEntry};
-use weir_storage::{Op, Outcome, Storage, StorageError};
+use weir_storage::{ExtendedOp, Op, Outcome, Storage, StorageError};
 use weir_subscription::{Action, Command, Notification, Notifications, Page, Refusal, Response, Secrets, Subscription};
 
 use super::Service;
@@ -40,24 +40,24 @@ fn response(outcome: Outcome) -> Result<Response, Refusal> {
 }
 
 impl Service {
-    /// Proposes a command to a group whose leader has found work in it. That fails if a split has taken the work.
+    /// Proposes a command to a group in which this node, as its leader, has found work. Fails if a split has moved that work.
     pub(super) async fn propose(&self, group: &Group, key: &str, action: Action) -> Result<Response, Refusal> {
-        response(group.propose(self.delayed(command(key, action)).await).await?)
+        let op = self.delayed(command(key, action)).await;
+        response(group.propose(op).await?)
     }
 
     /// Proposes a command to the owner of a slot.
     pub(super) async fn propose_to(&self, slot: u16, command: Command) -> Result<Response, Refusal> {
-        response(
-            self.router()
-                .propose_to(slot, &self.delayed(command).await.into())
-                .await?,
-        )
+        let op: ExtendedOp = self.delayed(command).await.into();
+        response(self.router().propose_to(slot, &op).await?)
     }
 
     /// Proposes a command to every group.
     pub(super) async fn propose_to_all(&self, action: &Action) -> Result<(), Refusal> {
-        let propose =
-            |group: Arc<Group>| async move { group.propose(self.delayed(command("", action.clone())).await).await };
+        let propose = |group: Arc<Group>| async move {
+            let op = self.delayed(command("", action.clone())).await;
+            group.propose(op).await
+        };
         let all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(propose));
         let outcomes = self.router().on_all(Consistency::Linearizable, all).await?;
         outcomes.into_iter().try_for_each(|outcome| response(outcome).map(drop))
@@ -99,8 +99,8 @@ fn list(
 }
 
 fn read_for_peer(storage: &dyn Storage, request: pb::SubscriptionRequest) -> Result<Option<Bytes>, StorageError> {
-    fn encoded(found: Option<impl prost::Message>) -> Option<Bytes> {
-        found.map(|found| found.encode_to_vec().into())
+    fn encoded(message: Option<impl prost::Message>) -> Option<Bytes> {
+        message.map(|message| message.encode_to_vec().into())
     }
     let load = |links| subscriptions::load(storage, &request.id, &links).map(encoded);
     match &request.list {
@@ -140,14 +140,14 @@ pub(super) async fn subscription(
 
 /// The notifications of this group's streams that a subscription has not received yet.
 pub(super) async fn notifications_for(group: &Group, id: &str) -> Result<Option<Notifications>, Fault> {
-    let wanted = id.to_owned();
+    let owned_id = id.to_owned();
     let request = pb::SubscriptionRequest {
         id: id.to_owned(),
         notes: true,
         ..pb::SubscriptionRequest::default()
     };
     read_linearizable(group, request, move |storage| {
-        subscriptions::notes_for(storage, &wanted)
+        subscriptions::notes_for(storage, &owned_id)
     })
     .await
 }
@@ -168,7 +168,7 @@ pub(super) async fn list_subscriptions(
     linked_to: Option<&StreamName>,
 ) -> Result<Page, Fault> {
     let linked_to = linked_to.map(ToString::to_string);
-    let asked = pb::SubscriptionRequest {
+    let remote_request = pb::SubscriptionRequest {
         list: Some(request.clone()),
         linked_to: linked_to.clone(),
         ..pb::SubscriptionRequest::default()
@@ -178,7 +178,7 @@ pub(super) async fn list_subscriptions(
     let page = if is_local {
         read_eventually(group, Scope::Whole, read).await
     } else {
-        read_linearizable(group, asked, read).await
+        read_linearizable(group, remote_request, read).await
     };
     Ok(page?.unwrap_or_default())
 }

@@ -8,8 +8,13 @@ use super::Service;
 impl Service {
     /// Refuses the workers of a suspended subscription.
     pub(super) fn require_active(&self, subscription: &Subscription) -> Result<(), Refusal> {
-        let refusal = |reason| Refusal::new(Code::Forbidden, format!("the subscription is suspended: {reason}"));
-        self.suspended(subscription).map(refusal).map_or(Ok(()), Err)
+        match self.suspended(subscription) {
+            Some(reason) => Err(Refusal::new(
+                Code::Forbidden,
+                format!("the subscription is suspended: {reason}"),
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Returns why a subscription is suspended, if it is. Its wakes are then neither delivered nor claimable. Only the
@@ -33,8 +38,8 @@ impl Service {
             Reach::WakeStream(stream) => !grants.allow(Right::Append, stream),
         };
         // The owner also needs permission for links that were added later.
-        let named = subscription.links.iter().filter(|(_, link)| link.explicit);
-        let lacks_link = named
+        let explicit_links = subscription.links.iter().filter(|(_, link)| link.explicit);
+        let lacks_link = explicit_links
             .map(|(stream, _)| stream)
             .any(|stream| !grants.allow(Right::Read, stream));
         let is_lacking = lacks_link || subscription.config.reach().iter().any(lacks);

@@ -19,7 +19,10 @@ pub(super) fn pattern_of(subscription: &Subscription) -> Option<Pattern> {
 impl Service {
     /// Registers the pattern before listing the existing streams, so that no stream created in between is missed.
     pub(super) async fn register_pattern(&self, subscription: &Subscription) -> Result<(), Refusal> {
-        let Some((pattern, glob)) = pattern_of(subscription).zip(subscription.config.glob()) else {
+        let Some(pattern) = pattern_of(subscription) else {
+            return Ok(());
+        };
+        let Some(glob) = subscription.config.glob() else {
             return Ok(());
         };
         self.propose_to_all(&Action::SetPattern(pattern.clone())).await?;
@@ -41,12 +44,12 @@ impl Service {
                 .collect();
             request.after = page.streams.last().map(|stream| stream.name.to_string());
             if !found.streams.is_empty() || !page.more {
-                let found = Match {
+                let matches = Match {
                     number: subscription.number,
                     found,
                     is_last: !page.more,
                 };
-                self.command(&subscription.id, Action::Match(found)).await?;
+                self.command(&subscription.id, Action::Match(matches)).await?;
             }
             if !page.more {
                 return Ok(());

@@ -26,7 +26,7 @@ pub(super) enum Policy {
     Required,
     /// Leave their streams out, after a short wait.
     BestEffort,
-    /// As `BestEffort`, and skip groups that timed out recently: other subscriptions wait for the same round.
+    /// Like `BestEffort`, but also skip groups that timed out recently: other subscriptions wait for the same round.
     Background,
 }
 
@@ -55,17 +55,16 @@ impl Service {
             return Ok(fetched.try_collect::<Vec<_>>().await?.into_iter().collect());
         }
         if policy == Policy::Background {
-            streams.retain(|stream| {
-                !self
-                    .group_of(stream)
-                    .is_some_and(|group| self.position_backoffs.is_waiting(&group))
+            streams.retain(|stream| match self.group_of(stream) {
+                Some(group) => !self.position_backoffs.is_waiting(&group),
+                None => true,
             });
         }
         let mut timed_out: BTreeSet<u64> = streams.iter().filter_map(|stream| self.group_of(stream)).collect();
-        let fetched = stream::iter(streams)
+        let fetches = stream::iter(streams)
             .map(fetch)
             .buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY);
-        let fetched: Vec<_> = fetched
+        let fetched: Vec<_> = fetches
             .take_until(tokio::time::sleep(OPTIONAL_READ_TIMEOUT))
             .collect()
             .await;

@@ -24,19 +24,19 @@ impl Service {
         }
         let positions = self.positions(streams, Some(subscription), Policy::Background).await;
         let StreamPositions { streams, seen, .. } = positions.unwrap_or_default();
-        let matters = |(stream, now): &(String, StreamPosition)| {
+        let needs_update = |(stream, current): &(String, StreamPosition)| {
             let link = &subscription.links[stream];
             let known = link.seen;
             match before {
-                _ if link.is_overtaken(now) => true,
-                Before::Delivery => now.gone || known.incarnation < now.incarnation,
-                Before::WakeEnds => known.differs(now),
+                _ if link.is_overtaken(current) => true,
+                Before::Delivery => current.gone || known.incarnation < current.incarnation,
+                Before::WakeEnds => known.differs(current),
             }
         };
         let watching = Watching {
             number: subscription.number,
             set: StreamPositions::default(),
-            moved: streams.into_iter().zip(seen).filter(matters).collect(),
+            moved: streams.into_iter().zip(seen).filter(needs_update).collect(),
         };
         if watching.moved.streams.is_empty() {
             return false;

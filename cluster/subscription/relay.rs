@@ -26,13 +26,13 @@ impl Service {
             ops::notifications(group, NOTIFICATIONS_PER_ROUND, WATCHERS_PER_NOTIFICATION, may_notify).await?;
         let is_full = |notification: &Notification| notification.watchers.len() == WATCHERS_PER_NOTIFICATION;
         let more = notifications.len() == NOTIFICATIONS_PER_ROUND || notifications.iter().any(is_full);
-        let results = notifications
+        let deliveries = notifications
             .into_iter()
             .map(|notification| self.fan_out(group, notification));
-        let results: Vec<bool> = join_all(results).await.into_iter().collect::<Result<_, _>>()?;
+        let all_notified: Vec<bool> = join_all(deliveries).await.into_iter().collect::<Result<_, _>>()?;
         Ok(if more {
             Duration::ZERO
-        } else if results.contains(&false) {
+        } else if all_notified.contains(&false) {
             SUBSCRIPTION_PAUSE
         } else {
             SUBSCRIPTION_INTERVAL
@@ -45,20 +45,20 @@ impl Service {
         let read = |group: Arc<Group>| async move {
             Ok::<_, weir_protocol::Fault>((ops::notifications_for(&group, id).await?, group))
         };
-        let found = self
+        let reads = self
             .router()
             .on_all(weir_protocol::Consistency::Linearizable, |groups| {
                 try_join_all(groups.into_iter().map(read))
             });
-        let results = found.await?.into_iter().map(|(found, group)| async move {
-            for notification in found.unwrap_or_default().notes {
+        let deliveries = reads.await?.into_iter().map(|(outstanding, group)| async move {
+            for notification in outstanding.unwrap_or_default().notes {
                 for watcher in &notification.watchers {
                     self.notify(&group, &notification, watcher).await?;
                 }
             }
             Ok::<(), Refusal>(())
         });
-        try_join_all(Vec::from_iter(results)).await.map(drop)
+        try_join_all(Vec::from_iter(deliveries)).await.map(drop)
     }
 
     /// Notifies the watchers, and removes the watches of those that were reached. Returns whether all were.
@@ -67,17 +67,18 @@ impl Service {
             self.propose(group, &notification.stream, Action::Settle(notification.clone()))
                 .await?;
         }
-        let results = notification.watchers.iter().map(async |watcher| {
+        let deliveries = notification.watchers.iter().map(async |watcher| {
             let result = self.notify(group, &notification, watcher).await;
-            let subscriptions = self.router().control_group(&watcher.id)?.id();
+            let target_group = self.router().control_group(&watcher.id)?.id();
             match &result {
-                Ok(()) => self.notify_backoffs.clear(&subscriptions),
-                Err(refusal) => self.notify_backoffs.fail(subscriptions, refusal),
+                Ok(()) => self.notify_backoffs.clear(&target_group),
+                Err(refusal) => self.notify_backoffs.fail(target_group, refusal),
             }
             result
         });
-        let mut results = join_all(results).await.into_iter();
+        let mut results = join_all(deliveries).await.into_iter();
         let count = notification.watchers.len();
+        // The results are in the order of the watchers.
         notification
             .watchers
             .retain(|_| results.next().is_some_and(|result| result.is_ok()));

@@ -128,6 +128,7 @@ impl Service {
         Err(Refusal::new(Code::NotSupported, text))
     }
 
+    /// Refuses an id that is invalid, or that the cluster version in force does not support.
     pub(super) fn check(&self, id: &str) -> Result<(), Refusal> {
         self.require(Feature::Subscriptions, "subscriptions")?;
         if weir_subscription::Root::of_id(id).is_some() {
@@ -162,13 +163,13 @@ impl Service {
             .await?)
     }
 
-    /// As [`Service::find`], for a subscription that must exist.
+    /// Reads a subscription linearizably. Fails if it does not exist.
     pub(super) async fn load(&self, id: &str, links: Links) -> Result<Subscription, Refusal> {
         self.find(id, links).await?.ok_or_else(|| missing(id))
     }
 }
 
-/// Converts a time on the steady clock of `now`.
+/// Converts a time on the steady clock to the time of day, by the difference between the two clocks at `now`.
 fn time_of_day(now: weir_storage::Moment, steady_ms: u64) -> Option<Timestamp> {
     let wall_ms = steady_ms
         .saturating_add(now.wall.as_millis())
@@ -223,8 +224,8 @@ impl Subscriptions for Service {
         self.delete(id).await
     }
 
-    async fn link(&self, id: &str, named: StreamPositions) -> Result<(), Refusal> {
-        self.link(id, named).await
+    async fn link(&self, id: &str, requested: StreamPositions) -> Result<(), Refusal> {
+        self.link(id, requested).await
     }
 
     async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal> {
@@ -264,7 +265,7 @@ impl Subscriptions for Service {
     }
 
     async fn answers(&self, id: &str) -> Result<Vec<weir_subscription::Answer>, Refusal> {
-        self.last_answers(id).await
+        self.last_responses(id).await
     }
 
     async fn keys(&self) -> Result<Vec<Value>, Refusal> {

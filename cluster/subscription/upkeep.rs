@@ -23,13 +23,14 @@ impl Service {
         let queue = ops::queued(group, Queue::Upkeep, UPKEEP_PER_ROUND, is_ready).await?;
         let now = group.now().steady.as_millis();
         let (due, later): (Vec<_>, Vec<_>) = queue.into_iter().partition(|(at, _)| *at <= now);
-        let results = due.iter().map(|(_, id)| self.run_upkeep(group, id, now));
+        let steps = due.iter().map(|(_, id)| self.run_upkeep(group, id, now));
         let mut delay = match later.first() {
             Some((at, _)) => until(*at, now),
             None if due.len() == UPKEEP_PER_ROUND => Duration::ZERO,
             None => SUBSCRIPTION_INTERVAL,
         };
-        for ((_, id), result) in due.iter().zip(join_all(results).await) {
+        let results = join_all(steps).await;
+        for ((_, id), result) in due.iter().zip(results) {
             match result {
                 Err(refusal) if !is_gone(&refusal) && refusal.code != Code::Fenced => {
                     tracing::debug!(subscription = id, %refusal, "subscription upkeep failed; will retry");
@@ -74,6 +75,8 @@ impl Service {
             }
             _ => Ok(()),
         };
-        matched.and(watched).and(announced)
+        matched?;
+        watched?;
+        announced
     }
 }

@@ -27,18 +27,18 @@ impl Service {
         subscription: &Subscription,
         streams: Vec<(String, StreamPosition)>,
     ) -> Result<(), Refusal> {
-        let results = stream::iter(streams).map(async |(stream, known)| {
+        let watches = stream::iter(streams).map(async |(stream, known)| {
             let result = self.watch_one(subscription, &stream, known).await;
             (stream, known, result)
         });
-        let results: Vec<_> = results.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY).collect().await;
+        let results: Vec<_> = watches.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY).collect().await;
         let mut set = Vec::new();
         let mut moved = Vec::new();
         let mut failure = Ok(());
         for (stream, known, result) in results {
             match result {
                 Ok(None) => set.push((stream, known)),
-                Ok(Some(now)) => moved.push((stream, now)),
+                Ok(Some(current)) => moved.push((stream, current)),
                 Err(refusal) => failure = Err(refusal),
             }
         }
@@ -60,7 +60,8 @@ impl Service {
         if recorded.as_ref().is_err_and(is_gone) {
             self.unwatch(subscription, set).await;
         }
-        recorded.and(failure)
+        recorded?;
+        failure
     }
 
     /// Sets one watch. If the stream has already moved past `known`, returns its current position instead.
@@ -72,7 +73,7 @@ impl Service {
     ) -> Result<Option<StreamPosition>, Refusal> {
         let watch = Action::Watch(watcher(subscription, known));
         Ok(match self.stream_command(stream, watch).await? {
-            Response::Moved(now) => Some(now),
+            Response::Moved(current) => Some(current),
             _ => None,
         })
     }

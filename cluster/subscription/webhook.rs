@@ -77,7 +77,7 @@ impl Service {
             tokio::time::sleep(SUBSCRIPTION_PAUSE).await;
         }
         drop(permit);
-        // Others may have waited for the permit.
+        // Other webhooks may have waited for the permit.
         self.router().context().subscription_work.raise(group.id());
     }
 
@@ -102,7 +102,7 @@ impl Service {
             return Ok(());
         }
         let (delivery, status, failure) = match self.post(&subscription, wake, permit).await {
-            Attempt::Accepted { status, body } => (outcome(&body), Some(status), String::new()),
+            Attempt::Accepted { status, body } => (delivery_of(&body), Some(status), String::new()),
             Attempt::Failed { status, reason } => (Delivery::Failed, Some(status), reason),
             Attempt::NotSent(reason) => (Delivery::Failed, None, reason),
             Attempt::Cancelled => return Ok(()),
@@ -113,7 +113,7 @@ impl Service {
         if let Some(status) = status {
             let at = group.now().wall.as_millis();
             let failure = failure.clone();
-            self.note_answer(&subscription, &weir_subscription::Answer { status, at, failure });
+            self.record_response(&subscription, &weir_subscription::Answer { status, at, failure });
         }
         counters::delivered("webhook", wake, delivery);
         let deliver = Deliver {
@@ -143,9 +143,9 @@ impl Service {
                 Ok((status, Ok(body))) => return Attempt::Accepted { status, body },
                 Ok((status, Err(reason))) => return Attempt::Failed { status, reason },
                 // The next wake must not wait for a response that is no longer needed.
-                Err(_) if self.is_over(subscription, wake).await => return Attempt::Cancelled,
+                Err(_) if self.has_wake_ended(subscription, wake).await => return Attempt::Cancelled,
                 Err(_) if began.elapsed() < WEBHOOK_SLOW_AFTER => {}
-                Err(_) if !permit.slow_down() => {
+                Err(_) if !permit.move_to_slow_pool() => {
                     let reason = format!(
                         "the receiver did not answer within {WEBHOOK_SLOW_AFTER:?}, and too many others are slow, too"
                     );
@@ -156,9 +156,13 @@ impl Service {
         }
     }
 
-    async fn is_over(&self, subscription: &Subscription, wake: &Wake) -> bool {
-        let now = self.find(&subscription.id, Links::None).await;
-        now.is_ok_and(|now| now.and_then(|now| now.wake).is_none_or(|now| now.id != wake.id))
+    /// Whether the subscription is gone, or no longer has this wake. False if it cannot be read.
+    async fn has_wake_ended(&self, subscription: &Subscription, wake: &Wake) -> bool {
+        let Ok(current) = self.find(&subscription.id, Links::None).await else {
+            return false;
+        };
+        let current_wake = current.and_then(|current| current.wake);
+        current_wake.is_none_or(|current_wake| current_wake.id != wake.id)
     }
 
     async fn webhook(&self, subscription: &Subscription, wake: &Wake) -> Result<Webhook, String> {
@@ -186,7 +190,7 @@ impl Service {
 }
 
 /// Whether the receiver's response reports the work as done.
-fn outcome(response: &[u8]) -> Delivery {
+fn delivery_of(response: &[u8]) -> Delivery {
     let response: Option<serde_json::Value> = serde_json::from_slice(response).ok();
     if response.is_some_and(|response| response["done"] == true) {
         Delivery::Done
