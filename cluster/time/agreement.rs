@@ -12,16 +12,16 @@ pub(crate) struct OtherClocks {
     pub(crate) agreed_ms: Option<i64>,
 }
 
-/// The time of day, and why it is believed.
+/// The time of day, and how it was determined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Agreement {
     /// Most of the nodes' clocks show it.
     Most(i64),
-    /// It was agreed on before. Too few clocks were heard to change it, or two that differ.
+    /// It was agreed on before. Too few nodes reported their clocks to change it, or only two whose clocks differ.
     Kept(i64),
-    /// The clocks that were heard differ, and nothing was agreed on before.
+    /// The reported clocks differ, and nothing was agreed on before.
     Guess(i64),
-    /// There are other nodes, but none was heard, and nothing was agreed on before.
+    /// There are other nodes, but none responded, and nothing was agreed on before.
     Alone,
 }
 
@@ -30,28 +30,28 @@ pub(crate) enum Agreement {
 pub(crate) fn agree(nodes: usize, others: &[OtherClocks], kept_ms: Option<i64>) -> Agreement {
     let mut clocks_ms: Vec<i64> = others.iter().map(|other| other.own_ms).chain([0]).collect();
     let nodes = nodes.max(clocks_ms.len());
-    let middle = middle(&mut clocks_ms).unwrap_or_default();
+    let median_ms = median(&mut clocks_ms).unwrap_or_default();
     let is_one_of_two_wrong = matches!(clocks_ms[..], [one, other] if one.abs_diff(other) > MAX_CLOCK_ERROR_MS);
     if clocks_ms.len() * 2 > nodes && !is_one_of_two_wrong {
-        return Agreement::Most(middle);
+        return Agreement::Most(median_ms);
     }
-    let mut told_ms: Vec<i64> = others.iter().filter_map(|other| other.agreed_ms).collect();
-    if let Some(agreed) = kept_ms.or_else(|| self::middle(&mut told_ms)) {
-        // A clock that is right keeps the time better than this machine's count of milliseconds.
-        let right = clocks_ms.into_iter().min_by_key(|clock| clock.abs_diff(agreed));
-        let right = right.filter(|clock| clock.abs_diff(agreed) <= MAX_CLOCK_ERROR_MS);
-        return Agreement::Kept(right.unwrap_or(agreed));
+    let mut agreed_by_others_ms: Vec<i64> = others.iter().filter_map(|other| other.agreed_ms).collect();
+    if let Some(agreed) = kept_ms.or_else(|| median(&mut agreed_by_others_ms)) {
+        // A correct wall clock keeps the time better than this machine's monotonic clock.
+        let closest = clocks_ms.into_iter().min_by_key(|clock| clock.abs_diff(agreed));
+        let closest = closest.filter(|clock| clock.abs_diff(agreed) <= MAX_CLOCK_ERROR_MS);
+        return Agreement::Kept(closest.unwrap_or(agreed));
     }
     match clocks_ms.len() {
         1 => Agreement::Alone,
         // No other clock will decide between these two.
-        heard if heard == nodes => Agreement::Kept(middle),
-        _ => Agreement::Guess(middle),
+        reported if reported == nodes => Agreement::Kept(median_ms),
+        _ => Agreement::Guess(median_ms),
     }
 }
 
 /// The median. For an even number, the earlier of the two in the middle: all nodes then agree, and no stream expires early.
-fn middle(times_ms: &mut [i64]) -> Option<i64> {
+fn median(times_ms: &mut [i64]) -> Option<i64> {
     times_ms.sort_unstable();
     times_ms.get(times_ms.len().saturating_sub(1) / 2).copied()
 }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wrong_clock_of_three_has_no_effect() {
+    fn one_wrong_clock_of_three_is_ignored() {
         for wrong in [DAY, -DAY] {
             assert_eq!(
                 agree(3, &[own(wrong), own(10)], None),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_takes_over_the_agreed_time() {
+    fn joining_node_adopts_agreed_time() {
         for wrong in [DAY, -DAY] {
             // The newcomer's view, and that of the node that was there.
             assert_eq!(agree(2, &[agreed(-wrong, -wrong)], None), Agreement::Kept(-wrong));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_hears_nobody_keeps_the_agreed_time() {
+    fn isolated_node_keeps_agreed_time() {
         assert_eq!(agree(3, &[], Some(-DAY)), Agreement::Kept(-DAY));
         assert_eq!(agree(3, &[], None), Agreement::Alone);
         assert_eq!(agree(1, &[], None), Agreement::Most(0));
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_clocks_without_a_past_the_earlier_one_counts() {
+    fn two_clocks_without_agreement_use_earlier_one() {
         assert_eq!(agree(2, &[own(DAY)], None), Agreement::Kept(0));
         assert_eq!(agree(2, &[own(-DAY)], None), Agreement::Kept(-DAY));
     }

@@ -1,11 +1,11 @@
-//! The cluster's clocks, as this node has them.
+//! This node's view of the cluster's clocks.
 //!
 //! | clock | shows | used for |
 //! |---|---|---|
-//! | wall | the time of day, as most nodes' clocks have it (`agreement`) | instants that clients name, times that people read |
+//! | wall | the time of day, by most nodes' clocks (`agreement`) | instants that clients name, times that people read |
 //! | steady | how long the cluster has run; never runs backwards | TTLs, leases between groups |
 //!
-//! One wrong clock affects neither. A node keeps the agreed time of day as long as it runs, whomever it hears. The
+//! One wrong clock affects neither. A node keeps the agreed time of day as long as it runs, whichever nodes respond. The
 //! steady clock follows the machine's monotonic clock. When the log or another node is ahead, it catches up with
 //! them, so the nodes' steady clocks differ only by the delay of a message. After a restart, it continues from the
 //! last time in the log.
@@ -37,20 +37,20 @@ pub use system::SystemClock;
 /// Stands for an offset that is not known yet.
 const UNKNOWN: i64 = i64::MIN;
 
-/// How much is known of the time of day.
+/// Whether the nodes have agreed on the time of day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum AgreementState {
     /// The nodes have agreed on it, or there is only one.
     Agreed,
-    /// No clock was heard yet, or those that were differ, and it is not known which one is right.
+    /// No node has reported its clock yet, or the reported clocks differ and it is not known which one is right.
     Guessed,
     /// There are other nodes, but none responds, and nothing was agreed on before.
     Alone,
-    /// As before, but this node can do without the others.
-    OnItsOwn,
+    /// Like `Alone`, but the wait for the other nodes has timed out, so this node continues without them.
+    Standalone,
 }
 
-/// The two clocks. See the module's documentation.
+/// The wall clock and the steady clock. See the module's documentation.
 pub(crate) struct ClusterTime {
     /// This machine's own wall clock.
     own: Arc<dyn Clock>,
@@ -59,15 +59,15 @@ pub(crate) struct ClusterTime {
     steady: AtomicI64,
     /// The wall clock minus the time since `started`, in milliseconds. If it is unknown, this machine's clock is used.
     wall: AtomicI64,
-    standing: watch::Sender<Standing>,
+    state: watch::Sender<AgreementState>,
     /// How far this machine's clock is ahead of the agreed time, in milliseconds.
     error_ms: AtomicI64,
     /// Recent values of `wall`, with the time of each. The lowest one does not come from a clock that was ahead for a
     /// while. `None` once most of three nodes or more have agreed, as that can be trusted.
-    lately: Mutex<Option<VecDeque<(Instant, i64)>>>,
+    recent_offsets: Mutex<Option<VecDeque<(Instant, i64)>>>,
     /// [`Self::removable_wall`] minus the time since `started`, in milliseconds. [`i64::MAX`] if it is the wall clock.
     removable: AtomicI64,
-    /// The same for [`Moment::settled`], which is less certain.
+    /// [`Moment::settled`] in the same form. It has a shorter confirmation time.
     settled: AtomicI64,
 }
 
@@ -78,9 +78,9 @@ impl ClusterTime {
             started: Instant::now(),
             steady: AtomicI64::new(UNKNOWN),
             wall: AtomicI64::new(UNKNOWN),
-            standing: watch::Sender::new(Standing::Guessed),
+            state: watch::Sender::new(AgreementState::Guessed),
             error_ms: AtomicI64::new(0),
-            lately: Mutex::new(Some(VecDeque::new())),
+            recent_offsets: Mutex::new(Some(VecDeque::new())),
             removable: AtomicI64::new(UNKNOWN),
             settled: AtomicI64::new(UNKNOWN),
         }
@@ -109,8 +109,8 @@ impl ClusterTime {
 
     /// Moves the steady clock forward to `steady`, if it is behind.
     pub(crate) fn hear_steady(&self, steady: Timestamp) {
-        let heard = i64::try_from(steady.as_millis()).unwrap_or(i64::MAX);
-        let offset = heard.saturating_sub(self.monotonic_ms());
+        let steady_ms = i64::try_from(steady.as_millis()).unwrap_or(i64::MAX);
+        let offset = steady_ms.saturating_sub(self.monotonic_ms());
         self.steady.fetch_max(offset, Ordering::Relaxed);
     }
 
@@ -137,7 +137,7 @@ impl ClusterTime {
         let agreed = Moment {
             steady,
             wall,
-            settled: self.passed(&self.settled).min(wall),
+            settled: self.confirmed_time(&self.settled).min(wall),
         };
         weir_mutant::instead(Mutant::TrustOwnClock, agreed, || self.own().into())
     }
@@ -155,30 +155,32 @@ impl ClusterTime {
     }
 
     pub(crate) fn is_agreed(&self) -> bool {
-        *self.standing.borrow() == Standing::Agreed
+        *self.state.borrow() == AgreementState::Agreed
     }
 
-    /// Waits until another node's clock was heard, if there are others and none was heard since the start. The leader
-    /// of a group must call this before it uses the time of day: most other members are there, so this takes a moment.
+    /// Waits until another node has reported its clock, if there are others and none has since the start. The leader of a
+    /// group must call this before it uses the time of day. Most other members are reachable then, so the wait is short.
     /// Without a response, the members are all on this node.
     pub(crate) async fn compared(&self) {
-        if *self.standing.borrow() != Standing::Alone {
+        if *self.state.borrow() != AgreementState::Alone {
             return;
         }
-        let mut standing = self.standing.subscribe();
-        let is_heard = standing.wait_for(|standing| *standing != Standing::Alone);
-        if tokio::time::timeout(SURVEY_TIMEOUT, is_heard).await.is_err() {
-            self.stand(Standing::OnItsOwn);
+        let mut state = self.state.subscribe();
+        let response = state.wait_for(|state| *state != AgreementState::Alone);
+        if tokio::time::timeout(SURVEY_TIMEOUT, response).await.is_err() {
+            self.set_state(AgreementState::Standalone);
         }
     }
 
-    fn stand(&self, next: Standing) {
-        self.standing.send_if_modified(|standing| {
-            let stays = *standing == next || (*standing, next) == (Standing::OnItsOwn, Standing::Alone);
-            if !stays {
-                *standing = next;
+    fn set_state(&self, next: AgreementState) {
+        self.state.send_if_modified(|state| {
+            // A node that has stopped waiting for the others does not wait again.
+            let has_stopped_waiting = *state == AgreementState::Standalone && next == AgreementState::Alone;
+            if *state == next || has_stopped_waiting {
+                return false;
             }
-            !stays
+            *state = next;
+            true
         });
     }
 
@@ -190,66 +192,68 @@ impl ClusterTime {
             offset => offset.saturating_sub(own_ms),
         });
         let agreement = agree(nodes, others, kept_ms);
-        let (standing, ahead_ms) = match agreement {
+        let (state, ahead_ms) = match agreement {
             // The only node follows its clock at once.
-            Agreement::Most(_) if nodes <= 1 && others.is_empty() => (Standing::Agreed, None),
-            Agreement::Most(ahead_ms) | Agreement::Kept(ahead_ms) => (Standing::Agreed, Some(ahead_ms)),
-            Agreement::Guess(ahead_ms) => (Standing::Guessed, Some(ahead_ms)),
-            Agreement::Alone => (Standing::Alone, None),
+            Agreement::Most(_) if nodes <= 1 && others.is_empty() => (AgreementState::Agreed, None),
+            Agreement::Most(ahead_ms) | Agreement::Kept(ahead_ms) => (AgreementState::Agreed, Some(ahead_ms)),
+            Agreement::Guess(ahead_ms) => (AgreementState::Guessed, Some(ahead_ms)),
+            Agreement::Alone => (AgreementState::Alone, None),
         };
         let offset = ahead_ms.map_or(UNKNOWN, |ahead_ms| own_ms.saturating_add(ahead_ms));
         self.wall.store(offset, Ordering::Relaxed);
-        let error_ms = match standing {
-            Standing::Agreed if offset != UNKNOWN => self.own_offset_ms().saturating_sub(offset),
+        let error_ms = match state {
+            AgreementState::Agreed if offset != UNKNOWN => self.own_offset_ms().saturating_sub(offset),
             _ => 0,
         };
         self.error_ms.store(error_ms, Ordering::Relaxed);
-        self.settle(agreement, nodes);
-        self.stand(standing);
+        self.update_confirmed_times(agreement, nodes);
+        self.set_state(state);
     }
 
     /// Determines which time has certainly passed.
-    fn settle(&self, agreement: Agreement, nodes: usize) {
-        let mut lately = self.lately.lock();
+    fn update_confirmed_times(&self, agreement: Agreement, nodes: usize) {
+        let mut recent_offsets = self.recent_offsets.lock();
         let is_trusted = match agreement {
             Agreement::Most(_) => nodes >= 3,
-            Agreement::Kept(_) => nodes >= 3 && lately.is_none(),
+            Agreement::Kept(_) => nodes >= 3 && recent_offsets.is_none(),
             Agreement::Guess(_) | Agreement::Alone => false,
         };
         if is_trusted {
-            *lately = None;
+            *recent_offsets = None;
             self.removable.store(i64::MAX, Ordering::Relaxed);
-            return self.settled.store(i64::MAX, Ordering::Relaxed);
+            self.settled.store(i64::MAX, Ordering::Relaxed);
+            return;
         }
-        let noted = lately.get_or_insert_default();
+        let offsets = recent_offsets.get_or_insert_default();
         if let Agreement::Guess(_) = agreement {
-            noted.clear();
+            offsets.clear();
         }
         let wall = i64::try_from(self.wall().as_millis()).unwrap_or(i64::MAX);
-        noted.push_back((Instant::now(), wall.saturating_sub(self.monotonic_ms())));
+        offsets.push_back((Instant::now(), wall.saturating_sub(self.monotonic_ms())));
         // The oldest record kept must cover the whole confirmation time.
-        while noted.get(1).is_some_and(|(at, _)| at.elapsed() >= REMOVAL_CONFIRM_TIME) {
-            noted.pop_front();
+        while offsets
+            .get(1)
+            .is_some_and(|(at, _)| at.elapsed() >= REMOVAL_CONFIRM_TIME)
+        {
+            offsets.pop_front();
         }
         let lowest_since = |time: Duration| {
-            let first = noted.iter().rposition(|(at, _)| at.elapsed() >= time)?;
-            noted.range(first..).map(|(_, offset)| *offset).min()
+            let first = offsets.iter().rposition(|(at, _)| at.elapsed() >= time)?;
+            offsets.range(first..).map(|(_, offset)| *offset).min()
         };
-        for (passed, time) in [
-            (&self.removable, REMOVAL_CONFIRM_TIME),
-            (&self.settled, CREATE_CONFIRM_TIME),
-        ] {
-            passed.store(lowest_since(time).unwrap_or(UNKNOWN), Ordering::Relaxed);
-        }
+        let removable = lowest_since(REMOVAL_CONFIRM_TIME).unwrap_or(UNKNOWN);
+        self.removable.store(removable, Ordering::Relaxed);
+        let settled = lowest_since(CREATE_CONFIRM_TIME).unwrap_or(UNKNOWN);
+        self.settled.store(settled, Ordering::Relaxed);
     }
 
     /// A time of day that has certainly passed, even if this machine's clock was wrong for a while. Streams that expired
     /// before it may be removed for good.
     pub(crate) fn removable_wall(&self) -> Timestamp {
-        self.passed(&self.removable)
+        self.confirmed_time(&self.removable)
     }
 
-    fn passed(&self, offset: &AtomicI64) -> Timestamp {
+    fn confirmed_time(&self, offset: &AtomicI64) -> Timestamp {
         match offset.load(Ordering::Relaxed) {
             UNKNOWN => Timestamp::default(),
             i64::MAX => self.wall(),
@@ -301,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_clock_that_jumps_does_not_move_the_steady_one() {
+    async fn wall_clock_jump_does_not_move_steady_clock() {
         let (own, time) = at(1_000_000);
         assert_eq!(time.steady().as_millis(), 1_000_000);
         own.0.store(90_000_000, Ordering::Relaxed);
@@ -313,7 +317,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_steady_clock_goes_on_where_it_is_heard_to_stand() {
+    async fn steady_clock_continues_from_highest_report() {
         let (_, time) = at(9_000_000);
         time.hear_steady(Timestamp::from_millis(5_000));
         time.hear_steady(Timestamp::from_millis(4_000));
@@ -322,7 +326,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_jump_is_believed_late_where_nobody_else_confirms_it() {
+    async fn unconfirmed_jump_is_trusted_after_delay() {
         let (own, time) = at(1_000_000);
         let pass = async |seconds: u64, ahead_ms: u64| {
             for _ in 0..seconds / 10 {
@@ -344,7 +348,7 @@ mod tests {
         assert_eq!(pass(500, 86_400_000).await, 2_120_000);
         assert_eq!(pass(600, 0).await, 2_720_000);
         assert_eq!(pass(620, 86_400_000).await, 3_340_000 + 86_400_000);
-        // Two others say the same: no doubt is left.
+        // Two other nodes confirm the time, so it is trusted at once.
         time.hear_clocks(time.own_offset_ms(), &others([0, 0]), 3);
         assert_eq!(time.removable_wall(), time.wall());
     }
@@ -357,7 +361,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn most_clocks_are_right() {
+    async fn wall_clock_follows_majority() {
         let minute = 60_000;
         let (own, time) = at(100 * minute);
         // This one is two minutes behind the two others.
@@ -379,8 +383,9 @@ mod tests {
         assert_eq!((time.agreed(), time.removable_wall()), (Some(time.wall()), time.wall()));
     }
 
+    /// Until the nodes agree, no time counts as certainly passed either.
     #[tokio::test(start_paused = true)]
-    async fn a_node_without_the_others_settles_nothing_and_compares_its_clock_before_it_leads() {
+    async fn isolated_node_compares_clock_before_leading() {
         let (_, time) = at(86_400_000);
         time.hear_clocks(time.own_offset_ms(), &[], 3);
         assert_eq!((time.agreed(), time.removable_wall()), (None, Timestamp::default()));
@@ -396,7 +401,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_needs_no_other_waits_once() {
+    async fn compared_times_out_only_once() {
         let (_, time) = at(0);
         time.hear_clocks(time.own_offset_ms(), &[], 2);
         let began = Instant::now();
@@ -408,7 +413,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_first_node_keeps_its_time_when_another_joins() {
+    async fn first_node_keeps_time_when_another_joins() {
         let minute = 60_000;
         let (own, time) = at(100 * minute);
         time.hear_clocks(time.own_offset_ms(), &[], 1);
