@@ -42,7 +42,7 @@ pub(crate) const RELAY_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause before a round of releases, so that others can join it.
 pub(crate) const RELAY_PAUSE: Duration = Duration::from_millis(10);
 
-/// How often a group's leader looks for references without a fork.
+/// How often a group's leader checks for references without a fork.
 pub(crate) const REFERENCE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Concurrent releases of one group.
@@ -97,7 +97,7 @@ pub(crate) const SUBSCRIPTION_STEPS_UNDER_WAY: usize = 64;
 /// Streams of one subscription that are watched in one round. A new pattern or a restored backup may bring a million.
 pub(crate) const WATCHES_PER_ROUND: usize = 10_000;
 
-/// How long a claim or a wake waits for stream positions that it can do without.
+/// How long a claim or a wake waits for optional stream positions.
 pub(crate) const OPTIONAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Notifications that a group delivers in one round, and the subscriptions that get one of them at a time.
@@ -128,7 +128,7 @@ pub(crate) const WEBHOOK_SLOW_AFTER: Duration = Duration::from_secs(30);
 /// How often to check whether a slow webhook's response is still needed.
 pub(crate) const SLOW_WEBHOOK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Slow webhooks that a node has in flight for one tenant, in all and to one host. Further ones are given up.
+/// Slow webhooks that a node has in flight for one tenant, in all and to one host. Further ones are aborted.
 pub(crate) const SLOW_WEBHOOKS: usize = 512;
 /// See [`SLOW_WEBHOOKS`].
 pub(crate) const SLOW_WEBHOOKS_PER_HOST: usize = 128;
@@ -142,10 +142,10 @@ pub(crate) const WEBHOOKS_WAITING: usize = 131_072;
 /// How much of a source is read at a time to find where a fork leaves it.
 pub(crate) const BOUNDARY_READ_BYTES: u64 = 1024 * 1024;
 
-/// Timeout for finding that place.
+/// Timeout for finding a fork's boundary in its source.
 pub(crate) const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Replicas count up to this many messages themselves when they apply a fork. Beyond that, the place is found by reading,
+/// Replicas count up to this many messages themselves when they apply a fork. Beyond that, the boundary is found by reading,
 /// before the fork is proposed.
 pub(crate) const NEAR_SUB_OFFSET: u64 = 1024;
 
@@ -159,7 +159,8 @@ pub(crate) const LISTED_BYTES: u64 = 256;
 /// journal and Raft coalesce entries that arrive meanwhile anyway. With a limit of 2, eight writers are a sixth slower.
 pub(crate) const BATCHES_UNDER_WAY: usize = 8;
 
-/// The same limit once the batches have [`MAX_BATCH_BYTES`] or more together. More of them would only take memory.
+/// Batches of one group that may be in flight once they have [`MAX_BATCH_BYTES`] or more together. More of them would only
+/// take memory.
 pub(crate) const LARGE_BATCHES_UNDER_WAY: usize = 2;
 
 /// Timeout of a write, including retries with several leaders.
@@ -194,10 +195,10 @@ pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often a node asks the others for their versions and clocks.
 pub(crate) const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often it asks while the clocks that it knows have not agreed.
+/// How often a node asks the others for their clocks while there is no agreed time of day.
 pub(crate) const CLOCK_PAUSE: Duration = Duration::from_millis(250);
 
-/// Timeout of such a request.
+/// Timeout of a request for another node's versions and clocks.
 pub(crate) const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often a node checks whether the others respond.
@@ -207,14 +208,14 @@ pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// that was wrong for a moment could delete streams.
 pub(crate) const REMOVAL_CONFIRM_TIME: Duration = Duration::from_secs(600);
 
-/// The same for a create that replaces the expired stream. Its client waits, and machines set their clocks within a minute
-/// after they start.
+/// With fewer than three clocks, how long a stream must have been expired before a create replaces it. This is shorter than
+/// [`REMOVAL_CONFIRM_TIME`] because the client waits, and machines set their clocks within a minute after they start.
 pub(crate) const CREATE_CONFIRM_TIME: Duration = Duration::from_secs(60);
 
 /// How often a group with TTLs writes the steady clock to its log at least. A restart takes back no more time than this.
 pub(crate) const STEADY_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The same for a group in which nothing waits for the clock. Its messages may get an age limit later.
+/// How often a group without deadlines writes the steady clock to its log at least. Its messages may get an age limit later.
 pub(crate) const IDLE_STEADY_LOG_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// How often a follower asks for the leader's steady clock at least. Machines' clocks drift by less than a millisecond meanwhile.
@@ -248,10 +249,10 @@ pub(crate) const QUOTA_READ_TIMEOUT: Duration = Duration::from_millis(900);
 /// How many streams one command trims, and to how many it applies a changed policy.
 pub(crate) const SWEPT_PER_COMMAND: u32 = 256;
 
-/// How far before its target a sweep first looks for a message boundary.
+/// How far before its target a sweep first searches for a message boundary.
 pub(crate) const SWEEP_LOOK_BACK_BYTES: u64 = 4096;
 
-/// How long a sweep looks for one stream's boundary. A fork's may be in a group that is unavailable.
+/// How long a sweep searches for one stream's boundary. A fork's may be in a group that is unavailable.
 pub(crate) const SWEEP_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a request waits for the new owner of a slot that a split has taken, and how often it tries the old one meanwhile.

@@ -1,5 +1,5 @@
 //! Short histories that each node keeps in memory, and that any node can gather: samples of its load, and the responses to its
-//! webhooks. A restart forgets them.
+//! webhooks. They are lost in a restart.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +11,7 @@ use weir_consensus::peer::{Address, Method, Peers, TrafficClass};
 
 use crate::limits::SURVEY_TIMEOUT;
 
-/// Beyond so many topics, the half that has been quiet longest is forgotten.
+/// Beyond this many topics, the least recently updated half is evicted.
 const MAX_TOPICS: usize = 4096;
 
 /// Something that happened at a time of day, in milliseconds.
@@ -48,11 +48,11 @@ impl Recent {
         entries.push_back(entry);
         entries.drain(..entries.len().saturating_sub(kept));
         if topics.len() > MAX_TOPICS {
-            // A long history cannot be had again soon.
+            // Long histories are evicted last, as they take long to rebuild.
             let rank = |entries: &VecDeque<Entry>| (entries.len() > kept, entries.back().map(|last| last.at));
             let mut ranks = Vec::from_iter(topics.values().map(rank));
-            let median = *ranks.select_nth_unstable(MAX_TOPICS / 2).1;
-            topics.retain(|_, entries| rank(entries) > median);
+            let (_, median, _) = ranks.select_nth_unstable(MAX_TOPICS / 2);
+            topics.retain(|_, entries| rank(entries) > *median);
         }
     }
 
@@ -68,18 +68,20 @@ impl Recent {
     pub(crate) async fn gather(
         &self,
         peers: &Peers,
-        own: u64,
+        this_node: u64,
         others: Vec<u64>,
         query: &Query,
     ) -> BTreeMap<u64, Vec<Entry>> {
-        let is_asked = |node: &u64| *node != own && !peers.reachability().is_silent(*node);
-        let asked = others.into_iter().filter(is_asked).map(|node| async move {
+        let is_reachable_peer = |node: &u64| *node != this_node && !peers.reachability().is_silent(*node);
+        let calls = others.into_iter().filter(is_reachable_peer).map(|node| async move {
             let address = Address::of_node(node);
             let body = query.encode_to_vec().into();
-            let reply = peers.call(address, TrafficClass::Control, Method::Recent, body, SURVEY_TIMEOUT);
-            Some((node, Entries::decode(reply.await.ok()?).ok()?.entries))
+            let call = peers.call(address, TrafficClass::Control, Method::Recent, body, SURVEY_TIMEOUT);
+            let response = call.await.ok()?;
+            let decoded = Entries::decode(response).ok()?;
+            Some((node, decoded.entries))
         });
-        let replies = join_all(Vec::from_iter(asked)).await.into_iter().flatten();
-        replies.chain([(own, self.find(query).entries)]).collect()
+        let replies = join_all(Vec::from_iter(calls)).await.into_iter().flatten();
+        replies.chain([(this_node, self.find(query).entries)]).collect()
     }
 }
