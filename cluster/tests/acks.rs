@@ -18,7 +18,7 @@ async fn acknowledge(node: &Node, claimed: &Claimed, position: u64) -> Result<bo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ack_in_the_middle_of_a_message_is_refused() {
+async fn ack_inside_message_is_refused() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;

@@ -105,7 +105,7 @@ impl Visit for Line {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fault_excuses_errors_and_only_damage_excuses_a_repair() {
+async fn fault_excuses_errors_but_repairs_need_damage() {
     let alarms = Alarms::of_this_test();
     let raised = async || {
         let log = async {

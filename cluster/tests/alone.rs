@@ -32,7 +32,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_goes_on_alone_and_the_cluster_grows_again() {
+async fn forced_cluster_of_one_survivor_grows_again() {
     let (mut places, nodes) = three().await;
     write_everywhere(&nodes[0]).await;
     crash(nodes).await;
@@ -95,7 +95,7 @@ async fn a_survivor_goes_on_alone_and_the_cluster_grows_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_a_nodes_disk_does_not_take_part() {
+async fn copied_data_directory_is_refused() {
     let (mut places, mut nodes) = three().await;
     write_everywhere(&nodes[0]).await;
     // While a node runs, its files come and go, so one may be gone before it is copied.

@@ -61,7 +61,7 @@ async fn isolated_leader_reports_no_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_blocked_port_hands_its_group_over() {
+async fn leader_with_blocked_port_transfers_leadership() {
     let partition = Partition::default();
     let (places, nodes, id) = three(&partition).await;
     partition.block_port(&places[0].address);
@@ -80,7 +80,7 @@ async fn a_leader_with_a_blocked_port_hands_its_group_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_keeps_the_group_until_the_others_have_a_majority() {
+async fn blocked_leader_stays_until_others_have_majority() {
     let partition = Partition::default();
     let (mut places, mut nodes, id) = three(&partition).await;
     nodes.remove(2).close().await.unwrap();

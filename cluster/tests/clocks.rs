@@ -38,7 +38,7 @@ async fn open(place: &mut Place, nodes: &[String], ahead_ms: i64) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_starts_alone_with_a_wrong_clock_empties_no_stream() {
+async fn lone_start_with_wrong_clock_empties_no_stream() {
     let (mut places, addresses) = places(3).await;
     let opened = places.iter_mut().map(|place| open(place, &addresses, 0));
     let nodes: Vec<Node> = join_all(opened).await;
@@ -104,7 +104,7 @@ async fn a_node_that_starts_alone_with_a_wrong_clock_empties_no_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_joins_with_a_wrong_clock_does_not_change_the_time() {
+async fn join_with_wrong_clock_keeps_cluster_time() {
     let (mut places, addresses) = places(2).await;
     let first = open(&mut places[0], &[], 0).await;
     until_led(&first).await;
@@ -143,7 +143,7 @@ impl Clock for Set {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pattern_finds_the_streams_that_a_wrong_clock_hides() {
+async fn pattern_matches_streams_hidden_by_wrong_clock() {
     let (mut place, ahead_ms) = (Place::new().await, Arc::new(AtomicI64::new(0)));
     let clock = Arc::new(Set(Arc::clone(&ahead_ms)));
     let node = place.open(move |options| options.clock = clock).await.unwrap();

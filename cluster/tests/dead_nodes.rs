@@ -27,7 +27,7 @@ fn replace_after(nodes: &[Node], seconds: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_nodes_replicas_move_within_its_zone_unless_that_is_turned_off() {
+async fn dead_node_replicas_move_within_zone_unless_disabled() {
     let (mut places, mut nodes) = in_zones(&["a", "a", "b", "c", "c"]).await;
     let admin = nodes[0].admin();
     let replicas = |node: usize| admin.nodes()[node].replicas;
@@ -62,7 +62,7 @@ async fn a_dead_nodes_replicas_move_within_its_zone_unless_that_is_turned_off() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_zone_with_a_majority_is_warned_of() {
+async fn zone_with_majority_causes_warning() {
     let (_places, nodes) = in_zones(&["a", "a", "b"]).await;
     assert_eq!(
         nodes[2].admin().health().warnings,

@@ -8,7 +8,7 @@ use crate::subscriptions::{BASE_URL, finish, pull, write};
 use crate::support::{Place, append, name, places, scattered, until, until_led};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn callbacks_name_a_node_that_is_alive() {
+async fn callback_url_names_live_node() {
     let (mut places, addresses) = places(3).await;
     let opened = places.iter_mut().enumerate().map(|(number, place)| {
         let addresses = addresses.clone();
@@ -38,7 +38,7 @@ async fn callbacks_name_a_node_that_is_alive() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn callbacks_follow_a_node_to_another_address() {
+async fn callback_url_follows_address_change() {
     let mut place = Place::new().await;
     for address in ["old.example:80", "new.example:80"] {
         let node = place
@@ -58,8 +58,9 @@ async fn callbacks_follow_a_node_to_another_address() {
     }
 }
 
+/// Subscriptions that were created before the upgrade keep working.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn options_wait_for_their_version_and_old_subscriptions_go_on() {
+async fn subscription_options_need_their_cluster_version() {
     let mut place = Place::new().await;
     let node = place.open(|options| options.versions.newest = 4).await.unwrap();
     until_led(&node).await;
@@ -95,8 +96,9 @@ async fn options_wait_for_their_version_and_old_subscriptions_go_on() {
     node.close().await.unwrap();
 }
 
+/// The worker can still acknowledge such a link.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pending_only_claim_reads_no_quiet_link_and_can_still_ack_one() {
+async fn pending_only_claim_omits_quiet_links() {
     let (_places, nodes) = scattered().await;
     for stream in ["in/busy", "in/quiet"] {
         write(&nodes[0], stream).await;

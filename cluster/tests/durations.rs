@@ -210,17 +210,17 @@ async fn restart_a_majority_behind_a_partition(leader: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_ends_early_when_a_follower_outlives_a_majority() {
+async fn no_early_expiry_when_follower_outlives_majority() {
     restart_a_majority_behind_a_partition(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_ends_early_when_a_leader_outlives_a_majority() {
+async fn no_early_expiry_when_leader_outlives_majority() {
     restart_a_majority_behind_a_partition(2).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restarts_of_one_node_at_a_time_lose_no_time() {
+async fn rolling_restart_loses_no_time() {
     let mut cluster = Cluster::replicated().await;
     cluster.begin_durations().await;
     for at in 0..3 {
@@ -243,7 +243,7 @@ async fn restarts_of_one_node_at_a_time_lose_no_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn groups_whose_clocks_are_an_hour_apart_work_together() {
+async fn groups_work_with_clocks_one_hour_apart() {
     let mut cluster = Cluster::new(|options| (options.groups, options.replication_factor) = (3, 1)).await;
     // Each node has one group, and each group gets one of these streams.
     let state = Arc::clone(&cluster.node(0).admin().states().borrow());

@@ -93,7 +93,7 @@ impl StorageBackend for SlowFile {
 
 /// One after the other, a thousand of them would take longer than an operator waits.
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_are_closed_at_the_same_time() {
+async fn shutdown_closes_groups_concurrently() {
     let (mut place, disk) = (Place::new().await, SlowDisk::default());
     let files = Arc::new(disk.clone());
     let node = place.open(|options| {
@@ -116,7 +116,7 @@ async fn groups_are_closed_at_the_same_time() {
 
 /// A replica closes while appends, votes and heartbeats are on their way to it. Its `Place` checks the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restarts_and_a_shutdown_under_load_log_no_error() {
+async fn restart_and_shutdown_under_load_log_no_error() {
     let (mut places, mut nodes) = three().await;
     let names: Vec<_> = (0..12).map(|number| name(&number.to_string())).collect();
     for stream in &names {

@@ -8,8 +8,9 @@ use weir_cluster::{Node, NodeOptions, OpenError, Versions};
 use crate::alarms::Alarms;
 use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led};
 
+/// One of the nodes starts late.
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_started_in_any_order_with_one_late_form_one_cluster() {
+async fn bootstrap_in_any_order_forms_one_cluster() {
     let (mut places, addresses) = places(3).await;
     let (first, others) = places.split_at_mut(1);
     let started = others.iter_mut().rev().map(|place| {
@@ -39,7 +40,7 @@ async fn nodes_started_in_any_order_with_one_late_form_one_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restarted_node_rejoins_with_what_it_had() {
+async fn restarted_node_rejoins_with_its_data() {
     let (mut places, mut nodes) = three().await;
     nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
     append(&nodes[1], "a", "one,").await;
@@ -56,7 +57,7 @@ async fn a_restarted_node_rejoins_with_what_it_had() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_an_empty_disk_is_a_new_node() {
+async fn node_with_empty_disk_joins_as_new_node() {
     let (mut places, mut nodes) = three().await;
     nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
     append(&nodes[0], "a", "kept").await;
@@ -91,7 +92,7 @@ async fn a_node_with_an_empty_disk_is_a_new_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_journal_is_refused() {
+async fn start_without_journal_is_refused() {
     let (mut places, _) = places(1).await;
     let node = places[0].open(|_| {}).await.unwrap();
     node.close().await.unwrap();
@@ -104,7 +105,7 @@ async fn a_lost_journal_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_clusters_disk_is_refused() {
+async fn start_with_disk_of_other_cluster_is_refused() {
     let (mut places, _) = places(2).await;
     for place in &mut places {
         let node = place.open(|_| {}).await.unwrap();
@@ -129,8 +130,9 @@ fn damage(file: std::path::PathBuf) -> Vec<u8> {
     bytes
 }
 
+/// Its settings have neither `nodes` nor `join`, so it must find the nodes that joined it in its own files.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_founder_without_nodes_or_join_finds_those_that_joined_it_from_a_new_address() {
+async fn damaged_first_node_rejoins_from_new_address() {
     let (mut places, addresses) = places(3).await;
     let mut nodes = vec![places[0].open(|_| {}).await.unwrap()];
     nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
@@ -159,8 +161,9 @@ async fn a_damaged_founder_without_nodes_or_join_finds_those_that_joined_it_from
     .await;
 }
 
+/// The cluster needs the damaged node for a majority, or its version is too old.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_is_refused_where_the_node_is_needed_or_the_cluster_is_older() {
+async fn rejoin_is_refused_without_majority_or_version() {
     // One declaration for all clusters, as the tasks of one end while the next begins.
     let _alarms = Alarms::of_this_test();
     let newest = Versions::KNOWN.newest;
@@ -182,8 +185,9 @@ async fn damage_is_refused_where_the_node_is_needed_or_the_cluster_is_older() {
     }
 }
 
+/// A file in a newer format, a copy of a running node's directory and another cluster's directory all stay unchanged.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_newer_file_a_copy_and_the_directory_of_another_cluster_are_left_alone() {
+async fn rejoin_spares_newer_copied_and_foreign_files() {
     let ((mut places, mut nodes), mut stranger) = (three().await, Place::new().await);
     let addresses: Vec<String> = places.iter().map(|place| place.address.clone()).collect();
     let wish = |options: &mut NodeOptions| options.join.clone_from(&addresses);

@@ -56,7 +56,7 @@ async fn until_announced(node: &Node, wake_stream: &str, id: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn others_are_woken_while_a_group_does_not_respond() {
+async fn unresponsive_group_delays_no_other_wakes() {
     let (_places, mut nodes) = scattered().await;
     let (alive, dead) = (groups_on(&nodes[1])[0], groups_on(&nodes[2])[0]);
     let node = &nodes[0];
@@ -95,8 +95,9 @@ async fn others_are_woken_while_a_group_does_not_respond() {
     until_announced(node, wakes, last).await;
 }
 
+/// The claim fails because the group with the cluster's secrets is down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_claim_that_cannot_be_answered_takes_no_wake() {
+async fn failed_claim_takes_no_wake() {
     let (_places, mut nodes) = scattered().await;
     // Workers' tokens need the cluster's secrets.
     let secrets = group_of(&nodes[0], "__ds/");
@@ -142,8 +143,9 @@ impl Transport for Receiver {
     }
 }
 
+/// Thousands of webhooks wait for the slow host.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn others_are_posted_to_while_thousands_wait_for_a_slow_host() {
+async fn slow_webhook_host_delays_no_other_hosts() {
     let mut place = Place::new().await;
     let node = place.open(|options| options.groups = 1).await.unwrap();
     until_led(&node).await;

@@ -9,7 +9,7 @@ use crate::subscriptions::{BASE_URL, create_json, finish, pull};
 use crate::support::{Place, Still, create_text, name, until, until_led};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_is_not_lost_while_it_can_be_renewed() {
+async fn link_stays_while_stream_can_be_renewed() {
     let clock = Arc::new(Still::default());
     let mut place = Place::new().await;
     let node = place

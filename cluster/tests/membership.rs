@@ -37,7 +37,7 @@ async fn three_and_one_more() -> (Vec<Place>, Vec<Node>, Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_node_grows_to_three_and_keeps_its_streams() {
+async fn growth_from_one_node_to_three_keeps_streams() {
     let (mut places, addresses) = places(3).await;
     let mut nodes = vec![places[0].open(|_| {}).await.unwrap()];
     for stream in 0..20 {
@@ -84,7 +84,7 @@ async fn one_node_grows_to_three_and_keeps_its_streams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_moves_and_a_node_is_sent_away() {
+async fn replica_move_and_decommission_complete() {
     let (_places, nodes, fourth) = three_and_one_more().await;
     let id = fourth.admin().status().await.answered_by;
     until("the new node has its share", || async {
@@ -116,7 +116,7 @@ async fn a_replica_moves_and_a_node_is_sent_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_hands_over_on_request() {
+async fn leadership_transfer_on_request() {
     let (_places, nodes) = three().await;
     until_led(&nodes[0]).await;
     let group = nodes[0].admin().groups().await.remove(0);
@@ -150,7 +150,7 @@ async fn a_leader_hands_over_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_to_hand_over_to_itself_goes_on() {
+async fn leadership_transfer_to_self_keeps_leader() {
     let (mut places, _) = places(1).await;
     let node = places[0].open(|_| {}).await.unwrap();
     node.streams().create(&name("s"), create_text()).await.unwrap();
@@ -164,7 +164,7 @@ async fn a_leader_that_is_to_hand_over_to_itself_goes_on() {
 
 /// A leader that transfers its leadership takes no proposals until another replica leads.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_hands_over_to_a_node_that_does_not_answer() {
+async fn leadership_transfer_avoids_unresponsive_node() {
     let (_places, mut nodes) = three().await;
     for stream in 0..12 {
         nodes[0]
@@ -196,7 +196,7 @@ async fn nobody_hands_over_to_a_node_that_does_not_answer() {
 
 /// A move may be aborted only while its new replica has no vote, which only the group itself knows.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_sent_away_while_replicas_move_to_it_takes_no_vote_with_it() {
+async fn decommission_during_move_keeps_quorum() {
     let (_places, nodes, fourth) = three_and_one_more().await;
     let id = NodeId(fourth.admin().status().await.answered_by);
     // The delays range from the first step of the first move to the last step of the second.

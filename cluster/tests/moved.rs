@@ -43,7 +43,7 @@ async fn all_take_part(places: &[Place], nodes: &[Node]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_nodes_at_other_addresses_find_each_other() {
+async fn nodes_find_each_other_after_all_addresses_change() {
     let (mut places, nodes) = three().await;
     nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
     append(&nodes[0], "a", "kept").await;
@@ -56,7 +56,7 @@ async fn all_nodes_at_other_addresses_find_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_with_each_others_addresses_are_sorted_out() {
+async fn swapped_addresses_are_resolved() {
     let (mut places, nodes) = three().await;
     nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
     append(&nodes[0], "a", "kept").await;
@@ -68,7 +68,7 @@ async fn nodes_with_each_others_addresses_are_sorted_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_moved_is_taken_back_by_a_leader_that_it_does_not_know() {
+async fn moved_node_reaches_leader_elected_without_it() {
     let (mut places, mut nodes) = three().await;
     nodes[0].streams().create(&name("a"), create_text()).await.unwrap();
     append(&nodes[0], "a", "kept").await;

@@ -60,8 +60,9 @@ async fn until_suspended(nodes: &[Node], reason: Option<&str>) {
     .await;
 }
 
+/// The owner's token no longer allows the subscription.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscription_is_suspended_while_its_owners_token_does_not_allow_it() {
+async fn subscription_is_suspended_without_owner_permission() {
     let (_places, nodes) = three().await;
     until_led(&nodes[0]).await;
     nodes[0].streams().create(&name("wakes"), create_json()).await.unwrap();
@@ -107,8 +108,9 @@ async fn a_subscription_is_suspended_while_its_owners_token_does_not_allow_it() 
     .await;
 }
 
+/// The owner may not read a stream that was added to the subscription.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscription_is_suspended_while_its_owner_may_not_read_a_stream_that_was_added() {
+async fn unreadable_added_stream_suspends_subscription() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
@@ -150,7 +152,7 @@ async fn report(node: &Node, claimed: &Claimed, done: bool) -> Result<bool, Code
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_keeps_its_lease_only_while_the_logins_hold() {
+async fn worker_lease_needs_valid_logins() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;

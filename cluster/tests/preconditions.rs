@@ -5,7 +5,7 @@ use weir_protocol::{Consistency, Fault, Offset, Precondition, ReadFrom, Retentio
 use crate::support::{Place, append_text, create_text, name, scattered, until_led};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_reports_the_outcome_of_a_conditional_write() {
+async fn conditional_write_reports_outcome_on_every_node() {
     let (_places, nodes) = scattered().await;
     let stream = name("s");
     for streams in nodes.iter().map(weir_cluster::Node::streams) {
@@ -26,7 +26,7 @@ async fn every_node_reports_the_outcome_of_a_conditional_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_enables_preconditions_and_keeps_incarnations() {
+async fn upgrade_enables_preconditions_and_keeps_incarnations() {
     let (mut place, stream) = (Place::new().await, name("s"));
     let node = place.open(|options| options.versions.newest = 4).await.unwrap();
     until_led(&node).await;

@@ -9,7 +9,7 @@ use weir_protocol::{Consistency, ListRequest, Offset, Read, ReadError, ReadFrom,
 use crate::support::{PATIENCE, append, append_by, create_text, name, read_all, replicas_are_equal, three, until_led};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_takes_writes_and_shows_them_at_once() {
+async fn writes_on_any_node_are_readable_at_once() {
     let (_places, nodes) = three().await;
     for stream in 0..12 {
         let stream = format!("s/{stream}");
@@ -54,7 +54,7 @@ fn eventual(from: Offset) -> Read {
 
 /// A replica that lags does not know the offset yet. It must not reject it, but ask a replica that may know it.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_of_one_node_is_good_on_all_whatever_freshness_is_asked_for() {
+async fn offset_is_valid_on_all_nodes_at_any_consistency() {
     let (_places, nodes) = three().await;
     nodes[0].streams().create(&name("o"), create_text()).await.unwrap();
     for round in 0..300 {
@@ -74,7 +74,7 @@ async fn an_offset_of_one_node_is_good_on_all_whatever_freshness_is_asked_for() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_is_good_on_a_replica_that_lacks_its_stream() {
+async fn offset_is_valid_on_replica_without_its_stream() {
     let (_places, nodes) = three().await;
     for round in 0..100 {
         let stream = name(&format!("new-{round}"));
@@ -92,7 +92,7 @@ async fn an_offset_is_good_on_a_replica_that_lacks_its_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_on_any_node_tells_of_writes_on_another() {
+async fn watch_reports_writes_on_other_nodes() {
     let (_places, nodes) = three().await;
     nodes[0].streams().create(&name("w"), create_text()).await.unwrap();
     for (writer, reader) in [(0, 1), (1, 2), (2, 0)] {
@@ -110,7 +110,7 @@ async fn a_watch_on_any_node_tells_of_writes_on_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn losing_leaders_costs_time_but_no_write() {
+async fn leader_loss_delays_writes_but_loses_none() {
     let (mut places, mut nodes) = three().await;
     nodes[0].streams().create(&name("load"), create_text()).await.unwrap();
     until_led(&nodes[0]).await;

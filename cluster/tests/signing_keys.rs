@@ -64,8 +64,9 @@ async fn all_publish(nodes: &[Node], expected: &[&String]) {
     .await;
 }
 
+/// The new key is published before it signs, and the old one stays published after that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_key_is_published_before_it_signs_and_the_old_one_after_that() {
+async fn key_rotation_publishes_both_keys() {
     let clock = Arc::new(Ahead {
         started: Instant::now(),
         by_ms: AtomicU64::new(0),

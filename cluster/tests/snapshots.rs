@@ -5,7 +5,7 @@ use weir_protocol::Consistency;
 use crate::support::{append, append_by, create_text, name, places, read_all, replicas_are_equal, until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_away_for_long_catches_up_by_snapshot() {
+async fn long_absent_node_catches_up_by_snapshot() {
     let (mut places, addresses) = places(3).await;
     let opened = places.iter_mut().map(|place| {
         let addresses = addresses.clone();

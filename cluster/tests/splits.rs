@@ -133,20 +133,20 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_of_three_nodes_notice_nothing() {
+async fn split_is_transparent_on_three_nodes() {
     let (_places, nodes) = three().await;
     split_under_load(&nodes, 7).await;
     replicas_are_equal(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_of_nodes_without_a_replica_notice_nothing() {
+async fn split_is_transparent_on_nodes_without_replica() {
     let (_places, nodes) = scattered().await;
     split_under_load(&nodes, 10).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sole_node_splits_and_starts_again() {
+async fn single_node_splits_and_restarts() {
     let mut place = Place::new().await;
     let mut nodes = vec![place.open(|options| options.groups = 1).await.unwrap()];
     split_under_load(&nodes, 4).await;
@@ -159,7 +159,7 @@ async fn a_sole_node_splits_and_starts_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn subscriptions_and_their_patterns_follow() {
+async fn subscriptions_and_patterns_follow_split() {
     let (_places, nodes) = three().await;
     until_led(&nodes[0]).await;
     nodes[0].streams().create(&name("wakes"), create_json()).await.unwrap();
@@ -202,7 +202,7 @@ async fn subscriptions_and_their_patterns_follow() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_split_that_cannot_begin_says_why_and_changes_nothing() {
+async fn refused_split_gives_reason_and_changes_nothing() {
     let (_places, mut nodes) = three().await;
     let admin = nodes[0].admin().clone();
     let refusal = |result: Result<u64, AdminError>| result.unwrap_err().to_string();
@@ -221,7 +221,7 @@ async fn a_split_that_cannot_begin_says_why_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sole_node_grows_to_three_and_six_without_a_warning() {
+async fn growth_to_three_and_six_nodes_has_no_warning() {
     let mut places = vec![Place::new().await];
     let mut nodes = vec![places[0].open_automatic(u64::MAX, |_| {}).await];
     assert_eq!(nodes[0].admin().splits().await.groups, 1);
@@ -246,7 +246,7 @@ async fn a_sole_node_grows_to_three_and_six_without_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_grows_too_large_is_split() {
+async fn oversized_store_is_split() {
     let mut place = Place::new().await;
     let node = place.open_automatic(4 << 20, |_| {}).await;
     let text = "x".repeat(100_000);

@@ -31,7 +31,7 @@ impl Transport for Reader {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_webhook_for_a_deleted_stream_holds_up_no_other() {
+async fn webhook_for_deleted_stream_delays_no_other() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
@@ -72,7 +72,7 @@ async fn subscribed(place: &mut Place, lease_ttl_ms: u64) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_released_wake_for_a_deleted_stream_does_not_come_back() {
+async fn released_wake_for_deleted_stream_is_not_repeated() {
     let mut place = Place::new().await;
     let node = subscribed(&mut place, 60_000).await;
     let subscriptions = node.subscriptions();
@@ -93,7 +93,7 @@ async fn a_released_wake_for_a_deleted_stream_does_not_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unclaimed_wake_for_a_deleted_stream_ends() {
+async fn unclaimed_wake_for_deleted_stream_ends() {
     let mut place = Place::new().await;
     let node = subscribed(&mut place, 1000).await;
     let subscriptions = node.subscriptions();
@@ -112,7 +112,7 @@ async fn an_unclaimed_wake_for_a_deleted_stream_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_claim_tells_how_streams_have_grown_since_the_wake_began() {
+async fn claim_reports_appends_since_wake_began() {
     let mut place = Place::new().await;
     let node = subscribed(&mut place, 60_000).await;
     let subscriptions = node.subscriptions();

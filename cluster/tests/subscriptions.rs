@@ -64,7 +64,7 @@ pub(crate) async fn finish(node: &Node, claimed: &Claimed) -> Result<bool, Refus
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wake_survives_the_loss_of_any_node() {
+async fn wake_survives_loss_of_any_node() {
     let (_places, mut nodes) = three().await;
     until_led(&nodes[0]).await;
     nodes[0].streams().create(&name("wakes"), create_json()).await.unwrap();
@@ -109,7 +109,7 @@ async fn a_wake_survives_the_loss_of_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_claim_that_the_end_of_a_lease_overtakes_sees_every_append() {
+async fn claim_overtaken_by_lease_end_sees_every_append() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     node.streams().create(&name("wakes"), create_json()).await.unwrap();
@@ -159,7 +159,7 @@ impl Transport for Receiver {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_posts_webhooks_until_they_are_accepted() {
+async fn leader_retries_webhooks_until_accepted() {
     let (_places, nodes) = scattered().await;
     let receiver = Arc::new(Receiver::default());
     for node in &nodes {
@@ -208,7 +208,7 @@ async fn the_leader_posts_webhooks_until_they_are_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn events_in_a_text_stream_are_lines() {
+async fn events_in_text_stream_are_lines() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
@@ -230,7 +230,7 @@ async fn events_in_a_text_stream_are_lines() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_public_address_replaces_the_one_of_the_creator() {
+async fn public_url_replaces_base_url_of_creator() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
@@ -256,7 +256,7 @@ async fn the_public_address_replaces_the_one_of_the_creator() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn they_come_back_after_a_restart_and_wait_for_their_version() {
+async fn subscriptions_need_their_version_and_survive_restart() {
     for storage in [StorageKind::File, StorageKind::Redb] {
         let mut place = Place::new().await;
         let old = Versions { oldest: 1, newest: 2 };
@@ -299,7 +299,7 @@ async fn they_come_back_after_a_restart_and_wait_for_their_version() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_is_deleted_during_a_wake_wakes_nobody_again() {
+async fn stream_deleted_during_wake_causes_no_new_wake() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
@@ -323,7 +323,7 @@ async fn a_stream_that_is_deleted_during_a_wake_wakes_nobody_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_stays_of_a_subscription_that_is_deleted() {
+async fn deleted_subscription_leaves_no_state() {
     let mut place = Place::new().await;
     let node = place.open(|options| options.groups = 1).await.unwrap();
     until_led(&node).await;
@@ -361,7 +361,7 @@ async fn nothing_stays_of_a_subscription_that_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_claim_sees_the_first_append_to_a_new_stream() {
+async fn claim_sees_first_append_to_new_stream() {
     let mut place = Place::new().await;
     let node = place.open(|_| {}).await.unwrap();
     until_led(&node).await;
@@ -380,7 +380,7 @@ async fn a_claim_sees_the_first_append_to_a_new_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_append_after_the_answer_is_missed() {
+async fn subscription_misses_no_append_after_create_returns() {
     let (_places, nodes) = three().await;
     until_led(&nodes[0]).await;
     let nodes = Arc::new(nodes);

@@ -15,7 +15,7 @@ struct OneByOne {
 }
 
 #[test]
-fn older_programs_read_the_lengths() {
+fn packed_lengths_match_older_encoding() {
     for lengths in [vec![], vec![1], vec![127, 128, 1, 16_383, 16_384, 2_097_152, u32::MAX]] {
         let data = Bytes::from_static(b"data");
         let packed = lengths.iter().copied().collect::<Lengths>();
