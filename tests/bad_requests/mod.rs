@@ -35,7 +35,7 @@ const FLAGS: &[&str] = &[
 const MIN_CASES: usize = 80;
 
 #[test]
-fn memory_refuses_them_and_is_what_it_was() {
+fn bad_requests_leave_memory_store_unchanged() {
     let weir = Weir::start_with(Storage::Memory, FLAGS, None);
     store::fill(&weir);
     let before = Snapshot::over_http(&weir);
@@ -44,12 +44,12 @@ fn memory_refuses_them_and_is_what_it_was() {
 }
 
 #[test]
-fn file_refuses_them_and_is_what_it_was() {
+fn bad_requests_leave_file_store_unchanged() {
     refuses_and_keeps_every_byte(Storage::File);
 }
 
 #[test]
-fn redb_refuses_them_and_is_what_it_was() {
+fn bad_requests_leave_redb_store_unchanged() {
     refuses_and_keeps_every_byte(Storage::Redb);
 }
 

@@ -8,7 +8,7 @@ use crate::harness::program::Program;
 use crate::harness::{Storage, Weir, packages};
 
 #[test]
-fn a_browser_reads_what_is_there_whatever_caches_keep() {
+fn browser_reads_current_data_despite_caches() {
     let directory = packages::npm("clients");
     let flags = ["--sse-max-duration", "1s", "--max-read-bytes", "100"];
     let mut weir = Weir::start_with(Storage::Redb, &flags, None);
@@ -30,7 +30,7 @@ fn a_browser_reads_what_is_there_whatever_caches_keep() {
 }
 
 #[test]
-fn the_ai_sdk_goes_on_after_a_reload() {
+fn ai_sdk_resumes_after_reload() {
     let directory = packages::npm("clients");
     let mut weir = Weir::start(Storage::Redb);
     let steps = ["an answer is read while it is written", "it goes on after a reload"];

@@ -41,7 +41,7 @@ fn list(weir: &Weir, ca: &str, identity: &Identity) -> (Option<i32>, String) {
 }
 
 #[test]
-fn only_clients_with_a_certificate_of_the_right_ca_are_served() {
+fn client_certificate_must_come_from_trusted_ca() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     let [certificate, key] = ours.server();
     let ca = ours.text("ca.crt");

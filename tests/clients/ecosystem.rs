@@ -23,7 +23,7 @@ fn long_histories_are_read_on_every_node() {
 }
 
 #[test]
-fn compat_serves_applications_of_the_reference_server() {
+fn compat_serves_reference_server_applications() {
     let mut weir = Weir::start_with(Storage::Redb, &["--compat", "reference"], None);
     let steps = [
         "offsets in state events",

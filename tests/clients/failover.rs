@@ -20,7 +20,7 @@ const AWAY: Duration = Duration::from_secs(1);
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
-fn clients_see_nothing_of_leaders_that_are_killed() {
+fn leader_kills_are_invisible_to_clients() {
     let npm = packages::npm("clients");
     let (pypi, python) = packages::python("clients");
     // With a single group, one node leads all streams.

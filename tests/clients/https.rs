@@ -17,7 +17,7 @@ fn start(authority: &Authority, flags: &[&str]) -> Weir {
 }
 
 #[test]
-fn the_official_clients_work_over_https() {
+fn official_clients_work_over_https() {
     let authority = Authority::new();
     let mut weir = start(&authority, &["--long-poll-timeout", "2s"]);
     let ca = authority.file("ca.crt");
@@ -39,7 +39,7 @@ fn the_official_clients_work_over_https() {
 }
 
 #[test]
-fn a_browser_has_many_live_streams_over_one_connection() {
+fn browser_multiplexes_live_streams_on_one_connection() {
     let authority = Authority::new();
     let mut weir = start(&authority, &[]);
     let directory = packages::npm("clients");
@@ -57,7 +57,7 @@ fn curl(args: &[&str]) -> String {
 }
 
 #[test]
-fn curl_and_commands_use_a_certificate_that_is_replaced() {
+fn curl_and_commands_use_replaced_certificate() {
     let (authority, next) = (Authority::new(), Authority::new());
     let weir = start(&authority, &[]);
     let (ca, url) = (authority.text("ca.crt"), weir.stream_url("s"));
@@ -135,7 +135,7 @@ fn curl_and_commands_use_a_certificate_that_is_replaced() {
 
 /// As in a pod whose certificate is from a public CA.
 #[test]
-fn commands_beside_a_server_trust_its_certificate() {
+fn commands_beside_server_trust_its_certificate() {
     let (public, private) = (Authority::new(), Authority::new());
     public.make(&["client", "other"]);
     let weir = start(&public, &[]);

@@ -131,7 +131,7 @@ fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 }
 
 #[test]
-fn jwts_follow_the_keys_at_a_url() {
+fn jwt_validation_follows_key_set_url() {
     let (ours, theirs, directory) = (Authority::new(), Authority::new(), scratch());
     let [first, second, third, fourth, foreign] = ["1", "2", "3", "4", "5"].map(Key::new);
     let port = port();
@@ -215,7 +215,7 @@ fn redirect(to: String) -> String {
 }
 
 #[test]
-fn a_plain_address_of_the_keys_may_redirect_to_an_encrypted_one() {
+fn key_set_url_may_redirect_from_http_to_https() {
     let (authority, key, shown) = (Authority::new(), Key::new("1"), Shown::default());
     show(&shown, &[&key]);
     let server = KeyServer::start(0, &authority, &shown);

@@ -18,7 +18,7 @@ fn token(weir: &Weir, login: &str, args: &[&str]) -> String {
 }
 
 #[test]
-fn clients_and_a_browser_log_in() {
+fn clients_and_browser_log_in() {
     let directory = scratch();
     let file = directory.path().join("token");
     std::fs::write(&file, OPERATOR).unwrap();

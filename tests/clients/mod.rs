@@ -57,7 +57,7 @@ fn npm_client_works_across_restarts() {
 }
 
 #[test]
-fn npm_state_works_across_a_restart() {
+fn npm_state_works_across_restart() {
     let steps = ["state preload", "state follows", "state goes on after a restart"];
     run_npm("state.mjs", &steps);
 }
@@ -73,7 +73,7 @@ fn npm_yjs_works_across_compactions() {
 }
 
 #[test]
-fn npm_workers_do_all_work_that_wakes_them() {
+fn npm_workers_process_every_wake() {
     let steps = [
         "runners share the work",
         "heartbeats keep a long job",

@@ -21,7 +21,7 @@ const FORCE: [&str; 2] = ["--force-new-cluster", "yes"];
 const NO_CLUSTER: Option<i32> = Some(15);
 
 #[test]
-fn a_survivor_goes_on_alone_under_load_and_gets_new_companions() {
+fn forced_cluster_under_load_gets_new_nodes() {
     let mut cluster = Cluster::start(&["--groups", "4"]);
     let (urls, mut rng) = (cluster.urls(), Rng::new());
     let mut load = Load::create(&urls[0]);

@@ -17,9 +17,10 @@ use crate::harness::scratch;
 const SNAPSHOT: (&str, &str) = ("weir-snapshot", "true");
 const FORKS: usize = 8;
 
+/// The policies apply to each child of a path.
 /// With one replica per group, most requests go to another node.
 #[test]
-fn snapshots_lists_and_policies_for_each_child_last_through_splits_and_a_restore() {
+fn snapshots_lists_policies_survive_split_and_restore() {
     let mut cluster = Cluster::start(&["--groups", "3", "--replication-factor", "1"]);
     write_snapshots(&cluster);
     write_chats(&cluster);
@@ -198,8 +199,9 @@ fn empty_streams_are_deleted(cluster: &Cluster) {
     assert_eq!(read_from(&stream(cluster, 2, "kept"), "-1").0, "hi");
 }
 
+/// Each root has its own subscriptions, and every node reports the cluster's recent history.
 #[test]
-fn each_root_has_its_own_subscriptions_and_every_node_knows_the_clusters_recent_past() {
+fn roots_separate_subscriptions_and_nodes_share_history() {
     let mut cluster = Cluster::start(&[
         "--sse-max-duration",
         "12s",

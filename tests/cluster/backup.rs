@@ -30,8 +30,9 @@ fn restore_pod_args() -> Vec<String> {
     serde_json::from_str(pod.lines().find_map(|line| line.trim().strip_prefix("args: ")).unwrap()).unwrap()
 }
 
+/// The lost node is the one that the command asked. A restore on several nodes is refused.
 #[test]
-fn a_backup_outlives_the_asked_node_and_is_restored_on_one_node_only() {
+fn backup_survives_node_loss_and_restores_on_one_node() {
     let mut cluster = Cluster::start(&["--groups", "2"]);
     create(&stream(&cluster, 0, "kept"), "data");
     let home = scratch();
@@ -102,7 +103,7 @@ fn a_backup_outlives_the_asked_node_and_is_restored_on_one_node_only() {
 }
 
 #[test]
-fn a_stalled_download_does_not_keep_the_store_growing_and_is_whole() {
+fn stalled_download_limits_store_growth_and_completes() {
     let cluster = Cluster::start(&[
         "--groups",
         "1",

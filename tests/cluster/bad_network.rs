@@ -109,7 +109,7 @@ fn seeds() -> Range<u64> {
 }
 
 #[test]
-fn a_backup_and_its_restore_survive_a_random_network() {
+fn backup_and_restore_survive_random_network_faults() {
     let (s3, (weir, streams)) = (S3::start(), node(20));
     let series = s3.url("series");
     exits(
@@ -141,7 +141,7 @@ fn a_backup_and_its_restore_survive_a_random_network() {
 }
 
 #[test]
-fn each_passing_fault_costs_a_request_and_not_the_transfer() {
+fn transient_fault_repeats_one_request_not_transfer() {
     let (s3, (weir, _), at_bucket, at_node) = (S3::start(), node(20), Script::default(), Script::default());
     let (_proxy, variables) = s3.behind(at_bucket.decide());
     let (begun, decide) = (Arc::new(AtomicUsize::new(0)), at_node.decide());
@@ -180,8 +180,9 @@ fn each_passing_fault_costs_a_request_and_not_the_transfer() {
     assert!(said.contains("group-1: AccessDenied"), "{said}");
 }
 
+/// The proxies are load balancers.
 #[test]
-fn a_backup_works_with_older_nodes_load_balancers_and_simpler_buckets() {
+fn backup_supports_old_nodes_proxies_and_basic_buckets() {
     let (s3, (weir, _), script) = (S3::start(), node(1), Script::default());
     let (admin, (_proxy, variables)) = (
         Proxy::start(&weir.admin_url(), script.decide()),
@@ -208,7 +209,7 @@ fn a_backup_works_with_older_nodes_load_balancers_and_simpler_buckets() {
 }
 
 #[test]
-fn series_ignores_the_folders_of_removed_backups() {
+fn series_ignores_folders_of_removed_backups() {
     let s3 = S3::start();
     let (weir, _) = node(0);
     s3.bucket().keeps_folders = true;
@@ -232,7 +233,7 @@ fn series_ignores_the_folders_of_removed_backups() {
 }
 
 #[test]
-fn a_backup_that_was_taken_over_fails_and_spoils_nothing() {
+fn superseded_backup_fails_and_damages_nothing() {
     let (s3, (weir, _)) = (S3::start(), node(1));
     let admin_url = weir.admin_url();
     for (name, file) in [("group", "/group-1 "), ("manifest", "/backup.json ")] {

@@ -16,7 +16,7 @@ use crate::harness::scratch;
 const BACKED_UP: &str = "weir_backup_completed_timestamp_seconds";
 
 #[test]
-fn a_series_keeps_the_last_backups_and_starts_a_cluster_only_once() {
+fn series_keeps_last_backups_and_restores_only_once() {
     let s3 = S3::start();
     let mut cluster = Cluster::start_with_variables(&["--groups", "2"], s3.variables());
     let (series, large) = (s3.url("backups"), noise("large", 9 << 20));
@@ -108,8 +108,9 @@ fn a_series_keeps_the_last_backups_and_starts_a_cluster_only_once() {
     assert_eq!(complete().len(), 3);
 }
 
+/// Also, a backup that fails because of the cold tier names it as the cause.
 #[test]
-fn a_killed_restore_leaves_no_objects_and_a_failed_backup_names_the_tier() {
+fn killed_restore_leaks_no_objects() {
     let s3 = S3::start();
     s3.bucket().is_locked = true;
     let (old, new, home) = (s3.url("old"), s3.url("new"), scratch());
@@ -201,7 +202,7 @@ fn a_killed_restore_leaves_no_objects_and_a_failed_backup_names_the_tier() {
 }
 
 #[test]
-fn a_wrong_bucket_is_named_with_its_cause() {
+fn wrong_bucket_is_reported_with_cause() {
     let s3 = S3::start();
     let url = s3.url("backup");
     for (url, variable, code, expected) in [

@@ -115,7 +115,7 @@ const DAMAGES: [Damage; 37] = [
 ];
 
 #[test]
-fn what_is_damaged_or_missing_is_noticed() {
+fn damaged_or_missing_files_are_detected() {
     let seed = fastrand::u64(..);
     println!("seed {seed}");
     let mut rng = Rng::with_seed(seed);
@@ -160,7 +160,7 @@ const BIG_BYTES: usize = 8 << 20;
 const BIG_MESSAGES: usize = 16;
 
 #[test]
-fn a_lost_store_is_not_served_when_the_log_lacks_its_beginning() {
+fn lost_store_is_not_served_from_purged_log() {
     let home = scratch();
     let mut weir = Weir::start(Storage::Redb);
     let client = http().build().unwrap();

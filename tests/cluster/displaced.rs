@@ -49,7 +49,7 @@ fn remove_folder(path: &Path) {
 }
 
 #[test]
-fn sole_node_writes_its_files_again_without_a_scrub() {
+fn single_node_rewrites_its_files_without_scrub() {
     let mut weir = Weir::start_with(Storage::Redb, &["--groups", "2"], None);
     let url = weir.stream_url("orders");
     let dir = weir.data_dir();
@@ -109,7 +109,7 @@ fn sole_node_writes_its_files_again_without_a_scrub() {
 }
 
 #[test]
-fn linked_store_is_erased_only_if_the_node_has_used_it() {
+fn linked_store_is_erased_only_if_node_used_it() {
     let mut weir = Weir::start_with(Storage::Redb, &["--groups", "1"], None);
     let disk = scratch();
     create(&weir.stream_url("secret"), GONE);
@@ -133,7 +133,7 @@ fn linked_store_is_erased_only_if_the_node_has_used_it() {
 }
 
 #[test]
-fn sole_node_waits_for_folders_that_it_cannot_create() {
+fn single_node_waits_for_uncreatable_folders() {
     let mut weir = Weir::start_with(Storage::Redb, &["--groups", "1"], None);
     let url = weir.stream_url("orders");
     create(&url, "first");
@@ -163,7 +163,7 @@ fn sole_node_waits_for_folders_that_it_cannot_create() {
 }
 
 #[test]
-fn replica_without_its_folder_is_repaired_in_a_cluster() {
+fn replica_without_folder_is_repaired_in_cluster() {
     let mut cluster = Cluster::start(&["--groups", "1"]);
     create(&stream(&cluster, 0, "orders"), "first");
     let leader = cluster.leader_of(1);
@@ -178,7 +178,7 @@ fn replica_without_its_folder_is_repaired_in_a_cluster() {
 }
 
 #[test]
-fn erasure_does_not_pass_a_store_that_was_overwritten_with_an_old_copy() {
+fn erasure_detects_store_overwritten_with_old_copy() {
     let cluster = Cluster::start(&["--groups", "1"]);
     create(&stream(&cluster, 0, "secret"), GONE);
     command(&cluster, 0, &["erase", "--wait"]).unwrap();

@@ -87,7 +87,7 @@ fn nobody_was_cut_off(load: &mut Load, step: &str) {
 
 /// The procedures of src/docs/tls.md, "Between nodes".
 #[test]
-fn a_cluster_moves_to_encryption_and_to_another_ca_under_load() {
+fn peer_tls_rollout_and_ca_rotation_work_under_load() {
     let (first, second) = (Authority::new(), Authority::new());
     let files = [(); NODES].map(|()| Files::new(&first));
     let mut cluster = Cluster::start(&[]);
@@ -123,7 +123,7 @@ fn a_cluster_moves_to_encryption_and_to_another_ca_under_load() {
 }
 
 #[test]
-fn a_node_is_cut_off_when_its_ca_is_withdrawn() {
+fn node_is_disconnected_when_its_ca_is_withdrawn() {
     let (kept, withdrawn) = (Authority::new(), Authority::new());
     let (members, last) = (Files::new(&kept), Files::new(&withdrawn));
     members.trust(&[&kept, &withdrawn]);
@@ -148,7 +148,7 @@ fn a_node_is_cut_off_when_its_ca_is_withdrawn() {
 
 /// A node with a wrong certificate logs why it is refused, and so do the others.
 #[test]
-fn strangers_do_not_join() {
+fn untrusted_nodes_cannot_join() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     let members = Files::new(&ours);
     let all = members.flags("require");

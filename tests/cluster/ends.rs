@@ -39,7 +39,7 @@ fn keep_asking(address: SocketAddr, pause: Duration) {
 const UNUSED: Duration = Duration::from_millis(200);
 
 #[test]
-fn a_server_that_ends_says_so_on_connections_that_are_in_use() {
+fn shutdown_sends_connection_close_on_active_connections() {
     let mut weir = Weir::start(Storage::Memory);
     let address = weir.address();
     let mut idle = TcpStream::connect(address).unwrap();
@@ -65,7 +65,7 @@ fn a_server_that_ends_says_so_on_connections_that_are_in_use() {
 
 /// Because the connection is refused, a round-robin proxy tries the next node at once.
 #[test]
-fn a_node_that_cannot_serve_yet_lets_no_client_in() {
+fn starting_node_refuses_client_connections() {
     let (ports, scratch) = (Ports::choose(), scratch());
     // The node waits for the second first node, which never starts.
     let nodes = format!("127.0.0.1:{},127.0.0.1:{}", ports.base() - 1, ports.base() + 9);
@@ -90,7 +90,7 @@ const ENDS: usize = 5;
 
 /// The last reads have renewed TTLs, but no group has a leader left that could record this.
 #[test]
-fn all_nodes_end_together_in_good_time() {
+fn shutdown_of_all_nodes_finishes_in_time() {
     let mut cluster = Cluster::start(&[]);
     let client = http().build().unwrap();
     let mut times = Vec::new();

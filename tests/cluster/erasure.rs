@@ -122,8 +122,9 @@ fn assert_kept(cluster: &Cluster, prefix: &str) {
     }
 }
 
+/// No later backup contains the erased data.
 #[test]
-fn a_command_erases_it_now_or_fails_and_no_later_backup_has_it() {
+fn erase_command_erases_at_once_or_fails() {
     let (s3, backups) = (S3::start(), scratch());
     let flags = ["--groups", "2", "--tier-url", &s3.url("tier"), "--tier-after", "2s"];
     let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
@@ -171,7 +172,7 @@ fn a_command_erases_it_now_or_fails_and_no_later_backup_has_it() {
 }
 
 #[test]
-fn an_idle_cluster_erases_it_by_the_deadline_or_says_why_not() {
+fn idle_cluster_erases_by_deadline_or_reports_why() {
     declare(Injected::Fault);
     let s3 = S3::start();
     let flags = [
@@ -203,7 +204,7 @@ fn an_idle_cluster_erases_it_by_the_deadline_or_says_why_not() {
 }
 
 #[test]
-fn backup_waits_for_a_deleted_chain_of_forks() {
+fn backup_waits_for_deleted_fork_chain() {
     let cluster = Cluster::start(&["--groups", "3", "--replication-factor", "1"]);
     let url = |number: usize| stream(&cluster, 0, &format!("version-{number}"));
     create(&url(0), GONE);
@@ -216,7 +217,7 @@ fn backup_waits_for_a_deleted_chain_of_forks() {
 }
 
 #[test]
-fn erasure_fails_while_a_worker_holds_a_deleted_name() {
+fn erasure_fails_while_worker_holds_deleted_name() {
     let cluster = Cluster::start(&["--groups", "1"]);
     let subscription = stream(&cluster, 0, "__ds/subscriptions/index");
     let send = |request: reqwest::blocking::RequestBuilder, body: &str| {
@@ -235,8 +236,9 @@ fn erasure_fails_while_a_worker_holds_a_deleted_name() {
     assert!(said.contains("'index' still names a deleted stream"), "{said}");
 }
 
+/// An erasure that hangs is reported as overdue.
 #[test]
-fn deadline_holds_without_a_node_and_a_hanging_erasure_is_overdue() {
+fn deadline_survives_node_loss_and_flags_hung_erasure() {
     let mut cluster = Cluster::start(&["--groups", "1", "--erase-within", "8s"]);
     cluster.kill(2);
     eventually("the others have a leader", || cluster.leader_of(1) != 2);

@@ -330,7 +330,7 @@ fn one_node_with_tokens() {
 }
 
 #[test]
-fn three_nodes_with_a_tier() {
+fn three_nodes_with_tier() {
     let s3 = S3::start();
     let tier = ["--tier-url", &s3.url("tier"), "--tier-after", "1s"];
     // No node has all groups.

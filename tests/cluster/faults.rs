@@ -71,7 +71,7 @@ const TAKEOVER: Duration = Duration::from_secs(4);
 const TAKEOVERS: usize = 6;
 
 #[test]
-fn a_leader_that_stands_still_is_not_waited_for_when_another_one_leads() {
+fn paused_leader_is_not_awaited_once_replaced() {
     let timers = ["--heartbeat-interval", "100ms", "--election-timeout", "500ms"];
     let cluster = Cluster::start(&[&["--groups", "1"], &timers[..]].concat());
     let client = super::load::client();
@@ -98,7 +98,7 @@ fn a_leader_that_stands_still_is_not_waited_for_when_another_one_leads() {
 /// Followers wait for a silent leader for one and a half to two election timeouts. If its process has ended, they need not
 /// wait, because its machine refuses connections.
 #[test]
-fn a_killed_leader_has_a_successor_before_an_election_would_begin() {
+fn killed_leader_is_replaced_before_election_timeout() {
     const ELECTION: Duration = Duration::from_secs(40);
     let timers = ["--heartbeat-interval", "200ms", "--election-timeout", "40s"];
     let mut cluster = Cluster::start(&[&["--groups", "3"], &timers[..]].concat());

@@ -36,7 +36,7 @@ struct Writer {
 }
 
 #[test]
-fn a_node_survives_a_full_disk() {
+fn node_survives_full_disk() {
     let disk = match Disk::mount(DISK_BYTES) {
         Ok(disk) => disk,
         Err(reason) => {
@@ -123,7 +123,7 @@ fn a_node_survives_a_full_disk() {
 const SMALL_DISK_BYTES: u64 = 640 << 20;
 
 #[test]
-fn deleted_streams_make_room_on_a_full_disk() {
+fn deleted_streams_free_space_on_full_disk() {
     let disk = match Disk::mount(SMALL_DISK_BYTES) {
         Ok(disk) => disk,
         Err(reason) => {
@@ -170,7 +170,7 @@ fn deleted_streams_make_room_on_a_full_disk() {
 }
 
 #[test]
-fn deletes_and_reads_go_on_while_a_disk_stays_full() {
+fn deletes_and_reads_continue_on_full_disk() {
     let disk = match Disk::mount(SMALL_DISK_BYTES) {
         Ok(disk) => disk,
         Err(reason) => {

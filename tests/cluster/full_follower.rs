@@ -18,8 +18,9 @@ fn leave_little_space(disk: &Disk) {
     disk.take("ballast", disk.free_bytes() - (70 << 20));
 }
 
+/// It recovers after deletes, or when it gets more space.
 #[test]
-fn a_full_follower_forwards_reads_and_recovers_after_deletes_or_with_more_space() {
+fn full_follower_forwards_reads_and_recovers() {
     let disk = match Disk::mount(1 << 30) {
         Ok(disk) => disk,
         Err(reason) => return announce(&format!("full follower: SKIPPED: {reason}")),

@@ -13,7 +13,7 @@ use super::load::Load;
 const PAUSE: Duration = Duration::from_millis(500);
 
 #[test]
-fn nodes_move_one_by_one_and_all_at_once_under_load() {
+fn addresses_change_singly_and_together_under_load() {
     let mut cluster = Cluster::start(&["--groups", "4"]);
     let (urls, mut rng) = (cluster.urls(), Rng::new());
     let mut load = Load::create(&urls[0]);

@@ -13,7 +13,7 @@ use crate::harness::scratch;
 const MESSAGES: usize = 30;
 
 #[test]
-fn a_follower_that_lost_the_end_of_its_log_gets_it_again() {
+fn follower_recovers_lost_log_tail() {
     let home = scratch();
     let copy = home.path().join("copy");
     // On a busy machine, the leader would change with the default.

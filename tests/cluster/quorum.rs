@@ -28,7 +28,7 @@ fn refused(request: &RequestBuilder) -> Duration {
 }
 
 #[test]
-fn a_lost_quorum_is_told_of_and_nobody_waits_for_it() {
+fn lost_quorum_is_reported_and_requests_fail_fast() {
     let mut cluster = Cluster::start(&[]);
     let client = http().timeout(Duration::from_secs(30)).build().unwrap();
     let (stream, list) = (
@@ -94,7 +94,7 @@ fn cluster_groups(status: &Value) -> usize {
 }
 
 #[test]
-fn a_node_without_a_majority_lists_no_tokens() {
+fn node_without_majority_lists_no_tokens() {
     const OPERATOR: &str = "the operator's token of this test";
     let (mut cluster, directory) = (Cluster::start(&["--groups", "1"]), scratch());
     let file = directory.path().join("token");

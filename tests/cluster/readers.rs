@@ -175,8 +175,9 @@ fn move_all(cluster: &Cluster) {
     cluster.wait_until_settled();
 }
 
+/// The replicas that move and split are their groups' only ones.
 #[test]
-fn each_message_once_while_the_only_replicas_move_and_split() {
+fn reads_are_exactly_once_during_moves_and_splits() {
     let cluster = Cluster::start(&["--groups", "1", "--replication-factor", "1"]);
     let mut rng = seeded();
     let is_over = AtomicBool::new(false);
@@ -235,7 +236,7 @@ fn each_message_once_while_the_only_replicas_move_and_split() {
 }
 
 #[test]
-fn lagging_replica_does_not_refuse_an_offset_for_an_earlier_incarnation() {
+fn lagging_replica_accepts_offset_of_newer_incarnation() {
     let cluster = Cluster::start(&["--groups", "1"]);
     for round in 0..3 {
         let leader = cluster.leader_of(1);

@@ -115,7 +115,7 @@ fn assert_returns(cluster: &Cluster, node: usize, replaced: usize) {
 }
 
 #[test]
-fn each_node_in_turn_returns_from_another_kind_of_damage() {
+fn nodes_rejoin_in_turn_after_each_kind_of_damage() {
     let mut cluster = filled(Cluster::start(&FLAGS));
     let id = status(&cluster, 1)["cluster"].clone();
     // The first of them is the node that founded the cluster.
@@ -137,7 +137,7 @@ fn each_node_in_turn_returns_from_another_kind_of_damage() {
 }
 
 #[test]
-fn a_node_returns_whose_journal_ends_before_its_stores() {
+fn node_rejoins_when_journal_is_behind_stores() {
     let mut cluster = Cluster::start(&FLAGS);
     cluster.stop(1);
     let old: Vec<_> = files_in(&cluster.data_dir(1).join("journal"));
@@ -164,8 +164,9 @@ fn contents(cluster: &Cluster, node: usize) -> BTreeMap<PathBuf, Vec<u8>> {
     files.into_iter().map(read).collect()
 }
 
+/// Until then, they change nothing.
 #[test]
-fn two_damaged_nodes_change_nothing_until_one_is_whole_again() {
+fn two_damaged_nodes_wait_until_one_is_intact() {
     let mut cluster = filled(Cluster::start(&FLAGS));
     cluster.stop_all();
     let places = [Place::in_journal(&cluster, 0), Place::in_identity(&cluster, 1)];
@@ -191,7 +192,7 @@ fn two_damaged_nodes_change_nothing_until_one_is_whole_again() {
 }
 
 #[test]
-fn a_replica_that_is_damaged_does_not_count_towards_the_majority() {
+fn damaged_replica_does_not_count_towards_majority() {
     let mut cluster = filled(Cluster::start(&FLAGS));
     cluster.stop_all();
     // No store of the group is intact, so none is repaired. The meta group has its majority.
@@ -217,7 +218,7 @@ fn a_replica_that_is_damaged_does_not_count_towards_the_majority() {
 }
 
 #[test]
-fn a_return_continues_wherever_it_was_interrupted() {
+fn rejoin_resumes_after_interruption_at_any_step() {
     let mut cluster = filled(Cluster::start(&FLAGS));
     cluster.stop(0);
     let place = Place::in_journal(&cluster, 0);
@@ -253,7 +254,7 @@ fn a_return_continues_wherever_it_was_interrupted() {
 }
 
 #[test]
-fn a_forced_new_cluster_keeps_the_files_of_a_former_node() {
+fn forced_cluster_keeps_files_of_former_node() {
     let mut cluster = filled(Cluster::start(&FLAGS));
     cluster.stop(0);
     Place::in_identity(&cluster, 0).flip();
@@ -274,7 +275,7 @@ fn a_forced_new_cluster_keeps_the_files_of_a_former_node() {
 }
 
 #[test]
-fn a_decommissioned_node_stays_so_when_it_returns() {
+fn decommissioned_node_stays_so_after_rejoin() {
     let mut cluster = filled(Cluster::start(&[&FLAGS[..], &["--replication-factor", "2"]].concat()));
     command(&cluster, 0, &["decommission", "3"]).unwrap();
     eventually("the node is drained", || {
@@ -289,7 +290,7 @@ fn a_decommissioned_node_stays_so_when_it_returns() {
 }
 
 #[test]
-fn without_room_for_both_copies_the_old_files_go_first() {
+fn rejoin_without_room_deletes_old_files_first() {
     let disk = match Disk::mount(1 << 30) {
         Ok(disk) => disk,
         Err(reason) => return announce(&format!("rejoin without room: SKIPPED: {reason}")),
@@ -311,7 +312,7 @@ fn without_room_for_both_copies_the_old_files_go_first() {
 }
 
 #[test]
-fn a_scrub_finds_and_repairs_damage_in_a_running_node() {
+fn scrub_finds_and_repairs_damage_in_running_node() {
     let mut cluster = filled(Cluster::start(&FLAGS));
     // A checkpoint may replace the meta state, and the damage with it, before the scrub reads it.
     eventually("the scrub meets the damaged meta state", || {
@@ -361,7 +362,7 @@ fn a_scrub_finds_and_repairs_damage_in_a_running_node() {
 }
 
 #[test]
-fn periodic_scrubs_repair_the_journals_of_all_nodes_at_once() {
+fn periodic_scrubs_repair_all_journals_at_once() {
     let mut cluster = filled(Cluster::start(&[&FLAGS[..], &["--scrub-interval", "1s"]].concat()));
     for node in 0..NODES {
         Place::in_journal(&cluster, node).flip();
@@ -378,7 +379,7 @@ fn periodic_scrubs_repair_the_journals_of_all_nodes_at_once() {
 }
 
 #[test]
-fn leader_sends_a_snapshot_instead_of_a_damaged_entry() {
+fn leader_sends_snapshot_instead_of_damaged_entry() {
     for is_new in [false, true] {
         let mut cluster = Cluster::start(&["--groups", "1"]);
         let leader = cluster.leader_of(1);

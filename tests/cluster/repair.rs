@@ -88,8 +88,9 @@ fn assert_whole(cluster: &Cluster, data: &str) {
     (0..NODES).for_each(|node| assert_holds(&stream(cluster, node, PATH), data));
 }
 
+/// Both reads and backups bypass it.
 #[test]
-fn reads_and_backups_bypass_a_damaged_leader_and_it_is_rebuilt() {
+fn damaged_leader_is_bypassed_and_rebuilt() {
     let (mut cluster, data) = stopped_cluster(&[]);
     damage(&cluster, 0, "message 07");
     cluster.start_all();
@@ -119,9 +120,10 @@ fn reads_and_backups_bypass_a_damaged_leader_and_it_is_rebuilt() {
     assert_whole(&cluster, &data);
 }
 
+/// The test has declared only a fault.
 /// Also pins the words by which the launchers recognise these reports.
 #[test]
-fn damage_and_repairs_fail_a_test_that_declared_only_a_fault() {
+fn undeclared_damage_and_repairs_fail_test() {
     let (mut cluster, _) = stopped_cluster(&[]);
     cluster.declare(Injected::Fault);
     damage_undeclared(&cluster, 0, "message 07");
@@ -136,7 +138,7 @@ fn damage_and_repairs_fail_a_test_that_declared_only_a_fault() {
 }
 
 #[test]
-fn new_nodes_do_not_inherit_a_leaders_damage() {
+fn new_nodes_do_not_inherit_leader_damage() {
     let (mut cluster, data) = stopped_cluster(&[]);
     damage(&cluster, 0, "message 03");
     cluster.start_all();
@@ -152,8 +154,9 @@ fn new_nodes_do_not_inherit_a_leaders_damage() {
     assert_whole(&cluster, &data);
 }
 
+/// The stores cannot be opened, or cannot apply entries.
 #[test]
-fn stores_that_cannot_open_or_apply_are_rebuilt_with_the_same_replica_ids() {
+fn unusable_stores_are_rebuilt_with_same_replica_ids() {
     let (mut cluster, mut data) = stopped_cluster(&["--cache-bytes", "1048576"]);
     let before: Vec<_> = (0..NODES).map(|node| store(&cluster, node)).collect();
     cluster.declare(Injected::Damage);
@@ -180,8 +183,9 @@ fn stores_that_cannot_open_or_apply_are_rebuilt_with_the_same_replica_ids() {
     assert!((0..NODES).map(|node| store(&cluster, node)).eq(before));
 }
 
+/// Each replica is damaged in a different place.
 #[test]
-fn the_background_scrub_repairs_replicas_that_are_all_damaged_in_different_places() {
+fn background_scrub_repairs_damage_on_all_replicas() {
     let (mut cluster, data) = stopped_cluster(&["--scrub-interval", "2s"]);
     for (node, text) in ["message 02", "message 09", "message 16"].into_iter().enumerate() {
         damage(&cluster, node, text);
@@ -191,8 +195,9 @@ fn the_background_scrub_repairs_replicas_that_are_all_damaged_in_different_place
     assert_whole(&cluster, &data);
 }
 
+/// Only that range fails.
 #[test]
-fn without_an_intact_copy_only_that_range_fails_and_everything_says_so() {
+fn range_without_intact_copy_fails_and_is_reported() {
     let (mut cluster, mut data) = stopped_cluster(&[]);
     (0..NODES).for_each(|node| damage(&cluster, node, "message 09"));
     cluster.start_all();
@@ -244,7 +249,7 @@ fn without_an_intact_copy_only_that_range_fails_and_everything_says_so() {
 }
 
 #[test]
-fn a_row_that_no_replica_has_intact_causes_no_endless_uploads() {
+fn unrecoverable_row_causes_no_endless_uploads() {
     let (s3, (mut cluster, _)) = (S3::start(), stopped_cluster(&[]));
     (0..NODES).for_each(|node| damage(&cluster, node, "message 01"));
     cluster.variables = s3.variables();
@@ -258,7 +263,7 @@ fn a_row_that_no_replica_has_intact_causes_no_endless_uploads() {
 }
 
 #[test]
-fn a_scrub_finds_a_store_that_was_deleted_and_writes_it_again() {
+fn scrub_rewrites_deleted_store() {
     for replicas in ["3", "1"] {
         let (mut cluster, data) = stopped_cluster(&["--replication-factor", replicas]);
         cluster.start_all();

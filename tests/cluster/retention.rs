@@ -287,8 +287,9 @@ fn quotas_refuse_only_new_data(cluster: &Cluster) {
     });
 }
 
+/// They survive the loss of a node, and a restore from a backup.
 #[test]
-fn limits_apply_by_precedence_and_outlive_a_node_and_a_restore() {
+fn limits_follow_precedence_and_survive_loss_and_restore() {
     let mut cluster = Cluster::start(&["--groups", "3"]);
     let root = stream(&cluster, 0, "");
     let url = |name: &str| format!("{root}{name}");

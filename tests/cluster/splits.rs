@@ -146,7 +146,7 @@ fn tiered_streams_quotas_and_backups_follow_their_slots() {
 }
 
 #[test]
-fn splits_go_on_after_kills_and_end_in_a_forced_new_cluster() {
+fn splits_resume_after_kills_and_end_in_forced_cluster() {
     let mut cluster = Cluster::start(&[]);
     assert_eq!(cluster.groups().len(), NODES);
     let (urls, mut rng) = (cluster.urls(), Rng::new());
@@ -178,8 +178,9 @@ fn splits_go_on_after_kills_and_end_in_a_forced_new_cluster() {
     assert_written(&cluster, 1);
 }
 
+/// The objects are in the child's folder.
 #[test]
-fn a_forced_survivor_that_missed_a_split_finds_its_objects_in_the_childs_folder() {
+fn forced_survivor_finds_objects_after_missed_split() {
     let (s3, home) = (S3::start(), scratch());
     let flags = ["--groups", "2", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
     let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
@@ -227,8 +228,9 @@ fn a_forced_survivor_that_missed_a_split_finds_its_objects_in_the_childs_folder(
     });
 }
 
+/// Its copies of objects are deleted only when nothing needs them.
 #[test]
-fn a_split_that_waits_for_the_bucket_can_be_cancelled_and_its_copies_go_only_when_unneeded() {
+fn split_waiting_for_bucket_can_be_cancelled() {
     let (s3, hangs) = (S3::start(), Arc::new(AtomicBool::new(true)));
     let is_hanging = Arc::clone(&hangs);
     let (_proxy, variables) = s3.behind(move |head: &str| {

@@ -92,7 +92,7 @@ pub(super) fn restart_all(cluster: &mut Cluster, flags: &[&str]) {
 }
 
 #[test]
-fn responses_are_the_same_from_the_bucket_and_after_a_recall() {
+fn responses_are_identical_from_bucket_and_after_recall() {
     let s3 = S3::start();
     let mut cluster = Cluster::start_with_variables(&["--groups", "2"], s3.variables());
     let url = |cluster: &Cluster, name: &str| stream(cluster, 0, name);
@@ -195,7 +195,7 @@ fn responses_are_the_same_from_the_bucket_and_after_a_recall() {
 }
 
 #[test]
-fn a_failing_bucket_affects_cold_reads_only() {
+fn failing_bucket_affects_only_cold_reads() {
     let s3 = S3::start();
     s3.bucket().fault = Fault::KeepsObjects;
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
@@ -263,7 +263,7 @@ fn a_failing_bucket_affects_cold_reads_only() {
 }
 
 #[test]
-fn slow_and_throttling_bucket_is_given_time() {
+fn slow_or_throttling_bucket_is_tolerated() {
     let s3 = S3::start();
     let puts = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&puts);
@@ -303,7 +303,7 @@ fn slow_and_throttling_bucket_is_given_time() {
 }
 
 #[test]
-fn reads_of_local_bytes_do_not_ask_the_bucket() {
+fn reads_of_local_bytes_bypass_bucket() {
     const BINARY: &str = "application/octet-stream";
     const JSON: &str = "application/json";
     let s3 = S3::start();
@@ -376,7 +376,7 @@ fn reads_of_local_bytes_do_not_ask_the_bucket() {
 }
 
 #[test]
-fn objects_are_freed_and_a_restored_cluster_keeps_its_own() {
+fn objects_are_freed_and_restored_cluster_keeps_its_own() {
     let s3 = S3::start();
     let (tier_url, backup) = (s3.url("tier"), s3.url("backup"));
     let flags = ["--groups", "1", "--tier-url", &tier_url, "--tier-after", "2s"];

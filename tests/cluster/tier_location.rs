@@ -37,8 +37,9 @@ fn lead_with(cluster: &mut Cluster, node: usize, flags: &[&str]) {
     });
 }
 
+/// It names the right URL.
 #[test]
-fn a_node_with_another_url_uploads_nothing_and_names_the_right_one() {
+fn node_with_wrong_url_uploads_nothing() {
     declare(Injected::Fault);
     let s3 = S3::start();
     let (right, typo, moved) = (s3.url("tier"), s3.url("tierr"), s3.url("moved"));
@@ -111,8 +112,9 @@ fn a_node_with_another_url_uploads_nothing_and_names_the_right_one() {
     assert!(command(&cluster, 0, &["tier", "lost"]).unwrap().contains("old"));
 }
 
+/// This holds even for a group without objects.
 #[test]
-fn a_leader_without_the_bucket_does_not_confirm_an_erasure_of_a_group_without_objects() {
+fn leader_without_bucket_confirms_no_erasure() {
     let s3 = S3::start();
     let url = ["--tier-url", &s3.url("tier")];
     let mut cluster = Cluster::start_with_variables(&["--groups", "1"], s3.variables());
@@ -135,15 +137,16 @@ fn a_leader_without_the_bucket_does_not_confirm_an_erasure_of_a_group_without_ob
 }
 
 #[test]
-fn a_server_that_responds_404_to_everything_is_reported() {
+fn server_responding_only_404_is_reported() {
     let s3 = S3::start();
     s3.bucket().fault = Fault::NotFound;
     let cluster = Cluster::start_with_variables(&["--groups", "1", "--tier-url", &s3.url("tier")], s3.variables());
     wait_for_warning(&cluster, 0, "404: check AWS_ENDPOINT_URL");
 }
 
+/// It finds its streams, and deletes nothing of the old cluster.
 #[test]
-fn a_forced_new_cluster_finds_its_streams_and_deletes_nothing_of_the_old_one() {
+fn forced_cluster_reads_and_keeps_old_objects() {
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
     let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
@@ -206,7 +209,7 @@ fn a_forced_new_cluster_finds_its_streams_and_deletes_nothing_of_the_old_one() {
 }
 
 #[test]
-fn a_forced_survivor_that_missed_a_trim_reads_the_rest_of_the_block() {
+fn forced_survivor_reads_rest_of_block_after_missed_trim() {
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
     let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
@@ -259,8 +262,9 @@ fn assert_an_ignored_order_keeps_objects(cluster: &mut Cluster, s3: &S3) {
     assert!(objects(s3, "tier").is_superset(&before));
 }
 
+/// The forced cluster has grown again.
 #[test]
-fn a_copy_of_a_forced_cluster_that_has_grown_again_leaves_the_originals_objects() {
+fn copy_of_forced_cluster_keeps_objects_of_original() {
     declare(Injected::Fault);
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
@@ -282,8 +286,9 @@ fn a_copy_of_a_forced_cluster_that_has_grown_again_leaves_the_originals_objects(
     assert!(objects(&s3, "tier").is_superset(&before));
 }
 
+/// It also uploads nothing.
 #[test]
-fn a_node_with_another_server_records_no_loss_and_uploads_nothing() {
+fn node_with_wrong_server_records_no_loss() {
     declare(Injected::Fault);
     let (s3, other) = (S3::start(), S3::start());
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
@@ -327,7 +332,7 @@ fn a_node_with_another_server_records_no_loss_and_uploads_nothing() {
 }
 
 #[test]
-fn nodes_with_a_stale_copy_of_the_bucket_record_no_loss() {
+fn nodes_with_stale_bucket_copy_record_no_loss() {
     declare(Injected::Fault);
     let (s3, copy) = (S3::start(), S3::start());
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
@@ -368,8 +373,9 @@ fn nodes_with_a_stale_copy_of_the_bucket_record_no_loss() {
     assert_eq!(tier(&cluster, "lost_bytes"), 0);
 }
 
+/// The leader crashes between two deletes.
 #[test]
-fn a_bucket_over_its_quota_is_emptied_after_a_leader_died_among_the_deletes() {
+fn bucket_over_quota_is_emptied_after_leader_crash() {
     declare(Injected::Fault);
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];

@@ -62,7 +62,7 @@ fn wait_until_healthy(cluster: &Cluster) {
 }
 
 #[test]
-fn a_scrub_names_what_the_bucket_has_lost_and_a_backup_puts_it_back() {
+fn scrub_reports_lost_objects_and_backup_restores_them() {
     let (s3, home) = (S3::start(), scratch());
     let backup = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
     let mut cluster = Cluster::start_with_variables(&["--groups", "2"], s3.variables());
@@ -131,7 +131,7 @@ fn a_scrub_names_what_the_bucket_has_lost_and_a_backup_puts_it_back() {
 }
 
 #[test]
-fn damage_in_a_shared_object_costs_only_its_blocks() {
+fn damage_in_shared_object_loses_only_damaged_blocks() {
     let (s3, home) = (S3::start(), scratch());
     let mut cluster = Cluster::start_with_variables(&["--groups", "1"], s3.variables());
     let (names, url) = (
@@ -213,7 +213,7 @@ fn damage_in_a_shared_object_costs_only_its_blocks() {
 }
 
 #[test]
-fn periodic_scrubs_find_damage_and_see_an_object_come_back() {
+fn periodic_scrubs_detect_damage_and_returned_objects() {
     let s3 = S3::start();
     let flags = [
         "--groups",
@@ -239,7 +239,7 @@ fn periodic_scrubs_find_damage_and_see_an_object_come_back() {
 }
 
 #[test]
-fn a_replica_that_lags_behind_a_repack_reports_no_loss() {
+fn replica_lagging_behind_repack_reports_no_loss() {
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
     let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
@@ -277,7 +277,7 @@ fn a_replica_that_lags_behind_a_repack_reports_no_loss() {
 }
 
 #[test]
-fn a_stalled_request_is_repeated() {
+fn stalled_request_is_retried() {
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
     let cluster = Cluster::start_with_variables(&flags, s3.variables());
@@ -322,7 +322,7 @@ fn retention_trims_lost_data_away() {
 }
 
 #[test]
-fn an_object_that_the_bucket_refuses_hides_no_damage_in_others() {
+fn refused_object_hides_no_damage_in_others() {
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
     let cluster = Cluster::start_with_variables(&flags, s3.variables());
@@ -348,7 +348,7 @@ fn an_object_that_the_bucket_refuses_hides_no_damage_in_others() {
 }
 
 #[test]
-fn the_sources_of_a_merge_stay_and_repair_it_while_it_is_damaged() {
+fn merge_sources_are_kept_and_repair_damaged_result() {
     declare(Injected::Damage);
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];

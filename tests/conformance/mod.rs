@@ -16,22 +16,22 @@ use crate::harness::{Storage, Weir, announce, packages, scratch};
 const TESTS: usize = 338;
 
 #[test]
-fn memory_passes_the_official_suite() {
+fn memory_passes_official_suite() {
     passes(Storage::Memory);
 }
 
 #[test]
-fn file_passes_the_official_suite() {
+fn file_passes_official_suite() {
     passes(Storage::File);
 }
 
 #[test]
-fn redb_passes_the_official_suite() {
+fn redb_passes_official_suite() {
     passes(Storage::Redb);
 }
 
 #[test]
-fn compat_reference_passes_the_official_suite() {
+fn compat_reference_passes_official_suite() {
     let weir = Weir::start_with(
         Storage::Memory,
         &[&FLAGS[..], &["--compat", "reference"]].concat(),
@@ -44,7 +44,7 @@ fn compat_reference_passes_the_official_suite() {
 const FLAGS: [&str; 4] = ["--long-poll-timeout", "1s", "--webhook-networks", "loopback"];
 
 #[test]
-fn a_server_with_https_and_logins_passes_the_official_suite() {
+fn https_with_logins_passes_official_suite() {
     let (authority, directory) = (Authority::new(), scratch());
     let [certificate, key] = authority.server();
     let (token, file) = ("a token that the whole suite uses", directory.path().join("token"));
@@ -61,7 +61,7 @@ fn a_server_with_https_and_logins_passes_the_official_suite() {
 }
 
 #[test]
-fn each_node_of_a_cluster_passes_the_official_suite() {
+fn each_cluster_node_passes_official_suite() {
     let cluster = DevCluster::start(&FLAGS);
     for (number, url) in (1..).zip(cluster.urls()) {
         passes_at(&format!("node-{number}-of-3"), &url);
@@ -69,8 +69,9 @@ fn each_node_of_a_cluster_passes_the_official_suite() {
     cluster.assert_replicas_equal();
 }
 
+/// The proxy distributes requests round-robin.
 #[test]
-fn a_cluster_that_splits_behind_a_round_robin_proxy_passes_the_official_suite() {
+fn splitting_cluster_behind_proxy_passes_official_suite() {
     let cluster = DevCluster::start(&FLAGS);
     let proxy = Nginx::start(&cluster.urls());
     let split = |args: &[&str]| {

@@ -21,11 +21,11 @@ fn node_test(script: &str) {
 }
 
 #[test]
-fn every_page_works_without_authentication_and_through_failures() {
+fn pages_work_without_authentication_and_during_failures() {
     node_test("open.mjs");
 }
 
 #[test]
-fn every_page_uses_the_permissions_of_the_viewer() {
+fn pages_use_viewer_permissions() {
     node_test("logins.mjs");
 }

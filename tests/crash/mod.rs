@@ -20,12 +20,12 @@ const LEAST: usize = 200;
 const LOAD_MS: std::ops::Range<u64> = 5..400;
 
 #[test]
-fn file_keeps_what_it_acknowledged() {
+fn file_keeps_acknowledged_writes() {
     survives(Storage::File);
 }
 
 #[test]
-fn redb_keeps_what_it_acknowledged() {
+fn redb_keeps_acknowledged_writes() {
     survives(Storage::Redb);
 }
 

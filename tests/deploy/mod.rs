@@ -5,7 +5,7 @@ use crate::harness::program::run;
 use crate::harness::{announce, packages, tests_dir};
 
 #[test]
-fn the_manifests_hold_together() {
+fn manifests_are_consistent() {
     for tool in ["helm", "kubectl", "promtool"] {
         require(&[tool]);
     }
@@ -13,7 +13,7 @@ fn the_manifests_hold_together() {
 }
 
 #[test]
-fn the_compose_file_starts_a_working_cluster() {
+fn compose_file_starts_working_cluster() {
     require(&["docker-compose"]);
     let output = check("compose.py");
     if output.contains("SKIPPED") {

@@ -24,16 +24,16 @@ fn node_test(script: &str, python: &str) {
 }
 
 #[test]
-fn the_examples_run_on_three_nodes_with_tls_and_authentication() {
+fn examples_run_on_three_nodes_with_tls_and_auth() {
     node_test("cluster.mjs", EXAMPLES);
 }
 
 #[test]
-fn the_snippets_and_the_chat_run_on_a_plain_server() {
+fn snippets_and_chat_run_on_plain_server() {
     node_test("single.mjs", "clients");
 }
 
 #[test]
-fn the_chat_serves_many_users_and_the_examples_survive_a_cut_off_machine() {
+fn chat_serves_many_users_and_examples_survive_partition() {
     node_test("users.mjs", EXAMPLES);
 }

@@ -15,7 +15,7 @@ pub(crate) fn failure(action: impl FnOnce()) -> String {
 }
 
 #[test]
-fn an_error_fails_a_test_unless_a_fault_was_declared_before_it() {
+fn error_fails_test_unless_fault_was_declared_first() {
     let home = scratch();
     let keys = home.path().join("missing").display().to_string();
     let start = |format| {
@@ -35,7 +35,7 @@ fn an_error_fails_a_test_unless_a_fault_was_declared_before_it() {
 }
 
 #[test]
-fn the_nodes_of_another_program_are_watched_too() {
+fn nodes_of_other_programs_are_watched() {
     let logs = |lines: &[&str]| {
         drop(run(Command::new("sh")
             .args(["-c", "printf '%s\\n' \"$@\" >&2", "sh"])

@@ -6,7 +6,7 @@ use crate::harness::program::run;
 use crate::harness::{announce, packages, tests_dir};
 
 #[test]
-fn the_packages_are_complete_and_serve_streams() {
+fn packages_are_complete_and_serve_streams() {
     // It keeps the caller's environment, as Cargo may need a proxy.
     let skipped = run(Command::new(packages::require_python())
         .arg("-B")
