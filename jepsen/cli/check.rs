@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_good_run_is_valid_and_gets_a_report() {
+    fn good_run_is_valid_and_gets_report() {
         let folder = folder(10);
         assert_eq!(conclude(folder.path()).unwrap(), Verdict::Valid);
         let page = std::fs::read_to_string(folder.path().join("index.html")).unwrap();
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_names_what_is_wrong() {
+    fn table_names_violations() {
         let folder = folder(0);
         let (_, history) = open(folder.path()).unwrap();
         let judgement = check(&history);

@@ -134,7 +134,7 @@ mod tests {
     const IDS: [MessageId; 3] = [MessageId(0, 0), MessageId(3, 17), MessageId(u64::MAX, 5)];
 
     #[test]
-    fn what_is_written_is_read() {
+    fn payload_round_trips() {
         for format in [Format::Json, Format::Lines] {
             let body = encode(format, &IDS);
             assert_eq!(decode(format, &body), (IDS.to_vec(), 0), "{format:?}");

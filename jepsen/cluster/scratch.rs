@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_dead_run_left_is_removed_and_a_live_one_is_not() {
+    fn cleanup_removes_dead_runs_and_keeps_live_ones() {
         let alive = Scratch::create().unwrap();
         let dead = Scratch::create().unwrap();
         let mut owner = Command::new("sleep").arg("60").spawn().unwrap();

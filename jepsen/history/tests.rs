@@ -20,7 +20,7 @@ fn record(to: &std::path::Path) -> Recorder {
 }
 
 #[test]
-fn what_is_recorded_is_read_back() {
+fn recorded_history_round_trips() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
     let recorder = record(&path);
@@ -76,7 +76,7 @@ fn what_is_recorded_is_read_back() {
 }
 
 #[test]
-fn a_cut_off_last_line_is_left_out_and_said() {
+fn truncated_last_line_is_skipped_and_reported() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
     let recorder = record(&path);
@@ -105,7 +105,7 @@ fn read(lines: &[String]) -> Result<History, HistoryError> {
 }
 
 #[test]
-fn histories_that_break_the_rules_are_refused() {
+fn malformed_histories_are_refused() {
     let invoke = r#""process":1,"phase":"invoke","f":"head","value":{"stream":"s"}"#;
     let ok = r#""process":1,"phase":"ok","f":"head","of":0,"value":{"status":200}"#;
     let info = r#""process":1,"phase":"info","f":"head","of":0,"value":{"code":"timeout"}"#;
@@ -138,7 +138,7 @@ fn histories_that_break_the_rules_are_refused() {
 }
 
 #[test]
-fn edn_has_op_maps_as_jepsen_reads_them() {
+fn edn_export_has_jepsen_op_maps() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
     let recorder = record(&path);

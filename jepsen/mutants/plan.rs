@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_bug_has_a_run_of_at_most_a_minute() {
+    fn every_bug_has_run_of_at_most_one_minute() {
         for (mutant, name) in MUTANTS {
             let Some(plan) = of(mutant) else {
                 let simulated = [

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_checkers_said_is_told() {
+    fn checker_findings_are_reported() {
         let folder = tempfile::tempdir().unwrap();
         let results = r#"{"verdict": "invalid", "checks": [
             {"name": "order", "verdict": "valid", "why": "", "errors": {}, "examples": [], "statistics": {}},
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_left_nothing_has_found_nothing() {
+    fn run_without_output_has_no_findings() {
         let folder = tempfile::tempdir().unwrap();
         let seen = Seen::of("failed", folder.path());
         assert!(seen.errors.is_empty() && seen.shown_s.is_none());

@@ -219,8 +219,9 @@ mod tests {
         row
     }
 
+    /// Only an invalid run finds a bug, and only a valid run without the bug confirms that.
     #[test]
-    fn only_an_invalid_run_finds_and_only_a_valid_one_without_the_bug_confirms() {
+    fn bug_needs_invalid_run_and_valid_control_run() {
         assert!(row("invalid", "valid").is_well());
         for (verdict, clean) in [
             ("valid", "valid"),
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tables_tell_what_found_it_and_how_to_repeat_it() {
+    fn tables_show_finder_and_how_to_repeat() {
         let folder = tempfile::tempdir().unwrap();
         let rows = [row("invalid", "valid")];
         write(folder.path(), &rows).unwrap();

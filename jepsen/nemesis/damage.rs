@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_with_content_is_hit_now_and_then_and_changed() {
+    fn damage_eventually_changes_every_nonempty_file() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("groups/1")).unwrap();
         fs::create_dir(dir.path().join("journal")).unwrap();
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_directory_cannot_be_damaged() {
+    fn empty_directory_cannot_be_damaged() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(spoil(dir.path(), true, &mut Rng::with_seed(1)).unwrap(), None);
     }

@@ -137,14 +137,14 @@ mod tests {
     }
 
     #[test]
-    fn halves_see_only_themselves() {
+    fn halves_reach_only_their_own_side() {
         let links = apart(5, &[2, 4]);
         assert_eq!(sees(5, &links, 2), [2, 4]);
         assert_eq!(sees(5, &links, 1), [1, 3, 5]);
     }
 
     #[test]
-    fn in_a_ring_each_sees_a_majority_and_no_two_the_same() {
+    fn ring_gives_each_node_distinct_majority() {
         let links = ring(&[3, 1, 5, 2, 4]);
         let seen: Vec<Vec<u32>> = (1..=5).map(|id| sees(5, &links, id)).collect();
         assert!(seen.iter().all(|seen| seen.len() == 3), "{seen:?}");

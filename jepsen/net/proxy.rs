@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_link_is_cut_one_way_and_heals() {
+    async fn link_is_cut_one_way_and_heals() {
         let echo = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = echo.local_addr().unwrap();
         tokio::spawn(async move {
@@ -199,7 +199,7 @@ mod tests {
 
     /// A line as Linux writes it, after another connection from the same port.
     #[test]
-    fn the_port_of_two_connections_has_two_sockets() {
+    fn connections_from_one_port_have_distinct_sockets() {
         let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n\
             0: 0100007F:9C40 0100007F:1F90 06 00000000:00000000 03:00000F4B 00000000     0        0 0 3 0000000000000000\n\
             1: 0100007F:9C40 0100007F:1F91 01 00000000:00000000 00:00000000 00000000     0        0 4711 1 0000000000000000\n";
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strangers_are_not_passed_on() {
+    async fn unknown_clients_are_not_forwarded() {
         let front = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = front.local_addr().unwrap();
         let pids = Arc::new(Mutex::new(BTreeMap::from([(1, 1)])));

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_is_one_way_and_counted() {
+    fn cut_is_one_way_and_counted() {
         let rules = Rules::new(1);
         rules.set(1, 2, Rule::CUT);
         assert_eq!(rules.next(1, 2), Fate::Gone);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_and_reordering_come_about_as_often_as_asked() {
+    fn loss_and_reordering_match_configured_rates() {
         let rules = Rules::new(7);
         let rule = Rule {
             loss: 0.2,
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_gives_the_same_fates() {
+    fn same_seed_gives_same_packet_faults() {
         let fates = |seed| {
             let rules = Rules::new(seed);
             let rule = Rule {

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_go_to_their_address_or_to_all() {
+    fn frames_are_unicast_or_broadcast() {
         let to_two = [hardware_address(2).as_slice(), &[0; 8]].concat();
         assert_eq!(receivers(&to_two, 1, 4).collect::<Vec<_>>(), [2]);
         assert_eq!(receivers(&[0xff; 14], 1, 4).collect::<Vec<_>>(), [0, 2, 3]);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_due_first_leaves_first() {
+    fn frames_leave_in_order_of_due_time() {
         let now = Instant::now();
         let frame = |ms, number| Frame {
             due: now + std::time::Duration::from_millis(ms),

@@ -149,8 +149,9 @@ mod tests {
 
     use super::*;
 
+    /// No run occurs twice.
     #[test]
-    fn a_night_has_every_fault_with_every_workload_and_no_run_twice() {
+    fn night_profile_pairs_each_fault_with_each_workload() {
         let plans = night(1);
         for (kind, ..) in KINDS {
             for (workload, ..) in WORKLOADS {
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_guards_every_change_fits_into_six_minutes() {
+    fn ci_profile_fits_into_six_minutes() {
         // Bootstrap, healing, final reads and the report take about ten seconds per run.
         // A forced new cluster adds two grace periods of the tier.
         let extra_s = |plan: &Plan| if plan.nemeses.contains(&Kind::Force) { 50 } else { 10 };

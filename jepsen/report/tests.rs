@@ -80,7 +80,7 @@ fn history() -> History {
 }
 
 #[test]
-fn the_page_says_what_it_must_and_needs_nothing_else() {
+fn page_is_complete_and_self_contained() {
     let history = history();
     let page = html(&history, &check(&history)).unwrap();
     for due in [
@@ -108,7 +108,7 @@ fn the_page_says_what_it_must_and_needs_nothing_else() {
 }
 
 #[test]
-fn an_empty_history_has_a_page_too() {
+fn empty_history_has_page() {
     let history = History::from_events(Run::default(), Vec::new()).unwrap();
     let page = html(&history, &check(&history)).unwrap();
     assert!(page.contains("unknown") && !page.contains("NaN"));

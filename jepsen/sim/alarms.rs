@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_excuses_errors_but_no_report_of_damage() {
+    fn fault_excuses_errors_but_not_damage_reports() {
         let mut alarms = Alarms::default();
         let is_found = |alarms: &Alarms, line| {
             note_line("n1", &format!("ERROR weir: {line}"));

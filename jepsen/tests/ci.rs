@@ -11,7 +11,7 @@ use super::programs::{announce, jepsen, machine, weir};
 const LIMIT: Duration = Duration::from_secs(1200);
 
 #[test]
-fn all_runs_of_the_profile_ci_are_valid() {
+fn all_runs_of_ci_profile_are_valid() {
     let _machine = machine();
     let weir = weir();
     // The folder stays after the test, with the reports.

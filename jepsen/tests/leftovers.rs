@@ -52,7 +52,7 @@ const CASES: [Case; 4] = [
 ];
 
 #[test]
-fn an_interrupted_run_leaves_nothing_behind() {
+fn interrupted_run_leaves_nothing_behind() {
     let _machine = machine();
     let weir = weir();
     let seed = fastrand::u64(..);

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn epochs_of_two_clients_never_meet_and_always_grow() {
+    fn client_epochs_are_distinct_and_increasing() {
         for parity in [0, 1] {
             let mut place = Place::default();
             for epoch in 0..20 {

@@ -274,7 +274,7 @@ proptest! {
     }
 
     #[test]
-    fn the_search_agrees_with_stateright(clients in steps(true)) {
+    fn search_agrees_with_stateright(clients in steps(true)) {
         let history = play(&clients);
         let found = search(&calls(&history), 1_000_000);
         prop_assert_ne!(&found, &Finding::TooLong);
@@ -284,7 +284,7 @@ proptest! {
 }
 
 #[test]
-fn lies_are_often_found() {
+fn falsified_histories_are_often_detected() {
     // Both answers, yes and no, must occur for the property above to mean anything.
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;

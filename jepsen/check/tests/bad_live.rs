@@ -252,6 +252,6 @@ pub(super) const PLANTED: &[Planted] = &[
 ];
 
 #[test]
-fn what_is_planted_in_live_reads_forks_and_expiries_is_found() {
+fn planted_live_read_fork_and_expiry_errors_are_found() {
     all_are_found(PLANTED);
 }

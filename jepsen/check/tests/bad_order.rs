@@ -570,6 +570,6 @@ pub(super) const PLANTED: &[Planted] = &[
 ];
 
 #[test]
-fn what_is_planted_in_reads_is_found() {
+fn planted_read_errors_are_found() {
     all_are_found(PLANTED);
 }

@@ -124,6 +124,6 @@ pub(super) const PLANTED: &[Planted] = &[
 ];
 
 #[test]
-fn what_is_planted_after_healing_is_found() {
+fn planted_errors_after_healing_are_found() {
     all_are_found(PLANTED);
 }

@@ -466,6 +466,6 @@ pub(super) const PLANTED: &[Planted] = &[
 ];
 
 #[test]
-fn what_is_planted_in_writes_is_found() {
+fn planted_write_errors_are_found() {
     all_are_found(PLANTED);
 }

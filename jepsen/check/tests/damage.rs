@@ -138,7 +138,7 @@ fn true_alarms_and_recoveries_are_valid() {
 }
 
 #[test]
-fn a_run_without_scrubs_or_unknown_objects_proves_nothing() {
+fn run_without_scrubs_or_unknown_objects_proves_nothing() {
     let (verdicts, said) = verdicts(|b| {
         let background = Observation::Background {
             scrubbed_bytes: 0,

@@ -670,7 +670,7 @@ fn good_histories_are_valid() {
 }
 
 #[test]
-fn figures_tell_what_happened() {
+fn statistics_match_history() {
     let (_, judgement) = judge(|b| {
         b.create("s", 1..2);
         b.maybe("s", 10..20, &[1]);

@@ -201,7 +201,7 @@ fn changed(history: &History, place: usize, change: Change) -> Option<History> {
 }
 
 #[test]
-fn any_single_change_to_a_good_history_is_found() {
+fn any_single_change_to_good_history_is_found() {
     let history = Server::play(3);
     assert_eq!(check(&history).verdict, Verdict::Valid);
     let mut missed = Vec::new();

@@ -118,14 +118,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1500, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_closed_forms_agree_with_the_search(steps in steps()) {
+    fn closed_forms_agree_with_search(steps in steps()) {
         let (closed, searched) = verdicts(&play(&steps));
         prop_assert_eq!(closed, searched);
     }
 }
 
 #[test]
-fn both_answers_are_common() {
+fn generator_often_yields_both_verdicts() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;
     let mut runner = TestRunner::deterministic();
@@ -137,7 +137,7 @@ fn both_answers_are_common() {
 /// 200,000 events with long final reads take only seconds, even in unoptimised builds. A busy machine takes longer, but
 /// not as long as a check of every pair would.
 #[test]
-fn a_long_history_is_checked_quickly() {
+fn long_history_is_checked_quickly() {
     let mut b = Build::new();
     let streams = ["q0", "q1", "q2", "q3"];
     for stream in streams {

@@ -273,7 +273,7 @@ pub(super) const PLANTED: &[Planted] = &[
 ];
 
 #[test]
-fn errors_in_retention_are_found() {
+fn planted_retention_errors_are_found() {
     all_are_found(PLANTED);
 }
 
@@ -322,7 +322,7 @@ const GOOD: &[Good] = &[
 ];
 
 #[test]
-fn what_only_looks_wrong_in_retention_is_valid() {
+fn unusual_but_correct_retention_is_valid() {
     for (what, plan) in GOOD {
         let (_, judgement) = judge(*plan);
         assert_eq!(judgement.verdict, Verdict::Valid, "{what}: {}", said(&judgement));

@@ -172,7 +172,7 @@ pub(super) const PLANTED: &[Planted] = &[
 ];
 
 #[test]
-fn what_is_planted_in_subscriptions_is_found() {
+fn planted_subscription_errors_are_found() {
     all_are_found(PLANTED);
 }
 
@@ -217,7 +217,7 @@ const GOOD: &[Case] = &[
 ];
 
 #[test]
-fn what_only_looks_wrong_in_subscriptions_is_valid() {
+fn unusual_but_correct_subscriptions_are_valid() {
     let mut wrong = String::new();
     for (what, plan) in GOOD {
         let mut b = Build::new();

@@ -114,7 +114,7 @@ const CASES: &[Case] = &[
 ];
 
 #[test]
-fn runs_that_show_nothing_are_unknown() {
+fn inconclusive_runs_are_unknown() {
     for (what, checker, why, plan) in CASES {
         let (_, judgement) = judge(*plan);
         assert_eq!(judgement.verdict, Verdict::Unknown, "{what}: {}", said(&judgement));
@@ -125,7 +125,7 @@ fn runs_that_show_nothing_are_unknown() {
 }
 
 #[test]
-fn a_broken_promise_is_invalid_even_if_the_run_shows_nothing_else() {
+fn violation_in_inconclusive_run_is_invalid() {
     let (_, judgement) = judge(|b| {
         one(b);
         b.run.limits.min_ok = 1_000;
@@ -135,7 +135,7 @@ fn a_broken_promise_is_invalid_even_if_the_run_shows_nothing_else() {
 }
 
 #[test]
-fn a_history_that_was_cut_off_is_unknown() {
+fn truncated_history_is_unknown() {
     let mut build = Build::new();
     one(&mut build);
     let mut history = build.history();
@@ -145,7 +145,7 @@ fn a_history_that_was_cut_off_is_unknown() {
 }
 
 #[test]
-fn an_empty_history_is_unknown() {
+fn empty_history_is_unknown() {
     let history = crate::history::History::from_events(crate::history::Run::default(), Vec::new()).unwrap();
     assert_eq!(check(&history).verdict, Verdict::Unknown);
 }

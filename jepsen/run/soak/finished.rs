@@ -186,7 +186,7 @@ mod tests {
     use super::State;
 
     #[test]
-    fn an_age_limit_takes_only_the_first_messages() {
+    fn age_limit_removes_only_oldest_messages() {
         let state = |content: &str, tail, snapshot| State {
             tail,
             snapshot,
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_loses_only_what_its_limits_explain() {
+    fn stream_loses_only_data_beyond_its_limits() {
         let state = |content: &str, has_size_limit| State {
             has_age_limit: false,
             has_size_limit,

@@ -129,8 +129,9 @@ fn compare(samples: &Samples, seconds: f64) -> (String, Vec<String>) {
 mod tests {
     use super::*;
 
+    /// Growth counts only after the first quarter of the run.
     #[test]
-    fn growth_after_the_first_quarter_and_missing_samples_are_reported() {
+    fn late_growth_and_missing_samples_are_reported() {
         let series = |value: fn(f64) -> f64| Vec::from_iter((0..400).map(f64::from).map(|at| (at, value(at))));
         let samples = Samples::from([
             ("warms up".to_owned(), series(|at| at.min(100.0))),

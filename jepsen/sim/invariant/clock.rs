@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_is_ahead_of_any_stamp_in_its_log_is_found() {
+    fn clock_ahead_of_log_timestamps_is_found() {
         let (mut clocks, leader) = (Clocks::default(), |term| Leader { term, node: 1 });
         assert_eq!(clocks.gain_ms(1, leader(1), true, 1000), 0);
         assert_eq!(clocks.gain_ms(1, leader(2), true, 600), 0);

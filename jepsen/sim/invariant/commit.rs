@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn another_entry_applied_at_an_index_is_found() {
+    fn conflicting_applied_entry_is_found() {
         let mut group = group(&[1, 1, 2]);
         let entry = |term| Entry {
             leader: leader(term),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_lacks_a_committed_entry_is_found() {
+    fn leader_without_committed_entry_is_found() {
         let group = group(&[1, 1, 2]);
         let log = |terms: &'static [u64]| move |index: u64| terms.get(index as usize).map(|term| leader(*term));
         assert_eq!(group.lacks(leader(3), None, log(&[1, 1, 2])), None);
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minority_is_none() {
+    fn entry_on_minority_is_not_held() {
         let voters = [BTreeSet::from([1, 2, 3])];
         assert!(is_held(&voters, |replica| replica != 2));
         assert!(!is_held(&voters, |replica| replica == 2));

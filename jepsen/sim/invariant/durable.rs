@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_that_a_restart_lost_is_found() {
+    fn entry_lost_in_restart_is_found() {
         let leader = |term| Leader { term, node: 5 };
         let kept_with = |cut_from| Kept {
             purged: None,

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn two_who_lead_under_one_vote_are_found() {
+    fn two_leaders_with_one_vote_are_found() {
         let mut elections = Elections::default();
         elections.leader(1, 7, leader(2, 5)).unwrap();
         elections.leader(1, 7, leader(2, 5)).unwrap();
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_leads_on_after_its_restart_is_found() {
+    fn leadership_kept_across_restart_is_found() {
         let mut elections = Elections::default();
         elections.leader(1, 7, leader(2, 5)).unwrap();
         elections.forget(1);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_that_is_taken_back_is_found() {
+    fn retracted_vote_is_found() {
         let mut elections = Elections::default();
         elections.vote(1, 7, (leader(2, 5), false)).unwrap();
         elections.vote(1, 7, (leader(2, 5), true)).unwrap();

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn another_entry_under_one_id_is_found() {
+    fn conflicting_entry_with_same_id_is_found() {
         let mut logs = Logs::default();
         logs.compare(7, ID, link(1, Some(2))).unwrap();
         logs.compare(7, ID, link(1, Some(2))).unwrap();
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn another_entry_before_it_is_found() {
+    fn conflicting_previous_entry_is_found() {
         let mut logs = Logs::default();
         logs.compare(7, ID, link(1, None)).unwrap();
         logs.compare(7, ID, link(1, Some(1))).unwrap();

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_accepted_last_is_in_the_table() {
+    fn table_has_last_accepted_tuple() {
         let mut producers = Producers::default();
         let entry = [
             appended(1, 0, 0, false),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_forgot_or_lags_is_found() {
+    fn incomplete_or_lagging_table_is_found() {
         let mut producers = Producers::default();
         producers
             .fold(7, &[appended(1, 0, 0, false), appended(2, 0, 1, false)])
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn tuples_accepted_twice_or_with_a_gap_are_found() {
+    fn duplicate_or_skipped_tuples_are_found() {
         for (epoch, seq) in [(0, 0), (0, 2), (1, 1)] {
             let mut producers = Producers::default();
             producers.fold(7, &[appended(1, 0, 0, false)]).unwrap();

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_in_another_group_is_found() {
+    fn slot_in_wrong_group_is_found() {
         let mut slots = Slots::default();
         slots.check(1, Vec::new()).unwrap();
         assert!(!slots.is_known());

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_is_a_seed_with_a_word_on_what_it_found() {
+    fn every_line_has_seed_and_description() {
         let lines = LIST.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
         let mut count = 0;
         for line in lines {

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_byte_is_a_difference() {
+    fn one_byte_difference_is_detected() {
         assert_eq!(differs("it", b"a\nb\n", b"a\nb\n"), None);
         let what = differs("it", b"a\nb\n", b"a\nc\n").unwrap();
         assert!(what.starts_with("it in line 2"), "{what}");

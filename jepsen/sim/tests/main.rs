@@ -42,13 +42,13 @@ fn must_hold_and_repeat(from: u32, count: u32, repeated: u32) {
 }
 
 #[test]
-fn seeds_hold_and_repeat_byte_for_byte() {
+fn seeds_pass_and_repeat_byte_for_byte() {
     must_hold_and_repeat(1, seeds(), 10);
 }
 
 /// Leaders also die between two steps of the work for subscriptions.
 #[test]
-fn subscriptions_lose_nothing_whenever_a_leader_dies() {
+fn subscriptions_lose_nothing_when_leaders_crash() {
     let count = (seeds() / 3).to_string();
     let text = must_hold(&["many", "--workload", "subscriptions", "--from", "1", "--count", &count]);
     assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
@@ -60,7 +60,7 @@ fn subscriptions_lose_nothing_whenever_a_leader_dies() {
 
 /// Trims and policies race with forks, snapshots, upgrades and leader changes; in the last seeds, one clock is wrong.
 #[test]
-fn trims_and_policies_drop_only_what_they_may() {
+fn trims_and_policies_drop_only_permitted_data() {
     for (from, count) in [("3", seeds() / 10), ("500000002", seeds() / 30)] {
         let count = count.to_string();
         let text = must_hold(&["many", "--workload", "retention", "--from", from, "--count", &count]);
@@ -72,7 +72,7 @@ fn trims_and_policies_drop_only_what_they_may() {
 
 /// Nodes die and leaders change in each step of upload, publication and deletion, while the bucket fails.
 #[test]
-fn the_cold_tier_loses_nothing_and_leaves_nothing() {
+fn cold_tier_loses_no_data_and_leaks_no_objects() {
     let mut text = String::new();
     for (workload, count) in [(&[][..], seeds() / 2), (&["--workload", "retention"], seeds() / 15)] {
         let count = count.to_string();
@@ -155,7 +155,7 @@ fn planted_bugs_are_found() {
 }
 
 #[test]
-fn seeds_that_once_failed_hold() {
+fn regression_seeds_pass() {
     let text = must_hold(&["regressions"]);
     assert!(text.contains("seeds, 0 failed"), "{text}");
     // A replica that was removed while it waited for disk space went on applying entries.
@@ -166,7 +166,7 @@ fn seeds_that_once_failed_hold() {
 const FIRST_WITH_A_WRONG_CLOCK: &str = "500000000";
 
 #[test]
-fn no_client_notices_one_wrong_clock() {
+fn one_wrong_clock_is_invisible_to_clients() {
     let count = (seeds() / 5).to_string();
     let text = must_hold(&["many", "--from", FIRST_WITH_A_WRONG_CLOCK, "--count", &count]);
     assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
@@ -174,7 +174,7 @@ fn no_client_notices_one_wrong_clock() {
 
 /// The power fails everywhere before the first checkpoint.
 #[test]
-fn ttls_do_not_end_early_after_a_restart_of_all_nodes() {
+fn ttls_do_not_expire_early_after_full_restart() {
     must_hold(&["run", "3015", "--workload", "ttl"]);
 }
 
@@ -182,13 +182,13 @@ fn ttls_do_not_end_early_after_a_restart_of_all_nodes() {
 const FIRST_ENCRYPTED: u32 = 1_000_000_000;
 
 #[test]
-fn seeds_with_encrypted_nodes_hold_and_repeat() {
+fn seeds_with_encrypted_nodes_pass_and_repeat() {
     must_hold_and_repeat(FIRST_ENCRYPTED, seeds() / 10, 1);
 }
 
 /// This bug is planted beneath everything: no acknowledged write is on any disk.
 #[test]
-fn disks_that_lie_are_found() {
+fn disks_ignoring_sync_are_found() {
     let output = sim(&["many", "--from", "1", "--count", "8", "--lying-disks"]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{text}");
