@@ -84,7 +84,8 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
                     };
                     copy_group(client, &target, &manifest.cluster, group.id, show).await
                 };
-                let file = split::outlast(client, Some(group.id), async || sources.ask(hosts, &copy).await).await?;
+                let file =
+                    split::retry_during_split(client, Some(group.id), async || sources.ask(hosts, &copy).await).await?;
                 match manifest.groups.get_mut(group.id as usize - 1) {
                     Some(outdated) => *outdated = file,
                     None => manifest.groups.push(file),

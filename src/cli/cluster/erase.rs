@@ -1,18 +1,18 @@
 //! `erase`: removes deleted data from all files and objects now.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::api;
-use crate::client::{Client, ClientError, report};
+use super::job::{self, Step};
+use crate::client::{Client, ClientError};
 use crate::format::{count, size};
 use crate::progress::Progress;
 
 const PATH: &str = "/v1/cluster/erase";
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long a node may be unreachable, once the others are done. It begins again after a restart.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,61 +48,66 @@ impl Erasure {
     }
 
     fn failures(&self) -> Vec<String> {
-        let of_node = |NodeErasure {
-                           node, state, errors, ..
-                       }: &NodeErasure| {
-            let cause = match state.as_str() {
+        let mut failures = Vec::new();
+        for node in &self.nodes {
+            let cause = match node.state.as_str() {
                 "unreachable" => "it is unreachable; if it is gone for good, remove it and wipe its disk".to_owned(),
-                _ => errors.join("; "),
+                _ => node.errors.join("; "),
             };
-            (!cause.is_empty()).then(|| format!("node {node} may still have deleted data: {cause}"))
-        };
-        self.nodes.iter().filter_map(of_node).collect()
+            if !cause.is_empty() {
+                failures.push(format!("node {} may still have deleted data: {cause}", node.node));
+            }
+        }
+        failures
+    }
+
+    fn rewritten_bytes(&self) -> u64 {
+        self.nodes.iter().map(|node| node.rewritten_bytes).sum()
+    }
+
+    fn summary(&self, rewritten_bytes: u64) -> String {
+        format!(
+            "erased deleted data on {} of {}, and rewrote {}",
+            self.count("complete"),
+            count(self.nodes.len() as u64, "node"),
+            size(rewritten_bytes)
+        )
     }
 }
 
 pub(super) async fn erase(client: &Client, args: &EraseArgs, json: bool) -> Result<(), ClientError> {
-    let mut progress = Progress::new();
     let mut id = None;
-    let mut running_at = Instant::now();
     let mut repeats = 0;
     let mut earlier_bytes = 0;
-    let (value, erasure, summary) = loop {
+    let poll = async |progress: &mut Progress| {
         let value = api::post(client, PATH, &json!({ "id": id })).await?;
         let erasure = Erasure::deserialize(&value).map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
-        let bytes = earlier_bytes + erasure.nodes.iter().map(|node| node.rewritten_bytes).sum::<u64>();
-        let complete = erasure.count("complete");
-        let all = erasure.nodes.len();
-        let summary = format!(
-            "erased deleted data on {complete} of {}, and rewrote {}",
-            count(all as u64, "node"),
-            size(bytes)
-        );
-        if id.replace(erasure.id).is_some_and(|id| id != erasure.id) {
-            repeats = repeats + 1;
+        if !args.wait {
+            let begun = "the erasure has begun; only `weir cluster erase --wait` proves that it is complete";
+            return Ok(Step::Done((value, erasure, begun.to_owned())));
+        }
+        let bytes = earlier_bytes + erasure.rewritten_bytes();
+        if id.is_some_and(|id| id != erasure.id) {
+            repeats += 1;
             earlier_bytes = bytes;
         }
+        id = Some(erasure.id);
         if repeats > REPEATS {
             let cause = "replicas or leaders keep moving: try again once `weir cluster status` says settled";
             return Err(ClientError::Unhealthy(cause.to_owned()));
         }
-        if erasure.state == "running" {
-            running_at = Instant::now();
+        let is_running = erasure.state == "running";
+        let is_any_unreachable = erasure.count("unreachable") > 0;
+        let summary = erasure.summary(bytes);
+        if is_running || is_any_unreachable {
+            progress.show(summary.clone());
         }
-        let may_return = erasure.count("unreachable") > 0 && running_at.elapsed() < UNREACHABLE_TIMEOUT;
-        if !args.wait || !(erasure.state == "running" || may_return) {
-            break (value, erasure, summary);
-        }
-        progress.show(summary);
-        tokio::time::sleep(POLL_INTERVAL).await;
+        Ok(job::step_of_nodes(
+            is_running,
+            is_any_unreachable,
+            (value, erasure, summary),
+        ))
     };
-    drop(progress);
-    let begun = "the erasure has begun; only `weir cluster erase --wait` proves that it is complete";
-    report(json, &value, if args.wait { &summary } else { begun })?;
-    let failures = erasure.failures();
-    if failures.is_empty() {
-        Ok(())
-    } else {
-        Err(ClientError::Unhealthy(failures.join("; ")))
-    }
+    let (value, erasure, summary) = job::follow(UNREACHABLE_TIMEOUT, poll).await?;
+    job::finish(json, &value, &summary, &erasure.failures())
 }

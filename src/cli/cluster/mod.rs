@@ -16,7 +16,8 @@
 //! | `erase` | erasing deleted data now |
 //! | `scrub`, `verify` | verifying the cluster's stores, and a backup |
 //! | `report` | one file about all nodes, for a bug report |
-//! | `wait` | `--wait` |
+//! | `job` | following a scrub, an erasure or a split |
+//! | `wait` | waiting for a state of the cluster |
 
 mod admin_url;
 pub(crate) mod api;
@@ -26,6 +27,7 @@ mod changes;
 mod download;
 mod erase;
 mod hash;
+mod job;
 mod report;
 mod restore;
 mod scrub;

@@ -1,20 +1,20 @@
 //! `scrub`: verifies all stores and the bucket now, and waits for the repairs.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::json;
 
 use super::api::{self, Problem};
-use crate::client::{Client, ClientError, report};
+use super::job;
+use crate::client::{Client, ClientError};
 use crate::format::{count, size};
 use crate::progress::Progress;
 
 const PATH: &str = "/v1/cluster/scrub";
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// How long a node may be unreachable before its scrub is given up.
+/// How long a node may be unreachable, once the others are done.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
@@ -71,6 +71,25 @@ impl Scrub {
         }
     }
 
+    /// The damage that is left, and the nodes that are not verified. `started` is the response to the request.
+    fn failures(&self, started: &Self) -> Vec<String> {
+        let mut failures = Vec::from_iter(self.damage().map(Problem::to_string));
+        // A node that missed the request may report an earlier scrub.
+        let mut unverified = BTreeSet::from_iter(started.nodes_in("unreachable"));
+        unverified.extend(self.nodes_in("unreachable"));
+        unverified.extend(self.nodes_in("incomplete"));
+        for node in unverified {
+            let reply = self.nodes.iter().find(|reply| reply.node == node);
+            failures.push(match reply.and_then(|reply| reply.bucket_error.as_ref()) {
+                Some(error) => format!("node {node} could not verify the bucket: {error}"),
+                None => {
+                    format!("node {node} was not verified: it is unreachable, has restarted, or runs an older release")
+                }
+            });
+        }
+        failures
+    }
+
     fn summary(&self) -> String {
         let sum = |of: fn(&NodeScrub) -> u64| self.nodes.iter().map(of).sum::<u64>();
         let objects = match sum(|node| node.objects) {
@@ -95,45 +114,24 @@ impl Scrub {
 pub(super) async fn scrub(client: &Client, json: bool) -> Result<(), ClientError> {
     let started = Scrub::deserialize(api::post(client, PATH, &json!({})).await?);
     let started = started.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
-    let mut progress = Progress::new();
     let mut shown = BTreeSet::new();
-    let mut reachable_at = Instant::now();
-    let (value, scrub) = loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+    let poll = async |progress: &mut Progress| {
         let (value, scrub): (_, Scrub) = api::get(client, PATH).await?;
-        for problem in scrub
-            .damage()
-            .filter(|problem| shown.insert((problem.node, problem.group, problem.stream.clone())))
-        {
-            progress.note(&problem.to_string());
+        for problem in scrub.damage() {
+            if shown.insert((problem.node, problem.group, problem.stream.clone())) {
+                progress.note(&problem.to_string());
+            }
         }
         progress.show(scrub.progress());
-        let is_reachable = scrub.nodes_in("unreachable").next().is_none();
-        if is_reachable {
-            reachable_at = Instant::now();
-        }
-        if !scrub.is_running() && (is_reachable || reachable_at.elapsed() >= UNREACHABLE_TIMEOUT) {
-            break (value, scrub);
-        }
+        let is_any_unreachable = scrub.nodes_in("unreachable").next().is_some();
+        Ok(job::step_of_nodes(
+            scrub.is_running(),
+            is_any_unreachable,
+            (value, scrub),
+        ))
     };
-    drop(progress);
-    report(json, &value, &scrub.summary())?;
-    // A node that missed the request may report an earlier scrub.
-    let unverified = started.nodes_in("unreachable").chain(scrub.nodes_in("unreachable"));
-    let unverified: BTreeSet<u64> = unverified.chain(scrub.nodes_in("incomplete")).collect();
-    let unverified = unverified.iter().map(|node| {
-        let reply = scrub.nodes.iter().find(|reply| reply.node == *node);
-        match reply.and_then(|reply| reply.bucket_error.as_ref()) {
-            Some(error) => format!("node {node} could not verify the bucket: {error}"),
-            None => format!("node {node} was not verified: it is unreachable, has restarted, or runs an older release"),
-        }
-    });
-    let failures: Vec<String> = scrub.damage().map(Problem::to_string).chain(unverified).collect();
-    if failures.is_empty() {
-        Ok(())
-    } else {
-        Err(ClientError::Unhealthy(failures.join("; ")))
-    }
+    let (value, scrub) = job::follow(UNREACHABLE_TIMEOUT, poll).await?;
+    job::finish(json, &value, &scrub.summary(), &scrub.failures(&started))
 }
 
 #[cfg(test)]
@@ -141,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_result_has_a_total() {
+    fn only_summary_has_total() {
         let node = json!({"node": 1, "state": "running", "stores": 4, "stores_done": 1, "bytes": 2048, "repaired": 0, "problems": []});
         let scrub = Scrub::deserialize(json!({"nodes": [node]})).unwrap();
         assert_eq!(scrub.progress(), "scrubbing: 1 of 4 stores so far");

@@ -9,15 +9,16 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::api;
+use super::job::{self, Step};
 use crate::client::{Client, ClientError, report};
 use crate::format::{count, size};
 use crate::progress::Progress;
 
 const PATH: &str = "/v1/cluster/split";
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long `--wait` puts up with a node that does not respond, or with a split that cannot begin or keeps failing.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long `--wait` tolerates a node that does not respond, or with a split that cannot begin or keeps failing.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long other commands wait for splits that are in their way.
 const LONGEST_SPLIT: Duration = Duration::from_secs(600);
@@ -65,6 +66,19 @@ struct Current {
 #[derive(Deserialize)]
 struct Accepted {
     version: u64,
+}
+
+/// How far a split's copies have come.
+#[derive(Clone, Copy, Default)]
+struct Copied {
+    bytes: u64,
+    objects_left: u64,
+}
+
+impl Copied {
+    fn is_beyond(self, earlier: Self) -> bool {
+        self.bytes > earlier.bytes || (1..earlier.objects_left).contains(&self.objects_left)
+    }
 }
 
 impl Splits {
@@ -117,7 +131,14 @@ impl Splits {
         groups.chain(goal).chain([automatic]).collect()
     }
 
-    fn gets_on(&self) -> bool {
+    fn copied(&self) -> Copied {
+        self.current.as_ref().map_or_else(Copied::default, |current| Copied {
+            bytes: current.copied_bytes,
+            objects_left: current.objects_left,
+        })
+    }
+
+    fn is_progressing(&self) -> bool {
         match &self.current {
             Some(_) if self.waiting_for.is_some() => false,
             Some(current) => current.stage == "cleaning" || (current.stage == "copying" && self.failure.is_none()),
@@ -162,7 +183,7 @@ async fn slots(client: &Client, group: Option<u64>) -> Result<Option<usize>, Cli
 }
 
 /// Repeats a request that fails for a passing cause while `group`, or else any group, is being split.
-pub(super) async fn outlast<T>(
+pub(super) async fn retry_during_split<T>(
     client: &Client,
     group: Option<u64>,
     mut request: impl AsyncFnMut() -> Result<T, ClientError>,
@@ -178,7 +199,7 @@ pub(super) async fn outlast<T>(
             Err(error)
                 if error.is_transient() && began.elapsed() < LONGEST_SPLIT && (was_split || is_split().await) =>
             {
-                tokio::time::sleep(POLL_INTERVAL).await;
+                tokio::time::sleep(RETRY_PAUSE).await;
             }
             result => return result,
         }
@@ -197,35 +218,32 @@ async fn status(client: &Client) -> Result<(Value, Splits), ClientError> {
 
 /// The first status from `version` on, or with `waits` the first without a split.
 async fn follow(client: &Client, version: u64, waits: bool) -> Result<(Value, Splits), ClientError> {
-    let mut progress = Progress::new();
-    let mut got_on_at = Instant::now();
-    let mut copied = (0, 0);
-    loop {
-        let cause = match status(client).await {
-            Ok((_, splits)) if splits.version < version => "this node has not learnt of the request".to_owned(),
-            Ok((value, splits)) => {
-                let Some(text) = splits.describe().filter(|_| waits) else {
-                    return Ok((value, splits));
-                };
-                let copied_now = splits
-                    .current
-                    .as_ref()
-                    .map_or((0, 0), |current| (current.copied_bytes, current.objects_left));
-                // A split that is tried again copies the same bytes again.
-                if splits.gets_on() || copied_now.0 > copied.0 || (1..copied.1).contains(&copied_now.1) {
-                    got_on_at = Instant::now();
-                    copied = copied_now;
-                }
-                progress.show_if_changed(text.clone());
-                text
-            }
-            Err(error) if error.is_transient() => error.to_string(),
+    let stalled = |cause: &str| {
+        let advice = "the cluster goes on trying until `weir cluster split --cancel`";
+        Step::Stalled(Err(ClientError::Unhealthy(format!("{cause}; {advice}"))))
+    };
+    let mut furthest = Copied::default();
+    let poll = async |progress: &mut Progress| {
+        let (value, splits) = match status(client).await {
+            Ok(response) => response,
+            Err(error) if error.is_transient() => return Ok(stalled(&error.to_string())),
             Err(error) => return Err(error),
         };
-        if got_on_at.elapsed() >= PATIENCE {
-            let advice = "the cluster goes on trying until `weir cluster split --cancel`";
-            return Err(ClientError::Unhealthy(format!("{cause}; {advice}")));
+        if splits.version < version {
+            return Ok(stalled("this node has not learnt of the request"));
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        let text = match splits.describe() {
+            Some(text) if waits => text,
+            _ => return Ok(Step::Done((value, splits))),
+        };
+        progress.show_if_changed(text.clone());
+        // A split that is tried again copies the same bytes again.
+        let copied = splits.copied();
+        if !splits.is_progressing() && !copied.is_beyond(furthest) {
+            return Ok(stalled(&text));
+        }
+        furthest = copied;
+        Ok(Step::Running)
+    };
+    job::follow(STALL_TIMEOUT, poll).await
 }

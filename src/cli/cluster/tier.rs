@@ -113,7 +113,7 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
                 .cluster_version
                 .is_some_and(|version| Feature::BucketState.is_in(version))
             {
-                split::outlast(client, None, async || tier_repair::sweep(client).await).await?;
+                split::retry_during_split(client, None, async || tier_repair::sweep(client).await).await?;
             }
             recalled
         }
@@ -132,7 +132,7 @@ async fn post(client: &Client, action: &str, text: &str, json: bool) -> Result<(
 
 async fn switch(client: &Client, action: &str) -> Result<Value, ClientError> {
     let path = format!("/v1/cluster/tier/{action}");
-    split::outlast(client, None, async || api::post(client, &path, &json!({})).await).await
+    split::retry_during_split(client, None, async || api::post(client, &path, &json!({})).await).await
 }
 
 /// What a recall still waits for.

@@ -1,0 +1,81 @@
+//! Follows a long job of the cluster, such as a scrub, an erasure or a split, with one progress bar.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use crate::client::{ClientError, report};
+use crate::progress::Progress;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// What one poll has found.
+pub(super) enum Step<T> {
+    Running,
+    /// The job makes no progress, but may yet, as when a node restarts. This is its result if the stall lasts.
+    Stalled(Result<T, ClientError>),
+    Done(T),
+}
+
+/// Polls until the job is done, or has stalled for `stall_timeout`.
+pub(super) async fn follow<T>(
+    stall_timeout: Duration,
+    mut poll: impl AsyncFnMut(&mut Progress) -> Result<Step<T>, ClientError>,
+) -> Result<T, ClientError> {
+    let mut progress = Progress::new();
+    let mut running_at = Instant::now();
+    loop {
+        match poll(&mut progress).await? {
+            Step::Running => running_at = Instant::now(),
+            Step::Stalled(result) if running_at.elapsed() >= stall_timeout => return result,
+            Step::Stalled(_) => {}
+            Step::Done(result) => return Ok(result),
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The step of a job that each node runs for itself.
+pub(super) fn step_of_nodes<T>(is_running: bool, is_any_unreachable: bool, result: T) -> Step<T> {
+    if is_running {
+        Step::Running
+    } else if is_any_unreachable {
+        Step::Stalled(Ok(result))
+    } else {
+        Step::Done(result)
+    }
+}
+
+/// Prints a job's result, and fails if it has any failures.
+pub(super) fn finish(json: bool, value: &Value, summary: &str, failures: &[String]) -> Result<(), ClientError> {
+    report(json, value, summary)?;
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(ClientError::Unhealthy(failures.join("; ")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Polls a script, with `r` for running, `s` for stalled and `d` for done. Returns the number of the last step.
+    async fn last_step(script: &str) -> usize {
+        let mut steps = script.chars().zip(1..);
+        let poll = async |_: &mut Progress| {
+            let (step, number) = steps.next().unwrap();
+            Ok(step_of_nodes(step == 'r', step == 's', number))
+        };
+        follow(3 * POLL_INTERVAL, poll).await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lasting_stall_ends_wait() {
+        assert_eq!(last_step("d").await, 1);
+        assert_eq!(last_step("rrrrrrd").await, 7);
+        assert_eq!(last_step("rssrssd").await, 7);
+        assert_eq!(last_step("rsssd").await, 4);
+    }
+}
