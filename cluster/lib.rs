@@ -5,10 +5,11 @@
 //!
 //! | layer | module | contents |
 //! |---|---|---|
-//! | 10 | `node` | a node's lifecycle; dispatches the requests of other nodes |
-//! | 9 | `admin` | what operators see and do; a node's metrics |
+//! | 11 | `node` | a node's lifecycle; dispatches the requests of other nodes |
+//! | 10 | `admin` | what operators see and do; a node's metrics |
+//! | 9 | `erasure` | erasing deleted data from files and objects |
 //! | 8 | `backup` | backups of a running cluster, and restoring them |
-//! | 8 | `repair` | scrubs, erasure, and rebuilding replicas that are damaged or out of space |
+//! | 8 | `repair` | scrubs, and rebuilding replicas that are damaged or out of space |
 //! | 7 | `split` | splitting a group in two |
 //! | 7 | `retention` | policies, sweeps and usage |
 //! | 7 | `subscription` | subscriptions: notifications of appends, wakes, deliveries |
@@ -17,8 +18,9 @@
 //! | 5 | `tier` | the cold tier: old payload in object storage |
 //! | 4 | `control` | the control plane: bootstrap, membership, placement of replicas, upgrades |
 //! | 3 | `replicas` | opens this node's replicas, and finds a stream's group |
+//! | 3 | `lease` | keeps splits, moves, backups, erasures and recalls of a group apart |
 //! | 2 | `group` | one group: batching writes, read barrier, TTL renewals, watches, the replicated state machine |
-//! | 1 | `background` | runs background work, also for each group that the node leads; restarts it after a panic |
+//! | 1 | `background` | runs background work: tasks, long jobs, and duties of leaders; restarts it after a panic |
 //! | 1 | `codec` | encoding of commands, outcomes and reads |
 //! | 1 | `disk` | free space, damaged files, a disk in memory |
 //! | 1 | `text` | wording that messages share |
@@ -44,8 +46,10 @@ mod backup;
 mod codec;
 mod control;
 mod disk;
+mod erasure;
 mod fork;
 mod group;
+mod lease;
 mod limits;
 mod node;
 mod recent;
@@ -60,9 +64,9 @@ mod tier;
 mod time;
 
 pub use admin::{
-    Admin, AdminError, ClusterStatus, CurrentSplit, ErasureProgress, GroupStatus, Health, LostPage, NodeErasure,
-    NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash, ReplicaLine, ReplicaProblem, ReplicaReport, Report,
-    SplitStatus, SurveyedNode, TierCheck, TierStatus,
+    Admin, AdminError, ClusterStatus, CurrentSplit, ErasureProgress, GroupStatus, Health, LeaseWait, LostPage,
+    NodeErasure, NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash, ReplicaLine, ReplicaProblem,
+    ReplicaReport, Report, SplitStatus, SurveyedNode, TierCheck, TierStatus,
 };
 pub use background::Supervisor;
 pub use backup::{

@@ -1,18 +1,13 @@
 //! Erases deleted data on all nodes now.
 
-use std::time::Duration;
-
-use futures_util::future::join_all;
-use prost::Message as _;
 use serde::Serialize;
-use weir_consensus::peer::{Address, Method, TrafficClass};
+use weir_consensus::peer::Method;
 use weir_meta::{MetaState, NodeState};
 use weir_proto::control as pb;
 use weir_protocol::Feature;
 
+use super::job::{JobReply, JobState, NodeJob};
 use super::{Admin, AdminError};
-
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The progress of an erasure that was requested.
 #[derive(Debug, Clone, Serialize)]
@@ -45,16 +40,38 @@ fn new_id() -> u64 {
     uuid::Uuid::new_v4().as_u64_pair().1 & ((1 << 53) - 1)
 }
 
+impl JobReply for pb::EraseReply {
+    const METHOD: Method = Method::Erase;
+    const FAILED: &'static str = "failed";
+
+    fn state(&self) -> JobState {
+        if !self.is_done {
+            JobState::Running
+        } else if self.errors.is_empty() {
+            JobState::Complete
+        } else {
+            JobState::Failed
+        }
+    }
+}
+
+impl NodeErasure {
+    fn of(NodeJob { node, state, reply }: NodeJob<pb::EraseReply>) -> Self {
+        Self {
+            node,
+            state: state.name::<pb::EraseReply>(),
+            rewritten_bytes: reply.rewritten_bytes,
+            errors: reply.errors,
+        }
+    }
+}
+
 /// Whether the nodes have erased every replica that the cluster has now, and the objects of every group.
-fn is_covered(state: &MetaState, replies: &[&pb::EraseReply]) -> bool {
+fn is_covered(state: &MetaState, jobs: &[NodeJob<pb::EraseReply>]) -> bool {
     state.groups().iter().all(|(group, info)| {
-        let is_erased = |replica| {
-            replies
-                .iter()
-                .any(|reply| reply.replicas.get(&group.0) == Some(&replica))
-        };
-        replies.iter().any(|reply| reply.buckets.contains(&group.0))
-            && info.replicas.iter().all(|replica| is_erased(replica.id.0))
+        let has_objects = jobs.iter().any(|job| job.reply.buckets.contains(&group.0));
+        let has_replica = |id: u64| jobs.iter().any(|job| job.reply.replicas.get(&group.0) == Some(&id));
+        has_objects && info.replicas.iter().all(|replica| has_replica(replica.id.0))
     })
 }
 
@@ -67,54 +84,34 @@ impl Admin {
     pub async fn erase(&self, id: Option<u64>) -> Result<ErasureProgress, AdminError> {
         self.require(Feature::Erasure)?;
         let mut id = id.unwrap_or_else(new_id);
-        let state = self.state();
-        let nodes = state
-            .nodes()
-            .iter()
-            .filter(|(_, info)| info.state != NodeState::Removed);
-        let calls = nodes.map(|(node, _)| async move { (node.0, self.call_erase(node.0, id).await) });
-        let replies = join_all(Vec::from_iter(calls)).await;
-        let nodes = Vec::from_iter(replies.iter().map(|(node, reply)| NodeErasure {
-            node: *node,
-            state: match reply {
-                None => "unreachable",
-                Some(reply) if !reply.is_done => "running",
-                Some(reply) if reply.errors.is_empty() => "complete",
-                Some(_) => "failed",
-            },
-            rewritten_bytes: reply.as_ref().map_or(0, |reply| reply.rewritten_bytes),
-            errors: reply.as_ref().map(|reply| reply.errors.clone()).unwrap_or_default(),
-        }));
-        let replies = Vec::from_iter(replies.iter().filter_map(|(_, reply)| reply.as_ref()));
-        let state = if nodes.iter().any(|node| node.state == "running") {
-            "running"
-        } else if nodes.iter().any(|node| node.state != "complete") {
-            "failed"
-        } else if is_covered(&self.state(), &replies) {
-            "complete"
+        let mut nodes = Vec::new();
+        for (node, info) in self.state().nodes() {
+            if info.state != NodeState::Removed {
+                nodes.push(node.0);
+            }
+        }
+        let jobs = self.poll_job(nodes, pb::EraseRequest { id }).await;
+        let state = if jobs.iter().any(|job| job.state == JobState::Running) {
+            JobState::Running
+        } else if jobs.iter().any(|job| job.state != JobState::Complete) {
+            JobState::Failed
+        } else if is_covered(&self.state(), &jobs) {
+            JobState::Complete
         } else {
             id = new_id();
-            "running"
+            JobState::Running
         };
-        Ok(ErasureProgress { id, state, nodes })
-    }
-
-    async fn call_erase(&self, node: u64, id: u64) -> Option<pb::EraseReply> {
-        let body = pb::EraseRequest { id }.encode_to_vec().into();
-        let call = self.peers.call(
-            Address::of_node(node),
-            TrafficClass::Control,
-            Method::Erase,
-            body,
-            CALL_TIMEOUT,
-        );
-        pb::EraseReply::decode(call.await.ok()?).ok()
+        Ok(ErasureProgress {
+            id,
+            state: state.name::<pb::EraseReply>(),
+            nodes: jobs.into_iter().map(NodeErasure::of).collect(),
+        })
     }
 
     pub(super) fn erasure_warnings(&self) -> impl Iterator<Item = String> {
         let others = self.upgrader.survey.latest().into_iter();
         let reports = others.map(|(node, response)| (node, response.erasure));
-        let reports = reports.chain([(self.node.0, self.repairs.erasure_report())]);
+        let reports = reports.chain([(self.node.0, self.eraser.report())]);
         reports
             .filter(|(_, report)| !report.overdue.is_empty())
             .map(|(node, report)| {

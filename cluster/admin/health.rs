@@ -1,18 +1,13 @@
-//! Unhealthy replicas, risky layouts, and scrubs.
+//! Unhealthy replicas, risky layouts, and work that waits.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use prost::Message as _;
 use serde::Serialize;
-use weir_consensus::peer::{Address, Method, TrafficClass};
 use weir_meta::MetaState;
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
 use super::Admin;
 use crate::control::in_use;
-
-const SCRUB_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A replica that is not healthy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -34,7 +29,7 @@ pub struct ReplicaProblem {
     pub repair_error: Option<String>,
 }
 
-fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<ReplicaProblem> {
+pub(super) fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<ReplicaProblem> {
     let convert = |problem: pb::ReplicaProblem| ReplicaProblem {
         node,
         group: problem.group,
@@ -51,6 +46,33 @@ fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<ReplicaProbl
     problems.into_iter().map(convert).collect()
 }
 
+/// Work that waits for a group's lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct LeaseWait {
+    /// The node that waits.
+    pub node: u64,
+    /// The group whose lease it needs.
+    pub group: u64,
+    /// `split`, `move`, `backup`, `erasure`, `recall`, or `delete` for the deletion of dead objects.
+    pub waiter: String,
+    /// `split`, `move` or `backup`.
+    pub holder: String,
+    /// How long it has waited.
+    pub seconds: u64,
+}
+
+fn waits_of(node: u64, waits: Vec<pb::LeaseWait>) -> Vec<LeaseWait> {
+    let convert = |wait: pb::LeaseWait| LeaseWait {
+        node,
+        group: wait.group,
+        waiter: wait.waiter,
+        holder: wait.holder,
+        seconds: wait.seconds,
+    };
+    waits.into_iter().map(convert).collect()
+}
+
 /// What needs an operator's attention.
 #[derive(Debug, Clone, Default, Serialize)]
 #[non_exhaustive]
@@ -61,6 +83,8 @@ pub struct Health {
     pub warnings: Vec<String>,
     /// Those of the warnings that concern the cold tier.
     pub tier_warnings: Vec<String>,
+    /// Work that waits for other work on the same group.
+    pub waits: Vec<LeaseWait>,
 }
 
 /// A node's own repairs, for its metrics.
@@ -81,56 +105,39 @@ pub struct RepairReport {
     pub is_erasure_overdue: bool,
 }
 
-/// The progress of the last scrub that was requested from a node.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct NodeScrub {
-    /// The node.
-    pub node: u64,
-    /// `running`, `complete`, `incomplete` (it failed, or none was requested since the node started), or `unreachable` (which
-    /// includes releases without scrubs).
-    pub state: &'static str,
-    /// How many stores it covers.
-    pub stores: u64,
-    /// How many of them are verified.
-    pub stores_done: u64,
-    /// How much was read.
-    pub bytes: u64,
-    /// How many objects of the cold tier it has verified.
-    pub objects: u64,
-    /// Their size.
-    pub object_bytes: u64,
-    /// Why it could not verify the bucket.
-    pub bucket_error: Option<String>,
-    /// Replicas that were repaired since the request.
-    pub repaired: u64,
-    /// The node's replicas that are not healthy now, and the streams whose tiered data it found to be lost.
-    pub problems: Vec<ReplicaProblem>,
-}
-
 impl Admin {
     /// The cluster's health, by the latest responses of the other nodes. [`Admin::status`] refreshes them.
     #[must_use]
     pub fn health(&self) -> Health {
         let mut problems = problems_of(self.node.0, self.repairs.problems());
+        let mut waits = waits_of(self.node.0, self.reconciler.leases.waits());
         for (node, response) in self.upgrader.survey.latest() {
             problems.extend(problems_of(node, response.problems));
+            waits.extend(waits_of(node, response.waits));
         }
         problems.sort_by_key(|problem| (problem.node, problem.group));
+        waits.sort_by_key(|wait| (wait.group, wait.node));
+
         let state = self.state();
-        let dead = self.repairs.dead_nodes(&state).into_iter().map(|node| {
-            format!("node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any")
-        });
-        let warnings = dead
-            .chain(zone_warnings(&state))
-            .chain(size_warning(&state).filter(|_| !self.is_splitting(&state)))
-            .chain(self.split_warning(&state))
-            .chain(self.erasure_warnings());
+        let mut warnings = Vec::new();
+        for node in self.repairs.dead_nodes(&state) {
+            warnings.push(format!(
+                "node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any"
+            ));
+        }
+        warnings.extend(zone_warnings(&state));
+        if !self.is_splitting(&state) {
+            warnings.extend(size_warning(&state));
+        }
+        warnings.extend(self.split_warning(&state));
+        warnings.extend(self.erasure_warnings());
         let tier_warnings = self.tier_warnings();
+        warnings.extend(tier_warnings.clone());
         Health {
             problems,
-            warnings: warnings.chain(tier_warnings.clone()).collect(),
+            warnings,
             tier_warnings,
+            waits,
         }
     }
 
@@ -143,58 +150,8 @@ impl Admin {
             repaired,
             scrubbed_bytes,
             rejoins: self.repairs.has_rejoined().into(),
-            erasure_bytes: self.repairs.erasure_bytes(),
-            is_erasure_overdue: !self.repairs.erasure_report().overdue.is_empty(),
-        }
-    }
-
-    /// Starts a scrub on each node that has replicas, unless a requested one is running there.
-    pub async fn start_scrub(&self) -> Vec<NodeScrub> {
-        self.call_scrub(pb::ScrubRequest { start: true }).await
-    }
-
-    /// The progress of [`Admin::start_scrub`].
-    pub async fn scrub_progress(&self) -> Vec<NodeScrub> {
-        self.call_scrub(pb::ScrubRequest { start: false }).await
-    }
-
-    async fn call_scrub(&self, request: pb::ScrubRequest) -> Vec<NodeScrub> {
-        let state = self.state();
-        let hosts = |node: &u64| {
-            state
-                .groups()
-                .values()
-                .any(|group| group.touches(weir_meta::NodeId(*node)))
-        };
-        let nodes: Vec<u64> = in_use(&state).map(|(node, _)| node).filter(hosts).collect();
-        futures_util::future::join_all(nodes.into_iter().map(|node| self.call_scrub_on(node, request))).await
-    }
-
-    async fn call_scrub_on(&self, node: u64, request: pb::ScrubRequest) -> NodeScrub {
-        let address = Address::of_node(node);
-        let body = request.encode_to_vec().into();
-        let call = self
-            .peers
-            .call(address, TrafficClass::Control, Method::Scrub, body, SCRUB_CALL_TIMEOUT);
-        let reply = call.await.ok().and_then(|body| pb::ScrubReply::decode(body).ok());
-        let state = match &reply {
-            Some(reply) if reply.is_running => "running",
-            Some(reply) if reply.is_complete => "complete",
-            Some(_) => "incomplete",
-            None => "unreachable",
-        };
-        let reply = reply.unwrap_or_default();
-        NodeScrub {
-            node,
-            state,
-            stores: reply.stores,
-            stores_done: reply.stores_done,
-            bytes: reply.bytes,
-            objects: reply.objects,
-            object_bytes: reply.object_bytes,
-            bucket_error: Some(reply.bucket_error).filter(|error| !error.is_empty()),
-            repaired: reply.repaired,
-            problems: problems_of(node, reply.problems),
+            erasure_bytes: self.eraser.rewritten_bytes(),
+            is_erasure_overdue: !self.eraser.report().overdue.is_empty(),
         }
     }
 }

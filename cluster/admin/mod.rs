@@ -3,11 +3,12 @@
 //! | file | contents |
 //! |---|---|
 //! | `status` | the status of the cluster, its nodes and its groups |
-//! | `health` | unhealthy replicas, warnings, scrubs |
+//! | `health` | unhealthy replicas, warnings, work that waits |
 //! | `report` | this node's measurements, for its metrics |
 //! | `samples` | what the server measures on each node: the last hour of its load, and its warnings |
 //! | `sizes` | the streams and bytes of each group |
-//! | `erase` | erasing deleted data now |
+//! | `job` | collecting the progress of a job from all nodes |
+//! | `scrub`, `erase` | requesting these two jobs |
 //! | `split` | splitting groups |
 //! | `retention` | policies and usage |
 //! | `tier` | the cold tier's status; recalling its payload |
@@ -19,10 +20,12 @@
 mod erase;
 mod freshness;
 mod health;
+mod job;
 mod readiness;
 mod report;
 mod retention;
 mod samples;
+mod scrub;
 mod shutdown;
 mod sizes;
 mod split;
@@ -47,23 +50,23 @@ use weir_subscription::{Code, Subscriptions};
 
 use crate::backup;
 use crate::control::{CommandError, Commands, FailureDetector, MetaGroupState, UpgradeError, Upgrader};
+use crate::erasure::{Eraser, await_releases};
 use crate::group::HealthIssue;
-use crate::repair::await_releases;
+use crate::repair::Repairs;
 use crate::replicas::ReplicaManager;
 use crate::replicas::calls::transfer_leadership;
+use crate::subscription::{NextKey, Service};
 use crate::tier::Tier;
 
 pub use erase::{ErasureProgress, NodeErasure};
-pub use health::{Health, NodeScrub, RepairReport, ReplicaProblem};
+pub use health::{Health, LeaseWait, RepairReport, ReplicaProblem};
 pub use readiness::NotReady;
 pub use report::{ReplicaReport, Report};
+pub use scrub::NodeScrub;
 pub use split::{CurrentSplit, SplitStatus};
 pub use status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaLine, SurveyedNode};
 pub use tier::TierStatus;
 pub use tier_repair::{LostPage, TierCheck};
-
-use crate::repair::Repairs;
-use crate::subscription::{NextKey, Service};
 
 /// The admin interface of a node. Every node reports on the whole cluster.
 #[derive(Clone)]
@@ -75,6 +78,7 @@ pub struct Admin {
     upgrader: Arc<Upgrader>,
     subscriptions: Arc<Service>,
     pub(crate) repairs: Arc<Repairs>,
+    eraser: Arc<Eraser>,
     pub(crate) tier: Arc<Tier>,
     reconciler: crate::control::Reconciler,
     pub(crate) splitter: Arc<crate::split::Splitter>,
@@ -130,6 +134,7 @@ impl Admin {
         upgrader: Arc<Upgrader>,
         subscriptions: Arc<Service>,
         repairs: Arc<Repairs>,
+        eraser: Arc<Eraser>,
     ) -> Self {
         let crate::control::Reconciler {
             commands,
@@ -158,6 +163,7 @@ impl Admin {
             upgrader,
             subscriptions,
             repairs,
+            eraser,
             tier,
             reconciler,
             splitter,
@@ -313,7 +319,8 @@ impl Admin {
         let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
         let known = known.ok_or_else(unknown)?;
         let streams = Arc::clone(&self.subscriptions.streams);
-        let prepared = tier_repair::export(Arc::clone(&self.tier), Arc::clone(&known));
+        let leases = Arc::clone(&self.reconciler.leases);
+        let prepared = tier_repair::export(Arc::clone(&self.tier), leases, Arc::clone(&known));
         let mut export = async move {
             // The source of a deleted fork must not be backed up.
             let released = await_releases(&streams.router).await;

@@ -9,6 +9,7 @@ use weir_protocol::Feature;
 
 use super::{Admin, AdminError};
 use crate::control::in_use;
+use crate::lease::{Work, first_blocker};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::split::failure;
 
@@ -206,10 +207,12 @@ impl Admin {
             .reconciler
             .next_split(&state, &self.reconciler.survey.latest())
             .unzip();
-        let waiting_for = match obstacle.filter(|_| current.is_none()) {
+        let waiting_for = match obstacle {
             _ if !has_majority => Some("most of the group's replicas do not respond".to_owned()),
-            Some(None) if state.moves() > 0 => Some("replicas are moving".to_owned()),
-            obstacle => obstacle.flatten().map(|obstacle| obstacle.text),
+            _ if current.is_some() => None,
+            Some(Some(obstacle)) => Some(obstacle.text),
+            Some(None) if first_blocker(&state, Work::Split).is_some() => Some("replicas are moving".to_owned()),
+            _ => None,
         };
         SplitStatus {
             version: state.version(),

@@ -6,26 +6,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
-use weir_protocol::{Consistency, Fault, Feature, StreamName};
+use weir_protocol::{Fault, Feature, StreamName};
 use weir_storage::Export;
-use weir_storage::split::Phase;
 use weir_storage::tier::{self, ObjectId, Update};
 
 use super::{Admin, AdminError};
 use crate::backup::LostBlock;
 use crate::group::Group;
-use crate::limits::HOUSEKEEPING_INTERVAL;
+use crate::lease::{Leases, Work};
 use crate::retention::free_unpinned;
-use crate::tier::{
-    BEING_SPLIT, GroupTier, LOSS_ADVICE, LostStream, Tier, TierError, losses, lost_to_pb, propose_bucket,
-};
+use crate::tier::{GroupTier, LOSS_ADVICE, LostStream, Tier, TierError, losses, lost_to_pb, propose_bucket, scan_lost};
 
 /// How many blocks a page of [`Admin::lost_blocks`] has.
 const PAGE_BLOCKS: usize = 10_000;
 
 /// How long a backup's request waits for a split. The response can still have a status then.
-const CUT_PATIENCE: Duration = Duration::from_secs(15);
+const LEASE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A page of a group's lost streams.
 #[derive(Debug, Clone, Serialize)]
@@ -117,14 +113,7 @@ impl Admin {
     /// Before cluster version 6, and on a node without a current replica.
     pub async fn lost_streams(&self, group: u64, after: Option<StreamName>) -> Result<LostPage, AdminError> {
         let known = self.local_group(group)?;
-        let page = known.read_after_barrier(move |store| {
-            let has_losses = tier::bucket_state(store)?.lost_bytes > 0;
-            if has_losses {
-                store.require_replica()?.scan_lost(after.as_ref())
-            } else {
-                Ok(tier::LostPage::default())
-            }
-        });
+        let page = known.read_after_barrier(move |store| scan_lost(store, after.as_ref()));
         let page = page.await.map_err(|fault| failed(group, fault))?;
         let streams = page.streams.into_iter().map(|lost| lost_to_pb(lost, usize::MAX));
         Ok(LostPage {
@@ -155,7 +144,10 @@ impl Admin {
         let Some(extents) = tier::read_index(ObjectId::default(), &blocks) else {
             return Ok(None);
         };
-        detached(group, async move { objects.restore(blocks, extents).await.map(Some) }).await
+        detached(group, async move {
+            objects.restore_from_backup(blocks, extents).await.map(Some)
+        })
+        .await
     }
 
     /// Deletes a group's [unknown objects](TierCheck::unknown_objects), and returns how many there were. From then on, the
@@ -192,27 +184,19 @@ impl Admin {
     }
 }
 
-/// Waits for the end of a split's last phases. In them the tier cannot be changed, it is open which group has the leaving
-/// slots, or the parent still has rows that the child may have deleted.
-async fn await_cut(group: &Group) -> Result<(), Fault> {
-    let began = Instant::now();
-    loop {
-        let phase = group.ownership(Consistency::Eventual).await?.phase();
-        if !matches!(phase, Some(Phase::Sealed | Phase::Fenced | Phase::Dropping)) {
-            return Ok(());
-        } else if began.elapsed() >= CUT_PATIENCE {
-            return Err(BEING_SPLIT);
-        }
-        sleep(HOUSEKEEPING_INTERVAL / 10).await;
-    }
-}
-
 /// A view of a group for a backup. Fails if it would lack tiered data.
-pub(super) async fn export(tier: Arc<Tier>, group: Arc<Group>) -> Result<Box<dyn Export>, AdminError> {
+pub(super) async fn export(
+    tier: Arc<Tier>,
+    leases: Arc<Leases>,
+    group: Arc<Group>,
+) -> Result<Box<dyn Export>, AdminError> {
     let id = group.id();
     let unavailable =
         |fault| AdminError::Unavailable(format!("the streams of group {id} cannot be copied now: {fault}"));
-    await_cut(&group).await.map_err(unavailable)?;
+    leases
+        .wait(&group, Work::Backup, LEASE_TIMEOUT)
+        .await
+        .map_err(unavailable)?;
     free_unpinned(&group).await.map_err(unavailable)?;
     let prepared = match tier.of(Arc::clone(&group)) {
         Some(objects) => objects.prepare_backup().await,

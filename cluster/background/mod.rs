@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `backoff` | the delays between the attempts of something that keeps failing |
+//! | `job` | long jobs of a node, which run periodically and on request |
 //! | `leader` | work that runs for each group while this node leads it |
 //!
 //! Invariants:
@@ -10,6 +11,7 @@
 //! - No task stays dead in a running node. It is restarted, or the node fails.
 
 mod backoff;
+mod job;
 mod leader;
 #[cfg(test)]
 mod tests;
@@ -22,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::backoff::Backoff;
+pub(crate) use self::job::{Job, Requests, RunResult};
 pub(crate) use self::leader::{Duty, Leadership, Trigger};
 
 const PANICS: &str = "weir_task_panics_total";

@@ -50,7 +50,7 @@ pub(super) async fn send(
         let id = object.id;
         let Some(data) = with_retries(began, || tier.client.get(group.id(), object)).await? else {
             // After this check, the next attempt finds the intact blocks in a new object, or reports the lost streams.
-            if let Some(check) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_examination(id)) {
+            if let Some(check) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_verification(id)) {
                 let _ = check.await;
             }
             return Err(io::Error::other(format!("the object {id} is missing or damaged")));

@@ -20,6 +20,7 @@ use super::fitness::Fitness;
 use super::meta_group_state::MetaGroupState;
 use super::splits::Retries;
 use super::survey::{Survey, in_use};
+use crate::lease::{Leases, Work};
 use crate::replicas::calls::transfer_leadership;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
@@ -58,6 +59,7 @@ pub(crate) struct Reconciler {
     pub(crate) fitness: Arc<Fitness>,
     pub(crate) health: Arc<dyn NodeHealth>,
     pub(crate) versions: Arc<weir_consensus::version::Compatibility>,
+    pub(crate) leases: Arc<Leases>,
     pub(crate) splits: super::SplitOptions,
 }
 
@@ -205,53 +207,72 @@ impl Reconciler {
     /// nodes.
     async fn plan(&self, state: &MetaState, leaders: Option<&BTreeMap<GroupId, NodeId>>, retries: &mut Retries) {
         let mut commands = feasible_moves(state, MAX_MOVES);
-        // Splitting first leaves less to move.
-        if commands.is_empty() && !self.plan_split(retries).await && state.moves() == 0 {
-            commands = rebalance_moves(state, MAX_MOVES);
-            // A dead node is the emptiest one, and this node may not have watched it for long enough to know.
-            let reach = self.peers.reachability();
-            commands.retain(
-                |command| !matches!(command, MetaCommand::StartMove { to: Some(to), .. } if reach.is_silent(to.0)),
-            );
+        if commands.is_empty() {
+            // With its dead nodes, which the other planners leave out.
+            let latest = Arc::clone(&self.machine.states().borrow());
+            // Splitting first leaves less to move.
+            let is_split_next = self.plan_split(&latest, retries).await;
+            if !is_split_next && state.moves() == 0 {
+                commands = self.balancing_moves(state);
+            }
+            if !commands.is_empty() && self.leases.check_all(&latest, Work::Move).is_err() {
+                commands.clear();
+            }
         }
         for command in &commands {
             if let Err(error) = self.commands.run(command).await {
                 tracing::debug!(?command, %error, "a planned change failed");
             }
         }
-        if let Some(leaders) = leaders.filter(|_| commands.is_empty() && state.moves() == 0) {
-            let mut wanted = leader_balance(state, leaders);
-            let is_exchange = wanted.is_empty();
-            if is_exchange {
-                wanted = leader_exchange(state, leaders);
+        if commands.is_empty()
+            && state.moves() == 0
+            && let Some(leaders) = leaders
+        {
+            self.balance_leaders(state, leaders).await;
+        }
+    }
+
+    fn balancing_moves(&self, state: &MetaState) -> Vec<MetaCommand> {
+        let mut commands = rebalance_moves(state, MAX_MOVES);
+        // A dead node is the emptiest one, and this node may not have watched it for long enough to know.
+        let reach = self.peers.reachability();
+        commands
+            .retain(|command| !matches!(command, MetaCommand::StartMove { to: Some(to), .. } if reach.is_silent(to.0)));
+        commands
+    }
+
+    async fn balance_leaders(&self, state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) {
+        let mut wanted = leader_balance(state, leaders);
+        let is_exchange = wanted.is_empty();
+        if is_exchange {
+            wanted = leader_exchange(state, leaders);
+        }
+        if wanted.is_empty() {
+            return;
+        }
+        // A node may have ended or started since the last survey. Groups that go to it then take no writes for seconds.
+        let responses = self.survey.round(in_use(state)).await;
+        let is_fit = |node: NodeId, group: u64| {
+            if node.0 == self.survey.node() {
+                self.fitness.is_fit_to_lead() && self.health.problems().iter().all(|problem| problem.group != group)
+            } else {
+                responses
+                    .get(&node.0)
+                    .is_some_and(|node| node.is_fit_to_lead() && node.is_healthy_in(group))
             }
-            if wanted.is_empty() {
-                return;
+        };
+        // A part of one would be undone by the next round.
+        if is_exchange && !wanted.iter().all(|(group, _, to)| is_fit(*to, group.0)) {
+            return;
+        }
+        for (group, from, to) in wanted {
+            if !is_fit(to, group.0) {
+                continue;
             }
-            // A node may have ended or started since the last survey. Groups that go to it then take no writes for seconds.
-            let responses = self.survey.round(in_use(state)).await;
-            let is_fit = |node: NodeId, group: u64| {
-                if node.0 == self.survey.node() {
-                    self.fitness.is_fit_to_lead() && self.health.problems().iter().all(|problem| problem.group != group)
-                } else {
-                    responses
-                        .get(&node.0)
-                        .is_some_and(|node| node.is_fit_to_lead() && node.is_healthy_in(group))
-                }
-            };
-            // A part of one would be undone by the next round.
-            if is_exchange && !wanted.iter().all(|(group, _, to)| is_fit(*to, group.0)) {
-                return;
-            }
-            for (group, from, to) in wanted {
-                if !is_fit(to, group.0) {
-                    continue;
-                }
-                let Some(info) = state.group(group) else { continue };
-                if let (Some(from), Some(to)) = (info.replica_on(from), info.replica_on(to)) {
-                    let at = (from.id.0, from.node.0);
-                    let _ = transfer_leadership(&self.peers, group.0, at, to.id.0).await;
-                }
+            let Some(info) = state.group(group) else { continue };
+            if let (Some(from), Some(to)) = (info.replica_on(from), info.replica_on(to)) {
+                let at = (from.id.0, from.node.0);
+                let _ = transfer_leadership(&self.peers, group.0, at, to.id.0).await;
             }
         }
     }

@@ -1,7 +1,6 @@
 //! The reconciler's part in splits: it starts the next one while the cluster is healthy.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -13,6 +12,7 @@ use weir_protocol::Feature;
 use super::reconcile::Reconciler;
 use super::survey::{Surveyed, in_use, newest_tiers};
 use crate::background::Backoff;
+use crate::lease::Work;
 
 /// A store of this size takes about two minutes to move.
 const DEFAULT_MAX_GROUP_BYTES: u64 = 8 << 30;
@@ -61,10 +61,8 @@ fn lasting(text: String) -> Option<Obstacle> {
 pub(super) struct Retries(Option<(Option<Instant>, Backoff)>);
 
 impl Reconciler {
-    /// Starts a split, if one is wanted and can begin. Returns whether optional moves should wait.
-    pub(super) async fn plan_split(&self, retries: &mut Retries) -> bool {
-        // With its dead nodes, which the other planners leave out.
-        let state = &Arc::clone(&self.machine.states().borrow());
+    /// Starts a split, if one is wanted and can begin. Returns whether it is next, so that optional moves should not begin.
+    pub(super) async fn plan_split(&self, state: &MetaState, retries: &mut Retries) -> bool {
         if state.has(Feature::Splits) && state.splits().setting != self.splits.automatic {
             // All nodes then agree on whether a split is wanted, whatever each is set to.
             let _ = self
@@ -74,7 +72,7 @@ impl Reconciler {
             return true;
         }
         if state.splits().current.is_some() {
-            return true;
+            return false;
         }
         // The last survey spares the nodes a round of their own twice a second, while a split has to wait.
         if !self.is_split_near(state) {
@@ -94,7 +92,7 @@ impl Reconciler {
                 return false;
             }
         }
-        if state.moves() > 0 {
+        if self.leases.check_all(state, Work::Split).is_err() {
             return true;
         }
         let Some((group, None)) = self.next_split(state, &self.survey.round(in_use(state)).await) else {

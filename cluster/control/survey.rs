@@ -36,6 +36,8 @@ pub(crate) struct Surveyed {
     /// Its part of the cold tier.
     pub(crate) tier: Option<pb::TierReport>,
     pub(crate) erasure: pb::ErasureReport,
+    /// Its work that waits for a group's lease.
+    pub(crate) waits: Vec<pb::LeaseWait>,
     /// Whether its replicas have not caught up since it was started.
     is_starting: bool,
     /// Its steady clock, if that is set.
@@ -63,6 +65,7 @@ impl Surveyed {
             problems: hello.problems,
             tier: hello.tier,
             erasure: hello.erasure.unwrap_or_default(),
+            waits: hello.waits,
             is_starting: hello.starting,
             steady: (hello.steady != 0).then(|| Timestamp::from_millis(hello.steady)),
         }

@@ -17,12 +17,13 @@ use crate::limits::TIERED_READ_TIMEOUT;
 /// A group's interface to the cold tier.
 #[async_trait]
 pub(crate) trait ColdTier: Send + Sync {
-    /// Adds the blocks for a read to `blocks`, within a limit in bytes and a deadline. Returns whether any of them is lost.
+    /// Adds the blocks for a read of `max_bytes` to `blocks`. Returns whether any of them is lost.
     async fn load(
         &self,
         group: Arc<Group>,
         missing: &Missing,
-        limits: (u64, Instant),
+        max_bytes: u64,
+        deadline: Instant,
         blocks: &mut Blocks,
     ) -> Result<bool, Fault>;
 
@@ -70,7 +71,7 @@ impl Group {
             let wanted_bytes = if is_damaged { 1 } else { wanted_bytes };
             let tier = &self.context.cold_tier;
             let this = self.this.upgrade().ok_or(TIERED)?;
-            match tier.load(this, &missing, (wanted_bytes, deadline), &mut blocks).await {
+            match tier.load(this, &missing, wanted_bytes, deadline, &mut blocks).await {
                 Ok(has_losses) => is_damaged |= has_losses,
                 Err(_) if tier.is_served_by_others(self) => return Err(NOT_SERVING.into()),
                 Err(fault) => return Err(fault.into()),

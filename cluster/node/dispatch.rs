@@ -15,6 +15,8 @@ use weir_proto::peer::Frame;
 use weir_protocol::Timestamp;
 
 use crate::control::{CommandError, Commands, Fitness, MetaGroupState, Process};
+use crate::erasure::{self, Eraser};
+use crate::lease::Leases;
 use crate::limits::READ_TIMEOUT;
 use crate::repair::Repairs;
 use crate::replicas::calls::status_to_pb;
@@ -60,6 +62,8 @@ pub(super) struct MemberParts {
     pub(super) machine: Arc<MetaGroupState>,
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) repairs: Arc<Repairs>,
+    pub(super) eraser: Arc<Eraser>,
+    pub(super) leases: Arc<Leases>,
     pub(super) tier: Arc<Tier>,
     pub(super) splitter: Arc<crate::split::Splitter>,
     pub(super) streams: Arc<ClusterStreams>,
@@ -211,7 +215,7 @@ impl Dispatcher {
                 (_, Err(_)) => (Status::Malformed, NOTHING),
             },
             Method::Erase => match (self.member.get(), pb::EraseRequest::decode(frame.body)) {
-                (Some(parts), Ok(request)) => (Status::Done, parts.repairs.erase(request.id).encode_to_vec().into()),
+                (Some(parts), Ok(request)) => (Status::Done, parts.eraser.erase(request).encode_to_vec().into()),
                 (None, _) => (Status::Unavailable, NOTHING),
                 (_, Err(_)) => (Status::Malformed, NOTHING),
             },
@@ -329,7 +333,7 @@ impl Dispatcher {
             Method::LocalBoundary => tier::serve_local_boundary(&group, frame.body).await,
             Method::Subscription => subscription::serve_subscription(&group, frame.body).await,
             Method::ConfirmIntact => Ok(parts.tier.serve_confirm_intact(&group).await),
-            Method::PendingDrops => crate::repair::serve_pending_drops(&group, frame.body).await,
+            Method::PendingDrops => erasure::serve_pending_drops(&group, frame.body).await,
             Method::Policies => Ok(retention::serve_policies(&group).await),
             Method::Usage => crate::streams::serve_usage(&group, frame.body).await,
             Method::ChildTotals => retention::serve_child_totals(&group, frame.body).await,
@@ -347,6 +351,8 @@ impl Dispatcher {
         let peers = self.member.get().map(|parts| &parts.manager.context().peers);
         let asker_is_silent = peers.is_some_and(|peers| peers.reachability().is_silent(asker));
         let asker = state.as_ref().and_then(|state| state.node(NodeId(asker)));
+        // Only members of the cluster get the reports.
+        let reporter = if asker.is_some() { self.member.get() } else { None };
         let hello = self.hello.clone();
         let known = self.versions.known();
         pb::HelloReply {
@@ -368,11 +374,10 @@ impl Dispatcher {
             node: self.node.load(Ordering::Relaxed),
             process: self.process.id,
             running_ms: self.process.running_ms(),
-            problems: asker
-                .and(self.member.get())
-                .map_or_else(Vec::new, |parts| parts.repairs.problems()),
-            tier: asker.and(self.member.get()).and_then(|parts| parts.tier.report()),
-            erasure: asker.and(self.member.get()).map(|parts| parts.repairs.erasure_report()),
+            problems: reporter.map_or_else(Vec::new, |parts| parts.repairs.problems()),
+            tier: reporter.and_then(|parts| parts.tier.report()),
+            erasure: reporter.map(|parts| parts.eraser.report()),
+            waits: reporter.map_or_else(Vec::new, |parts| parts.leases.waits()),
             asker_is_silent,
             removed: asker.is_some_and(|asker| asker.state == NodeState::Removed),
             asker_address: asker.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),

@@ -31,7 +31,9 @@ use crate::control::{
     Commands, Discovery, Introduced, Locator, Member, MetaGroupState, SplitOptions, StateFile, Survey, in_use,
 };
 use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
+use crate::erasure::Eraser;
 use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
+use crate::lease::Leases;
 use crate::limits::READS_UNDER_WAY;
 use crate::repair::{NodeFiles, RepairOptions, Repairs};
 use crate::replicas::{
@@ -146,6 +148,8 @@ struct Services {
     streams: Arc<ClusterStreams>,
     survey: Arc<Survey>,
     repairs: Arc<Repairs>,
+    eraser: Arc<Eraser>,
+    leases: Arc<Leases>,
     splitter: Arc<Splitter>,
 }
 
@@ -338,6 +342,13 @@ impl Opening {
             Arc::clone(&survey),
             Arc::clone(&tier),
         ));
+        let leases = Arc::new(Leases::new(meta.machine.states()));
+        let eraser = Arc::new(Eraser::new(
+            Arc::clone(&manager),
+            Arc::clone(&survey),
+            Arc::clone(&repairs),
+            Arc::clone(&leases),
+        ));
         if self.has_ignored_order {
             force_new_cluster::suspend_tier(&self.data_dir, &tier);
         }
@@ -354,6 +365,8 @@ impl Opening {
             cluster: member.cluster.to_string(),
             can_replicate: self.stores.kind == StorageKind::Redb,
             repairs: Arc::clone(&repairs),
+            eraser: Arc::clone(&eraser),
+            leases: Arc::clone(&leases),
             commands: Arc::clone(&meta.commands),
             machine: Arc::clone(&meta.machine),
             manager: Arc::clone(&manager),
@@ -367,6 +380,8 @@ impl Opening {
             streams,
             survey,
             repairs,
+            eraser,
+            leases,
             splitter,
         }
     }
@@ -466,6 +481,8 @@ impl Opening {
             routing: manager.context().routing.clone(),
             survey: services.survey,
             repairs: services.repairs,
+            eraser: services.eraser,
+            leases: services.leases,
             splitter: services.splitter,
             streams: Arc::clone(&streams),
             subscriptions: Arc::clone(&subscriptions),

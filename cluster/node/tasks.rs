@@ -17,10 +17,12 @@ use crate::background::{Duty, Supervisor};
 use crate::control::{
     self, Commands, Fitness, MetaGroupState, NodeHealth, Reconciler, Survey, Upgrader, reconcile, watch_fitness,
 };
+use crate::erasure::Eraser;
 use crate::fork;
 use crate::group::Routing;
+use crate::lease::Leases;
 use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::repair::{Holders, Repairs};
+use crate::repair::Repairs;
 use crate::replicas::{ReplicaManager, addresses, routing_table};
 use crate::retention;
 use crate::streams::ClusterStreams;
@@ -52,6 +54,8 @@ pub(super) struct Tasks {
     pub(super) routing: Routing,
     pub(super) survey: Arc<Survey>,
     pub(super) repairs: Arc<Repairs>,
+    pub(super) eraser: Arc<Eraser>,
+    pub(super) leases: Arc<Leases>,
     pub(super) splitter: Arc<crate::split::Splitter>,
     pub(super) streams: Arc<ClusterStreams>,
     pub(super) subscriptions: Arc<Service>,
@@ -77,6 +81,7 @@ impl Tasks {
             survey: Arc::clone(&self.survey),
             fitness: Arc::clone(&self.known.fitness),
             versions: Arc::clone(&self.known.versions),
+            leases: Arc::clone(&self.leases),
             splits: self.splitter.options,
         };
         let upgrader = Arc::new(Upgrader {
@@ -116,11 +121,9 @@ impl Tasks {
         supervisor.spawn("survey", survey, |(survey, machine)| control::survey(survey, machine));
         // Repairs work on the operating system's files, which simulations do not have.
         if has_threads() {
-            let holders = Holders {
-                subscriptions: Arc::clone(&self.subscriptions),
-                meta: Arc::clone(&self.meta),
-            };
-            self.repairs.spawn(supervisor, holders);
+            self.repairs.spawn(supervisor);
+            self.eraser
+                .spawn(supervisor, Arc::clone(&self.subscriptions), Arc::clone(&self.meta));
         }
         let router = &self.streams.router;
         let expiry = Duty::every(HOUSEKEEPING_INTERVAL, "expiry");
@@ -130,6 +133,7 @@ impl Tasks {
             states: self.machine.states(),
             manager: Arc::downgrade(&self.manager),
             commands: Arc::downgrade(&self.commands),
+            leases: self.leases,
         };
         tier::spawn(&self.repairs.tier, router, &self.manager, cluster, supervisor);
         self.splitter.spawn(router, supervisor);
@@ -145,6 +149,7 @@ impl Tasks {
             upgrader,
             self.subscriptions,
             self.repairs,
+            self.eraser,
         );
         let start = (admin.clone(), self.known.fitness);
         supervisor.spawn("readiness", start, |(admin, fitness)| watch_start(admin, fitness));

@@ -1,29 +1,27 @@
-//! Finds unhealthy replicas on this node, and repairs them. Also erases what was deleted from its files.
+//! Finds unhealthy replicas on this node, and repairs them.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `scrub` | verifies the stores, periodically and on request |
-//! | `bucket` | the cold tier's part of a requested scrub |
+//! | `scrub_bucket` | the cold tier's part of a requested scrub |
 //! | `node_files` | scrubs and repairs the journal, the identity and the meta state |
 //! | `old_files` | keeps a damaged node's files until its successor is rebuilt |
 //! | `supervise` | reacts to a replica's issue: reports it, transfers leadership, schedules repairs |
 //! | `rebuild` | replaces a store with a copy from a healthy replica |
 //! | `patch` | repairs a store in place, when no replica is healthy |
 //! | `source` | requests to the replica that is copied |
-//! | `erasure/` | erases deleted data: by its deadline, and on request |
 //! | `space` | whether a rebuild fits on the disk, and helps a full one |
 //!
 //! Invariants:
 //! - A repair replaces the store only. The replica keeps its id, and the journal its vote and its log.
 //! - A damaged store is kept until its replacement has been read back and verified.
 
-mod bucket;
-mod erasure;
 mod node_files;
 mod old_files;
 mod patch;
 mod rebuild;
 mod scrub;
+mod scrub_bucket;
 mod source;
 mod space;
 mod supervise;
@@ -42,15 +40,15 @@ use weir_meta::{MetaState, NodeId};
 use weir_proto::control::{self as pb, replica_problem::Kind};
 use weir_storage::StorageError;
 
-use crate::background::Supervisor;
+use crate::background::{Requests, Supervisor};
 use crate::control::{MetaGroupState, Needed, NodeHealth, Survey, check_majorities};
 use crate::group::HealthIssue;
 use crate::replicas::{ReplicaManager, StorageKind, store_file};
 use crate::tier::Tier;
 
-pub(crate) use erasure::{Holders, await_releases, serve_pending_drops};
 pub(crate) use node_files::NodeFiles;
 pub(crate) use old_files::OldFiles;
+pub(crate) use scrub::scrub_step;
 
 /// When a node repairs without being asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,8 +102,8 @@ pub(crate) struct Repairs {
     failures: Mutex<BTreeMap<u64, supervise::Failures>>,
     /// By group: the replica and issue that were last logged.
     reported: Mutex<BTreeMap<u64, Option<(u64, HealthIssue)>>>,
-    requested_scrub: scrub::RequestedScrub,
-    erasures: erasure::Erasures,
+    /// Their progress lacks the problems of replicas.
+    scrub_requests: Arc<Requests<pb::ScrubReply>>,
     repaired: AtomicU64,
     scrubbed_bytes: AtomicU64,
 }
@@ -126,8 +124,7 @@ impl Repairs {
             options: Mutex::default(),
             failures: Mutex::default(),
             reported: Mutex::default(),
-            requested_scrub: scrub::RequestedScrub::default(),
-            erasures: erasure::Erasures::default(),
+            scrub_requests: Arc::default(),
             repaired: AtomicU64::default(),
             scrubbed_bytes: AtomicU64::default(),
         }
@@ -137,20 +134,26 @@ impl Repairs {
         *self.options.lock() = options;
     }
 
+    pub(crate) fn options(&self) -> RepairOptions {
+        *self.options.lock()
+    }
+
+    /// `None` on a node that keeps everything in memory.
+    pub(crate) fn files(&self) -> Option<&Arc<NodeFiles>> {
+        self.files.get()
+    }
+
     /// Includes the node's own files in scrubs and repairs. Must precede the start of the background tasks.
     pub(crate) fn include(&self, files: NodeFiles) {
         self.files.get_or_init(|| Arc::new(files));
     }
 
     /// Starts the background work.
-    pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor, holders: Holders) {
-        supervisor.spawn("scrub", Arc::clone(self), async |repairs| repairs.run_scrubs().await);
-        supervisor.spawn("erasure", (Arc::clone(self), holders), async |(repairs, holders)| {
-            repairs.run_erasures(&holders).await
-        });
+    pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
+        supervisor.spawn_job(scrub::ScrubJob::new(Arc::clone(self)), Arc::clone(&self.scrub_requests));
         supervisor.spawn("health", Arc::clone(self), async |repairs| repairs.supervise().await);
         supervisor.spawn("node-files", Arc::clone(self), async |repairs| {
-            repairs.tend_node_files().await
+            repairs.maintain_node_files().await
         });
         // A repair closes a replica and replaces its files.
         let repairs = Arc::clone(self);
@@ -176,7 +179,13 @@ impl Repairs {
         check_majorities(links, self.problems(), state, node).await
     }
 
-    fn state(&self) -> Arc<MetaState> {
+    /// Counts a repair, also for the last requested scrub, whose command waits for repairs.
+    fn count_repair(&self) {
+        self.repaired.fetch_add(1, Ordering::Relaxed);
+        self.scrub_requests.update(|progress| progress.repaired += 1);
+    }
+
+    pub(crate) fn state(&self) -> Arc<MetaState> {
         Arc::clone(&self.meta.states().borrow())
     }
 

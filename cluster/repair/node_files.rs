@@ -33,8 +33,8 @@ const RETIREMENT_TIME: Duration = Duration::from_secs(60);
 
 /// A node's own files.
 pub(crate) struct NodeFiles {
-    pub(super) dir: PathBuf,
-    pub(super) disk: Arc<dyn Disk>,
+    pub(crate) dir: PathBuf,
+    pub(crate) disk: Arc<dyn Disk>,
     /// What the identity file should have. Locked while the file is read or written.
     identity: Mutex<Identity>,
     /// Whether this process has replaced a damaged node.
@@ -128,10 +128,9 @@ impl NodeFiles {
 
 impl Repairs {
     /// Runs forever, unless the node keeps everything in memory.
-    pub(super) async fn tend_node_files(&self) {
+    pub(super) async fn maintain_node_files(&self) {
         if let Some(files) = self.files.get() {
             tokio::join!(
-                self.scrub_node_files_periodically(),
                 self.verify_names(files),
                 self.repair_node_files(files),
                 self.follow_peers(files),
@@ -197,19 +196,6 @@ impl Repairs {
                 damage.offset, damage.expected, damage.found
             );
             files.report(Part::Journal, &damage.path, cause);
-        }
-    }
-
-    /// A start verifies all these files, so the interval counts from there.
-    async fn scrub_node_files_periodically(&self) {
-        let mut scrubbed_at = Instant::now();
-        loop {
-            rest(ROUND_PAUSE * 2).await;
-            let interval = self.options.lock().scrub_interval;
-            if !interval.is_zero() && scrubbed_at.elapsed() >= interval {
-                self.scrub_node_files(|_| {}).await;
-                scrubbed_at = Instant::now();
-            }
         }
     }
 
@@ -303,10 +289,5 @@ impl Repairs {
             tracing::warn!(group = 0, error, "replica cannot be repaired now; retrying");
         }
         damaged.repair_error = error;
-    }
-
-    fn count_repair(&self) {
-        self.repaired.fetch_add(1, Ordering::Relaxed);
-        self.requested_scrub.progress.lock().repaired += 1;
     }
 }

@@ -49,7 +49,7 @@ impl OldFiles {
     }
 
     /// The directory of all former nodes' files, if there are any.
-    pub(super) fn remaining(data_dir: &Path) -> Option<PathBuf> {
+    pub(crate) fn remaining(data_dir: &Path) -> Option<PathBuf> {
         let dir = data_dir.join(DIR);
         fs::read_dir(&dir).ok()?.next().map(|_| dir)
     }

@@ -1,19 +1,19 @@
 //! Verifies this node's stores, one at a time. A store records the damage that is found, and `supervise` reacts to it.
 
 use std::fs;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_proto::control as pb;
-use weir_storage::{ScrubCursor, Scrubbed};
+use weir_storage::{ScrubCursor, Scrubbed, StorageError};
 
 use super::{RepairError, Repairs};
+use crate::background::{Job, RunResult};
 use crate::group::{Group, HealthIssue};
 use crate::replicas::StorageKind;
 
@@ -27,101 +27,113 @@ const BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 const PAUSES_PER_STEP: u32 = 19;
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 
-/// How often to check whether a store is due. The first check also waits this long, as a starting node has other work.
+/// Interval between checks for due scrubs. The first check also waits this long, as a starting node has other work.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An empty file in a replica's directory. Its modification time is that of the last scrub that found no damage.
 const STAMP_FILE: &str = "scrubbed";
 
-/// The scrub of all stores that an operator asked for.
-#[derive(Default)]
-pub(super) struct RequestedScrub {
-    /// The reply, but for the problems of replicas.
-    pub(super) progress: Mutex<pb::ScrubReply>,
-    requested: Notify,
+/// Scrubs the stores and the node's own files. A requested scrub also covers the bucket, which leaders scrub periodically.
+#[derive(Clone)]
+pub(super) struct ScrubJob {
+    repairs: Arc<Repairs>,
+    /// When the node's own files were last verified. A start verifies all of them.
+    node_files_at: Instant,
+}
+
+impl ScrubJob {
+    pub(super) fn new(repairs: Arc<Repairs>) -> Self {
+        Self {
+            repairs,
+            node_files_at: Instant::now(),
+        }
+    }
+}
+
+/// A part that fails stays due, and must not delay the others. So no run counts as failed.
+impl Job for ScrubJob {
+    type Progress = pb::ScrubReply;
+    const NAME: &'static str = "scrub";
+    const IS_CANCEL_SAFE: bool = true;
+
+    fn check_interval(&self) -> Option<Duration> {
+        let interval = self.repairs.options().scrub_interval;
+        (!interval.is_zero()).then(|| interval.min(CHECK_INTERVAL))
+    }
+
+    async fn run_due(&mut self) -> RunResult {
+        let repairs = &self.repairs;
+        let interval = repairs.options().scrub_interval;
+        if self.node_files_at.elapsed() >= interval {
+            repairs.scrub_node_files(|_| {}).await;
+            self.node_files_at = Instant::now();
+        }
+        for group in repairs.manager.groups() {
+            if group.health_issue().is_none() && repairs.is_due(&group, interval).await {
+                repairs.scrub_and_stamp(&group, |_| {}).await;
+            }
+        }
+        RunResult::Done
+    }
+
+    async fn run_all(&mut self) -> RunResult {
+        let repairs = &self.repairs;
+        let requests = &repairs.scrub_requests;
+        let count_bytes = |bytes| requests.update(|progress| progress.bytes += bytes);
+        let mut groups = repairs.manager.groups();
+        groups.retain(|group| group.local().is_some());
+        let mut with_objects = groups.clone();
+        with_objects.retain(|group| repairs.scrubs_objects_of(group));
+        requests.update(|progress| {
+            progress.stores = groups.len() as u64;
+            progress.stores_done = 0;
+        });
+        for group in groups {
+            if repairs.scrub_and_stamp(&group, |step| count_bytes(step.bytes)).await {
+                requests.update(|progress| progress.stores_done += 1);
+            }
+        }
+        let has_node_files = repairs.scrub_node_files(count_bytes).await;
+        for group in with_objects {
+            repairs.scrub_objects(group).await;
+        }
+        requests.update(|progress| {
+            let has_stores = progress.stores_done == progress.stores;
+            progress.is_complete = has_stores && has_node_files && progress.bucket_error.is_empty();
+        });
+        RunResult::Done
+    }
 }
 
 impl Repairs {
-    /// Starts a scrub of all stores if asked to and none is running, and reports its progress.
+    /// Requests a scrub of everything if asked to and none is running. Reports the progress of the last requested one.
     pub(crate) fn scrub(&self, request: pb::ScrubRequest) -> pb::ScrubReply {
-        let mut progress = self.requested_scrub.progress.lock();
-        if request.start && !progress.is_running {
-            *progress = pb::ScrubReply {
-                is_running: true,
-                ..pb::ScrubReply::default()
-            };
+        let next_id = self.scrub_requests.with_newest(|newest| match newest {
+            None => Some(0),
+            Some(newest) => newest.is_done.then_some(newest.id + 1),
+        });
+        if request.start
+            && let Some(id) = next_id
+        {
             // What stood in the way of a repair may have been put right.
             self.failures.lock().clear();
-            self.requested_scrub.requested.notify_one();
+            self.scrub_requests.submit(id);
         }
-        pb::ScrubReply {
-            problems: [self.problems(), progress.problems.clone()].concat(),
-            ..progress.clone()
-        }
-    }
-
-    pub(super) async fn run_scrubs(&self) {
-        // A requested scrub that a panic has ended begins again.
-        if self.requested_scrub.progress.lock().is_running {
-            self.requested_scrub.requested.notify_one();
-        }
-        loop {
-            tokio::select! {
-                () = self.requested_scrub.requested.notified() => self.scrub_all().await,
-                () = self.scrub_periodically() => {}
-            }
-        }
-    }
-
-    async fn scrub_all(&self) {
-        let progress = &self.requested_scrub.progress;
-        let mut groups = self.manager.groups();
-        groups.retain(|group| group.local().is_some());
-        let with_objects = Vec::from_iter(groups.iter().filter(|group| self.scrubs_objects_of(group)).cloned());
-        progress.lock().stores = groups.len() as u64;
-        progress.lock().stores_done = 0;
-        for group in groups {
-            let is_done = self
-                .scrub_and_stamp(&group, |step| progress.lock().bytes += step.bytes)
-                .await;
-            progress.lock().stores_done += u64::from(is_done);
-        }
-        let has_node_files = self.scrub_node_files(|bytes| progress.lock().bytes += bytes).await;
-        for group in with_objects {
-            self.scrub_objects(group).await;
-        }
-        let mut progress = progress.lock();
-        let is_complete = has_node_files && progress.stores_done == progress.stores && progress.bucket_error.is_empty();
-        progress.is_running = false;
-        progress.is_complete = is_complete;
-    }
-
-    async fn scrub_periodically(&self) {
-        let mut checked_at = Instant::now();
-        loop {
-            sleep(Duration::from_secs(1)).await;
-            let interval = self.options.lock().scrub_interval;
-            if interval.is_zero() || checked_at.elapsed() < interval.min(CHECK_INTERVAL) {
-                continue;
-            }
-            for group in self.manager.groups() {
-                if group.health_issue().is_none() && self.is_due(&group, interval).await {
-                    self.scrub_and_stamp(&group, |_| {}).await;
-                }
-            }
-            checked_at = Instant::now();
-        }
+        // The problems are read under the same lock, so that the reply has each one that the scrub has found, or its repair.
+        self.scrub_requests.with_newest(|newest| {
+            let mut reply = newest.map(|newest| newest.progress.clone()).unwrap_or_default();
+            reply.is_running = newest.is_some_and(|newest| !newest.is_done);
+            reply.problems = [self.problems(), reply.problems].concat();
+            reply
+        })
     }
 
     fn stamp_file(&self, group: &Group) -> Option<PathBuf> {
-        let local = group
-            .local()
-            .filter(|_| self.manager.options().kind != StorageKind::Memory)?;
-        Some(
-            self.manager
-                .replica_dir(group.id(), local.replica.id())
-                .join(STAMP_FILE),
-        )
+        if self.manager.options().kind == StorageKind::Memory {
+            return None;
+        }
+        let dir = self.manager.replica_dir(group.id(), group.local()?.replica.id());
+        Some(dir.join(STAMP_FILE))
     }
 
     async fn is_due(&self, group: &Group, interval: Duration) -> bool {
@@ -162,26 +174,41 @@ impl Repairs {
         mut on_step: impl FnMut(Scrubbed),
     ) -> Result<(), RepairError> {
         let mut cursor = ScrubCursor::default();
-        while !cursor.is_done() {
-            let Some(machine) = group.local().map(|local| Arc::clone(&local.machine)) else {
-                break;
-            };
-            let (step, took);
-            (step, cursor, took) = blocking(move || {
-                let began = std::time::Instant::now();
-                // A file that a snapshot has just replaced must not count as damaged.
-                let step = machine.replace_file(|store| store.scrub(&mut cursor, STEP_BYTES));
-                (step, cursor, began.elapsed())
-            })
-            .await?;
-            let step = step?;
-            let pause = pause_after(step.bytes, took);
-            self.scrubbed_bytes.fetch_add(step.bytes, Ordering::Relaxed);
-            on_step(step);
+        while !cursor.is_done()
+            && let Some(step) = scrub_step(group, &mut cursor).await?
+        {
+            let scrubbed = step.result?;
+            let pause = pause_after(scrubbed.bytes, step.took);
+            self.scrubbed_bytes.fetch_add(scrubbed.bytes, Ordering::Relaxed);
+            on_step(scrubbed);
             sleep(pause).await;
         }
         Ok(())
     }
+}
+
+/// One step of a store's scrub.
+pub(crate) struct ScrubStep {
+    pub(crate) result: Result<Scrubbed, StorageError>,
+    pub(crate) took: Duration,
+}
+
+/// Verifies the next part of a group's store. `None` if the replica is closed.
+pub(crate) async fn scrub_step(group: &Group, cursor: &mut ScrubCursor) -> io::Result<Option<ScrubStep>> {
+    let Some(machine) = group.local().map(|local| Arc::clone(&local.machine)) else {
+        return Ok(None);
+    };
+    let mut next = std::mem::take(cursor);
+    let (step, next) = blocking(move || {
+        let began = std::time::Instant::now();
+        // A file that a snapshot has just replaced must not count as damaged.
+        let result = machine.replace_file(|store| store.scrub(&mut next, STEP_BYTES));
+        let took = began.elapsed();
+        (ScrubStep { result, took }, next)
+    })
+    .await?;
+    *cursor = next;
+    Ok(Some(step))
 }
 
 /// The pause after a step that read `bytes`.

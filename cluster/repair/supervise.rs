@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -44,7 +43,7 @@ impl Repairs {
         loop {
             rest(ROUND_PAUSE).await;
             for group in self.manager.groups() {
-                let Some((replica, issue @ HealthIssue::Damaged(_))) = self.examine(&group).await else {
+                let Some((replica, issue @ HealthIssue::Damaged(_))) = self.check_health(&group).await else {
                     continue;
                 };
                 if group.is_stopped_by_damage() {
@@ -57,7 +56,7 @@ impl Repairs {
     }
 
     /// Returns [`Group::health_issue`], and reports it if it has changed.
-    async fn examine(&self, group: &Group) -> Option<(u64, HealthIssue)> {
+    async fn check_health(&self, group: &Group) -> Option<(u64, HealthIssue)> {
         let id = group.id();
         let found = group.health_issue();
         if self.reported.lock().insert(id, found.clone()).flatten() == found {
@@ -124,7 +123,7 @@ impl Repairs {
                     .lock()
                     .get(&group.id())
                     .is_none_or(|failures| failures.retry_at <= began);
-                let found = self.examine(&group).await;
+                let found = self.check_health(&group).await;
                 if let Some((replica, issue)) = found.filter(|(_, issue)| is_due && *issue != HealthIssue::Lagging) {
                     let result = self.repair(&group, replica, issue).await;
                     self.record_attempt(group.id(), result, began.elapsed());
@@ -172,8 +171,7 @@ impl Repairs {
     fn record_attempt(&self, group: u64, result: Result<(), RepairError>, took: Duration) {
         let Err(error) = result else {
             tracing::info!(group, "replica is repaired");
-            self.repaired.fetch_add(1, Ordering::Relaxed);
-            self.requested_scrub.progress.lock().repaired += 1;
+            self.count_repair();
             return;
         };
         let mut failures = self.failures.lock();

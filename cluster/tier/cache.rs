@@ -29,7 +29,7 @@ const CONCURRENT_DOWNLOADS: u32 = 32;
 /// The memory of a cached block beside its bytes.
 const OVERHEAD_BYTES: u64 = 512;
 
-/// How long a block stays without a read. Nobody tells a cache of deleted objects, so their blocks would fill it.
+/// How long a block stays without a read. Deletes do not invalidate the cache, so the blocks of deleted objects would fill it.
 const UNUSED_TIME: Duration = Duration::from_secs(300);
 
 /// An object, and an offset in it.
@@ -49,7 +49,7 @@ pub(crate) struct Cache {
     capacity_bytes: u64,
     slots: Mutex<Slots>,
     downloads: Semaphore,
-    /// The objects whose reads have timed out, until a download ends well. Only one read at a time waits for them, or for a slow
+    /// The objects whose reads have timed out, until a download succeeds. Only one read at a time waits for them, or for a slow
     /// bucket, so that those reads do not hold the memory that all responses share.
     stalled: Mutex<BTreeSet<ObjectId>>,
     trial: tokio::sync::Mutex<()>,
@@ -84,7 +84,9 @@ impl Slots {
         slot.last_use = self.uses;
         slot.used_at = Instant::now();
         self.bytes += slot.bytes;
-        self.ahead_bytes += if slot.is_ahead { slot.bytes } else { 0 };
+        if slot.is_ahead {
+            self.ahead_bytes += slot.bytes;
+        }
         self.by_use.insert(slot.last_use, key);
         self.by_key.insert(key, slot);
     }
@@ -93,7 +95,9 @@ impl Slots {
         let slot = self.by_key.remove(&key)?;
         self.by_use.remove(&slot.last_use);
         self.bytes -= slot.bytes;
-        self.ahead_bytes -= if slot.is_ahead { slot.bytes } else { 0 };
+        if slot.is_ahead {
+            self.ahead_bytes -= slot.bytes;
+        }
         Some(slot)
     }
 
@@ -151,12 +155,13 @@ impl Cache {
     }
 
     /// Adds the blocks for a read of `max_bytes` to `blocks`, and returns the extents of those that are missing or damaged.
-    /// Downloads outlast the deadline, so a retry gets further.
+    /// Downloads continue after the deadline, so a retry gets further.
     pub(crate) async fn load(
         self: &Arc<Self>,
         group: u64,
         missing: &Missing,
-        (max_bytes, deadline): (u64, Instant),
+        max_bytes: u64,
+        deadline: Instant,
         blocks: &mut Blocks,
     ) -> Result<Vec<Extent>, Fault> {
         let until = missing.at.saturating_add(max_bytes.max(1));
@@ -175,7 +180,8 @@ impl Cache {
             &[]
         };
         let pending = try_join_all(self.request(group, needed, ahead, may_wait).ok_or(TIERED)?);
-        let Ok(loaded) = timeout_at(if may_wait { deadline } else { Instant::now() }, pending).await else {
+        let deadline = if may_wait { deadline } else { Instant::now() };
+        let Ok(loaded) = timeout_at(deadline, pending).await else {
             if may_wait {
                 let mut stalled = self.stalled.lock();
                 if stalled.len() < STALLED_OBJECTS {
@@ -204,7 +210,9 @@ impl Cache {
     /// Makes the next read download these blocks again.
     pub(super) fn forget(&self, extents: &[Extent]) {
         let mut slots = self.slots.lock();
-        extents.iter().for_each(|extent| drop(slots.remove(key(extent))));
+        for extent in extents {
+            slots.remove(key(extent));
+        }
     }
 
     /// Starts the downloads that are missing, if it may, and returns the needed blocks.
@@ -232,7 +240,9 @@ impl Cache {
                 if start >= needed_until && (is_far || ahead_bytes + SPAN_BYTES > room_bytes) {
                     break;
                 }
-                ahead_spans += usize::from(start >= needed_until);
+                if start >= needed_until {
+                    ahead_spans += 1;
+                }
                 ahead_bytes += decoded_bytes(&span);
                 self.download(&mut slots, group, span);
             }
@@ -280,7 +290,9 @@ impl Cache {
             cache.stalled.lock().clear();
             let mut unreadable = Vec::new();
             for ((sender, block), extent) in senders.into_iter().zip(blocks).zip(span) {
-                unreadable.extend(block.is_none().then_some(extent));
+                if block.is_none() {
+                    unreadable.push(extent);
+                }
                 // It may have been evicted.
                 let _ = sender.send(block.map(Arc::new));
             }
@@ -297,7 +309,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_block_that_nobody_reads_is_evicted_although_there_is_room() {
+    async fn unused_block_is_evicted_despite_room() {
         let mut slots = Slots::default();
         let [read, unread] = [0, 1].map(|offset| (ObjectId::default(), offset));
         for key in [read, unread] {

@@ -93,7 +93,7 @@ impl Client {
         self.health.lock().traffic
     }
 
-    /// What operators should know.
+    /// The outage and the unreadable object that operators are told of.
     pub(super) fn problem(&self) -> Option<String> {
         let health = self.health.lock();
         let damage = health.damage.as_ref().filter(|(.., at)| at.elapsed() < DAMAGE_REPORTED);
@@ -142,8 +142,11 @@ impl Client {
     fn note_verified(&self, key: &str, is_intact: bool) {
         let mut health = self.health.lock();
         health.has_found_object |= is_intact;
-        health.traffic.failures += u64::from(!is_intact);
-        health.damage.take_if(|(known, ..)| is_intact && known == key);
+        if is_intact {
+            health.damage.take_if(|(known, ..)| known == key);
+        } else {
+            health.traffic.failures += 1;
+        }
     }
 
     async fn request<T>(
@@ -191,8 +194,10 @@ impl Client {
         };
         let data = self.request("read from", get).await?;
         let traffic = &mut self.health.lock().traffic;
-        traffic.downloaded_bytes += data.as_ref().map_or(0, Bytes::len) as u64;
-        traffic.failures += u64::from(data.is_err());
+        match &data {
+            Ok(data) => traffic.downloaded_bytes += data.len() as u64,
+            Err(_) => traffic.failures += 1,
+        }
         Ok(data)
     }
 
@@ -283,6 +288,11 @@ impl Client {
         }
         blocks.resize_with(extents.len(), || None);
         Ok(blocks)
+    }
+
+    /// Reads one extent. `None` if its block is missing or damaged.
+    pub(super) async fn get_block(&self, group: u64, extent: Extent) -> Result<Option<Block>, BucketError> {
+        Ok(self.get_blocks(group, &[extent]).await?.pop().flatten())
     }
 
     pub(super) async fn delete(&self, group: u64, id: ObjectId) -> Result<(), BucketError> {
@@ -378,7 +388,10 @@ impl Client {
         let nonce = Bytes::copy_from_slice(uuid::Uuid::new_v4().as_bytes());
         self.put_key(&key, nonce.clone()).await?;
         let copy = self.get_key(&key, 0..NONCE_BYTES).await?;
-        copy.filter(|copy| *copy == nonce).ok_or_else(|| self.note_wrong_copy())
+        if copy.as_ref() != Some(&nonce) {
+            return Err(self.note_wrong_copy());
+        }
+        Ok(nonce)
     }
 
     /// Reports that an object which was just stored cannot be read back.
@@ -402,7 +415,7 @@ impl Listing<'_> {
         self.next_parsed(ObjectId::parse).await
     }
 
-    /// The same for [`Client::list_all`].
+    /// The next object of [`Client::list_all`], with its folder.
     pub(super) async fn next_with_folder(&mut self) -> Result<Option<(u64, ObjectId)>, BucketError> {
         let parse = |key: &str| {
             let (folder, id) = key.split_once('/')?;
@@ -413,7 +426,9 @@ impl Listing<'_> {
 
     async fn next_parsed<T>(&mut self, parse: fn(&str) -> Option<T>) -> Result<Option<T>, BucketError> {
         loop {
-            self.client.health.lock().traffic.lists += u64::from(self.seen.is_multiple_of(KEYS_PER_PAGE));
+            if self.seen.is_multiple_of(KEYS_PER_PAGE) {
+                self.client.health.lock().traffic.lists += 1;
+            }
             self.seen += 1;
             let next = async { self.keys.next().await.transpose() };
             match self.client.request("list", next).await?.as_deref().map(parse) {
@@ -462,7 +477,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nonce_is_shared_for_a_second_and_deleted_when_unused() {
+    async fn nonce_is_shared_then_deleted() {
         let bucket = Arc::new(OneObject::default());
         let client = Arc::new(Client::new(Some(Arc::clone(&bucket) as _), "cluster".to_owned()));
         let cleaner = Arc::clone(&client);

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use weir_bucket::BucketError;
 use weir_consensus::blocking::blocking;
 use weir_mutant::Mutant;
 use weir_proto::control::tier_report::Disk;
@@ -10,8 +12,9 @@ use weir_protocol::{Fault, Feature};
 use weir_storage::tier::{self, BucketState, Command, Object, ObjectId, Pack, State, Update};
 use weir_storage::{Storage, StorageError};
 
-use super::{Tier, TierError, TierOptions, propose_bucket, propose_tier};
+use super::{Cluster, Tier, TierError, TierOptions, propose_bucket, propose_tier};
 use crate::group::Group;
+use crate::replicas::NO_GROUP;
 
 /// How many extents one command drops or changes, and how many objects it forgets.
 pub(super) const PER_COMMAND: usize = 256;
@@ -20,7 +23,7 @@ pub(super) const PER_COMMAND: usize = 256;
 pub(crate) struct GroupTier {
     pub(super) group: Arc<Group>,
     pub(super) tier: Arc<Tier>,
-    pub(super) options: TierOptions,
+    pub(crate) options: TierOptions,
 }
 
 pub(super) fn states(store: &dyn Storage) -> Result<(State, BucketState), StorageError> {
@@ -28,7 +31,7 @@ pub(super) fn states(store: &dyn Storage) -> Result<(State, BucketState), Storag
 }
 
 impl Tier {
-    /// The part of one group. `None` on a node without a bucket.
+    /// The tier of one group. `None` on a node without a bucket.
     pub(crate) fn of(&self, group: Arc<Group>) -> Option<GroupTier> {
         let tier = self.this.upgrade()?;
         let options = self.options.clone()?;
@@ -46,9 +49,50 @@ impl GroupTier {
         self.group.rules().has(Feature::BucketState)
     }
 
-    /// As the local replica has them.
+    pub(super) fn cluster(&self) -> Result<&Cluster, Fault> {
+        self.tier.cluster.get().ok_or(NO_GROUP)
+    }
+
+    /// The index's totals, by the local replica.
+    pub(crate) async fn state(&self) -> Result<State, Fault> {
+        self.group.read_store(tier::state).await
+    }
+
+    /// The group's record of its bucket, by the local replica.
+    pub(super) async fn bucket_state(&self) -> Result<BucketState, Fault> {
+        self.group.read_store(tier::bucket_state).await
+    }
+
+    /// Both, from one store.
     pub(super) async fn states(&self) -> Result<(State, BucketState), Fault> {
         self.group.read_store(states).await
+    }
+
+    /// Waits until the local replica has applied all that is committed now.
+    pub(super) async fn catch_up(&self) -> Result<(), Fault> {
+        self.group.read_after_barrier(|_| Ok(())).await
+    }
+
+    /// Begins a new epoch, so that no upload in flight can be published.
+    pub(super) async fn fence(&self) -> Result<(), Fault> {
+        let command = Command {
+            fence: true,
+            ..Command::default()
+        };
+        propose_tier(&self.group, command).await?;
+        self.catch_up().await
+    }
+
+    /// Fails unless the bucket returns what is stored in it now.
+    pub(super) async fn require_working_bucket(&self) -> Result<(), BucketError> {
+        let node = self.group.context().node;
+        self.tier.client.with_nonce(node, |_| async {}).await
+    }
+
+    /// Fails if another node with this `tier_url` uses another server.
+    pub(crate) async fn require_one_server(&self) -> Result<(), TierError> {
+        let comparison = self.tier.compare_server(self.group.context()).await?;
+        comparison.require_one_server()
     }
 
     /// The fullest disk among the group's replicas. A node with a full disk does not lead, so the leader's own says too little.
@@ -56,11 +100,11 @@ impl GroupTier {
         let survey = self.tier.cluster.get().map(|cluster| &cluster.survey);
         let others = self.group.other_replicas().into_iter();
         let others = others.filter_map(|(_, node)| survey?.disk_of(node));
-        others.fold(self.tier.seen.lock().disk(), Ord::max)
+        others.fold(self.tier.last_report.lock().disk(), Ord::max)
     }
 
     /// Proposes an update for this node's bucket.
-    pub(super) async fn update(&self, change: impl FnOnce(&mut Update)) -> Result<(), Fault> {
+    pub(crate) async fn update(&self, change: impl FnOnce(&mut Update)) -> Result<(), Fault> {
         let mut update = Update::default();
         update.location = self.tier.client.url();
         change(&mut update);
@@ -88,7 +132,7 @@ impl GroupTier {
             self.tier.confirm_server(self.group.context()).await?;
         }
         let id = ObjectId {
-            epoch: self.states().await?.0.epoch,
+            epoch: self.state().await?.epoch,
             // A UUID has fixed bits in both halves.
             random: uuid::Uuid::new_v4().as_u64_pair().0 ^ uuid::Uuid::new_v4().as_u64_pair().1,
         };
@@ -105,7 +149,6 @@ impl GroupTier {
         let Some((data, publish)) = finished.map_err(|error| Fault::Storage(error.to_string()))? else {
             return Ok(0);
         };
-        let client = &self.tier.client;
         let id = publish.id;
         let object = Object {
             id,
@@ -113,17 +156,8 @@ impl GroupTier {
             checksum: publish.checksum,
             ..Object::default()
         };
-        let stored = async {
-            client.put(self.id(), id, data).await?;
-            if client.get(self.id(), object).await?.is_some() {
-                Ok(())
-            } else if self.states().await?.0.epoch > id.epoch {
-                Err(Fault::Unavailable("a sweep has taken the upload for an orphan").into())
-            } else {
-                Err(TierError::from(client.note_wrong_copy()))
-            }
-        };
-        weir_mutant::instead(Mutant::DropBeforePublishing, stored.await, || Ok(()))?;
+        let stored = self.put_and_verify(object, data).await;
+        weir_mutant::instead(Mutant::DropBeforePublishing, stored, || Ok(()))?;
         if self.has_bucket_state() {
             // Nodes on another server may have taken over meanwhile.
             self.tier.confirm_server(self.group.context()).await?;
@@ -139,9 +173,20 @@ impl GroupTier {
             .group
             .read_after_barrier(move |store| tier::object(store, id))
             .await?;
-        Ok(published
-            .map(|object| object.bytes)
-            .ok_or(Fault::Unavailable("the upload was fenced"))?)
+        let published = published.ok_or(Fault::Unavailable("the upload was fenced"))?;
+        Ok(published.bytes)
+    }
+
+    async fn put_and_verify(&self, object: Object, data: Bytes) -> Result<(), TierError> {
+        let client = &self.tier.client;
+        client.put(self.id(), object.id, data).await?;
+        if client.get(self.id(), object).await?.is_some() {
+            Ok(())
+        } else if self.state().await?.epoch > object.id.epoch {
+            Err(Fault::Unavailable("a sweep has taken the upload for an orphan").into())
+        } else {
+            Err(client.note_wrong_copy().into())
+        }
     }
 
     /// Brings the index up to date with deletes and known damage, so that a backup needs only intact objects, and none with
@@ -150,10 +195,10 @@ impl GroupTier {
         if self.group.read_after_barrier(tier::state).await?.objects > 0 {
             self.collect().await?;
             self.require_location().await?;
-            self.rewrite().await?;
+            self.repack_damaged().await?;
         }
         if self.has_bucket_state() {
-            self.evacuate(&|_| {}).await?.1?;
+            self.evacuate(&|_| {}).await?.require_complete()?;
         }
         Ok(())
     }

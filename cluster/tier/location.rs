@@ -14,22 +14,24 @@ use weir_protocol::Fault;
 use weir_storage::tier::{self, BucketState};
 
 use super::group::states;
-use super::server::Named;
+use super::server::ObjectKey;
 use super::{GroupTier, Tier, TierError};
 use crate::control::{Commands, Survey, in_use};
 use crate::group::Group;
+use crate::lease::Leases;
 use crate::replicas::ReplicaManager;
 
 /// All nodes may have the same wrong endpoint, which looks like a bucket that has lost everything.
 pub(super) const NO_OBJECTS: &str =
     "this node has found none of the cluster's objects, so uploads wait: check AWS_ENDPOINT_URL before you repair";
 
-/// The way to the other nodes' reports, and to this node's groups.
+/// Access to the other nodes' reports, and to this node's groups.
 pub(crate) struct Cluster {
     pub(crate) survey: Arc<Survey>,
     pub(crate) states: watch::Receiver<Arc<MetaState>>,
     pub(crate) manager: Weak<ReplicaManager>,
     pub(crate) commands: Weak<Commands>,
+    pub(crate) leases: Arc<Leases>,
 }
 
 /// The right value of `tier_url`, by the nodes' reports.
@@ -128,7 +130,10 @@ impl Tier {
             Location::Undecided => reports.into_values().map(|report| report.url).collect(),
         };
         let other = candidates.iter().find(|other| !other.is_empty() && **other != url);
-        other.map_or(Ok(()), |other| Err(TierError::Location(wrong_url(&url, other))))
+        match other {
+            Some(other) => Err(TierError::Location(wrong_url(&url, other))),
+            None => Ok(()),
+        }
     }
 
     /// The groups that have a replica on this node.
@@ -142,10 +147,10 @@ impl Tier {
     }
 
     /// The objects that this node's replicas need and its bucket lacks, but for those with a recorded loss.
-    pub(super) async fn missing_objects(&self) -> Result<Vec<Named>, TierError> {
+    pub(super) async fn missing_objects(&self) -> Result<Vec<ObjectKey>, TierError> {
         let mut missing = Vec::new();
         for group in self.hosted() {
-            missing.extend(group.unlisted().await?.into_iter().map(|id| (group.id(), id)));
+            missing.extend(group.missing().await?.into_iter().map(|id| (group.id(), id)));
         }
         Ok(missing)
     }
@@ -154,8 +159,8 @@ impl Tier {
     async fn lacks_all_objects(&self) -> Result<bool, TierError> {
         let mut needs_any = false;
         for group in self.hosted() {
-            if !self.client.has_found_object() && group.states().await?.0.payload_bytes > 0 {
-                group.unlisted().await?;
+            if !self.client.has_found_object() && group.state().await?.payload_bytes > 0 {
+                group.missing().await?;
                 needs_any = true;
             }
         }
@@ -178,7 +183,7 @@ impl Tier {
             .into_iter()
             .filter_map(|(_, node)| reports.get(&node));
         let serves = |report: &pb::TierReport| report.problem.is_empty() || report.stops_only_uploads;
-        (!is_right(&self.client.url()) || self.has_wrong_server() || self.examinations.problem().is_some())
+        (!is_right(&self.client.url()) || self.has_wrong_server() || self.verifications.problem().is_some())
             && others.any(|report| is_right(&report.url) && serves(report))
     }
 }
@@ -197,7 +202,9 @@ impl GroupTier {
             self.accept_location().await
         };
         match &result {
-            Ok(()) => drop(self.tier.rejected.lock().remove(&id)),
+            Ok(()) => {
+                self.tier.rejected.lock().remove(&id);
+            }
             Err(TierError::Location(reason)) => {
                 if self.tier.rejected.lock().insert(id, reason.clone()).is_none() {
                     // Not an error: it passes while the groups of a copied bucket find their objects.
@@ -303,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_record_counts_and_without_one_the_majority() {
+    fn newest_record_counts_then_majority() {
         let majority = Location::Majority("a".into());
         let recorded = Location::Recorded(["z".into()].into());
         assert_eq!(location(&[("z", 1, ""), ("a", 1, ""), ("a", 1, "")], 3), majority);

@@ -2,7 +2,15 @@
 
 use serde::Serialize;
 use weir_proto::control as pb;
-use weir_protocol::Offset;
+use weir_protocol::{Fault, Offset, StreamName};
+use weir_storage::tier::{self, LostPage};
+use weir_storage::{Storage, StorageError};
+
+use crate::group::Group;
+
+/// How many lost streams a report names per group, and how many ranges of each. Every ping carries it.
+const NAMED_STREAMS: usize = 5;
+const NAMED_RANGES: usize = 4;
 
 pub(crate) const LOSS_ADVICE: &str = "run `weir cluster tier repair --from BACKUP`, or delete or trim what is lost";
 
@@ -63,5 +71,47 @@ impl LostStream {
             "the bucket has lost the data {}{forks}",
             Vec::from_iter(ranges).join(" and ")
         )
+    }
+}
+
+/// A page of the streams whose tiered data is recorded as lost. Without any loss, it reads no stream.
+pub(crate) fn scan_lost(store: &dyn Storage, after: Option<&StreamName>) -> Result<LostPage, StorageError> {
+    if tier::bucket_state(store)?.lost_bytes == 0 {
+        return Ok(LostPage::default());
+    }
+    store.require_replica()?.scan_lost(after)
+}
+
+/// What the bucket has lost of a group's streams, by the local replica.
+pub(crate) async fn losses(group: &Group) -> Result<pb::Losses, Fault> {
+    let mut losses = pb::Losses::default();
+    let mut after = None;
+    loop {
+        let page = group.read_store(move |store| scan_lost(store, after.as_ref())).await?;
+        for stream in page.streams {
+            losses.streams += 1;
+            losses.bytes += stream.ranges.iter().map(|range| range.end - range.start).sum::<u64>();
+            if losses.named.len() < NAMED_STREAMS {
+                losses.named.push(lost_to_pb(stream, NAMED_RANGES));
+            }
+        }
+        after = page.next;
+        if after.is_none() {
+            return Ok(losses);
+        }
+    }
+}
+
+/// With more than `max_ranges` ranges, the last one stands for the rest.
+pub(crate) fn lost_to_pb(stream: tier::LostStream, max_ranges: usize) -> pb::LostStream {
+    let mut ranges = Vec::from_iter(stream.ranges.iter().flat_map(|range| [range.start, range.end]));
+    if stream.ranges.len() > max_ranges {
+        ranges.drain(2 * max_ranges - 1..ranges.len() - 1);
+    }
+    pb::LostStream {
+        name: stream.name.to_string(),
+        ranges,
+        is_deleted: stream.is_deleted,
+        forks: stream.forks.iter().map(ToString::to_string).collect(),
     }
 }

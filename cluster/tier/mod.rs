@@ -1,32 +1,33 @@
-//! The cold tier: leaders move old payload to a bucket, and any replica reads it from there. The index and its rules are in
-//! `src/storage/tier`.
+//! The cold tier: leaders move old payload to a bucket, and any replica reads it from there. `README.md` follows an object through
+//! its life. The index and its rules are in `src/storage/tier`.
 //!
 //! | file | contents |
 //! |---|---|
+//! | `plan/` | the decisions, without I/O: what to upload, repack, delete, or record as lost |
+//! | `lead` | what a group's leader does, and when |
+//! | `group` | a group's tier, as any of its replicas can work on it |
+//! | `upload` | packs old payload into objects |
+//! | `repack` | moves live blocks out of objects that are sparse, damaged, or have dropped payload |
+//! | `recall` | brings payload back |
+//! | `split` | copies objects for the child of a split |
+//! | `delete` | deletes dead objects |
+//! | `orphans` | deletes objects that no index has |
+//! | `lineage`, `prune` | keeps the objects of the cluster that this one was forced from, and deletes them on request |
+//! | `listing` | lists folders, and sets a listing beside the index |
+//! | `scrub` | compares the bucket with the index, and verifies checksums |
+//! | `verify_loss` | reads objects that may be missing or damaged, and records their loss |
+//! | `restore_blocks` | puts lost blocks back, from other objects and from backups |
+//! | `loss` | lost data, as operators see it |
+//! | `location`, `server` | whether this node's bucket is the right one, by its URL and by its server |
 //! | `client` | requests to the bucket: their keys, time limits and counters; whether it works |
 //! | `cache` | the blocks that reads need, with read-ahead |
-//! | `monitor` | this node's report: its disk, its groups' totals and losses, and a check of the bucket |
-//! | `group` | a group's tier, as any of its replicas can work on it |
 //! | `ops`, `read` | commands and reads in one group; what the groups need of the tier |
-//! | `loss` | lost data, as operators see it |
-//! | `location` | which bucket is the right one |
-//! | `server` | whether this node's bucket is on the server that has the cluster's objects |
-//! | `lead` | what a group's leader does, and when |
-//! | `upload` | packs old payload into objects, and repacks them |
-//! | `delete` | deletes dead objects and orphans; a forced new cluster's, when an operator says so |
-//! | `erase` | rewrites the objects that have dropped payload |
-//! | `split` | copies objects for the child of a split |
-//! | `strays` | objects in folders that belong to no group |
-//! | `recall` | brings payload back |
-//! | `scrub` | compares the bucket with the index, and verifies its objects |
-//! | `examine` | decides whether an object that cannot be read is lost, and records that |
-//! | `salvage` | puts lost blocks back, from unknown objects and from backups |
+//! | `monitor` | this node's report, and a check of the bucket |
 //!
 //! Invariants:
 //! - No write, apply or snapshot waits for the bucket.
 //! - Each upload has a new key. An object is published after it was read back whole, and never changes.
-//! - Only what the log has made unreachable for good is deleted, so a deposed leader's deletes are safe as well. Objects from
-//!   before a forced new cluster wait for an operator, as the old cluster may live on.
+//! - An object is deleted only on a verdict of `plan/delete`.
 //! - A read gets verified bytes or fails.
 //! - Data counts as lost only if the current index needs it, the bucket works and is that of every other node, and no
 //!   unknown or dead object has it.
@@ -35,22 +36,26 @@
 mod cache;
 mod client;
 mod delete;
-mod erase;
-mod examine;
 mod group;
 mod lead;
+mod lineage;
+mod listing;
 mod location;
 mod loss;
 mod monitor;
 mod ops;
+mod orphans;
+mod plan;
+mod prune;
 mod read;
 mod recall;
-mod salvage;
+mod repack;
+mod restore_blocks;
 mod scrub;
 mod server;
 mod split;
-mod strays;
 mod upload;
+mod verify_loss;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
@@ -65,23 +70,21 @@ use weir_protocol::Fault;
 
 use self::cache::Cache;
 pub(crate) use self::client::{Client, folder};
-pub(crate) use self::delete::begin_lineage;
-use self::examine::Examinations;
 pub(crate) use self::group::GroupTier;
 pub(crate) use self::lead::spawn;
+pub(crate) use self::lineage::begin_lineage;
 pub(crate) use self::location::{Cluster, Location};
-pub(crate) use self::loss::LOSS_ADVICE;
+pub(crate) use self::loss::{LOSS_ADVICE, losses, lost_to_pb, scan_lost};
 pub use self::loss::{LostRange, LostStream};
-pub(crate) use self::monitor::{losses, lost_to_pb};
 pub(crate) use self::ops::{local_boundary, propose_bucket, propose_tier, serve_local_boundary};
-use self::scrub::Pace;
+pub(crate) use self::repack::OnUpload;
+use self::scrub::Throttle;
 use self::server::Server;
+use self::verify_loss::Verifications;
 
 /// Bounds of the default grace period.
-const MIN_GRACE: Duration = Duration::from_secs(10);
+pub(crate) const MIN_GRACE: Duration = Duration::from_secs(10);
 const MAX_GRACE: Duration = Duration::from_secs(3600);
-
-pub(crate) const BEING_SPLIT: Fault = Fault::Unavailable("a group is being split");
 
 /// Objects that a node builds at once. Each is in memory twice while it is verified.
 const CONCURRENT_OBJECTS: usize = 2;
@@ -118,8 +121,8 @@ pub(crate) struct Tier {
     pub(crate) cache: Arc<Cache>,
     /// Held while an object is built, or blocks are recalled.
     memory: Semaphore,
-    /// As `monitor` saw the node last.
-    seen: Mutex<pb::TierReport>,
+    /// The part of the report that `monitor` refreshes.
+    last_report: Mutex<pb::TierReport>,
     /// Set when the background work starts.
     cluster: OnceLock<Cluster>,
     /// By group: why this node does not take its bucket for the one that has the group's objects.
@@ -127,13 +130,13 @@ pub(crate) struct Tier {
     /// The groups whose objects this node has found in its bucket, until cluster version 6 can record that.
     accepted: Mutex<BTreeSet<u64>>,
     server: Mutex<Server>,
-    /// The groups whose live objects this process has looked for before it deleted any.
-    compared: Mutex<BTreeSet<u64>>,
-    suspension: Mutex<Option<delete::Suspension>>,
-    examinations: Examinations,
+    /// The groups of which this process has once listed all live objects.
+    listed_groups: Mutex<BTreeSet<u64>>,
+    suspension: Mutex<Option<lineage::Suspension>>,
+    verifications: Verifications,
     /// How often a leader scrubs its group's objects. Zero: only on request.
     pub(crate) scrub_interval: Mutex<Duration>,
-    pace: Pace,
+    throttle: Throttle,
 }
 
 impl Tier {
@@ -151,38 +154,51 @@ impl Tier {
             cache: Arc::new(Cache::new(Arc::clone(&client), cache_bytes)),
             client,
             memory: Semaphore::new(CONCURRENT_OBJECTS),
-            seen: Mutex::default(),
+            last_report: Mutex::default(),
             cluster: OnceLock::new(),
             rejected: Mutex::default(),
             accepted: Mutex::default(),
             server: Mutex::default(),
-            compared: Mutex::default(),
+            listed_groups: Mutex::default(),
             suspension: Mutex::default(),
-            examinations: Examinations::default(),
+            verifications: Verifications::default(),
             scrub_interval: Mutex::new(scrub_interval),
-            pace: Pace::default(),
+            throttle: Throttle::default(),
         })
     }
 
-    /// What this node tells the others and its operators. `None` if it neither has a bucket nor has needed one.
+    /// The report for other nodes and for operators. `None` if this node neither has a bucket nor has needed one.
     pub(crate) fn report(&self) -> Option<pb::TierReport> {
-        let mut report = self.seen.lock().clone();
+        let mut report = self.last_report.lock().clone();
         report.url = self.client.url();
         report.traffic = Some(self.client.traffic());
-        // A wrong URL explains whatever else fails.
         let server = self.server.lock().clone();
-        let wrong = server.problem().filter(|_| matches!(server, Server::Wrong(_)));
-        let rejected = wrong.or_else(|| self.rejected.lock().values().next().cloned());
-        let misplaced = rejected.or_else(|| Some(report.problem.clone()).filter(|problem| !problem.is_empty()));
-        let unreadable = misplaced
-            .or_else(|| self.client.problem())
-            .or_else(|| self.examinations.problem());
-        report.stops_only_uploads = unreadable.is_none();
-        report.problem = unreadable
+        let read_problem = self.read_problem(&server, &report.problem);
+        report.stops_only_uploads = read_problem.is_none();
+        report.problem = read_problem
             .or_else(|| server.problem())
             .or_else(|| self.suspension_problem())
             .unwrap_or_default();
         (self.options.is_some() || !report.problem.is_empty()).then_some(report)
+    }
+
+    /// Why this node cannot read objects. A wrong bucket comes first, as it explains whatever else fails.
+    fn read_problem(&self, server: &Server, monitored: &str) -> Option<String> {
+        if matches!(server, Server::Wrong(_)) {
+            return server.problem();
+        }
+        if let Some(reason) = self.rejected.lock().values().next() {
+            return Some(reason.clone());
+        }
+        if !monitored.is_empty() {
+            return Some(monitored.to_owned());
+        }
+        self.client.problem().or_else(|| self.verifications.problem())
+    }
+
+    /// Waits for the uploads that are in flight on this node.
+    pub(crate) async fn wait_for_uploads(&self) {
+        let _all = self.memory.acquire_many(CONCURRENT_OBJECTS as u32).await;
     }
 }
 

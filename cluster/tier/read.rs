@@ -17,20 +17,23 @@ impl ColdTier for Tier {
         &self,
         group: Arc<Group>,
         missing: &Missing,
-        (max_bytes, deadline): (u64, Instant),
+        max_bytes: u64,
+        deadline: Instant,
         blocks: &mut Blocks,
     ) -> Result<bool, Fault> {
         let unreadable = self
             .cache
-            .load(group.id(), missing, (max_bytes, deadline), blocks)
+            .load(group.id(), missing, max_bytes, deadline, blocks)
             .await?;
         if unreadable.is_empty() {
             return Ok(false);
         }
-        // Those that are not recorded as lost are examined, so that the next attempt knows.
+        // Those that are not recorded as lost are verified, so that the next attempt knows.
         let tier = self.of(group).ok_or(TIERED)?;
-        let lost = timeout_at(deadline, tier.explain(unreadable)).await;
-        for extent in lost.ok().and_then(Result::ok).ok_or(TIERED)? {
+        let Ok(Ok(lost)) = timeout_at(deadline, tier.verify_unreadable(unreadable)).await else {
+            return Err(TIERED);
+        };
+        for extent in lost {
             blocks.insert_unreadable(&extent);
         }
         Ok(true)

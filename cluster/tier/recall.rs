@@ -3,11 +3,13 @@
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use weir_bucket::BucketError;
 use weir_proto::control::tier_report::Disk;
-use weir_protocol::Fault;
-use weir_storage::tier::{self, Candidate, Command, Cut, Extent, Recall};
+use weir_protocol::{Consistency, Fault, StreamName};
+use weir_storage::tier::{self, Block, Candidate, Command, Cut, Extent, Recall};
+use weir_storage::{Storage, StorageError};
 
 use super::cache::spans;
 use super::{GroupTier, TierError, propose_tier};
+use crate::lease::{Lease, Work};
 
 /// About how much one command brings back. Clients' writes wait behind it in the log.
 const COMMAND_BYTES: u64 = 2 << 20;
@@ -15,104 +17,120 @@ const COMMAND_EXTENTS: usize = 256;
 
 const CONCURRENT_DOWNLOADS: usize = 8;
 
+/// The last extents of the first of these streams, with their streams' names, for one command.
+fn choose_extents(store: &dyn Storage, streams: Vec<Candidate>) -> Result<Vec<(String, Extent)>, StorageError> {
+    let mut chosen = Vec::new();
+    let mut bytes = 0;
+    for stream in streams {
+        if bytes >= COMMAND_BYTES || chosen.len() >= COMMAND_EXTENTS {
+            break;
+        }
+        let limits = (COMMAND_EXTENTS - chosen.len(), COMMAND_BYTES - bytes);
+        for extent in tier::last_extents(store, stream.id, stream.last_tiered.unwrap_or_default(), limits)? {
+            bytes += extent.decoded_bytes();
+            chosen.push((stream.name.to_string(), extent));
+        }
+    }
+    Ok(chosen)
+}
+
 impl GroupTier {
-    /// Stops while a disk is tight, as clients' writes need the rest. Goes past streams whose objects cannot be read.
+    /// Recalls payload while it may. Skips streams whose objects cannot be read, and fails for them at the end.
     pub(super) async fn recall(&self) -> Result<(), TierError> {
         let mut after = None;
         let mut result = Ok(());
-        loop {
-            let (state, _) = self.states().await?;
-            if !state.recalls || state.payload_bytes == 0 || self.disk() == Disk::Tight || !self.group.leads() {
-                return result;
-            }
+        while self.may_recall().await? {
             let page = self.scan(after.clone(), self.options.after).await?;
-            let tiered = page
-                .candidates
-                .into_iter()
-                .filter(|stream| stream.last_tiered.is_some());
-            let tiered: Vec<Candidate> = tiered.take(if result.is_ok() { COMMAND_EXTENTS } else { 1 }).collect();
-            let Some(first) = tiered.first().map(|stream| stream.name.clone()) else {
+            let mut streams = page.candidates;
+            streams.retain(|stream| stream.last_tiered.is_some());
+            // After a failure, streams go one by one, so that each failure has its stream.
+            streams.truncate(if result.is_ok() { COMMAND_EXTENTS } else { 1 });
+            let Some(first) = streams.first().map(|stream| stream.name.clone()) else {
                 after = page.next;
                 if after.is_none() {
-                    return result;
+                    break;
                 }
                 continue;
             };
-            let page = after.clone();
-            let cuts = self
-                .group
-                .read_replica_store(move |store| store.scan_cuts(page.as_ref(), None))
-                .await?
-                .cuts;
-            match self
-                .recall_some(tiered, if self.has_bucket_state() { &cuts } else { &[] })
-                .await
-            {
+            let cuts = self.cuts_after(after.clone()).await?;
+            match self.recall_streams(streams, &cuts).await {
+                Ok(()) => {}
                 Err(error @ (TierError::Bucket(_) | TierError::Damaged(_))) if !self.tier.client.is_down() => {
-                    // From now on streams go one by one, so that each failure has its stream.
                     if result.is_err() {
                         after = Some(first);
                     }
                     result = Err(error);
                 }
-                recalled => recalled?,
+                Err(error) => return Err(error),
             }
         }
+        result
+    }
+
+    /// A recall stops while a disk is tight, as clients' writes need the rest.
+    async fn may_recall(&self) -> Result<bool, Fault> {
+        let state = self.state().await?;
+        let has_work = state.recalls && state.payload_bytes > 0;
+        if !has_work || self.disk() == Disk::Tight || !self.group.leads() {
+            return Ok(false);
+        }
+        let lease = Lease::read(&self.group, Consistency::Eventual).await?;
+        Ok(self.cluster()?.leases.check(self.id(), &lease, Work::Recall).is_ok())
+    }
+
+    /// The blocks of a page of streams that trims have freed in part. Earlier rules take only whole blocks.
+    async fn cuts_after(&self, after: Option<StreamName>) -> Result<Vec<Cut>, Fault> {
+        if !self.has_bucket_state() {
+            return Ok(Vec::new());
+        }
+        let page = self
+            .group
+            .read_replica_store(move |store| store.scan_cuts(after.as_ref(), None))
+            .await?;
+        Ok(page.cuts)
     }
 
     /// Recalls the last extents of the first of these streams, without the freed bytes of the `cuts`.
-    async fn recall_some(&self, streams: Vec<Candidate>, cuts: &[Cut]) -> Result<(), TierError> {
+    async fn recall_streams(&self, streams: Vec<Candidate>, cuts: &[Cut]) -> Result<(), TierError> {
         let memory = self.tier.memory.acquire().await;
-        let chosen = self.group.read_store(move |store| {
-            let mut chosen = Vec::new();
-            let mut bytes = 0;
-            for stream in streams {
-                if bytes >= COMMAND_BYTES || chosen.len() >= COMMAND_EXTENTS {
-                    break;
-                }
-                let limits = (COMMAND_EXTENTS - chosen.len(), COMMAND_BYTES - bytes);
-                for extent in tier::last_extents(store, stream.id, stream.last_tiered.unwrap_or_default(), limits)? {
-                    bytes += extent.decoded_bytes();
-                    chosen.push((stream.name.to_string(), extent));
-                }
-            }
-            Ok(chosen)
-        });
-        let chosen: Vec<(String, Extent)> = chosen.await?;
+        let chosen = self.group.read_store(|store| choose_extents(store, streams)).await?;
         if chosen.is_empty() {
             return Err(Fault::Unavailable("the streams have changed").into());
         }
-        let mut stored: Vec<Extent> = chosen.iter().map(|(_, extent)| *extent).collect();
-        stored.sort_by_key(|extent| (extent.object, extent.offset));
-        let download = |span: Vec<Extent>| async move {
-            let blocks = self.tier.client.get_blocks(self.group.id(), &span).await?;
+        let blocks = self
+            .download(chosen.iter().map(|(_, extent)| *extent).collect())
+            .await?;
+        let mut command = Command::default();
+        let mut unreadable = Vec::new();
+        for (stream, extent) in chosen {
+            let Some((_, Some(block))) = blocks.iter().find(|(downloaded, _)| *downloaded == extent) else {
+                unreadable.push(extent);
+                continue;
+            };
+            let block = match cuts.iter().find(|cut| cut.extent == extent) {
+                Some(cut) => block.masked(&extent, &cut.kept),
+                None => block.encoded().clone(),
+            };
+            let end = extent.end;
+            command.recalls.push(Recall { stream, end, block });
+        }
+        if unreadable.is_empty() {
+            return Ok(propose_tier(&self.group, command).await?);
+        }
+        // A verification needs the memory.
+        drop((blocks, command, memory));
+        self.verify_unreadable(unreadable).await?;
+        Err(TierError::Damaged("a block to recall is missing or damaged".to_owned()))
+    }
+
+    /// In any order. A block that is missing or damaged is `None`.
+    async fn download(&self, mut extents: Vec<Extent>) -> Result<Vec<(Extent, Option<Block>)>, BucketError> {
+        extents.sort_by_key(|extent| (extent.object, extent.offset));
+        let download_span = |span: Vec<Extent>| async move {
+            let blocks = self.tier.client.get_blocks(self.id(), &span).await?;
             Ok::<_, BucketError>(span.into_iter().zip(blocks).collect::<Vec<_>>())
         };
-        let downloads = stream::iter(spans(stored))
-            .map(download)
-            .buffer_unordered(CONCURRENT_DOWNLOADS);
-        let blocks: Vec<_> = downloads.try_concat().await?;
-        let unreadable = blocks.iter().filter(|(_, block)| block.is_none());
-        let unreadable: Vec<Extent> = unreadable.map(|(extent, _)| *extent).collect();
-        if !unreadable.is_empty() {
-            drop((blocks, memory));
-            self.explain(unreadable).await?;
-            return Err(TierError::Damaged("a block to recall is missing or damaged".to_owned()));
-        }
-        let recalls = chosen.into_iter().filter_map(|(stream, extent)| {
-            let (_, block) = blocks.iter().find(|(fetched, _)| *fetched == extent)?;
-            let block = block.as_ref()?;
-            let cut = cuts.iter().find(|cut| cut.extent == extent);
-            Some(Recall {
-                stream,
-                end: extent.end,
-                block: cut.map_or_else(|| block.encoded().clone(), |cut| block.masked(&extent, &cut.kept)),
-            })
-        });
-        let command = Command {
-            recalls: recalls.collect(),
-            ..Command::default()
-        };
-        Ok(propose_tier(&self.group, command).await?)
+        let downloads = stream::iter(spans(extents)).map(download_span);
+        downloads.buffer_unordered(CONCURRENT_DOWNLOADS).try_concat().await
     }
 }

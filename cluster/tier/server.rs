@@ -31,7 +31,7 @@ const MAX_OBJECTS: usize = 8;
 const UNDECIDED: Fault = Fault::Unavailable("too few other nodes can compare their bucket with this one's");
 
 /// An object with its group.
-pub(super) type Named = (u64, ObjectId);
+pub(super) type ObjectKey = (u64, ObjectId);
 
 /// What this process knows about its server.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,12 +65,12 @@ pub(super) fn join(nodes: &[u64]) -> String {
     Vec::from_iter(nodes.iter().map(u64::to_string)).join(", ")
 }
 
-/// What the other nodes have made of a nonce.
+/// Which other nodes could read a nonce.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     readers: usize,
     /// The nodes that have this `tier_url`, and could not read it.
-    strangers: Vec<u64>,
+    mismatched: Vec<u64>,
     /// The nodes that could not tell.
     silent: Vec<u64>,
     /// The nodes with another `tier_url`, or none. They upload nothing.
@@ -79,19 +79,21 @@ pub(super) struct Comparison {
 
 impl Comparison {
     /// The nodes that have not read it.
-    pub(super) fn doubters(&self) -> Vec<u64> {
-        [&self.strangers[..], &self.silent, &self.elsewhere].concat()
+    pub(super) fn unconfirmed_nodes(&self) -> Vec<u64> {
+        [&self.mismatched[..], &self.silent, &self.elsewhere].concat()
     }
 
     pub(super) fn require_one_server(self) -> Result<(), TierError> {
-        let problem = (!self.strangers.is_empty()).then_some(Server::Apart(self.strangers));
-        problem
-            .and_then(|server| server.problem())
-            .map_or(Ok(()), |text| Err(TierError::Location(text)))
+        if !self.mismatched.is_empty()
+            && let Some(problem) = Server::Apart(self.mismatched).problem()
+        {
+            return Err(TierError::Location(problem));
+        }
+        Ok(())
     }
 
     fn is_majority(&self) -> bool {
-        self.readers + 1 > self.strangers.len() + self.silent.len()
+        self.readers + 1 > self.mismatched.len() + self.silent.len()
     }
 }
 
@@ -103,7 +105,7 @@ impl Tier {
             ..pb::CompareBucketReply::default()
         };
         if reply.has_url && request.takes_over {
-            self.doubt_server();
+            self.unconfirm_server();
         }
         if reply.has_url && !request.nonce.is_empty() {
             reply.has_nonce = self.client.has_nonce(request.node, &request.nonce).await.ok()?;
@@ -115,7 +117,7 @@ impl Tier {
         Some(reply)
     }
 
-    async fn first_present(&self, objects: &[Named]) -> Result<Option<Named>, BucketError> {
+    async fn first_present(&self, objects: &[ObjectKey]) -> Result<Option<ObjectKey>, BucketError> {
         for (group, id) in objects {
             if self.client.has_object(*group, *id).await? {
                 return Ok(Some((*group, *id)));
@@ -134,7 +136,7 @@ impl Tier {
             match reply {
                 None => comparison.silent.push(node),
                 Some(reply) if reply.has_nonce => comparison.readers += 1,
-                Some(reply) if reply.has_url => comparison.strangers.push(node),
+                Some(reply) if reply.has_url => comparison.mismatched.push(node),
                 Some(_) => comparison.elsewhere.push(node),
             }
         }
@@ -142,14 +144,14 @@ impl Tier {
     }
 
     /// Fails if a node on another server has one of the first of these objects, and this node's bucket lacks it.
-    pub(super) async fn look_elsewhere(
+    pub(super) async fn search_other_servers(
         &self,
         context: &NodeContext,
         comparison: &Comparison,
-        objects: &[Named],
+        objects: &[ObjectKey],
     ) -> Result<(), TierError> {
         let missing = objects.iter().take(MAX_OBJECTS).copied().map(to_pb).collect();
-        let replies = self.ask_all(context, &comparison.strangers, |request| request.missing = missing);
+        let replies = self.ask_all(context, &comparison.mismatched, |request| request.missing = missing);
         for (node, reply) in replies.await {
             if let Some((group, id)) = reply.and_then(|reply| parse(&reply.found?))
                 && !self.client.has_object(group, id).await?
@@ -166,13 +168,13 @@ impl Tier {
             return Ok(());
         }
         let comparison = self.compare_server(context).await?;
-        if comparison.strangers.is_empty() && comparison.silent.is_empty() {
+        if comparison.mismatched.is_empty() && comparison.silent.is_empty() {
             return self.set_server(Server::Confirmed);
         }
         let mut missing = self.missing_objects().await?;
         let mut may_upload = missing.is_empty() && comparison.is_majority();
-        if may_upload && !comparison.strangers.is_empty() {
-            let replies = self.ask_all(context, &comparison.strangers, |request| request.takes_over = true);
+        if may_upload && !comparison.mismatched.is_empty() {
+            let replies = self.ask_all(context, &comparison.mismatched, |request| request.takes_over = true);
             may_upload = replies.await.iter().all(|(_, reply)| reply.is_some());
             // They may have published one more meanwhile.
             missing = self.missing_objects().await?;
@@ -181,23 +183,23 @@ impl Tier {
             return self.set_server(Server::Confirmed);
         }
         if !missing.is_empty() {
-            self.look_elsewhere(context, &comparison, &missing).await?;
+            self.search_other_servers(context, &comparison, &missing).await?;
         }
         // The node that has shown this one wrong may be down.
         let stays_wrong = self.has_wrong_server() && !missing.is_empty();
         if !stays_wrong {
-            let strangers = comparison.strangers;
-            self.set_server(if strangers.is_empty() {
+            let mismatched = comparison.mismatched;
+            self.set_server(if mismatched.is_empty() {
                 Server::Unknown
             } else {
-                Server::Apart(strangers)
+                Server::Apart(mismatched)
             })?;
         }
         Err(UNDECIDED.into())
     }
 
     /// Has the next upload compare the servers again.
-    pub(super) fn doubt_server(&self) {
+    pub(super) fn unconfirm_server(&self) {
         let mut server = self.server.lock();
         if *server == Server::Confirmed {
             *server = Server::Unknown;
@@ -239,14 +241,14 @@ impl Tier {
     }
 }
 
-fn to_pb((group, id): Named) -> pb::ObjectName {
+fn to_pb((group, id): ObjectKey) -> pb::ObjectName {
     pb::ObjectName {
         group,
         id: id.to_string(),
     }
 }
 
-fn parse(name: &pb::ObjectName) -> Option<Named> {
+fn parse(name: &pb::ObjectName) -> Option<ObjectKey> {
     Some((name.group, ObjectId::parse(&name.id)?))
 }
 

@@ -1,4 +1,4 @@
-//! Copies a parent's objects into the folder of its child. If the split is aborted, `strays` deletes them.
+//! Copies a parent's objects into the folder of its child. If the split is aborted, `orphans` deletes them.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ impl GroupTier {
     ) -> Result<(), TierError> {
         self.require_location().await?;
         self.tier.confirm_server(self.group.context()).await?;
-        let bucket = self.states().await?.1;
+        let bucket = self.bucket_state().await?;
         if bucket.lost_bytes > 0 || !bucket.suspects.is_empty() {
             return Err(TierError::Damaged(
                 "some are lost or unreadable: see `weir cluster status`".to_owned(),
@@ -28,7 +28,7 @@ impl GroupTier {
         self.copy_objects(split_id, child, copied, on_progress).await
     }
 
-    /// The same without checking the bucket first.
+    /// As [`Self::copy_to_child`], without checking the bucket first.
     pub(crate) async fn copy_objects(
         &self,
         split_id: u64,
@@ -36,7 +36,7 @@ impl GroupTier {
         copied: &mut BTreeSet<ObjectId>,
         on_progress: &(dyn Fn(usize) + Sync),
     ) -> Result<(), TierError> {
-        let state = self.states().await?.0;
+        let state = self.state().await?;
         let mut wanted = self.leaving_objects().await?;
         let copy_of = |id: ObjectId| id.in_child(split_id, state.lineage());
         wanted.retain(|id| !copied.contains(&copy_of(*id)));
@@ -48,7 +48,7 @@ impl GroupTier {
         };
         let mut left = wanted.len();
         on_progress(left);
-        let copy = |id| self.copy_object(id, (child, copy_of(id)), listed.contains(&copy_of(id)));
+        let copy = |id| self.copy_object(id, child, copy_of(id), listed.contains(&copy_of(id)));
         let copies = Vec::from_iter(wanted.into_iter().map(copy));
         let mut copies = stream::iter(copies).buffer_unordered(CONCURRENT_OBJECTS);
         while let Some(copy) = copies.next().await {
@@ -79,7 +79,8 @@ impl GroupTier {
     async fn copy_object(
         &self,
         id: ObjectId,
-        (child, copy): (u64, ObjectId),
+        child: u64,
+        copy: ObjectId,
         is_listed: bool,
     ) -> Result<Option<ObjectId>, TierError> {
         let live = move |store: &dyn weir_storage::Storage| {
@@ -100,7 +101,7 @@ impl GroupTier {
                 return Ok(None);
             }
             // That records the loss, or repairs it for the next attempt.
-            self.examine(vec![id]).await?;
+            self.verify_loss(vec![id]).await?;
             let key = client.key(self.id(), id);
             return Err(TierError::Damaged(format!("{key} is missing or damaged")));
         };

@@ -83,6 +83,21 @@ pub struct HelloReply {
     /// Whether this node's own calls to the asking node have failed for a while.
     #[prost(bool, tag = "23")]
     pub asker_is_silent: bool,
+    /// The node's work that waits for a group's lease. Only members of the cluster are told.
+    #[prost(message, repeated, tag = "24")]
+    pub waits: ::prost::alloc::vec::Vec<LeaseWait>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseWait {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The kinds of work, by their names in the status.
+    #[prost(string, tag = "2")]
+    pub waiter: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub holder: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub seconds: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ErasureReport {

@@ -38,6 +38,8 @@ pub(super) struct Status {
     pub(super) problems: Vec<Problem>,
     #[serde(default)]
     pub(super) warnings: Vec<String>,
+    #[serde(default)]
+    pub(super) waits: Vec<LeaseWait>,
     pub(super) tier: Option<Tier>,
     /// When the last backup was completed, in seconds since 1970.
     pub(super) backed_up_at: Option<u64>,
@@ -48,6 +50,32 @@ impl Status {
     /// The warnings, as `status` and `tier` print them.
     pub(super) fn warning_lines(&self) -> impl Iterator<Item = String> {
         self.warnings.iter().map(|warning| format!("warning       {warning}\n"))
+    }
+}
+
+/// Work that waits for a group's lease.
+#[derive(Debug, Deserialize)]
+pub(super) struct LeaseWait {
+    node: u64,
+    group: u64,
+    waiter: String,
+    holder: String,
+    seconds: u64,
+}
+
+impl fmt::Display for LeaseWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            node,
+            group,
+            waiter,
+            holder,
+            seconds,
+        } = self;
+        write!(
+            f,
+            "the {waiter} on node {node} has waited {seconds} s for the {holder} of group {group}"
+        )
     }
 }
 

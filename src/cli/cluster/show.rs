@@ -56,7 +56,12 @@ pub(super) async fn status(client: &Client, args: &StatusArgs, json: bool) -> Re
         .into_iter()
         .chain(status.tier.iter().map(Tier::lines))
         .chain(backup);
-    let findings: String = storage.chain(problems).chain(status.warning_lines()).collect();
+    let waits = status.waits.iter().map(|wait| format!("waiting       {wait}\n"));
+    let findings: String = storage
+        .chain(waits)
+        .chain(problems)
+        .chain(status.warning_lines())
+        .collect();
     let text = format!(
         "cluster       {}\nversion       {}\nanswered by   node {}\nmeta group    led by {leader}\n\
          groups        {}, {without}\nreplicas      {} of each group are wanted\nmoves         {}\nsettled       {}\n{findings}\n{}",

@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 33] = [
+const PLACES: [(&str, &str, usize); 34] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/consensus/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -30,7 +30,8 @@ const PLACES: [(&str, &str, usize); 33] = [
     ("SettleAnyIncarnation", "src/storage/subscriptions/watch.rs", 1),
     ("FreeForkPrefix", "src/storage/retention/pins.rs", 1),
     ("DropBeforePublishing", "cluster/tier/group.rs", 1),
-    ("ForcedClusterSweeps", "cluster/tier/delete.rs", 1),
+    ("ForcedClusterSweeps", "cluster/tier/plan/delete.rs", 1),
+    ("DeleteWhileReferenced", "cluster/tier/plan/delete.rs", 1),
     ("DeleteWhileReferenced", "src/storage/tier/collect.rs", 1),
     ("RejoinWithoutMajority", "cluster/node/rejoin.rs", 1),
     ("RejoinWithoutMajority", "cluster/node/readmit.rs", 1),

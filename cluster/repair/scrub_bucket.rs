@@ -29,29 +29,27 @@ impl Repairs {
 
     /// Scrubs a group's objects, and adds the result to the progress.
     pub(super) async fn scrub_objects(&self, group: Arc<Group>) {
-        let progress = &self.requested_scrub.progress;
-        match self.find_losses(&group).await {
-            Ok(losses) => progress.lock().problems.extend(self.as_problems(group.id(), losses)),
-            Err(cause) => progress.lock().bucket_error = format!("group {}: {cause}", group.id()),
-        }
+        let result = self.find_losses(&group).await;
+        self.scrub_requests.update(|progress| match result {
+            Ok(losses) => progress.problems.extend(self.as_problems(group.id(), losses)),
+            Err(cause) => progress.bucket_error = format!("group {}: {cause}", group.id()),
+        });
     }
 
     async fn find_losses(&self, group: &Arc<Group>) -> Result<pb::Losses, String> {
         // A group without objects needs no majority for this, as its store needs none.
         let state = group.read_store(weir_storage::tier::state).await;
-        let is_untiered = state.as_ref().is_ok_and(|state| state.objects == 0);
-        let Some(objects) = self.tier.of(Arc::clone(group)).filter(|_| !is_untiered) else {
-            let is_needed = state.is_ok_and(|state| state.objects > 0);
-            return if is_needed {
-                Err("this node has no tier_url".to_owned())
-            } else {
-                Ok(pb::Losses::default())
-            };
+        let objects = match (state, self.tier.of(Arc::clone(group))) {
+            (Ok(state), _) if state.objects == 0 => return Ok(pb::Losses::default()),
+            (_, Some(objects)) => objects,
+            (Ok(_), None) => return Err("this node has no tier_url".to_owned()),
+            (Err(_), None) => return Ok(pb::Losses::default()),
         };
         let scrubbed = objects.scrub(|bytes| {
-            let mut progress = self.requested_scrub.progress.lock();
-            progress.objects += 1;
-            progress.object_bytes += bytes;
+            self.scrub_requests.update(|progress| {
+                progress.objects += 1;
+                progress.object_bytes += bytes;
+            });
         });
         scrubbed.await.map_err(|error| error.to_string())?;
         tier::losses(group).await.map_err(|fault| fault.to_string())

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use weir_consensus::blocking::blocking;
 use weir_storage::Dropped;
 
+use super::Eraser;
 use crate::control::{read, write_atomically};
 use crate::disk::META_DIR;
 use crate::group::Group;
-use crate::repair::Repairs;
 
 /// Beside the meta state. Without it, a node only erases sooner.
 const FILE: &str = "erased.json";
@@ -70,12 +70,13 @@ impl Stamps {
 
 /// Whether `age` has passed since a time. One in the future is from a wrong clock, and must not postpone an erasure.
 pub(super) fn is_older(at: u64, now: u64, age: Duration) -> bool {
-    Duration::from_millis(now.abs_diff(at)) >= if at > now { age.min(MAX_LEAD) } else { age }
+    let limit = if at > now { age.min(MAX_LEAD) } else { age };
+    Duration::from_millis(now.abs_diff(at)) >= limit
 }
 
-impl Repairs {
+impl Eraser {
     pub(super) async fn load_stamps(&self) -> Stamps {
-        let stored = match self.files.get().map(Arc::clone) {
+        let stored = match self.repairs.files().map(Arc::clone) {
             Some(files) => blocking(move || read(&*files.disk, &files.dir.join(META_DIR).join(FILE)))
                 .await
                 .flatten(),
@@ -100,7 +101,7 @@ impl Repairs {
     }
 
     pub(super) async fn save_stamps(&self, stamps: &Stamps) {
-        if let (Some(files), Ok(text)) = (self.files.get().map(Arc::clone), serde_json::to_vec(stamps)) {
+        if let (Some(files), Ok(text)) = (self.repairs.files().map(Arc::clone), serde_json::to_vec(stamps)) {
             let _ = blocking(move || write_atomically(&*files.disk, &files.dir.join(META_DIR), FILE, &text)).await;
         }
     }
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_in_the_future_postpones_nothing() {
+    fn future_stamp_postpones_nothing() {
         let now = 1 << 40;
         let day = Duration::from_secs(86_400);
         assert!(!is_older(now - 86_399_000, now, day) && is_older(now - 86_400_000, now, day));
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_of_an_earlier_release_is_read() {
+    fn reads_file_of_earlier_release() {
         let text = r#"{"journal_at":7,"stores":{"1":{"replica":2,"at":9,"dropped_streams":3,"dropped_bytes":0}}}"#;
         let stamps: Stamps = serde_json::from_str(text).unwrap();
         assert_eq!(Vec::from_iter(stamps.times()), [9, 7, 7]);

@@ -31,10 +31,10 @@ const PAGE: usize = 4096;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long one generation may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const GENERATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long a group may fail to respond. Longer than an election.
-const FAULT_PATIENCE: Duration = Duration::from_secs(10);
+const FAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What has not happened in time.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -113,11 +113,11 @@ async fn await_rounds(router: &Router, erasure_began: Option<Instant>) -> Result
                     Step::Done => return Ok(()),
                     Step::Confirm => continue,
                     Step::NextGeneration => generation_began = Instant::now(),
-                    Step::Wait(cause) if generation_began.elapsed() >= PATIENCE => return Err(cause),
+                    Step::Wait(cause) if generation_began.elapsed() >= GENERATION_TIMEOUT => return Err(cause),
                     Step::Wait(_) => {}
                 }
             }
-            Err(fault) if responded_at.elapsed() >= FAULT_PATIENCE => return Err(fault.into()),
+            Err(fault) if responded_at.elapsed() >= FAULT_TIMEOUT => return Err(fault.into()),
             Err(_) => {}
         }
         sleep(POLL_INTERVAL).await;

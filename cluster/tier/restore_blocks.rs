@@ -18,19 +18,24 @@ const WANTED_EXTENTS: usize = 4096;
 /// How many gaps of a block one request of a repair fills.
 const GAPS_PER_BLOCK: usize = 8;
 
-/// Where lost blocks may be, once that was needed.
+/// The objects that may have lost blocks. Each part is read when it is first needed.
 #[derive(Default)]
 pub(super) struct Catalog {
+    /// The objects in the group's folder that its index lacks.
     unknown: Option<Indexes>,
     /// The known objects that have blocks to which no extent refers.
     former: Option<Vec<ObjectId>>,
     /// By folder, the objects that belong to no group.
-    strays: Option<Vec<(u64, Indexes)>>,
+    unowned: Option<Vec<(u64, Indexes)>>,
 }
 
-/// The extents in the indexes of some objects, and the objects without a usable one.
+/// The contents of some objects, by their own indexes.
 #[derive(Clone, Default)]
-struct Indexes(Vec<Extent>, Vec<ObjectId>);
+struct Indexes {
+    extents: Vec<Extent>,
+    /// The objects without a usable index, which are searched byte by byte.
+    unindexed: Vec<ObjectId>,
+}
 
 impl Catalog {
     /// Has only these known objects.
@@ -38,47 +43,55 @@ impl Catalog {
         Self {
             unknown: Some(Indexes::default()),
             former: Some(former),
-            strays: Some(Vec::new()),
+            unowned: Some(Vec::new()),
         }
     }
 }
 
 impl GroupTier {
     /// Moves those of the `wanted` extents whose bytes are in other objects.
-    pub(super) async fn salvage(&self, wanted: &[Extent], catalog: &mut Catalog) -> Result<(), TierError> {
+    pub(super) async fn restore_blocks(&self, wanted: &[Extent], catalog: &mut Catalog) -> Result<(), TierError> {
         if wanted.is_empty() {
             return Ok(());
         }
         let own = self.sources(wanted, catalog).await?;
-        let mut salvage = self.search_for(wanted.to_vec()).await?;
+        let mut salvage = self.begin_search(wanted.to_vec()).await?;
         salvage = self.search(self.id(), &own, salvage).await?;
         if !salvage.is_complete() {
-            for (folder, indexes) in self.stray_sources(catalog).await? {
+            for (folder, indexes) in self.unowned_sources(catalog).await? {
                 salvage = self.search(*folder, indexes, salvage).await?;
             }
         }
         self.store_found(&mut salvage, 1).await?;
         let left = wanted.iter().filter(|extent| salvage.wants(extent));
         // Other groups use the same stream ids, so only checksums can link their blocks to these.
-        self.salvage_pieces(left.copied().collect(), &own.0).await
+        self.restore_pieces(left.copied().collect(), &own.extents).await
     }
 
-    /// Offers what is wanted of some objects in a folder.
+    /// Searches some objects of a folder for the wanted blocks.
     async fn search(&self, folder: u64, indexes: &Indexes, mut salvage: Salvage) -> Result<Salvage, TierError> {
-        let Indexes(known, unindexed) = indexes;
-        let useful: Vec<Extent> = known.iter().filter(|extent| salvage.wants(extent)).copied().collect();
+        let useful: Vec<Extent> = indexes
+            .extents
+            .iter()
+            .filter(|extent| salvage.wants(extent))
+            .copied()
+            .collect();
         for mut span in spans(useful) {
             for _ in 0..=CONFIRMATIONS {
                 span.retain(|extent| salvage.wants(extent));
-                let mut blocks = self.tier.client.get_blocks(folder, &span).await?.into_iter();
-                span.retain(|extent| {
-                    let block = blocks.next().flatten();
-                    block.map(|block| salvage.offer_block(extent, block)).is_none()
-                });
+                let blocks = self.tier.client.get_blocks(folder, &span).await?;
+                let mut unreadable = Vec::new();
+                for (extent, block) in span.into_iter().zip(blocks) {
+                    match block {
+                        Some(block) => salvage.offer_block(&extent, block),
+                        None => unreadable.push(extent),
+                    }
+                }
+                span = unreadable;
             }
             self.store_found(&mut salvage, OBJECT_BYTES).await?;
         }
-        for id in unindexed.iter().copied() {
+        for id in indexes.unindexed.iter().copied() {
             let memory = self.tier.memory.acquire().await;
             if !salvage.is_complete()
                 && let Some(data) = self.tier.client.get_unknown(folder, id).await?
@@ -95,7 +108,7 @@ impl GroupTier {
         Ok(salvage)
     }
 
-    async fn search_for(&self, wanted: Vec<Extent>) -> Result<Salvage, Fault> {
+    async fn begin_search(&self, wanted: Vec<Extent>) -> Result<Salvage, Fault> {
         self.group
             .read_store(move |store| Salvage::in_store(store, &wanted))
             .await
@@ -103,8 +116,8 @@ impl GroupTier {
 
     /// Replaces inherited blocks with what the `sources` have of their bytes, as an old cluster may have cut them. No checksum
     /// links the two, only their lineages.
-    async fn salvage_pieces(&self, mut wanted: Vec<Extent>, sources: &[Extent]) -> Result<(), TierError> {
-        let bucket = &self.states().await?.1;
+    async fn restore_pieces(&self, mut wanted: Vec<Extent>, sources: &[Extent]) -> Result<(), TierError> {
+        let bucket = &self.bucket_state().await?;
         let pieces_of = |extent: Extent| {
             sources.iter().filter(move |piece| {
                 let overlaps = piece.start < extent.end && extent.start < piece.end;
@@ -112,13 +125,16 @@ impl GroupTier {
             })
         };
         wanted.retain(|extent| pieces_of(*extent).next().is_some());
-        let mut after = Some(None).filter(|_| !wanted.is_empty());
-        while let Some(name) = after {
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let mut after = None;
+        loop {
             let among = wanted.clone();
             let page = self
                 .group
-                .read_replica_store(move |store| store.scan_cuts(name.as_ref(), Some(&among)));
-            let page = page.await?;
+                .read_replica_store(move |store| store.scan_cuts(after.as_ref(), Some(&among)))
+                .await?;
             for cut in &page.cuts {
                 let _memory = self.tier.memory.acquire().await;
                 let mut blocks = Vec::new();
@@ -129,15 +145,17 @@ impl GroupTier {
                 pack.add_cut(cut, &blocks);
                 self.store(pack).await?;
             }
-            after = page.next.map(Some);
+            after = page.next;
+            if after.is_none() {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     /// `None` if no read returns the block intact.
     async fn confirmed_block(&self, extent: Extent) -> Result<Option<Block>, TierError> {
         for _ in 0..=CONFIRMATIONS {
-            if let Some(block) = self.tier.client.get_blocks(self.id(), &[extent]).await?.pop().flatten() {
+            if let Some(block) = self.tier.client.get_block(self.id(), extent).await? {
                 return Ok(Some(block));
             }
         }
@@ -145,19 +163,19 @@ impl GroupTier {
     }
 
     /// Searches for all extents that are recorded as lost.
-    pub(super) async fn salvage_lost(&self, mut catalog: Catalog) -> Result<(), TierError> {
+    pub(super) async fn restore_lost(&self, mut catalog: Catalog) -> Result<(), TierError> {
         let mut after = (0, 0);
         loop {
             let page = move |store: &dyn weir_storage::Storage| tier::lost_extents(store, after, WANTED_EXTENTS);
             let lost = self.group.read_after_barrier(page).await?;
             let Some(last) = lost.last() else { return Ok(()) };
             after = (last.stream_id, last.end);
-            self.salvage(&lost, &mut catalog).await?;
+            self.restore_blocks(&lost, &mut catalog).await?;
         }
     }
 
     /// Moves the lost extents whose blocks are in `object`, which has format 2. Returns their payload's size.
-    pub(crate) async fn restore(&self, object: Bytes, extents: Vec<Extent>) -> Result<u64, TierError> {
+    pub(crate) async fn restore_from_backup(&self, object: Bytes, extents: Vec<Extent>) -> Result<u64, TierError> {
         let wanted = self.group.read_after_barrier(move |store| {
             let mut wanted = Vec::new();
             for extent in extents {
@@ -169,7 +187,7 @@ impl GroupTier {
         });
         let wanted = wanted.await?;
         self.require_location().await?;
-        let mut salvage = self.search_for(wanted.clone()).await?;
+        let mut salvage = self.begin_search(wanted.clone()).await?;
         salvage.offer_object(ObjectId::default(), &object);
         self.store_found(&mut salvage, 1).await?;
         let restored = wanted.iter().filter(|extent| !salvage.wants(extent));
@@ -188,11 +206,11 @@ impl GroupTier {
         Ok(())
     }
 
-    /// Examines the live objects that have bytes of which these `unknown` ones or any strays have a copy.
+    /// Verifies the live objects that have bytes of which these `unknown` ones or any unowned objects have a copy.
     pub(super) async fn verify_overlapped(&self, unknown: Vec<ObjectId>) -> Result<(), TierError> {
-        let Indexes(mut copies, _) = self.read_indexes(self.id(), unknown).await?;
-        for (_, indexes) in self.stray_sources(&mut Catalog::default()).await? {
-            copies.extend(&indexes.0);
+        let mut copies = self.read_indexes(self.id(), unknown).await?.extents;
+        for (_, indexes) in self.unowned_sources(&mut Catalog::default()).await? {
+            copies.extend(&indexes.extents);
         }
         let overlapped = self.group.read_store(move |store| {
             let mut objects = BTreeSet::new();
@@ -205,7 +223,7 @@ impl GroupTier {
             }
             Ok(objects)
         });
-        self.examine(overlapped.await?.into_iter().collect()).await
+        self.verify_loss(overlapped.await?.into_iter().collect()).await
     }
 
     /// The unknown objects, and the known ones from which any of the `wanted` extents has moved.
@@ -217,13 +235,12 @@ impl GroupTier {
         if catalog.former.is_none() {
             catalog.former = Some(self.group.read_store(tier::objects_with_dead_blocks).await?);
         }
-        // A gap's own object may be back.
-        let place = |extent: &Extent| Some(extent.object).filter(|_| !extent.is_gap());
-        let places = BTreeMap::from_iter(
-            wanted
-                .iter()
-                .map(|extent| ((extent.stream_id, extent.end), place(extent))),
-        );
+        // By each wanted extent's stream and end, the object that need not be searched. A gap has none, as its own may be back.
+        let mut places = BTreeMap::new();
+        for extent in wanted {
+            let object = if extent.is_gap() { None } else { Some(extent.object) };
+            places.insert((extent.stream_id, extent.end), object);
+        }
         let former = catalog.former.clone().unwrap_or_default();
         let holders = self.group.read_store(move |store| {
             let mut holders = Vec::new();
@@ -241,9 +258,9 @@ impl GroupTier {
         let mut indexes = catalog.unknown.clone().unwrap_or_default();
         for holder in holders.await? {
             match self.read_indexes(self.id(), vec![holder.id]).await {
-                Ok(Indexes(extents, unindexed)) => {
-                    indexes.0.extend(extents);
-                    indexes.1.extend(unindexed);
+                Ok(Indexes { extents, unindexed }) => {
+                    indexes.extents.extend(extents);
+                    indexes.unindexed.extend(unindexed);
                 }
                 // It may be archived. While it lives it is not deleted, so a later search can try again.
                 Err(_) if holder.dead_at.is_none() => {}
@@ -253,27 +270,27 @@ impl GroupTier {
         Ok(indexes)
     }
 
-    async fn stray_sources<'a>(&self, catalog: &'a mut Catalog) -> Result<&'a [(u64, Indexes)], TierError> {
-        if catalog.strays.is_none() {
+    async fn unowned_sources<'a>(&self, catalog: &'a mut Catalog) -> Result<&'a [(u64, Indexes)], TierError> {
+        if catalog.unowned.is_none() {
             let mut sources = Vec::new();
             let (state, bucket) = self.states().await?;
             for (folder, objects) in self
-                .strays(|lineage| bucket.is_shared || lineage == state.lineage())
+                .list_unowned(|lineage| bucket.is_shared || lineage == state.lineage())
                 .await?
             {
                 sources.push((folder, self.read_indexes(folder, objects).await?));
             }
-            catalog.strays = Some(sources);
+            catalog.unowned = Some(sources);
         }
-        Ok(catalog.strays.as_deref().unwrap_or_default())
+        Ok(catalog.unowned.as_deref().unwrap_or_default())
     }
 
     async fn read_indexes(&self, folder: u64, objects: Vec<ObjectId>) -> Result<Indexes, TierError> {
         let mut indexes = Indexes::default();
         for id in objects {
             match self.tier.client.get_index(folder, id).await? {
-                Some(index) => indexes.0.extend(index),
-                None => indexes.1.push(id),
+                Some(index) => indexes.extents.extend(index),
+                None => indexes.unindexed.push(id),
             }
         }
         Ok(indexes)

@@ -1,0 +1,198 @@
+//! Deletes orphans: objects of this cluster that no index has.
+//!
+//! Those in a group's folder are uploads that were never published. Those in a folder beyond the last group's are the copies of an
+//! aborted split, or belong to a group that this cluster does not know, as it was started from old disks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use weir_consensus::peer::{Method, Status};
+use weir_meta::{MetaState, SplitCommand};
+use weir_protocol::{Fault, Feature};
+use weir_storage::tier::{self, ObjectId};
+use weir_storage::{Storage, StorageError};
+
+use super::delete::{LAST_COPY, read_facts, select};
+use super::listing::{Unowned, count, unindexed};
+use super::plan::delete::{self as plan, ClusterFacts, GroupFacts, Reason, Verdict};
+use super::restore_blocks::Catalog;
+use super::{GroupTier, Tier, TierError};
+use crate::group::{Group, plain_reply};
+use crate::lease::BEING_SPLIT;
+use crate::replicas::NO_GROUP;
+
+/// How long this node's copy of the meta group's state may take to catch up.
+const STATE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long another group may take to list its folder.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
+
+const NO_META_LEADER: Fault = Fault::Unavailable("the meta group has no leader");
+
+/// The verdicts on those `listed` objects that the index lacks, and the facts behind them. Both are from one store, as a repair may
+/// put an older one in its place.
+pub(super) fn judge_unindexed(
+    store: &dyn Storage,
+    listed: Vec<ObjectId>,
+    now_ms: u64,
+) -> Result<(Vec<(ObjectId, Verdict)>, GroupFacts), StorageError> {
+    // The epoch is read first. An object that the index lacks after its epoch has ended can never be published.
+    let facts = read_facts(store, now_ms)?;
+    let ids = unindexed(store, listed)?;
+    let verdicts = ids.into_iter().map(|id| (id, plan::unindexed(id, &facts))).collect();
+    Ok((verdicts, facts))
+}
+
+/// Fails unless all of the objects may be deleted.
+fn require_deletable(objects: &Unowned, facts: &ClusterFacts) -> Result<(), Fault> {
+    for (folder, ids) in objects {
+        for id in ids {
+            match plan::unowned(*folder, *id, facts) {
+                Verdict::Delete => {}
+                Verdict::Keep(Reason::Split) => return Err(BEING_SPLIT),
+                _ => return Err(LAST_COPY),
+            }
+        }
+    }
+    Ok(())
+}
+
+impl GroupTier {
+    /// Deletes all orphans now, as before a bucket is given up. Returns how many unknown objects of other lineages stay.
+    pub(crate) async fn sweep_all(&self) -> Result<u64, TierError> {
+        // Without objects, nothing else shows that this is the right bucket. A group may have orphans all the same, such as the
+        // copies that its split did not need.
+        if self.has_bucket_state() && self.state().await?.objects == 0 {
+            self.tier.require_cluster_url().await?;
+            self.require_one_server().await?;
+        }
+        self.sweep_unowned().await?;
+        self.sweep().await
+    }
+
+    /// Deletes the orphans in the group's folder. Returns how many unknown objects of other lineages stay.
+    pub(super) async fn sweep(&self) -> Result<u64, TierError> {
+        self.tier.require_lineage()?;
+        let listed = Vec::from_iter(self.list().await?);
+        let (mut verdicts, mut facts) = self.judge(listed).await?;
+        if !select(&verdicts, Verdict::Fence).is_empty() {
+            self.fence().await?;
+            let ids = verdicts.iter().map(|(id, _)| *id).collect();
+            (verdicts, facts) = self.judge(ids).await?;
+        }
+        let orphans = select(&verdicts, Verdict::Delete);
+        if !orphans.is_empty() && self.has_bucket_state() {
+            self.add_losses(&mut facts).await?;
+        }
+        for id in orphans {
+            if plan::unindexed(id, &facts) != Verdict::Delete {
+                return Err(LAST_COPY.into());
+            }
+            tracing::info!(group = self.id(), object = %id, "deleting an object that was never published");
+            self.tier.client.delete(self.id(), id).await?;
+        }
+        let inherited = select(&verdicts, Verdict::Keep(Reason::OtherLineage));
+        Ok(inherited.len() as u64 + count(&self.inherited_unowned().await?))
+    }
+
+    async fn judge(&self, listed: Vec<ObjectId>) -> Result<(Vec<(ObjectId, Verdict)>, GroupFacts), Fault> {
+        let now_ms = self.group.now().steady.as_millis();
+        let judge = move |store: &dyn Storage| judge_unindexed(store, listed, now_ms);
+        self.group.read_after_barrier(judge).await
+    }
+
+    /// Adds the objects that are missing or suspect now. If there are none, restores the recorded losses from any object that has
+    /// their blocks, as the caller is about to delete such objects.
+    async fn add_losses(&self, facts: &mut GroupFacts) -> Result<(), TierError> {
+        self.require_server().await?;
+        facts.missing = self.missing().await?;
+        facts.bucket.suspects = self.bucket_state().await?.suspects;
+        if !facts.has_unverified_loss() {
+            self.restore_lost(Catalog::default()).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the orphans beyond the last group's folder. Fails during a split, and while they may have a last copy.
+    pub(super) async fn sweep_unowned(&self) -> Result<(), TierError> {
+        if !self.cluster()?.states.borrow().has(Feature::Splits) {
+            return Ok(());
+        }
+        self.tier.require_lineage()?;
+        // Splits use only the next folder. For the others, the last group's listing of the whole tier is enough.
+        if !self.is_last() && self.list_folder(self.last_group()? + 1).await?.is_empty() {
+            return Ok(());
+        }
+        let lineage = self.state().await?.lineage();
+        let orphans = self.list_unowned(|other| other == lineage).await?;
+        if orphans.is_empty() {
+            return Ok(());
+        }
+        let state = self.current_meta_state().await?;
+        let mut facts = ClusterFacts {
+            lineage,
+            groups: state.groups().len() as u64,
+            has_planned_split: state.reserved().next().is_some(),
+            are_groups_intact: true,
+        };
+        require_deletable(&orphans, &facts)?;
+        facts.are_groups_intact = self.are_groups_intact(&state).await?;
+        require_deletable(&orphans, &facts)?;
+        for (folder, ids) in orphans {
+            self.delete_all(folder, ids).await?;
+        }
+        Ok(())
+    }
+
+    async fn are_groups_intact(&self, state: &MetaState) -> Result<bool, Fault> {
+        let manager = self.cluster()?.manager.upgrade().ok_or(NO_GROUP)?;
+        for id in state.groups().keys() {
+            let group = manager.group(id.0).ok_or(NO_GROUP)?;
+            let is_intact = if group.serving().is_some() {
+                self.tier.confirm_intact(&group).await?
+            } else {
+                group.ask(Method::ConfirmIntact, &(), CONFIRM_TIMEOUT).await?
+            };
+            if !is_intact {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The meta group's state with all that was decided before the call.
+    async fn current_meta_state(&self) -> Result<Arc<MetaState>, Fault> {
+        let cluster = self.cluster()?;
+        let commands = cluster.commands.upgrade().ok_or(NO_GROUP)?;
+        // This changes nothing, as no split has the id 0.
+        let outcome = commands.run_extended(&SplitCommand::Finish(0).into()).await;
+        let version = outcome.map_err(|_| NO_META_LEADER)?.version;
+        let mut states = cluster.states.clone();
+        let current = states.wait_for(|state| state.version() >= version);
+        match tokio::time::timeout(STATE_TIMEOUT, current).await {
+            Ok(Ok(state)) => Ok(Arc::clone(&state)),
+            _ => Err(NO_META_LEADER),
+        }
+    }
+}
+
+impl Tier {
+    /// Whether the bucket has all that a group needs, after restoring what the orphans have of its losses.
+    async fn confirm_intact(&self, group: &Arc<Group>) -> Result<bool, Fault> {
+        let Some(tier) = self.of(Arc::clone(group)) else {
+            return Ok(false);
+        };
+        tier.catch_up().await?;
+        let mut facts = GroupFacts::default();
+        if tier.add_losses(&mut facts).await.is_err() || facts.has_unverified_loss() {
+            return Ok(false);
+        }
+        let bucket = group.read_after_barrier(tier::bucket_state).await?;
+        Ok(bucket.lost_bytes == 0)
+    }
+
+    pub(crate) async fn serve_confirm_intact(&self, group: &Arc<Group>) -> (Status, Bytes) {
+        plain_reply(self.confirm_intact(group).await)
+    }
+}
