@@ -92,7 +92,7 @@ pub(crate) const PAUSE_FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 pub(crate) const UNWATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Streams that are read or watched for one subscription at a time.
-pub(crate) const SUBSCRIPTION_STEPS_UNDER_WAY: usize = 64;
+pub(crate) const SUBSCRIPTION_STEPS_IN_FLIGHT: usize = 64;
 
 /// Streams of one subscription that are watched in one round. A new pattern or a restored backup may bring a million.
 pub(crate) const WATCHES_PER_ROUND: usize = 10_000;
@@ -118,8 +118,8 @@ pub(crate) const LISTED_PER_STEP: usize = 1000;
 pub(crate) const WEBHOOK_SLOTS: usize = 1024;
 
 /// Webhooks that a node has in flight for one tenant, in all and to one host, without the slow ones.
-pub(crate) const WEBHOOKS_UNDER_WAY: usize = 256;
-/// See [`WEBHOOKS_UNDER_WAY`].
+pub(crate) const WEBHOOKS_IN_FLIGHT: usize = 256;
+/// See [`WEBHOOKS_IN_FLIGHT`].
 pub(crate) const WEBHOOKS_PER_HOST: usize = 32;
 
 /// The duration after which a webhook counts as slow. It may last as long as its lease, but must not hold up others.
@@ -150,18 +150,18 @@ pub(crate) const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const NEAR_SUB_OFFSET: u64 = 1024;
 
 /// Concurrent reads of stores on this node. They share tokio's 512 blocking threads with the work of applying entries.
-pub(crate) const READS_UNDER_WAY: usize = 128;
+pub(crate) const READS_IN_FLIGHT: usize = 128;
 
 /// Estimated size of one stream in a list.
 pub(crate) const LISTED_BYTES: u64 = 256;
 
 /// Batches of one group that may be in flight from this node. With this many, hardly any write waits for earlier ones. The
 /// journal and Raft coalesce entries that arrive meanwhile anyway. With a limit of 2, eight writers are a sixth slower.
-pub(crate) const BATCHES_UNDER_WAY: usize = 8;
+pub(crate) const BATCHES_IN_FLIGHT: usize = 8;
 
 /// Batches of one group that may be in flight once they have [`MAX_BATCH_BYTES`] or more together. More of them would only
 /// take memory.
-pub(crate) const LARGE_BATCHES_UNDER_WAY: usize = 2;
+pub(crate) const LARGE_BATCHES_IN_FLIGHT: usize = 2;
 
 /// Timeout of a write, including retries with several leaders.
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -252,10 +252,13 @@ impl Admin {
         let to = info.replica_on(NodeId(node));
         let to = to.ok_or_else(|| AdminError::Unknown(format!("group {group} has no replica on node {node}")))?;
         let status = self.group(GroupId(group), info).await;
-        let leader = status.leader.zip(status.leader_node);
-        let leader = leader.ok_or_else(|| AdminError::Unavailable(format!("group {group} currently has no leader")))?;
-        let handed = transfer_leadership(&self.peers, group, leader, to.id.0).await;
-        handed.map_err(|error| AdminError::Unavailable(error.to_string()))
+        let (Some(leader), Some(leader_node)) = (status.leader, status.leader_node) else {
+            return Err(AdminError::Unavailable(format!(
+                "group {group} currently has no leader"
+            )));
+        };
+        let result = transfer_leadership(&self.peers, group, leader, leader_node, to.id.0).await;
+        result.map_err(|error| AdminError::Unavailable(error.to_string()))
     }
 
     /// Hashes the state of this node's replica of `group`. Reads the whole state. Writes go on meanwhile.

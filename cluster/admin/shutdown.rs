@@ -8,7 +8,7 @@ use crate::limits::SHUTDOWN_WRITE_TIMEOUT;
 
 impl Admin {
     /// Refuses leadership from now on, and bounds how long writes wait for another leader.
-    pub(crate) fn begin_end(&self) {
+    pub(crate) fn begin_shutdown(&self) {
         self.upgrader.fitness.end();
         self.peers.reachability().end();
         let end_by = tokio::time::Instant::now() + SHUTDOWN_WRITE_TIMEOUT;
@@ -28,7 +28,11 @@ impl Admin {
                 return;
             }
             let responses = self.upgrader.survey.round(in_use(&self.state())).await;
-            let stays = |node: u64| responses.get(&node).is_some_and(|response| response.trouble != ENDING);
+            let stays = |node: u64| {
+                responses
+                    .get(&node)
+                    .is_some_and(|response| response.unfit_reason != ENDING)
+            };
             let mut is_any = false;
             for replica in led {
                 if let Some(target) = transfer_target(&replica, &stays) {

@@ -151,7 +151,7 @@ impl Admin {
             id: 0,
             check_group: group.0,
         };
-        failure(&self.splitter.ask(group, request).await).map_or(Ok(()), cannot)
+        failure(&self.splitter.query_replicas(group, request).await).map_or(Ok(()), cannot)
     }
 
     /// Whether a split is in progress or wanted.
@@ -183,7 +183,7 @@ impl Admin {
                 id: split.id,
                 check_group: 0,
             };
-            let replies = self.splitter.ask(split.parent, request).await;
+            let replies = self.splitter.query_replicas(split.parent, request).await;
             has_majority = replies.len() * 2 > state.group(split.parent).map_or(0, |info| info.replicas.len());
             let objects_left = replies.values().map(|reply| reply.objects_left).sum();
             let slowest = replies

@@ -235,13 +235,13 @@ impl Admin {
                     program: response.program.clone(),
                     cluster_versions: response.versions,
                     clock_ahead_ms: response.ahead_ms.map(|ahead_ms| ahead_ms.saturating_add(own_error_ms)),
-                    trouble: response.trouble.clone(),
+                    trouble: response.unfit_reason.clone(),
                 }),
                 _ if node.id == self.node.0 => Some(SurveyedNode {
                     program: env!("CARGO_PKG_VERSION").to_owned(),
                     cluster_versions: self.upgrader.versions.known(),
                     clock_ahead_ms: Some(own_error_ms),
-                    trouble: self.upgrader.fitness.trouble().unwrap_or_default().to_owned(),
+                    trouble: self.upgrader.fitness.unfit_reason().unwrap_or_default().to_owned(),
                 }),
                 _ => None,
             };

@@ -25,7 +25,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node's description of itself, and the addresses that it may call at its first start.
 #[derive(Debug, Clone)]
-pub(crate) struct Introduced {
+pub(crate) struct NodeDescription {
     /// This node.
     pub(crate) node: NewNode,
     /// Peer addresses of the nodes that found the cluster together. Empty for a cluster of one node.
@@ -61,41 +61,45 @@ pub enum BootstrapError {
 }
 
 /// Bootstraps a cluster or joins one. Retries until that succeeds.
-pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Result<Member, BootstrapError> {
-    let own_address = introduced.node.addresses.peer.as_str();
-    if !introduced.join.is_empty() {
-        return join_any(introduced, peers, &introduced.join).await;
+pub(crate) async fn bootstrap(description: &NodeDescription, peers: &Arc<Peers>) -> Result<Member, BootstrapError> {
+    let own_address = description.node.addresses.peer.as_str();
+    if !description.join.is_empty() {
+        return join_any(description, peers, &description.join).await;
     }
-    if introduced.listed.is_empty() {
+    if description.listed.is_empty() {
         return Ok(first_member(
-            introduced,
-            vec![introduced.node.clone()],
-            introduced.newest_version,
+            description,
+            vec![description.node.clone()],
+            description.newest_version,
         ));
     }
-    if !introduced.listed.iter().any(|address| address == own_address) {
+    if !description.listed.iter().any(|address| address == own_address) {
         return Err(BootstrapError::NotListed(own_address.to_owned()));
     }
-    let others: Vec<String> = introduced
+    let others: Vec<String> = description
         .listed
         .iter()
         .filter(|address| *address != own_address)
         .cloned()
         .collect();
-    let first = introduced.listed.first().map_or(own_address, String::as_str);
+    let first = description.listed.first().map_or(own_address, String::as_str);
     let is_first = first == own_address;
     let mut has_logged = false;
     let mut reminder = Reminder::new();
     loop {
-        let reasons = match query_listed_nodes(&others, &introduced.node, peers).await {
-            ListedNodes::InCluster => match try_join(introduced, peers, &others).await? {
+        let reasons = match query_listed_nodes(&others, &description.node, peers).await {
+            ListedNodes::InCluster => match try_join(description, peers, &others).await? {
                 JoinOutcome::Admitted(member) => return Ok(member),
                 JoinOutcome::NotAdmitted(reasons) => reasons,
             },
             ListedNodes::AllNew(others, version) if is_first => {
                 // In the order of the list, so that a repeated bootstrap numbers the nodes the same way.
-                let nodes = std::iter::once(introduced.node.clone()).chain(others).collect();
-                return Ok(first_member(introduced, nodes, version.min(introduced.newest_version)));
+                let nodes = std::iter::once(description.node.clone()).chain(others).collect();
+                return Ok(first_member(
+                    description,
+                    nodes,
+                    version.min(description.newest_version),
+                ));
             }
             ListedNodes::AllNew(..) => vec![format!(
                 "{first}: the first node in the list has not formed the cluster yet"
@@ -103,7 +107,7 @@ pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Re
             ListedNodes::Missing(reasons) => reasons,
         };
         if !has_logged {
-            tracing::info!(nodes = ?introduced.listed, "waiting for the other nodes to form a cluster");
+            tracing::info!(nodes = ?description.listed, "waiting for the other nodes to form a cluster");
             has_logged = true;
         }
         if reminder.is_due() {
@@ -115,13 +119,13 @@ pub(crate) async fn bootstrap(introduced: &Introduced, peers: &Arc<Peers>) -> Re
 
 /// Checks, before a restored node first serves, that the nodes before it in the list belong to no cluster. Of several nodes that
 /// were restored separately, only the first one passes.
-pub(crate) async fn check_restored(introduced: &Introduced, peers: &Arc<Peers>) -> Result<(), BootstrapError> {
-    let own_address = introduced.node.addresses.peer.as_str();
-    let position = introduced.listed.iter().position(|address| address == own_address);
-    let earlier = &introduced.listed[..position.unwrap_or(0)];
+pub(crate) async fn check_restored(description: &NodeDescription, peers: &Arc<Peers>) -> Result<(), BootstrapError> {
+    let own_address = description.node.addresses.peer.as_str();
+    let position = description.listed.iter().position(|address| address == own_address);
+    let earlier = &description.listed[..position.unwrap_or(0)];
     let mut reminder = Reminder::new();
     loop {
-        match query_listed_nodes(earlier, &introduced.node, peers).await {
+        match query_listed_nodes(earlier, &description.node, peers).await {
             ListedNodes::AllNew(..) => return Ok(()),
             ListedNodes::InCluster => return Err(BootstrapError::RestoredSeparately),
             ListedNodes::Missing(reasons) if reminder.is_due() => {
@@ -210,25 +214,25 @@ fn new_node(hello: &pb::HelloReply) -> Option<NewNode> {
     })
 }
 
-fn first_member(introduced: &Introduced, nodes: Vec<NewNode>, version: u32) -> Member {
+fn first_member(description: &NodeDescription, nodes: Vec<NewNode>, version: u32) -> Member {
     let peers = (1..)
         .zip(&nodes)
         .map(|(id, node)| (id, node.addresses.peer.to_string()));
     let peers = peers.collect();
-    let is_automatic = introduced.chooses_groups && Feature::Splits.is_in(version);
+    let is_automatic = description.chooses_groups && Feature::Splits.is_in(version);
     let bootstrap = Bootstrap {
         cluster: ClusterId(uuid::Uuid::new_v4().as_u128()),
         groups: if is_automatic {
             nodes.len() as u64
         } else {
-            introduced.groups
+            description.groups
         },
-        replication_factor: introduced.replication_factor,
+        replication_factor: description.replication_factor,
         version,
         nodes,
     };
-    let this_member = bootstrap.members().find(|(uuid, _, _)| *uuid == introduced.node.uuid);
-    let (_, node, meta_replica) = this_member.unwrap_or((introduced.node.uuid, NodeId(1), ReplicaId(1)));
+    let this_member = bootstrap.members().find(|(uuid, _, _)| *uuid == description.node.uuid);
+    let (_, node, meta_replica) = this_member.unwrap_or((description.node.uuid, NodeId(1), ReplicaId(1)));
     Member {
         cluster: bootstrap.cluster,
         node,
@@ -243,11 +247,15 @@ fn first_member(introduced: &Introduced, nodes: Vec<NewNode>, version: u32) -> M
     }
 }
 
-async fn join_any(introduced: &Introduced, peers: &Arc<Peers>, addresses: &[String]) -> Result<Member, BootstrapError> {
+async fn join_any(
+    description: &NodeDescription,
+    peers: &Arc<Peers>,
+    addresses: &[String],
+) -> Result<Member, BootstrapError> {
     tracing::info!(?addresses, "joining a cluster");
     let mut reminder = Reminder::new();
     loop {
-        match try_join(introduced, peers, addresses).await? {
+        match try_join(description, peers, addresses).await? {
             JoinOutcome::Admitted(member) => return Ok(member),
             JoinOutcome::NotAdmitted(reasons) if reminder.is_due() => {
                 tracing::warn!(asked = ?reasons, "no node has admitted this node yet; retrying");
@@ -268,11 +276,11 @@ enum JoinOutcome {
 
 /// Asks each of `addresses` in turn to admit this node.
 async fn try_join(
-    introduced: &Introduced,
+    description: &NodeDescription,
     peers: &Arc<Peers>,
     addresses: &[String],
 ) -> Result<JoinOutcome, BootstrapError> {
-    let body = Bytes::from(MetaCommand::RegisterNode(introduced.node.clone()).encode());
+    let body = Bytes::from(MetaCommand::RegisterNode(description.node.clone()).encode());
     let mut reasons = Vec::new();
     for address in addresses {
         let response = peers

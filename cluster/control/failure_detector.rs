@@ -119,7 +119,7 @@ async fn ping(peers: &Peers, time: &ClusterTime, fitness: &Fitness, node: u64, s
             Ok(Ok(hello)) if hello.uuid == info.uuid.to_string() => {
                 // A restarted node's steady clock is behind. The later it steps forward, the more leases that cuts short.
                 if hello.steady != 0 {
-                    time.hear_steady(Timestamp::from_millis(hello.steady));
+                    time.advance_steady(Timestamp::from_millis(hello.steady));
                 }
                 cannot_connect = Some(hello.asker_is_silent);
                 (Health::Up, peers.reachability().is_restarted(id.0, hello.process))

@@ -28,7 +28,7 @@ pub(crate) const ENDING: &str = "it is shutting down";
 /// Why this node should not lead, if it should not. The node reports this in its response to `Hello`.
 #[derive(Debug, Default)]
 pub(crate) struct Fitness {
-    trouble: Mutex<Option<&'static str>>,
+    unfit_reason: Mutex<Option<&'static str>>,
     is_ending: AtomicBool,
     has_started: AtomicBool,
     /// The times of the first and the last of the consecutive ping rounds in which the other nodes could not connect.
@@ -36,11 +36,11 @@ pub(crate) struct Fitness {
 }
 
 impl Fitness {
-    pub(crate) fn trouble(&self) -> Option<&'static str> {
+    pub(crate) fn unfit_reason(&self) -> Option<&'static str> {
         if self.is_ending.load(Ordering::Relaxed) {
             return Some(ENDING);
         }
-        *self.trouble.lock()
+        *self.unfit_reason.lock()
     }
 
     /// Records that the node's replicas have caught up.
@@ -54,7 +54,7 @@ impl Fitness {
 
     /// Whether groups may be handed over to this node now.
     pub(crate) fn is_fit_to_lead(&self) -> bool {
-        self.trouble().is_none() && !self.is_starting()
+        self.unfit_reason().is_none() && !self.is_starting()
     }
 
     /// Records whether all nodes that responded to a round of pings reported that they cannot connect to this one.
@@ -78,8 +78,8 @@ impl Fitness {
     }
 
     /// Records why the node should not lead. Returns the previous reason.
-    fn replace_trouble(&self, trouble: Option<&'static str>) -> Option<&'static str> {
-        std::mem::replace(&mut *self.trouble.lock(), trouble)
+    fn replace_unfit_reason(&self, reason: Option<&'static str>) -> Option<&'static str> {
+        std::mem::replace(&mut *self.unfit_reason.lock(), reason)
     }
 }
 
@@ -89,23 +89,24 @@ pub(crate) async fn run(
     fitness: Arc<Fitness>,
     time: Arc<ClusterTime>,
     manager: Arc<ReplicaManager>,
-    (meta, machine): (Arc<Replica>, Arc<MetaGroupState>),
+    meta: Arc<Replica>,
+    machine: Arc<MetaGroupState>,
     survey: Arc<Survey>,
 ) {
     loop {
         rest(PAUSE).await;
         let is_blocked = fitness.is_blocked();
-        let trouble = match (time.is_wrong(), manager.has_space()) {
+        let reason = match (time.is_wrong(), manager.has_space()) {
             _ if is_blocked => Some("the other nodes cannot connect to it"),
             (true, _) => Some("its clock differs from the other nodes'"),
             (false, false) => Some("its disk is full"),
             (false, true) => None,
         };
-        let previous = fitness.replace_trouble(trouble);
-        if previous != trouble {
-            tracing::warn!(trouble, "this node's eligibility to lead groups changed");
+        let previous = fitness.replace_unfit_reason(reason);
+        if previous != reason {
+            tracing::warn!(trouble = reason, "this node's eligibility to lead groups changed");
         }
-        if trouble.is_none() {
+        if reason.is_none() {
             continue;
         }
         let local = manager.groups().into_iter().filter_map(|group| group.local());
@@ -120,7 +121,8 @@ pub(crate) async fn run(
         for replica in led {
             let is_fit = |node: u64| {
                 let response = latest.get(&node);
-                response.is_some_and(|response| response.trouble.is_empty() && response.is_healthy_in(replica.group()))
+                response
+                    .is_some_and(|response| response.unfit_reason.is_empty() && response.is_healthy_in(replica.group()))
             };
             // A successor could not replicate to this node.
             if is_blocked && !is_majority(&replica, &is_fit) {

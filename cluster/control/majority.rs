@@ -22,7 +22,7 @@ const CATCH_UP_TIME: Duration = Duration::from_millis(300);
 
 /// Why a node's files may still be needed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(crate) enum Needed {
+pub(crate) enum StillNeeded {
     #[error("node {0} is running")]
     Running(NodeId),
     #[error("the groups {groups:?} (0 is the meta group) have no healthy majority without node {node}")]
@@ -32,18 +32,19 @@ pub(crate) enum Needed {
 /// Checks that the meta group, and each group with a replica on `node`, has a healthy majority on other nodes.
 /// `own_problems` are those of the node that checks.
 pub(crate) async fn check_majorities(
-    (peers, survey): (&Arc<Peers>, &Survey),
+    peers: &Arc<Peers>,
+    survey: &Survey,
     own_problems: Vec<pb::ReplicaProblem>,
     state: &MetaState,
     node: NodeId,
-) -> Result<(), Needed> {
+) -> Result<(), StillNeeded> {
     let responses = survey.round(in_use(state)).await;
     let response_of = |id: NodeId| {
         let uuid = state.node(id)?.uuid.to_string();
         responses.get(&id.0).filter(|response| response.uuid == uuid)
     };
     if node.0 == survey.node() || response_of(node).is_some() {
-        return Err(Needed::Running(node));
+        return Err(StillNeeded::Running(node));
     }
     let is_healthy = |id: NodeId, group: u64| {
         let problems = if id.0 == survey.node() {
@@ -78,7 +79,7 @@ pub(crate) async fn check_majorities(
     if groups.is_empty() {
         Ok(())
     } else {
-        Err(Needed::NoMajority { node, groups })
+        Err(StillNeeded::NoMajority { node, groups })
     }
 }
 

@@ -81,7 +81,7 @@ impl MetaGroupState {
     }
 
     /// Limits the supported cluster versions to `versions`, which may be those of an older program.
-    pub(crate) fn knowing(self, versions: Versions) -> io::Result<Self> {
+    pub(crate) fn with_versions(self, versions: Versions) -> io::Result<Self> {
         check_version(self.current().state.cluster_version(), versions.newest)?;
         Ok(Self {
             newest_version: versions.newest,

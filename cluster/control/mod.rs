@@ -41,7 +41,7 @@ mod survey;
 mod upgrade;
 
 pub use bootstrap::BootstrapError;
-pub(crate) use bootstrap::{Introduced, bootstrap, check_restored};
+pub(crate) use bootstrap::{NodeDescription, bootstrap, check_restored};
 pub use commands::CommandError;
 pub(crate) use commands::Commands;
 pub use discovery::DiskError;
@@ -51,7 +51,7 @@ pub(crate) use fitness::{ENDING, Fitness, run as watch_fitness, target as transf
 pub use identity::IdentityError;
 pub(crate) use identity::{IDENTITY_FILE, Identity, Member, read, seal, unseal, write_atomically};
 pub(crate) use locate::Locator;
-pub(crate) use majority::{Needed, check_majorities};
+pub(crate) use majority::{StillNeeded, check_majorities};
 pub(crate) use meta_group_state::{MetaGroupState, StateFile};
 pub(crate) use reconcile::{NodeHealth, Reconciler, run as reconcile};
 pub(crate) use reminder::Reminder;

@@ -83,12 +83,11 @@ impl Reconciler {
         }
         if !goal.contains(&led.leader.id.0) {
             // A leader that is about to be removed transfers its leadership first, so that the group always has a leader.
-            let leader = (led.leader.id.0, led.leader.node.0);
             let candidates = goal
                 .iter()
                 .filter(|id| voters.contains(id) && is_caught_up(status, **id));
             for target in candidates {
-                if transfer_leadership(&self.peers, led.group.0, leader, *target)
+                if transfer_leadership(&self.peers, led.group.0, led.leader.id.0, led.leader.node.0, *target)
                     .await
                     .is_ok()
                 {
@@ -148,8 +147,7 @@ impl Reconciler {
 
     /// Asks the group's leader for a membership change. Returns whether it was made.
     async fn change(&self, led: &GroupWithLeader<'_>, change: weir_proto::control::change_members::Change) -> bool {
-        let leader = (&led.status, led.leader.node.0);
-        let changed = change_members(&self.peers, led.group.0, leader, change).await;
+        let changed = change_members(&self.peers, led.group.0, &led.status, led.leader.node.0, change).await;
         if let Err(error) = &changed {
             tracing::debug!(group = %led.group, ?error, "changing a group's members failed");
         }

@@ -271,8 +271,7 @@ impl Reconciler {
             }
             let Some(info) = state.group(group) else { continue };
             if let (Some(from), Some(to)) = (info.replica_on(from), info.replica_on(to)) {
-                let at = (from.id.0, from.node.0);
-                let _ = transfer_leadership(&self.peers, group.0, at, to.id.0).await;
+                let _ = transfer_leadership(&self.peers, group.0, from.id.0, from.node.0, to.id.0).await;
             }
         }
     }

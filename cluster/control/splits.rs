@@ -160,12 +160,12 @@ impl Reconciler {
         let (is_fit, is_healthy, newest) = match response {
             _ if node == self.survey.node() => (
                 self.fitness.is_fit_to_lead(),
-                self.fitness.trouble().is_none() && self.health.problems().is_empty(),
+                self.fitness.unfit_reason().is_none() && self.health.problems().is_empty(),
                 self.versions.known().newest,
             ),
             Some(other) => (
                 other.is_fit_to_lead(),
-                other.trouble.is_empty() && other.problems.is_empty(),
+                other.unfit_reason.is_empty() && other.problems.is_empty(),
                 other.versions.newest,
             ),
             None => {

@@ -30,7 +30,7 @@ pub(crate) struct Surveyed {
     /// The same for the time of day that it has agreed on with others. `None` if it has not.
     agreed_ahead_ms: Option<i64>,
     /// Why it should not lead groups. Empty if it may.
-    pub(crate) trouble: String,
+    pub(crate) unfit_reason: String,
     /// Its replicas that are not healthy.
     pub(crate) problems: Vec<pb::ReplicaProblem>,
     /// Its part of the cold tier.
@@ -61,7 +61,7 @@ impl Surveyed {
             program: hello.program,
             ahead_ms: ahead(hello.wall),
             agreed_ahead_ms: ahead(hello.agreed_wall),
-            trouble: hello.trouble,
+            unfit_reason: hello.trouble,
             problems: hello.problems,
             tier: hello.tier,
             erasure: hello.erasure.unwrap_or_default(),
@@ -85,7 +85,7 @@ impl Surveyed {
 
     /// Whether groups may be handed over to it now.
     pub(crate) fn is_fit_to_lead(&self) -> bool {
-        self.trouble.is_empty() && !self.is_starting
+        self.unfit_reason.is_empty() && !self.is_starting
     }
 }
 
@@ -117,7 +117,7 @@ impl Survey {
         let others: Vec<_> = nodes.into_iter().filter(|(node, _)| *node != self.node).collect();
         let count = others.len() + 1;
         let asked = others.into_iter().map(|(node, address)| async move {
-            let asked_at = self.time.own();
+            let asked_at = self.time.system_time();
             let began = Instant::now();
             let response = self
                 .peers
@@ -129,10 +129,10 @@ impl Survey {
         let responses = futures_util::future::join_all(asked).await;
         let responses: BTreeMap<u64, Surveyed> = responses.into_iter().flatten().collect();
         for steady in responses.values().filter_map(|response| response.steady) {
-            self.time.hear_steady(steady);
+            self.time.advance_steady(steady);
         }
         let clocks: Vec<OtherClocks> = responses.values().filter_map(Surveyed::clocks).collect();
-        self.time.hear_clocks(own_ms, &clocks, count);
+        self.time.update_from_clocks(own_ms, &clocks, count);
         *self.latest.lock() = responses.clone();
         responses
     }

@@ -22,7 +22,7 @@ impl Forks {
         window: Window,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
-        let mut deadline = crate::replicas::Patience::default();
+        let mut deadline = crate::replicas::RerouteDeadline::default();
         loop {
             match self.create_once(name, create.clone(), window, request).await {
                 // A split that this node's routing table lacks has put the fork and its source into different groups.
@@ -70,7 +70,7 @@ impl Forks {
         let op = op.with_window(Window { earliest, ..window });
         let written = self
             .router
-            .write_marked(name, (op, snapshot), Precondition::default(), write::created);
+            .write_marked(name, op, snapshot, Precondition::default(), write::created);
         let result = written.await.map_err(write::unconditional);
         if created_nothing(&result) {
             // The client need not wait any longer. The background task releases what is left.

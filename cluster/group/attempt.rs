@@ -103,7 +103,7 @@ impl Group {
         if !has_space {
             return Err(AttemptError::StorageFull);
         }
-        self.context.time.compared().await;
+        self.context.time.until_compared().await;
         self.upgrade(local).await?;
         let leader = local.lead_clock(&self.context.time).await?;
         local.stamp(&self.context.time, batch);

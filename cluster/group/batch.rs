@@ -15,7 +15,7 @@ use weir_protocol::{Fault, Payload};
 use weir_storage::{ExtendedOp, Op, Outcome, tier};
 
 use super::trace::Spans;
-use crate::limits::{BATCHES_UNDER_WAY, LARGE_BATCHES_UNDER_WAY, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
+use crate::limits::{BATCHES_IN_FLIGHT, LARGE_BATCHES_IN_FLIGHT, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
 
 /// A write in flight.
 pub(super) struct Proposal {
@@ -218,8 +218,8 @@ impl Batches {
     pub(super) fn can_start_another(&self) -> bool {
         let bytes: u64 = self.0.iter().map(|(_, bytes)| bytes).sum();
         let limit = match bytes {
-            ..MAX_BATCH_BYTES => BATCHES_UNDER_WAY,
-            _ => LARGE_BATCHES_UNDER_WAY,
+            ..MAX_BATCH_BYTES => BATCHES_IN_FLIGHT,
+            _ => LARGE_BATCHES_IN_FLIGHT,
         };
         self.0.len() < limit
     }

@@ -90,7 +90,7 @@ impl DedupTable {
 
     /// Records that a client proposed a batch, at the time of the last [`DedupTable::advance`]. Returns true if its
     /// session is new.
-    pub(crate) fn heard_of(&mut self, client: u64) -> bool {
+    pub(crate) fn touch_session(&mut self, client: u64) -> bool {
         let count_before = self.sessions.len();
         self.sessions.entry(client).or_default().last_at = self.last_at;
         self.sessions.len() > count_before
@@ -124,7 +124,7 @@ impl DedupTable {
 
     /// Records a result, unless it is below the low watermark. A later entry of the same chunk may have raised that
     /// already, and chunks differ from replica to replica.
-    pub(crate) fn answered(&mut self, client: u64, id: u64, outcome: Outcome) {
+    pub(crate) fn record_result(&mut self, client: u64, id: u64, outcome: Outcome) {
         if let Some(session) = self.sessions.get_mut(&client)
             && id >= session.low_watermark
         {
@@ -243,12 +243,12 @@ mod tests {
         for piece in batches.chunks(size) {
             for (at, client, _, low_watermark) in piece {
                 dedup_table.advance(*at);
-                dedup_table.heard_of(*client);
+                dedup_table.touch_session(*client);
                 dedup_table.raise_low_watermark(*client, *low_watermark);
             }
             // Results are known once the chunk is committed.
             for (_, client, id, _) in piece {
-                dedup_table.answered(*client, *id, Outcome::Release);
+                dedup_table.record_result(*client, *id, Outcome::Release);
             }
         }
         dedup_table
@@ -289,9 +289,9 @@ mod tests {
     fn user_text_is_stored_as_lost_from_version_7() {
         let mismatch = |text| Outcome::Append(Err(AppendError::ContentTypeMismatch(ContentType::parse(text).unwrap())));
         let mut dedup_table = replay(&[(1000, 1, 1, 1)], 1);
-        dedup_table.answered(1, 2, mismatch("text/plain"));
+        dedup_table.record_result(1, 2, mismatch("text/plain"));
         assert!(!dedup_table.has_user_text());
-        dedup_table.answered(1, 3, mismatch("text/x-erika"));
+        dedup_table.record_result(1, 3, mismatch("text/x-erika"));
         assert!(dedup_table.has_user_text());
         for (version, third) in [(6, Lookup::Answered(mismatch("text/x-erika"))), (7, Lookup::Forgotten)] {
             let rules = RulesVersion::new(version).unwrap();

@@ -37,7 +37,7 @@ impl LocalReplica {
     }
 
     /// Marks the store as damaged if its file was deleted or replaced. May block in that case.
-    pub(crate) fn verify_name(&self) {
+    pub(crate) fn verify_store_file(&self) {
         if !self.machine.is_in_place() && self.damage().is_none() {
             // A snapshot replaces the file under this lock. A failure is left to the next scrub.
             let _ = self
@@ -63,7 +63,7 @@ impl Group {
         };
         let issue = if let Some(damage) = local.damage() {
             HealthIssue::Damaged(damage)
-        } else if local.lag.is_disk_full() || local.machine.is_short() {
+        } else if local.lag.is_disk_full() || local.machine.is_waiting_for_space() {
             HealthIssue::DiskFull
         } else if local.lag.duration()? >= REPORTED_LAG {
             HealthIssue::Lagging
@@ -81,7 +81,7 @@ impl Group {
     /// Whether a failure of `local` is left to the repair, and need not stop the node.
     pub(super) fn survives_failure(&self, local: &LocalReplica) -> bool {
         // A missing file may be the cause.
-        local.verify_name();
+        local.verify_store_file();
         local.damage().is_some() && self.can_be_rebuilt()
     }
 

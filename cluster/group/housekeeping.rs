@@ -140,7 +140,7 @@ impl Group {
 
 /// Removes expired streams. Whatever fails is retried in the next round.
 async fn expire(group: &Group, local: &LocalReplica) {
-    group.context.time.compared().await;
+    group.context.time.until_compared().await;
     let now = local.now(&group.context.time);
     let minus_grace = |at: Timestamp| Timestamp::from_millis(at.as_millis().saturating_sub(EXPIRY_GRACE_MS));
     let wall = minus_grace(group.context.time.removable_wall().min(now.wall));

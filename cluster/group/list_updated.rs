@@ -56,7 +56,8 @@ impl Group {
     pub(crate) async fn list_updated(
         &self,
         request: &ListRequest,
-        (updated_at, budget): (Option<Timestamp>, u64),
+        updated_at: Option<Timestamp>,
+        budget: u64,
         consistency: Consistency,
     ) -> Result<Scanned, Fault> {
         let permit = &mut MemoryPermit::default();

@@ -371,7 +371,7 @@ impl Group {
                 time: Arc::clone(&self.context.time),
             });
             if let Some(last) = local.machine.last_stamp() {
-                self.context.time.hear_steady(last.at);
+                self.context.time.advance_steady(last.at);
             }
             // Starts the clock.
             local.now(&self.context.time);
@@ -403,15 +403,17 @@ impl Group {
     /// proposed.
     pub(crate) fn has_space(&self) -> bool {
         let local = self.local();
-        let is_short = local.as_ref().is_some_and(|local| local.machine.is_short());
+        let is_waiting_for_space = local.as_ref().is_some_and(|local| local.machine.is_waiting_for_space());
         let can_reuse = || local.is_some_and(|local| local.can_reuse_space());
-        !is_short && self.context.journal.space() == SpaceStatus::Ok && (self.context.disk.has_room() || can_reuse())
+        !is_waiting_for_space
+            && self.context.journal.space() == SpaceStatus::Ok
+            && (self.context.disk.has_room() || can_reuse())
     }
 
     /// Whether there is space for commands that need hardly any.
     fn has_reserve(&self) -> bool {
-        let is_short = self.local().is_some_and(|local| local.machine.is_short());
-        !is_short && self.context.journal.space() != SpaceStatus::Full
+        let is_waiting_for_space = self.local().is_some_and(|local| local.machine.is_waiting_for_space());
+        !is_waiting_for_space && self.context.journal.space() != SpaceStatus::Full
     }
 
     /// The leader, as far as this node knows: its replica id and node.

@@ -173,7 +173,7 @@ impl Group {
         local.lag.end();
         self.forwarded.cover(forwarded);
         // The read must not take the time of day from this machine's clock alone, which may be wrong.
-        self.context.time.compared().await;
+        self.context.time.until_compared().await;
     }
 
     /// Gets a read index from the leader. Returns `None` if there is no leader, or it just lost its leadership.

@@ -73,7 +73,7 @@ pub(crate) struct StreamsState {
     replacing: Mutex<()>,
     watchers: Arc<Watchers>,
     /// Whether committed entries wait for disk space.
-    is_short: AtomicBool,
+    is_waiting_for_space: AtomicBool,
     triggers: OnceLock<Triggers>,
     /// The newest rules that may come into force here.
     newest: RulesVersion,
@@ -159,7 +159,7 @@ impl StreamsState {
             staging,
             replacing: Mutex::default(),
             watchers,
-            is_short: AtomicBool::new(false),
+            is_waiting_for_space: AtomicBool::new(false),
             triggers: OnceLock::new(),
             newest: RulesVersion::NEWEST,
             rules: AtomicU32::default(),
@@ -175,7 +175,7 @@ impl StreamsState {
     ///
     /// # Errors
     /// When the store has newer rules.
-    pub(crate) fn knowing(self, versions: Versions) -> io::Result<Self> {
+    pub(crate) fn with_versions(self, versions: Versions) -> io::Result<Self> {
         let newest = RulesVersion::new(versions.newest).map_err(io_error)?;
         let rules = self.replicated().rules;
         if rules > newest {
@@ -186,7 +186,7 @@ impl StreamsState {
     }
 
     /// Counts the store's memtables against the node's budget.
-    pub(crate) fn sharing(self, budget: Arc<MemtableBudget>) -> Self {
+    pub(crate) fn with_budget(self, budget: Arc<MemtableBudget>) -> Self {
         self.with_replica_store(|store| store.share_budget(Arc::clone(&budget)));
         Self {
             memtables: Some(budget),
@@ -270,8 +270,8 @@ impl StreamsState {
     }
 
     /// Whether committed entries wait for disk space on this node. Then nothing more should be proposed.
-    pub(crate) fn is_short(&self) -> bool {
-        self.is_short.load(Ordering::Relaxed)
+    pub(crate) fn is_waiting_for_space(&self) -> bool {
+        self.is_waiting_for_space.load(Ordering::Relaxed)
     }
 
     fn replicated(&self) -> MutexGuard<'_, Replicated> {
@@ -372,7 +372,7 @@ impl StreamsState {
         for ((client, id), number) in chunk.pending {
             if let Some(outcome) = outcomes.get_mut(number) {
                 let outcome = std::mem::replace(outcome, Outcome::Acknowledge);
-                replicated.dedup_table.answered(client, id, outcome);
+                replicated.dedup_table.record_result(client, id, outcome);
             }
         }
         Ok(results)
@@ -389,7 +389,7 @@ impl StreamsState {
         chunk.spans.add(self.commits.apply(&batch));
         let at = replicated.dedup_table.advance(batch.at);
         let client = batch.client;
-        if client != 0 && replicated.dedup_table.heard_of(client) {
+        if client != 0 && replicated.dedup_table.touch_session(client) {
             // Its pending proposals belong to a session that has expired, so the new one must not get their results.
             chunk.pending.retain(|(proposer, _), _| *proposer != client);
         }
@@ -510,7 +510,7 @@ impl ReplicatedState for StreamsState {
             .replica()
             .map_or(Ok(true), |store| store.has_room(bytes))
             .map_err(io_error)?;
-        match (self.is_short.swap(!has_room, Ordering::Relaxed), has_room) {
+        match (self.is_waiting_for_space.swap(!has_room, Ordering::Relaxed), has_room) {
             (false, false) => tracing::warn!("committed entries wait for disk space"),
             (true, true) => tracing::info!("disk space is available again, and committed entries are applied"),
             _ => {}

@@ -43,7 +43,7 @@ impl LocalReplica {
                 (time.moment(steady.at), steady.is_binding)
             }
             Some(last) => {
-                time.hear_steady(last.at);
+                time.advance_steady(last.at);
                 (time.now(), true)
             }
         };
@@ -151,7 +151,7 @@ impl Group {
     }
 
     /// Records the steady clock in a response from another node. `steady` is 0 if the response has none.
-    pub(crate) fn hear_remote(&self, steady: u64) {
+    pub(crate) fn record_remote_time(&self, steady: u64) {
         let now_ms = self.context.time.monotonic_ms();
         *self.remote_offset_ms.lock() = (steady != 0).then(|| offset_ms(Timestamp::from_millis(steady), now_ms));
     }
@@ -209,7 +209,7 @@ impl Group {
             return;
         }
         if !local.machine.has_own_clock() {
-            time.hear_steady(steady);
+            time.advance_steady(steady);
         } else if let Some(raft::LeaderId { term, replica }) = reply.leader {
             let leader = Leader { term, node: replica };
             local.clock.sync(leader, steady, asked_ms, time.monotonic_ms());

@@ -7,22 +7,22 @@ use weir_meta::{ExtendedCommand, MetaCommand, MetaState, NewNode, NodeId, Zone};
 
 use super::data_directory::DataDirectory;
 use super::options::{NodeOptions, OpenError};
-use crate::control::{CommandError, Commands, Identity, Introduced, Member, MetaGroupState};
+use crate::control::{CommandError, Commands, Identity, Member, MetaGroupState, NodeDescription};
 use crate::limits::LEADER_PAUSE;
 use crate::replicas::StorageKind;
 
 /// Describes this node for bootstrapping or joining a cluster.
-pub(super) fn introduce(
+pub(super) fn describe_node(
     options: &NodeOptions,
     chooses_groups: bool,
     identity: &Identity,
-) -> Result<Introduced, OpenError> {
+) -> Result<NodeDescription, OpenError> {
     let address = |text: &str| {
         let parsed = text.parse::<weir_meta::Address>();
         parsed.map_err(|error| OpenError::Address(text.to_owned(), error))
     };
     let zone = options.zone.parse::<Zone>();
-    Ok(Introduced {
+    Ok(NodeDescription {
         node: NewNode {
             uuid: identity.uuid,
             addresses: weir_meta::Addresses {

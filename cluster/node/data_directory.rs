@@ -9,7 +9,7 @@ use weir_consensus::version::Compatibility;
 use weir_journal::Disk;
 
 use super::options::{NodeOptions, OpenError, RestoreHook};
-use crate::control::{Identity, Introduced, Member, bootstrap, check_restored};
+use crate::control::{Identity, Member, NodeDescription, bootstrap, check_restored};
 use crate::disk::DiskSpace;
 use crate::replicas::StorageKind;
 
@@ -61,9 +61,9 @@ impl DataDirectory {
     }
 
     /// Returns the node's membership in its cluster. At the first start, bootstraps, restores or joins one.
-    pub(super) async fn belong(
+    pub(super) async fn ensure_membership(
         &mut self,
-        introduced: &Introduced,
+        description: &NodeDescription,
         network: &Network,
         versions: &Arc<Compatibility>,
         restore: Option<RestoreHook>,
@@ -73,11 +73,11 @@ impl DataDirectory {
         let bootstrap_peers = Arc::new(Peers::new(String::new(), 0, no_addresses, network.clone(), versions));
         if let Some(member) = &self.identity.member {
             if !member.started && !member.bootstrap.is_empty() {
-                check_restored(introduced, &bootstrap_peers).await?;
+                check_restored(description, &bootstrap_peers).await?;
             }
             return Ok(member.clone());
         }
-        let member = bootstrap(introduced, &bootstrap_peers).await?;
+        let member = bootstrap(description, &bootstrap_peers).await?;
         if let Some(restore) = restore
             && !member.bootstrap.is_empty()
         {

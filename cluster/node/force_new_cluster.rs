@@ -31,7 +31,7 @@ const IGNORED: &[u8] = b"";
 
 /// What a start does about forcing a new cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum ForceState {
     None,
     /// It is requested and was not done before, or it was interrupted.
     Due,
@@ -39,12 +39,12 @@ pub(super) enum Order {
     Ignored,
 }
 
-pub(super) fn order(data_dir: &DataDirectory, is_requested: bool) -> Result<Order, OpenError> {
+pub(super) fn force_state(data_dir: &DataDirectory, is_requested: bool) -> Result<ForceState, OpenError> {
     if data_dir.in_memory {
-        return Ok(Order::None);
+        return Ok(ForceState::None);
     }
     match read(&*data_dir.disk, &data_dir.dir.join(FILE)) {
-        Ok(text) if text == BEGUN => Ok(Order::Due),
+        Ok(text) if text == BEGUN => Ok(ForceState::Due),
         Ok(text) if is_requested => {
             tracing::warn!(
                 "force_new_cluster is ignored, because it was already carried out. Remove it from the \
@@ -56,15 +56,15 @@ pub(super) fn order(data_dir: &DataDirectory, is_requested: bool) -> Result<Orde
             {
                 tracing::warn!(%error, "the file {FILE} cannot be written");
             }
-            Ok(Order::Ignored)
+            Ok(ForceState::Ignored)
         }
-        Ok(text) if text == IGNORED => Ok(Order::Ignored),
-        Ok(_) => Ok(Order::None),
+        Ok(text) if text == IGNORED => Ok(ForceState::Ignored),
+        Ok(_) => Ok(ForceState::None),
         Err(error) if error.kind() == io::ErrorKind::NotFound && is_requested => match &data_dir.identity.member {
-            Some(_) => Ok(Order::Due),
+            Some(_) => Ok(ForceState::Due),
             None => Err(OpenError::NothingToForce(data_dir.dir.clone())),
         },
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Order::None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(ForceState::None),
         Err(source) => Err(failed(data_dir, source)),
     }
 }
@@ -110,7 +110,7 @@ pub(super) async fn begin(
 
 /// Keeps all groups from deleting the objects of the cluster that this one came from. Call it before the tier's background work
 /// starts.
-pub(super) async fn leave_objects(manager: &ReplicaManager, state: &MetaState) -> Result<(), OpenError> {
+pub(super) async fn begin_lineage(manager: &ReplicaManager, state: &MetaState) -> Result<(), OpenError> {
     if !state.has(Feature::BucketState) {
         return Ok(());
     }
@@ -125,7 +125,7 @@ pub(super) fn note_end(data_dir: &DataDirectory) -> Result<(), OpenError> {
 }
 
 /// Reduces the meta group's state to a cluster of this node, which is already the group's only member.
-pub(super) async fn take_over(
+pub(super) async fn reduce_to_this_node(
     commands: &Commands,
     machine: &MetaGroupState,
     node: NodeId,

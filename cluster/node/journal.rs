@@ -11,10 +11,11 @@ use weir_consensus::raft::rest;
 use weir_journal::{Disk, Identity as Owner, Journal, Options};
 
 use super::Threads;
+use super::data_directory::DataDirectory;
 use super::memory::MemoryBudget;
 use super::options::OpenError;
 use crate::background::Supervisor;
-use crate::control::{Identity, Member};
+use crate::control::Member;
 use crate::disk::{DiskSpace, JOURNAL_DIR, MemoryDisk, SparingDisk};
 
 /// With more segments, the journal moves live entries forward. One segment fewer is its smallest budget: 512 MiB.
@@ -26,35 +27,34 @@ const QUIET_ROUNDS: u64 = 60;
 
 /// Opens the journal. Fails if it is missing although the node had one.
 pub(super) async fn open_journal(
-    dir: &Path,
-    identity: &Identity,
+    data_dir: &DataDirectory,
     member: &Member,
-    (in_memory, disk, space): (bool, &Arc<dyn Disk>, &Arc<DiskSpace>),
+    space: &Arc<DiskSpace>,
     threads: Threads,
     memory: MemoryBudget,
     supervisor: &Supervisor,
 ) -> Result<Arc<Journal>, OpenError> {
-    let path = dir.join(JOURNAL_DIR);
+    let path = data_dir.dir.join(JOURNAL_DIR);
     // Checked before a new journal is created in its place, which the next start would mistake for the old one.
-    if member.started && !in_memory && !has_segments(&**disk, &path) {
+    if member.started && !data_dir.in_memory && !has_segments(&*data_dir.disk, &path) {
         return Err(OpenError::JournalLost(path));
     }
     let mut options = Options::new(Owner {
         cluster: member.cluster.0.to_be_bytes(),
-        node: identity.uuid.0.to_be_bytes(),
+        node: data_dir.identity.uuid.0.to_be_bytes(),
     });
     options.cache_bytes = memory.journal_cache_bytes();
     options.queue_bytes = memory.journal_queue_bytes();
     options.max_segments = MAX_SEGMENTS;
     // Entries are appended on the runtime's own threads, which must not block.
     options.waits_for_room = false;
-    let disk: Arc<dyn Disk> = if in_memory {
+    let disk: Arc<dyn Disk> = if data_dir.in_memory {
         // Segments are filled with zeros ahead of use. In memory, that only costs time.
         options.segment_bytes = 32 << 20;
         Arc::new(MemoryDisk::default())
     } else {
         Arc::new(SparingDisk {
-            disk: Arc::clone(disk),
+            disk: Arc::clone(&data_dir.disk),
             space: Arc::clone(space),
             file_bytes: options.segment_bytes,
         })

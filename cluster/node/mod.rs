@@ -107,13 +107,13 @@ impl Node {
 
     /// Has webhooks posted by `transport`. Without one, subscriptions that need it are refused.
     pub fn post_webhooks_by(&self, transport: Arc<dyn Transport>) {
-        self.subscriptions.post_by(transport);
+        self.subscriptions.set_transport(transport);
     }
 
     /// Has subscriptions tell clients and receivers that this URL is the root of all streams. Otherwise it is the one
     /// that the creator of each has used.
     pub fn name_root(&self, base_url: String) {
-        self.subscriptions.name_root(base_url);
+        self.subscriptions.set_base_url(base_url);
     }
 
     /// Sets the scheme of the nodes' ports for clients, `http` or `https`, for callbacks that go directly to a node.
@@ -165,7 +165,7 @@ impl Node {
     /// Shuts down gracefully: transfers leadership, refuses new writes, responds to the queued ones, and makes everything
     /// durable.
     pub async fn close(&self) -> Result<(), CloseError> {
-        self.admin.begin_end();
+        self.admin.begin_shutdown();
         let transfer_leadership = || tokio::time::timeout(TRANSFER_TIMEOUT, self.admin.transfer_all_leadership());
         // Flush the renewals while other nodes are still up: if all nodes shut down together, soon no group accepts writes.
         let groups = self.manager.groups();

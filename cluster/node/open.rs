@@ -15,7 +15,7 @@ use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
 
 use super::attempts::Attempts;
-use super::bootstrap::{bootstrap_cluster, complete_restored, introduce, wait_for_state};
+use super::bootstrap::{bootstrap_cluster, complete_restored, describe_node, wait_for_state};
 use super::data_directory::DataDirectory;
 use super::dispatch::MemberParts;
 use super::flush::flush_memtables;
@@ -28,13 +28,13 @@ use super::tasks::{Tasks, first_failure};
 use super::{Node, Threads, force_new_cluster};
 use crate::background::Supervisor;
 use crate::control::{
-    Commands, Discovery, Introduced, Locator, Member, MetaGroupState, SplitOptions, StateFile, Survey, in_use,
+    Commands, Discovery, Locator, Member, MetaGroupState, NodeDescription, SplitOptions, StateFile, Survey, in_use,
 };
 use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
 use crate::erasure::Eraser;
 use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
 use crate::lease::Leases;
-use crate::limits::READS_UNDER_WAY;
+use crate::limits::READS_IN_FLIGHT;
 use crate::repair::{NodeFiles, RepairOptions, Repairs};
 use crate::replicas::{
     GROUPS_DIR, HostError, ReplicaManager, Router, StorageKind, StoreOptions, addresses, routing_table,
@@ -111,7 +111,7 @@ impl Node {
 /// A node that knows its cluster and its id. Dropping it stops the tasks that were started so far.
 struct Opening {
     data_dir: DataDirectory,
-    introduced: Introduced,
+    description: NodeDescription,
     member: Member,
     known: NodeState,
     endpoint: PeerEndpoint,
@@ -174,9 +174,9 @@ impl Opening {
             stay_on_this_thread();
         }
         let mut data_dir = DataDirectory::open(&options)?;
-        let introduced = introduce(&options, splits.chooses_groups, &data_dir.identity)?;
-        let order = force_new_cluster::order(&data_dir, is_ordered_to_force)?;
-        let forces_new_cluster = order == force_new_cluster::Order::Due;
+        let description = describe_node(&options, splits.chooses_groups, &data_dir.identity)?;
+        let force_state = force_new_cluster::force_state(&data_dir, is_ordered_to_force)?;
+        let forces_new_cluster = force_state == force_new_cluster::ForceState::Due;
         let comes_back = data_dir.identity.member.is_some();
         let flush_requested = Arc::default();
         let stores = store_options(&options, &data_dir, memory, Arc::clone(&flush_requested));
@@ -196,14 +196,14 @@ impl Opening {
         );
         endpoint.open(options.peer_listener, &stopped, &supervisor);
         let member = data_dir
-            .belong(&introduced, &options.platform.network, versions, restore)
+            .ensure_membership(&description, &options.platform.network, versions, restore)
             .await?;
-        endpoint.name(&member);
+        endpoint.set_member(&member);
         tracing::info!(cluster = %member.cluster, node = %member.node, "this node belongs to a cluster");
         let peers = PeerLinks::with(&member, &options.platform.network, versions, memory);
         Ok(Self {
             data_dir,
-            introduced,
+            description,
             member,
             known,
             endpoint,
@@ -219,7 +219,7 @@ impl Opening {
             splits,
             comes_back,
             forces_new_cluster,
-            has_ignored_order: order == force_new_cluster::Order::Ignored,
+            has_ignored_order: force_state == force_new_cluster::ForceState::Ignored,
             stop,
             supervisor,
         })
@@ -235,9 +235,8 @@ impl Opening {
         let data_dir = &mut self.data_dir;
         let member = &self.member;
         let peers = &self.peers;
-        let disk = (data_dir.in_memory, &data_dir.disk, &self.space);
         let machine = open_machine(&self.stores, data_dir, member).await?;
-        let listed = self.introduced.listed.iter().chain(&self.introduced.join);
+        let listed = self.description.listed.iter().chain(&self.description.join);
         let discovery = Arc::new(Discovery {
             machine: Arc::clone(&machine),
             peers: Arc::clone(&peers.peers),
@@ -256,10 +255,9 @@ impl Opening {
             }
         };
         let journal = open_journal(
-            &data_dir.dir,
-            &data_dir.identity,
+            data_dir,
             member,
-            disk,
+            &self.space,
             self.threads.clone(),
             self.memory,
             &self.supervisor,
@@ -274,11 +272,11 @@ impl Opening {
         }
         let meta = Meta::open(&self.stores, &data_dir.dir, member, machine, &journal, &peers.peers).await?;
         if self.forces_new_cluster {
-            force_new_cluster::take_over(
+            force_new_cluster::reduce_to_this_node(
                 &meta.commands,
                 &meta.machine,
                 member.node,
-                &self.introduced.node,
+                &self.description.node,
                 &self.stores,
             )
             .await?;
@@ -324,7 +322,7 @@ impl Opening {
             // Never 0, which stands for no client.
             client: uuid::Uuid::new_v4().as_u64_pair().0 | 1,
             blocking_reads: !self.data_dir.in_memory,
-            reads: Arc::new(Semaphore::new(READS_UNDER_WAY)),
+            reads: Arc::new(Semaphore::new(READS_IN_FLIGHT)),
             releases: Arc::default(),
             subscription_work: Arc::default(),
             supervisor: self.supervisor.clone(),
@@ -361,7 +359,7 @@ impl Opening {
         );
         let splitter = Arc::new(splitter);
         // From here on, other nodes can reach this node's replicas.
-        self.endpoint.let_in(MemberParts {
+        self.endpoint.set_member_parts(MemberParts {
             cluster: member.cluster.to_string(),
             can_replicate: self.stores.kind == StorageKind::Redb,
             repairs: Arc::clone(&repairs),
@@ -404,7 +402,7 @@ impl Opening {
         let mut states = meta.machine.states();
         let state = tokio::select! {
             bootstrapped = async {
-                bootstrap_cluster(&self.member, &self.introduced.node, &meta.commands, &meta.machine).await?;
+                bootstrap_cluster(&self.member, &self.description.node, &meta.commands, &meta.machine).await?;
                 complete_restored(&mut self.data_dir, &meta.commands).await?;
                 Ok(wait_for_state(&mut states, self.member.node).await)
             } => bootstrapped,
@@ -427,7 +425,7 @@ impl Opening {
             )
         })?;
         if self.forces_new_cluster {
-            force_new_cluster::leave_objects(manager, &state).await?;
+            force_new_cluster::begin_lineage(manager, &state).await?;
             force_new_cluster::note_end(&self.data_dir)?;
         }
         Ok(states)
@@ -467,7 +465,7 @@ impl Opening {
         let subscriptions = Arc::new(Service::new(Arc::clone(&streams), meta.machine.states()));
         let supervisor = self.until_stopped();
         let tasks = Tasks {
-            own: self.introduced.node,
+            own: self.description.node,
             node: self.member.node,
             known: self.known.clone(),
             states,
@@ -567,7 +565,7 @@ async fn open_machine(
     let disk = Arc::clone(&data_dir.disk);
     let state_file = (!data_dir.in_memory).then_some(StateFile { disk, dir, file });
     let versions = stores.versions;
-    let machine = blocking(move || MetaGroupState::open(state_file)?.knowing(versions)).await;
+    let machine = blocking(move || MetaGroupState::open(state_file)?.with_versions(versions)).await;
     let machine = machine.map_err(OpenError::Thread)?;
     let failed = |error| Failure::new(format!("{}: {error}", path.display()), is_damage(&error));
     machine.map(Arc::new).map_err(failed)

@@ -69,7 +69,7 @@ impl PeerEndpoint {
             }),
         };
         if let Some(member) = &identity.member {
-            endpoint.name(member);
+            endpoint.set_member(member);
         }
         endpoint
     }
@@ -89,16 +89,17 @@ impl PeerEndpoint {
     }
 
     /// Sets the node's cluster. From now on, nodes of other clusters are refused.
-    pub(super) fn name(&self, member: &Member) {
+    pub(super) fn set_member(&self, member: &Member) {
         self.dispatcher.node.store(member.node.0, Ordering::Relaxed);
-        self.name_cluster(member.cluster);
+        self.set_cluster(member.cluster);
     }
 
-    pub(super) fn name_cluster(&self, cluster: ClusterId) {
+    pub(super) fn set_cluster(&self, cluster: ClusterId) {
         *self.dispatcher.cluster.write() = cluster.to_string();
     }
 
-    pub(super) fn let_in(&self, parts: MemberParts) {
+    /// Starts serving requests other than `Hello`.
+    pub(super) fn set_member_parts(&self, parts: MemberParts) {
         // Never set before, as this is called once.
         let _ = self.dispatcher.member.set(parts);
     }
@@ -119,11 +120,11 @@ mod tests {
             fitness: Arc::default(),
             process: Process::default(),
         };
-        let told = |identity: &Identity| {
+        let reported = |identity: &Identity| {
             let endpoint = PeerEndpoint::of(Hello::default(), identity, state.clone(), MemoryBudget::UNLIMITED);
             endpoint.dispatcher.hello(0).cluster
         };
-        assert_eq!(told(&identity), "");
+        assert_eq!(reported(&identity), "");
         let cluster = ClusterId(7);
         identity.member = Some(Member {
             cluster,
@@ -133,6 +134,6 @@ mod tests {
             started: true,
             peers: [].into(),
         });
-        assert_eq!(told(&identity), cluster.to_string());
+        assert_eq!(reported(&identity), cluster.to_string());
     }
 }

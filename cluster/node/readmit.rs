@@ -12,7 +12,7 @@ use weir_proto::control::{self as pb, rejoin_reply::Verdict};
 use weir_protocol::Feature;
 
 use super::dispatch::MemberParts;
-use crate::control::{CommandError, Needed};
+use crate::control::{CommandError, StillNeeded};
 use crate::replicas::addresses;
 
 /// Timeout for a majority to confirm that this node leads the meta group.
@@ -69,7 +69,7 @@ async fn decide(
     let checked = parts.repairs.check_majorities(&state, old).await;
     match weir_mutant::instead(Mutant::RejoinWithoutMajority, checked, || Ok(())) {
         Ok(()) => {}
-        Err(error @ Needed::Running(_)) => {
+        Err(error @ StillNeeded::Running(_)) => {
             return Err(Objection::Refuse(format!("{error}, so this directory is a copy")));
         }
         Err(error) => return Err(Objection::Wait(error.to_string())),

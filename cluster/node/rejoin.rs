@@ -25,7 +25,7 @@ use weir_meta::{ClusterId, MetaCommand, MetaState, NewNode, NodeUuid};
 use weir_mutant::Mutant;
 use weir_proto::control::{self as pb, rejoin_reply::Verdict};
 
-use super::bootstrap::introduce;
+use super::bootstrap::describe_node;
 use super::data_directory::DataDirectory;
 use super::force_new_cluster;
 use super::options::{NodeOptions, NodeSetup, OpenError};
@@ -147,8 +147,8 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         },
     };
     // By forcing a new cluster, the operator has declared this directory the last copy.
-    let order = force_new_cluster::order(&data_dir, is_forced);
-    if matches!(order, Ok(force_new_cluster::Order::Due) | Err(_)) {
+    let force_state = force_new_cluster::force_state(&data_dir, is_forced);
+    if matches!(force_state, Ok(force_new_cluster::ForceState::Due) | Err(_)) {
         return Ok(false);
     }
     tracing::error!(
@@ -159,7 +159,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     let node_state = NodeState::of(&options);
     let versions = Arc::clone(&node_state.versions);
     let client = Client {
-        successor: introduce(&options, false, &data_dir.identity)?.node,
+        successor: describe_node(&options, false, &data_dir.identity)?.node,
         peers: Peers::new(
             intent.cluster.to_string(),
             0,
@@ -176,7 +176,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         node_state,
         memory,
     );
-    endpoint.name_cluster(intent.cluster);
+    endpoint.set_cluster(intent.cluster);
     endpoint.open(options.peer_listener, &stopped, &Supervisor::default());
 
     let old_files = OldFiles::of(&data_dir.dir, intent.uuid);

@@ -96,7 +96,8 @@ impl Tasks {
             Arc::clone(&self.known.fitness),
             self.known.time,
             Arc::clone(&self.manager),
-            (Arc::clone(&self.meta), Arc::clone(&self.machine)),
+            Arc::clone(&self.meta),
+            Arc::clone(&self.machine),
             Arc::clone(&self.survey),
         );
         let announcer = Announcer {
@@ -114,8 +115,8 @@ impl Tasks {
         supervisor.spawn("reconcile", reconciler.clone(), reconcile);
         supervisor.spawn("upgrade", Arc::clone(&upgrader), Upgrader::run);
         supervisor.spawn("announce", announcer, Announcer::run);
-        supervisor.spawn("fitness", fitness, |(fitness, time, manager, meta, survey)| {
-            watch_fitness(fitness, time, manager, meta, survey)
+        supervisor.spawn("fitness", fitness, |(fitness, time, manager, meta, machine, survey)| {
+            watch_fitness(fitness, time, manager, meta, machine, survey)
         });
         let survey = (Arc::clone(&self.survey), Arc::clone(&self.machine));
         supervisor.spawn("survey", survey, |(survey, machine)| control::survey(survey, machine));

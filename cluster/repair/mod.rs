@@ -41,7 +41,7 @@ use weir_proto::control::{self as pb, replica_problem::Kind};
 use weir_storage::StorageError;
 
 use crate::background::{Requests, Supervisor};
-use crate::control::{MetaGroupState, Needed, NodeHealth, Survey, check_majorities};
+use crate::control::{MetaGroupState, NodeHealth, StillNeeded, Survey, check_majorities};
 use crate::group::HealthIssue;
 use crate::replicas::{ReplicaManager, StorageKind, store_file};
 use crate::tier::Tier;
@@ -174,9 +174,9 @@ impl Repairs {
     }
 
     /// Checks that the cluster can do without the files of `node`.
-    pub(crate) async fn check_majorities(&self, state: &MetaState, node: NodeId) -> Result<(), Needed> {
-        let links = (&self.manager.context().peers, &*self.survey);
-        check_majorities(links, self.problems(), state, node).await
+    pub(crate) async fn check_majorities(&self, state: &MetaState, node: NodeId) -> Result<(), StillNeeded> {
+        let peers = &self.manager.context().peers;
+        check_majorities(peers, &self.survey, self.problems(), state, node).await
     }
 
     /// Counts a repair, also for the last requested scrub, whose command waits for repairs.

@@ -177,7 +177,7 @@ impl Repairs {
             let _ = blocking(move || {
                 manager.context().journal.verify_names();
                 for local in manager.groups().iter().filter_map(|group| group.local()) {
-                    local.verify_name();
+                    local.verify_store_file();
                 }
             })
             .await;

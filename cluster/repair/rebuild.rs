@@ -41,7 +41,8 @@ impl Repairs {
     pub(super) async fn rebuild(
         &self,
         group: &Arc<Group>,
-        (replica, issue): (u64, &HealthIssue),
+        replica: u64,
+        issue: &HealthIssue,
         source: &Source<'_>,
         may_discard: bool,
     ) -> Result<(), RepairError> {

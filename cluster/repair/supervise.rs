@@ -154,10 +154,7 @@ impl Repairs {
         let has_healthy_majority = sources.len() * 2 > group.other_replicas().len() + 1;
         let mut error = RepairError::NoIntactCopy;
         for source in &sources {
-            match self
-                .rebuild(group, (replica, &issue), source, has_healthy_majority)
-                .await
-            {
+            match self.rebuild(group, replica, &issue, source, has_healthy_majority).await {
                 Ok(()) => return Ok(()),
                 Err(failed) => error = failed,
             }

@@ -95,7 +95,8 @@ pub(crate) async fn leads(peers: &Arc<Peers>, group: u64, replica: u64, node: u6
 pub(crate) async fn change_members(
     peers: &Arc<Peers>,
     group: u64,
-    (status, node): (&ReplicaStatus, u64),
+    status: &ReplicaStatus,
+    node: u64,
     change: pb::change_members::Change,
 ) -> Result<(), CallError> {
     let address = address_of(group, status.replica, node);
@@ -126,11 +127,12 @@ pub(crate) fn remove_learners(learners: &BTreeSet<u64>) -> pb::change_members::C
     pb::change_members::Change::RemoveLearners(set(learners))
 }
 
-/// Asks the leader to transfer its leadership to the replica `to`.
+/// Asks the leader, which is `replica` on `node`, to transfer its leadership to the replica `to`.
 pub(crate) async fn transfer_leadership(
     peers: &Arc<Peers>,
     group: u64,
-    (replica, node): (u64, u64),
+    replica: u64,
+    node: u64,
     to: u64,
 ) -> Result<(), CallError> {
     let address = address_of(group, replica, node);

@@ -516,8 +516,8 @@ fn open_machine(
             (Arc::new(store), StoreKind::Redb(redb, files))
         }
     };
-    let opened = StreamsState::open(store, kind, watchers).and_then(|machine| machine.knowing(options.versions));
-    let opened = opened.map(|machine| machine.sharing(Arc::clone(&options.memtables)));
+    let opened = StreamsState::open(store, kind, watchers).and_then(|machine| machine.with_versions(options.versions));
+    let opened = opened.map(|machine| machine.with_budget(Arc::clone(&options.memtables)));
     opened.map_err(|source| HostError::State {
         path: dir.to_owned(),
         source,

@@ -23,4 +23,4 @@ pub use manager::StorageKind;
 pub(crate) use manager::{
     GROUPS_DIR, HostError, ReplicaManager, StoreOptions, addresses, replica_dir, routing_table, store_file,
 };
-pub(crate) use router::{NO_GROUP, Patience, Router};
+pub(crate) use router::{NO_GROUP, RerouteDeadline, Router};

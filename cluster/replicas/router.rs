@@ -25,7 +25,7 @@ pub(crate) const NO_GROUP: Fault = Fault::Unavailable("this node has not receive
 
 /// The deadline of a request that waits for a split. It is set at the first refusal.
 #[derive(Default)]
-pub(crate) struct Patience(Option<Instant>);
+pub(crate) struct RerouteDeadline(Option<Instant>);
 
 fn is_wrong_group<T, E: AsFault>(result: &Result<T, E>) -> bool {
     result
@@ -95,7 +95,7 @@ impl Router {
         slot: u16,
         attempt: impl Fn(Arc<Group>) -> F,
     ) -> Result<T, E> {
-        let mut deadline = Patience::default();
+        let mut deadline = RerouteDeadline::default();
         loop {
             let group = self.owner(slot)?;
             let id = group.id();
@@ -109,7 +109,7 @@ impl Router {
     }
 
     /// Waits for a new routing table, or for a moment: an aborted split gives its slots back without one.
-    pub(crate) async fn await_table(&self, deadline: &mut Patience) -> Result<(), Fault> {
+    pub(crate) async fn await_table(&self, deadline: &mut RerouteDeadline) -> Result<(), Fault> {
         let now = Instant::now();
         let give_up_at = *deadline.0.get_or_insert_with(|| Instant::now() + REROUTE_TIMEOUT);
         if now >= give_up_at {
@@ -120,7 +120,7 @@ impl Router {
     }
 
     /// Waits until another attempt for a slot may succeed, after this group has refused one.
-    async fn await_owner(&self, slot: u16, refusing: u64, deadline: &mut Patience) -> Result<(), Fault> {
+    async fn await_owner(&self, slot: u16, refusing: u64, deadline: &mut RerouteDeadline) -> Result<(), Fault> {
         while self.owner(slot)?.id() == refusing {
             self.await_table(deadline).await?;
             // A write that is certain to be refused would only fill the log.
@@ -137,7 +137,7 @@ impl Router {
         consistency: Consistency,
         attempt: impl Fn(Vec<Arc<Group>>) -> F,
     ) -> Result<T, E> {
-        let mut deadline = Patience::default();
+        let mut deadline = RerouteDeadline::default();
         loop {
             let table = self.routing.now();
             let groups: Option<Vec<_>> = table.groups.keys().map(|id| self.manager.group(*id)).collect();

@@ -22,7 +22,7 @@ impl Router {
         precondition: Precondition,
         unpack: fn(Outcome) -> Result<T, E>,
     ) -> impl Future<Output = WriteResult<T, E>> {
-        self.write_marked(name, (op, None), precondition, unpack)
+        self.write_marked(name, op, None, precondition, unpack)
     }
 
     /// Proposes `op` as [`Self::write`] does. If `snapshot` is set, wraps `op` in an [`ExtendedOp::Snapshot`] with that first
@@ -30,7 +30,8 @@ impl Router {
     pub(crate) fn write_marked<T, E: From<Fault>>(
         &self,
         name: &StreamName,
-        (op, snapshot): (Op, Option<Option<Offset>>),
+        op: Op,
+        snapshot: Option<Option<Offset>>,
         precondition: Precondition,
         unpack: fn(Outcome) -> Result<T, E>,
     ) -> impl Future<Output = WriteResult<T, E>> {

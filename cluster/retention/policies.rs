@@ -179,7 +179,7 @@ pub(crate) async fn follow_children(streams: Arc<ClusterStreams>) {
             }
         }
         let is_complete = parts.len() == groups.len();
-        cache.learn(children.paths.into_iter().zip(totals), began, is_complete);
+        cache.store(children.paths.into_iter().zip(totals), began, is_complete);
         sleep(MAINTENANCE_PAUSE).await;
     }
 }

@@ -75,7 +75,7 @@ async fn find_trim_by_size(streams: &ClusterStreams, name: &StreamName, may_use_
     let incarnation = stream.incarnation;
     let earliest = stream.window.earliest.position();
     let target = Limits::from(stream.window.retention).size_target(stream.next_offset);
-    let boundary = round_down(streams, name, incarnation, (earliest, target), may_use_bucket).await?;
+    let boundary = round_down(streams, name, incarnation, earliest, target, may_use_bucket).await?;
     Some(Sweep {
         stream_id: incarnation.id,
         target,

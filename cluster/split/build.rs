@@ -268,7 +268,11 @@ impl Splitter {
     }
 
     /// Sends a request to each node with a replica of `group`. Returns the replies that arrive, by node.
-    pub(crate) async fn ask(&self, group: GroupId, request: pb::SplitRequest) -> BTreeMap<u64, pb::SplitReply> {
+    pub(crate) async fn query_replicas(
+        &self,
+        group: GroupId,
+        request: pb::SplitRequest,
+    ) -> BTreeMap<u64, pb::SplitReply> {
         let state = self.state();
         let context = self.manager.context();
         let nodes = state.group(group).into_iter().flat_map(|info| &info.replicas);

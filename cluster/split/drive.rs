@@ -158,7 +158,7 @@ impl Driver<'_> {
             id: self.id,
             check_group: 0,
         };
-        self.splitter.ask(split.parent, request).await
+        self.splitter.query_replicas(split.parent, request).await
     }
 
     /// Copies objects, and stops the tier once a majority and all other replicas that respond have nearly all rows.

@@ -10,7 +10,8 @@ pub(crate) async fn round_down(
     streams: &ClusterStreams,
     name: &StreamName,
     incarnation: Incarnation,
-    (earliest, target): (u64, u64),
+    earliest: u64,
+    target: u64,
     may_use_bucket: bool,
 ) -> Option<u64> {
     let read_end = |from, max_bytes| async move {

@@ -67,7 +67,7 @@ impl ChildTotals {
         state.cached.get(path).map(|(totals, _)| *totals).unwrap_or_default()
     }
 
-    /// Waits until some paths are to be read. [`Self::learn`] must follow.
+    /// Waits until some paths are to be read. [`Self::store`] must follow.
     pub(crate) async fn wanted(&self) -> Vec<String> {
         loop {
             let wanted = Vec::from_iter(self.state.lock().wanted.iter().take(PER_ROUND).cloned());
@@ -79,7 +79,7 @@ impl ChildTotals {
     }
 
     /// Stores the results of a round. Incomplete totals, which lack a group, never lower the cached ones.
-    pub(crate) fn learn(&self, results: impl Iterator<Item = (String, Totals)>, at: Instant, is_complete: bool) {
+    pub(crate) fn store(&self, results: impl Iterator<Item = (String, Totals)>, at: Instant, is_complete: bool) {
         let mut state = self.state.lock();
         for (path, mut totals) in results {
             if !is_complete && let Some((last, _)) = state.cached.get(&path) {

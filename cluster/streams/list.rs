@@ -86,7 +86,7 @@ async fn updated(
             .filter(|id| **id == group.id())
             .count();
         let budget = MAX_SCANNED_STREAMS * slots as u64 / u64::from(SLOTS) + BUDGET_MARGIN;
-        match group.list_updated(request, (updated_at, budget), consistency).await? {
+        match group.list_updated(request, updated_at, budget, consistency).await? {
             (_, scanned) if scanned > budget => Err(TOO_MANY_STREAMS),
             part => Ok(part),
         }

@@ -106,7 +106,7 @@ impl ClusterStreams {
         // The append is itself the snapshot, so there is no inherited offset.
         let snapshot = if options.is_snapshot { Some(None) } else { None };
         self.router
-            .write_marked(name, (op, snapshot), options.precondition, write::appended)
+            .write_marked(name, op, snapshot, options.precondition, write::appended)
             .await
     }
 

@@ -42,8 +42,8 @@ pub(crate) async fn trim(
         check_boundary(streams, name, before).await?;
     } else if !stream.content_type.is_sse_text() && stream.window.earliest < before && before < stream.next_offset {
         // As for a read, an offset inside a binary message stands for the whole message.
-        let range = (stream.window.earliest.position(), before.position());
-        let boundary = round_down(streams, name, stream.incarnation, range, true).await;
+        let earliest = stream.window.earliest.position();
+        let boundary = round_down(streams, name, stream.incarnation, earliest, before.position(), true).await;
         let unreadable = Fault::Unavailable("the message at the offset cannot be read now");
         before = boundary.and_then(Offset::new).ok_or(TrimError::from(unreadable))?;
     }

@@ -14,7 +14,7 @@ use super::Service;
 use super::positions::{Policy, name_of, unwatched};
 use super::recheck::Before;
 use super::service::unexpected;
-use crate::limits::SUBSCRIPTION_STEPS_UNDER_WAY;
+use crate::limits::SUBSCRIPTION_STEPS_IN_FLIGHT;
 
 impl Service {
     pub(super) async fn acknowledge(
@@ -158,6 +158,6 @@ impl Service {
                 _ => Ok(()),
             }
         });
-        reads.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY).try_collect().await
+        reads.buffer_unordered(SUBSCRIPTION_STEPS_IN_FLIGHT).try_collect().await
     }
 }

@@ -12,7 +12,7 @@ use super::in_flight::{LOOPBACK, host};
 
 impl Service {
     /// Sets the public base URL of all streams. Only the first call has an effect.
-    pub(crate) fn name_root(&self, base_url: String) {
+    pub(crate) fn set_base_url(&self, base_url: String) {
         let _ = self.base_url.set(base_url);
     }
 

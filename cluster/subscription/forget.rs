@@ -18,7 +18,7 @@ use super::Service;
 use super::pattern::is_gone;
 use super::positions::Policy;
 use crate::group::Group;
-use crate::limits::{COUNT_PAGE_ENTRIES, SUBSCRIPTION_PAUSE, SUBSCRIPTION_STEPS_UNDER_WAY};
+use crate::limits::{COUNT_PAGE_ENTRIES, SUBSCRIPTION_PAUSE, SUBSCRIPTION_STEPS_IN_FLIGHT};
 
 /// How long to wait for the end of a wake that no worker holds. Then it is replaced by a new one.
 const UNCLAIMED_WAKE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,7 +41,7 @@ impl Service {
             let page = group.read_after_barrier(read).await?;
             after = page.subscriptions.last().map(|last| last.id.clone());
             let steps = stream::iter(page.subscriptions).map(|subscription| self.forget_streams(subscription, began));
-            let results: Vec<_> = steps.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY).collect().await;
+            let results: Vec<_> = steps.buffer_unordered(SUBSCRIPTION_STEPS_IN_FLIGHT).collect().await;
             if first_failure.is_ok() {
                 first_failure = results.into_iter().collect();
             }
@@ -84,7 +84,7 @@ impl Service {
                 |(key, action): (String, Action)| async move { self.propose(group, &key, action).await.map(drop) };
             stream::iter(removals)
                 .map(Ok)
-                .try_for_each_concurrent(SUBSCRIPTION_STEPS_UNDER_WAY, remove)
+                .try_for_each_concurrent(SUBSCRIPTION_STEPS_IN_FLIGHT, remove)
                 .await?;
             next = page.next;
         }
@@ -100,7 +100,7 @@ impl Service {
         };
         let checked = stream::iter(subscriptions)
             .map(check)
-            .buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY);
+            .buffer_unordered(SUBSCRIPTION_STEPS_IN_FLIGHT);
         Ok(checked.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
     }
 

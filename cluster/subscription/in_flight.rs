@@ -12,7 +12,7 @@ use weir_storage::subscriptions::QueueEntry;
 use weir_subscription::{Owner, Subscription};
 
 use crate::limits::{
-    SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST, WEBHOOK_SLOTS, WEBHOOKS_PER_HOST, WEBHOOKS_UNDER_WAY, WEBHOOKS_WAITING,
+    SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST, WEBHOOK_SLOTS, WEBHOOKS_IN_FLIGHT, WEBHOOKS_PER_HOST, WEBHOOKS_WAITING,
 };
 
 /// The webhooks of one tenant to one host.
@@ -83,7 +83,7 @@ pub(super) struct InFlight(Mutex<Posts>);
 #[derive(Default)]
 struct Posts {
     subscriptions: BTreeSet<String>,
-    quick: Pool<WEBHOOKS_UNDER_WAY, WEBHOOKS_PER_HOST>,
+    quick: Pool<WEBHOOKS_IN_FLIGHT, WEBHOOKS_PER_HOST>,
     slow: Pool<SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST>,
     /// Webhooks that got no slot. Their subscriptions are not read again until one is free.
     waiting: BTreeMap<QueueEntry, Lane>,
@@ -221,7 +221,7 @@ mod tests {
             (0..600).filter_map(begin).collect()
         };
         let held: Vec<_> = (0..16).map(flood).collect();
-        assert_eq!(held[0].len(), WEBHOOKS_UNDER_WAY);
+        assert_eq!(held[0].len(), WEBHOOKS_IN_FLIGHT);
         // Also on a host where the others hang.
         assert!(in_flight.begin(&(0, "b".to_owned()), lane("b", "host0")).is_some());
         let more: Vec<_> = (16..32).map(flood).collect();

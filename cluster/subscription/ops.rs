@@ -190,7 +190,7 @@ async fn read_linearizable<T: prost::Message + Default + 'static>(
 ) -> Result<Option<T>, Fault> {
     let remote = |_| async {
         let reply: pb::SubscriptionReply = group.ask(Method::Subscription, &request, READ_TIMEOUT).await?;
-        group.hear_remote(reply.steady);
+        group.record_remote_time(reply.steady);
         let malformed = |_| UNREACHABLE;
         reply.found.map(|found| T::decode(found).map_err(malformed)).transpose()
     };

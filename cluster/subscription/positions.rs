@@ -7,7 +7,7 @@ use weir_protocol::{Consistency, HeadError, StreamMetadata, StreamName, Streams 
 use weir_subscription::{Code, Refusal, StreamPosition, StreamPositions, Subscription};
 
 use super::Service;
-use crate::limits::{OPTIONAL_READ_TIMEOUT, SUBSCRIPTION_STEPS_UNDER_WAY};
+use crate::limits::{OPTIONAL_READ_TIMEOUT, SUBSCRIPTION_STEPS_IN_FLIGHT};
 
 /// A stream's metadata in the form that subscriptions keep.
 pub(crate) fn seen(metadata: &StreamMetadata) -> StreamPosition {
@@ -51,7 +51,7 @@ impl Service {
     ) -> Result<StreamPositions, Refusal> {
         let fetch = |stream| self.position(stream, linked_to);
         if policy == Policy::Required {
-            let fetched = stream::iter(streams).map(fetch).buffered(SUBSCRIPTION_STEPS_UNDER_WAY);
+            let fetched = stream::iter(streams).map(fetch).buffered(SUBSCRIPTION_STEPS_IN_FLIGHT);
             return Ok(fetched.try_collect::<Vec<_>>().await?.into_iter().collect());
         }
         if policy == Policy::Background {
@@ -63,7 +63,7 @@ impl Service {
         let mut timed_out: BTreeSet<u64> = streams.iter().filter_map(|stream| self.group_of(stream)).collect();
         let fetches = stream::iter(streams)
             .map(fetch)
-            .buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY);
+            .buffer_unordered(SUBSCRIPTION_STEPS_IN_FLIGHT);
         let fetched: Vec<_> = fetches
             .take_until(tokio::time::sleep(OPTIONAL_READ_TIMEOUT))
             .collect()

@@ -98,7 +98,7 @@ impl Service {
     }
 
     /// Sets the transport for webhooks. Only the first call has an effect.
-    pub(crate) fn post_by(&self, transport: Arc<dyn Transport>) {
+    pub(crate) fn set_transport(&self, transport: Arc<dyn Transport>) {
         let _ = self.transport.set(transport);
     }
 

@@ -9,7 +9,7 @@ use weir_subscription::{
 use super::Service;
 use super::pattern::is_gone;
 use super::positions::name_of;
-use crate::limits::{SUBSCRIPTION_STEPS_UNDER_WAY, UNWATCH_TIMEOUT};
+use crate::limits::{SUBSCRIPTION_STEPS_IN_FLIGHT, UNWATCH_TIMEOUT};
 
 fn watcher(subscription: &Subscription, seen: StreamPosition) -> Watcher {
     Watcher {
@@ -31,7 +31,7 @@ impl Service {
             let result = self.watch_one(subscription, &stream, known).await;
             (stream, known, result)
         });
-        let results: Vec<_> = watches.buffer_unordered(SUBSCRIPTION_STEPS_UNDER_WAY).collect().await;
+        let results: Vec<_> = watches.buffer_unordered(SUBSCRIPTION_STEPS_IN_FLIGHT).collect().await;
         let mut set = Vec::new();
         let mut moved = Vec::new();
         let mut failure = Ok(());
@@ -82,7 +82,7 @@ impl Service {
     /// watches could be removed too.
     pub(super) async fn unwatch(&self, subscription: &Subscription, streams: Vec<(String, StreamPosition)>) {
         let removed =
-            stream::iter(streams).for_each_concurrent(SUBSCRIPTION_STEPS_UNDER_WAY, async |(stream, seen)| {
+            stream::iter(streams).for_each_concurrent(SUBSCRIPTION_STEPS_IN_FLIGHT, async |(stream, seen)| {
                 let notification = Notification {
                     stream: stream.clone(),
                     seen,

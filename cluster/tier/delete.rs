@@ -100,9 +100,8 @@ impl GroupTier {
             self.delete_all(self.id(), deleted).await?;
             propose_tier(&self.group, command).await?;
             if !inherited.is_empty() {
-                let unknown_objects = unknown_objects + inherited.len() as u64;
-                self.update(|update| update.unknown_objects = Some(unknown_objects))
-                    .await?;
+                let total = unknown_objects + inherited.len() as u64;
+                self.update(|update| update.unknown_objects = Some(total)).await?;
             }
         }
     }

@@ -103,12 +103,12 @@ impl ClusterTime {
         if let Some(steady) = self.known_steady() {
             return steady;
         }
-        self.hear_steady(self.wall());
+        self.advance_steady(self.wall());
         self.known_steady().unwrap_or_default()
     }
 
     /// Moves the steady clock forward to `steady`, if it is behind.
-    pub(crate) fn hear_steady(&self, steady: Timestamp) {
+    pub(crate) fn advance_steady(&self, steady: Timestamp) {
         let steady_ms = i64::try_from(steady.as_millis()).unwrap_or(i64::MAX);
         let offset = steady_ms.saturating_sub(self.monotonic_ms());
         self.steady.fetch_max(offset, Ordering::Relaxed);
@@ -123,7 +123,7 @@ impl ClusterTime {
     }
 
     /// This machine's own wall clock.
-    pub(crate) fn own(&self) -> Timestamp {
+    pub(crate) fn system_time(&self) -> Timestamp {
         self.own.now()
     }
 
@@ -139,7 +139,7 @@ impl ClusterTime {
             wall,
             settled: self.confirmed_time(&self.settled).min(wall),
         };
-        weir_mutant::instead(Mutant::TrustOwnClock, agreed, || self.own().into())
+        weir_mutant::instead(Mutant::TrustOwnClock, agreed, || self.system_time().into())
     }
 
     /// How far this machine's clock is ahead of the time since `started`, in milliseconds. Changes when the clock is
@@ -161,7 +161,7 @@ impl ClusterTime {
     /// Waits until another node has reported its clock, if there are others and none has since the start. The leader of a
     /// group must call this before it uses the time of day. Most other members are reachable then, so the wait is short.
     /// Without a response, the members are all on this node.
-    pub(crate) async fn compared(&self) {
+    pub(crate) async fn until_compared(&self) {
         if *self.state.borrow() != AgreementState::Alone {
             return;
         }
@@ -186,7 +186,7 @@ impl ClusterTime {
 
     /// Sets the time of day by the clocks of `others`, compared with this machine's clock when that had the offset `own_ms`.
     /// There are `nodes` nodes in all.
-    pub(crate) fn hear_clocks(&self, own_ms: i64, others: &[OtherClocks], nodes: usize) {
+    pub(crate) fn update_from_clocks(&self, own_ms: i64, others: &[OtherClocks], nodes: usize) {
         let kept_ms = self.is_agreed().then(|| match self.wall.load(Ordering::Relaxed) {
             UNKNOWN => 0,
             offset => offset.saturating_sub(own_ms),
@@ -319,8 +319,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn steady_clock_continues_from_highest_report() {
         let (_, time) = at(9_000_000);
-        time.hear_steady(Timestamp::from_millis(5_000));
-        time.hear_steady(Timestamp::from_millis(4_000));
+        time.advance_steady(Timestamp::from_millis(5_000));
+        time.advance_steady(Timestamp::from_millis(4_000));
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(time.steady().as_millis(), 6_000);
     }
@@ -333,7 +333,7 @@ mod tests {
                 tokio::time::advance(Duration::from_secs(10)).await;
                 let now = 1_000_000 + time.started.elapsed().as_millis() as u64;
                 own.0.store(now + ahead_ms, Ordering::Relaxed);
-                time.hear_clocks(time.own_offset_ms(), &[], 1);
+                time.update_from_clocks(time.own_offset_ms(), &[], 1);
             }
             time.removable_wall().as_millis()
         };
@@ -349,7 +349,7 @@ mod tests {
         assert_eq!(pass(600, 0).await, 2_720_000);
         assert_eq!(pass(620, 86_400_000).await, 3_340_000 + 86_400_000);
         // Two other nodes confirm the time, so it is trusted at once.
-        time.hear_clocks(time.own_offset_ms(), &others([0, 0]), 3);
+        time.update_from_clocks(time.own_offset_ms(), &others([0, 0]), 3);
         assert_eq!(time.removable_wall(), time.wall());
     }
 
@@ -365,20 +365,20 @@ mod tests {
         let minute = 60_000;
         let (own, time) = at(100 * minute);
         // This one is two minutes behind the two others.
-        time.hear_clocks(time.own_offset_ms(), &others([2 * 60_000, 2 * 60_000 + 10]), 3);
+        time.update_from_clocks(time.own_offset_ms(), &others([2 * 60_000, 2 * 60_000 + 10]), 3);
         assert_eq!((time.wall().as_millis(), time.is_wrong()), (102 * minute, true));
         // This machine's clock is corrected meanwhile. The cluster's wall clock does not change.
         own.0.store(102 * minute, Ordering::Relaxed);
         assert_eq!(time.wall().as_millis(), 102 * minute);
-        time.hear_clocks(time.own_offset_ms(), &others([0, -3600 * 1000]), 3);
+        time.update_from_clocks(time.own_offset_ms(), &others([0, -3600 * 1000]), 3);
         assert_eq!((time.wall().as_millis(), time.is_wrong()), (102 * minute, false));
         // It is set wrong while the others are asked.
         let before = time.own_offset_ms();
         own.0.store(200 * minute, Ordering::Relaxed);
-        time.hear_clocks(before, &others([0, 0]), 3);
+        time.update_from_clocks(before, &others([0, 0]), 3);
         assert_eq!((time.wall().as_millis(), time.is_wrong()), (102 * minute, true));
         // The others are gone. What was agreed stays, and is still trusted.
-        time.hear_clocks(time.own_offset_ms(), &[], 3);
+        time.update_from_clocks(time.own_offset_ms(), &[], 3);
         assert_eq!((time.wall().as_millis(), time.is_wrong()), (102 * minute, true));
         assert_eq!((time.agreed(), time.removable_wall()), (Some(time.wall()), time.wall()));
     }
@@ -387,28 +387,28 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn isolated_node_compares_clock_before_leading() {
         let (_, time) = at(86_400_000);
-        time.hear_clocks(time.own_offset_ms(), &[], 3);
+        time.update_from_clocks(time.own_offset_ms(), &[], 3);
         assert_eq!((time.agreed(), time.removable_wall()), (None, Timestamp::default()));
-        let mut compared = std::pin::pin!(time.compared());
+        let mut compared = std::pin::pin!(time.until_compared());
         let soon = tokio::time::timeout(SURVEY_TIMEOUT / 2, &mut compared);
         assert!(soon.await.is_err());
-        time.hear_clocks(time.own_offset_ms(), &others([-86_400_000]), 3);
+        time.update_from_clocks(time.own_offset_ms(), &others([-86_400_000]), 3);
         compared.await;
         assert_eq!((time.wall().as_millis(), time.agreed()), (0, None));
         assert_eq!(time.removable_wall(), Timestamp::default());
-        time.hear_clocks(time.own_offset_ms(), &others([-86_400_000, -86_400_000]), 3);
+        time.update_from_clocks(time.own_offset_ms(), &others([-86_400_000, -86_400_000]), 3);
         assert_eq!((time.agreed(), time.is_wrong()), (Some(Timestamp::default()), true));
     }
 
     #[tokio::test(start_paused = true)]
     async fn compared_times_out_only_once() {
         let (_, time) = at(0);
-        time.hear_clocks(time.own_offset_ms(), &[], 2);
+        time.update_from_clocks(time.own_offset_ms(), &[], 2);
         let began = Instant::now();
-        time.compared().await;
+        time.until_compared().await;
         assert_eq!(began.elapsed(), SURVEY_TIMEOUT);
-        time.hear_clocks(time.own_offset_ms(), &[], 2);
-        time.compared().await;
+        time.update_from_clocks(time.own_offset_ms(), &[], 2);
+        time.until_compared().await;
         assert_eq!(began.elapsed(), SURVEY_TIMEOUT);
     }
 
@@ -416,10 +416,10 @@ mod tests {
     async fn first_node_keeps_time_when_another_joins() {
         let minute = 60_000;
         let (own, time) = at(100 * minute);
-        time.hear_clocks(time.own_offset_ms(), &[], 1);
+        time.update_from_clocks(time.own_offset_ms(), &[], 1);
         own.0.store(101 * minute, Ordering::Relaxed);
         assert_eq!(time.agreed().map(Timestamp::as_millis), Some(101 * minute));
-        time.hear_clocks(time.own_offset_ms(), &others([-50_000]), 2);
+        time.update_from_clocks(time.own_offset_ms(), &others([-50_000]), 2);
         assert_eq!((time.wall().as_millis(), time.is_wrong()), (101 * minute, false));
     }
 }

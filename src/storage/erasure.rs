@@ -72,7 +72,7 @@ pub(crate) enum Phase {
     Due,
     /// redb removes the rows of what was dropped.
     Collecting,
-    Copying(crate::redb::Copying),
+    Copying(crate::redb::ErasureCopy),
     /// The file backend copies these logs.
     Logs(Vec<(u64, StreamName)>),
     Done,

@@ -72,7 +72,7 @@ fn install_with_newer_rules_keeps_old_store() {
         oldest: 1,
         newest: RulesVersion::NEWEST.number() - 1,
     };
-    let own = machine_at(options(&dir, "own.redb"), 5).knowing(older).unwrap();
+    let own = machine_at(options(&dir, "own.redb"), 5).with_versions(older).unwrap();
 
     let (position, source) = newer.snapshot().unwrap();
     let mut sink = own.receive().unwrap();

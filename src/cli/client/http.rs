@@ -124,7 +124,7 @@ impl Client {
     }
 
     /// A client with the same token for another port of the same cluster, given as `host:port`.
-    pub(crate) fn beside(&self, address: &str) -> Result<Self, ClientError> {
+    pub(crate) fn for_address(&self, address: &str) -> Result<Self, ClientError> {
         let base = server_address(&format!("{}://{address}", self.url.scheme()))?;
         Self::with_token(base, &self.trust, self.token.clone())
     }
@@ -236,13 +236,13 @@ impl Client {
         let mut response = self.begin(request).await?;
         let status = response.status();
         let headers = std::mem::take(response.headers_mut());
-        let body = response.bytes().await.map_err(|error| self.broken(&error))?;
+        let body = response.bytes().await.map_err(|error| self.transport_error(&error))?;
         Ok(FullResponse { status, headers, body })
     }
 
     /// Sends a request once, and returns the response before its body has arrived.
     pub(crate) async fn begin(&self, request: RequestBuilder) -> Result<Response, ClientError> {
-        let broken = |error: reqwest::Error| self.broken(&error);
+        let broken = |error: reqwest::Error| self.transport_error(&error);
         let (http, request) = request.build_split();
         let request = request.map_err(|error| unsendable(&error))?;
         let offset = request.url().query_pairs().find(|(key, _)| key == "offset");
@@ -304,7 +304,7 @@ impl Client {
     }
 
     /// Converts the error of a missing or incomplete response.
-    pub(crate) fn broken(&self, error: &reqwest::Error) -> ClientError {
+    pub(crate) fn transport_error(&self, error: &reqwest::Error) -> ClientError {
         ClientError::unreachable(self.url(), error)
     }
 }

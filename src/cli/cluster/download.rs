@@ -73,7 +73,12 @@ impl<'a> Download<'a> {
     /// The next bytes; `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         match &mut self.source {
-            Source::Whole(response) => return response.chunk().await.map_err(|error| self.client.broken(&error)),
+            Source::Whole(response) => {
+                return response
+                    .chunk()
+                    .await
+                    .map_err(|error| self.client.transport_error(&error));
+            }
             Source::Pieces(path) if self.chunks.is_empty() => {
                 self.chunks = piece(self.client, path, self.offset, patience(self.began)).await?;
             }
@@ -119,7 +124,7 @@ async fn piece(client: &Client, path: &str, offset: u64, patience: Duration) -> 
             let mut response = client
                 .begin(client.list(path, &[("offset", &offset.to_string())]))
                 .await?;
-            while let Some(chunk) = response.chunk().await.map_err(|error| client.broken(&error))? {
+            while let Some(chunk) = response.chunk().await.map_err(|error| client.transport_error(&error))? {
                 data.extend((!chunk.is_empty()).then_some(chunk));
             }
             Ok::<_, ClientError>(())

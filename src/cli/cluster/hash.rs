@@ -83,7 +83,7 @@ pub(super) async fn compare(client: &Client, json: bool) -> Result<(), ClientErr
     let placed: Vec<(u64, Vec<u64>)> = std::iter::once(everywhere).chain(groups.iter().map(placed)).collect();
     let clients: BTreeMap<u64, Client> = nodes
         .iter()
-        .filter_map(|node| Some((node.id, client.beside(&node.admin_address).ok()?)))
+        .filter_map(|node| Some((node.id, client.for_address(&node.admin_address).ok()?)))
         .collect();
     let mut results = Vec::new();
     for (group, replicas) in placed {

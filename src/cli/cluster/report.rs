@@ -48,7 +48,7 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
     };
     let members = members.iter().filter(|node| node.state != "removed");
     let others = members.map(|node| async {
-        let mut documents = collect(&client.beside(&node.admin_address)?, &DOCUMENTS).await;
+        let mut documents = collect(&client.for_address(&node.admin_address)?, &DOCUMENTS).await;
         if let Some(other) = documents["status"]["answered_by"].as_u64().filter(|id| *id != node.id) {
             let error = format!(
                 "node {other} responds at {}: check admin_listen and admin_advertise",

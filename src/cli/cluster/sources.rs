@@ -37,7 +37,7 @@ impl<'a> Sources<'a> {
             .iter()
             .filter(|node| matches!(node.state.as_str(), "active" | "draining"));
         // The named address may be a load balancer's, so its node is also asked directly.
-        let others = in_use.filter_map(|node| Some((node.id, named.beside(&node.admin_address).ok()?)));
+        let others = in_use.filter_map(|node| Some((node.id, named.for_address(&node.admin_address).ok()?)));
         let others = others
             .filter(|(_, client)| client.url() != named.url())
             .map(|(id, client)| (id, Some(client)));

@@ -93,7 +93,7 @@ async fn refusal(admin: &AdminArgs, server: &Url, link: &Url) -> Result<Option<S
     let deadline = Instant::now() + NEW_TOKEN_TIMEOUT;
     loop {
         let request = client.request(Method::HEAD, link.clone()).timeout(CHECK_TIMEOUT);
-        let response = request.send().await.map_err(|error| client.broken(&error))?;
+        let response = request.send().await.map_err(|error| client.transport_error(&error))?;
         // A proxy's refusal says nothing about the token.
         let challenge = response.headers().get(WWW_AUTHENTICATE);
         if !challenge.is_some_and(|challenge| challenge.as_bytes().starts_with(b"Bearer error=")) {

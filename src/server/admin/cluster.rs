@@ -91,7 +91,7 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
         tier: node.tier(),
         backed_up_at: Some(state.backed_up_at()).filter(|at| *at > 0),
         group_sizes: group_sizes.collect(),
-        ..Status::new(cluster, health, admin.readiness.named())
+        ..Status::new(cluster, health, admin.readiness.configured_nodes())
     };
     Ok(response(StatusCode::OK, &status))
 }

@@ -103,7 +103,7 @@ impl Readiness {
     }
 
     /// How many nodes the configuration lists.
-    fn named(&self) -> usize {
+    fn configured_nodes(&self) -> usize {
         self.node.get().map_or(0, |(_, configured_nodes)| *configured_nodes)
     }
 

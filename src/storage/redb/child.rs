@@ -21,7 +21,7 @@ use crate::record::StreamRecord;
 use crate::retention::ranges;
 use crate::row::Row;
 use crate::rows::{Mutations, Rows};
-use crate::split::gather::Gathered;
+use crate::split::gather::ChildState;
 use crate::split::{Built, Ownership, Phase, Split};
 
 /// About how much payload one step copies, and how many records it reads.
@@ -58,7 +58,7 @@ pub struct ChildStore {
     round_bytes: u64,
     copied_bytes: u64,
     /// Set in the final round.
-    gathered: Option<Gathered>,
+    child_state: Option<ChildState>,
     has_all_streams: bool,
 }
 
@@ -85,7 +85,7 @@ impl ChildStore {
             after: None,
             round_bytes: 0,
             copied_bytes: 0,
-            gathered: None,
+            child_state: None,
             has_all_streams: false,
         })
     }
@@ -117,27 +117,27 @@ impl ChildStore {
         let Some(split) = ownership.split.as_ref().filter(|split| split.phase() <= Phase::Fenced) else {
             return Ok(Ok(ChildProgress::Obsolete));
         };
-        if split.phase() == Phase::Fenced && self.gathered.is_none() {
-            self.gathered = Some(Gathered::begin(view, self.split_id)?);
+        if split.phase() == Phase::Fenced && self.child_state.is_none() {
+            self.child_state = Some(ChildState::begin(view, self.split_id)?);
             self.after = None;
         }
         let mut step = Step::default();
-        let progress = match &mut self.gathered {
+        let progress = match &mut self.child_state {
             // A snapshot or a repair has replaced the parent's store with an earlier one.
             Some(_) if split.phase() != Phase::Fenced => return Ok(Ok(ChildProgress::Round(0))),
-            Some(gathered) if self.has_all_streams => {
-                if gathered.add_entries(view, split, &mut step.mutations)? {
+            Some(child_state) if self.has_all_streams => {
+                if child_state.add_entries(view, split, &mut step.mutations)? {
                     ChildProgress::Copying
                 } else {
                     // These streams were removed after their rows had been copied.
                     step.mutations.discarded = self.staged.drain().map(|(id, _)| id).collect();
-                    ChildProgress::Complete(gathered.finish(view, (self.split_id, split), &mut step.mutations)?)
+                    ChildProgress::Complete(child_state.finish(view, self.split_id, split, &mut step.mutations)?)
                 }
             }
             _ => self.copy_streams(view, split, &mut step)?,
         };
         // Syncing before the fence keeps the pause of writes short.
-        let end = match self.gathered {
+        let end = match self.child_state {
             None if step.rows.is_empty() => return Ok(Ok(progress)),
             None => End::Durable,
             Some(_) => End::Lazy,
@@ -159,16 +159,16 @@ impl ChildStore {
         let is_last_page = streams.len() < STEP_STREAMS;
         for (name, record) in streams {
             let text = name.to_string();
-            if split.takes(&name) {
+            if split.moves_to_child(&name) {
                 if !self.copy_rows(view, &record, step)? {
                     return Ok(ChildProgress::Copying);
                 }
-                if let Some(gathered) = &mut self.gathered {
+                if let Some(child_state) = &mut self.child_state {
                     let wanted = record.local();
                     let staged = self.staged.remove(&record.id).unwrap_or_default();
                     let unwanted = staged.into_iter().flat_map(|range| ranges::without(range, &wanted));
                     step.mutations.freed.extend(unwanted.map(|range| (record.id, range)));
-                    let keys = gathered.add_stream(view, name, record, &mut step.mutations)?;
+                    let keys = child_state.add_stream(view, name, record, &mut step.mutations)?;
                     step.bytes += KEY_BYTES * keys as u64;
                 }
             }
@@ -178,7 +178,7 @@ impl ChildStore {
             return Ok(ChildProgress::Copying);
         }
         self.after = None;
-        self.has_all_streams = self.gathered.is_some();
+        self.has_all_streams = self.child_state.is_some();
         Ok(if self.has_all_streams {
             ChildProgress::Copying
         } else {
@@ -212,8 +212,8 @@ impl ChildStore {
                 return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
             }
             is_complete &= at == end;
-            self.round_bytes = self.round_bytes + at - start;
-            self.copied_bytes = self.copied_bytes + at - start;
+            self.round_bytes += at - start;
+            self.copied_bytes += at - start;
             staged.push(start..at);
         }
         let staged = ranges::normalized(staged);

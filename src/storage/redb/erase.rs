@@ -51,7 +51,7 @@ impl Drop for TemporaryFile {
 }
 
 /// A copy in progress.
-pub(crate) struct Copying {
+pub(crate) struct ErasureCopy {
     mirror: Arc<Mirror>,
     cursor: CopyCursor,
 }
@@ -136,13 +136,13 @@ impl RedbStorage {
             file: temporary,
         });
         file.mirror = Arc::downgrade(&mirror);
-        Ok(Phase::Copying(Copying {
+        Ok(Phase::Copying(ErasureCopy {
             mirror,
             cursor: CopyCursor::default(),
         }))
     }
 
-    fn copy(&self, mut copying: Copying, rewritten_bytes: &mut u64) -> Result<Phase, StorageError> {
+    fn copy(&self, mut copying: ErasureCopy, rewritten_bytes: &mut u64) -> Result<Phase, StorageError> {
         let interrupted = || StorageError::Io("the copy of the store was interrupted".to_owned());
         let mut file = self.store.lock_file()?;
         let open = self.store.open();

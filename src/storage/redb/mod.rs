@@ -61,7 +61,7 @@ pub use self::child::{ChildProgress, ChildStore};
 pub use self::chunk::ExportVerifier;
 pub(crate) use self::chunk::{visit_exported_entries, visit_exported_rows};
 use self::commit::End;
-pub(crate) use self::erase::Copying;
+pub(crate) use self::erase::ErasureCopy;
 pub use self::files::{RealFiles, SparseFile, StoreFiles};
 use self::import::RedbImport;
 pub(crate) use self::internals::PageCursor;

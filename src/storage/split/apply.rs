@@ -102,7 +102,7 @@ fn extend_ttls(overlay: &mut Overlay<'_, impl Rows>, split: &Split, at: Moment) 
     };
     for (_, name) in overlay.due(cutoff, MAX_EXTENDED_TTLS)? {
         if let Some(mut record) = overlay.load(&name)?
-            && split.takes(&name)
+            && split.moves_to_child(&name)
             && matches!(record.lifetime, Lifetime::Ttl(_))
             && !record.is_expired(fence)
         {

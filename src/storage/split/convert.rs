@@ -53,7 +53,7 @@ fn crosses(split: &Split, name: &StreamName, record: &StreamRecord) -> bool {
     record
         .fork
         .as_ref()
-        .is_some_and(|fork| fork.remote.is_none() && split.takes(&fork.source) != split.takes(name))
+        .is_some_and(|fork| fork.remote.is_none() && split.moves_to_child(&fork.source) != split.moves_to_child(name))
 }
 
 fn convert(

@@ -33,7 +33,7 @@ pub(super) fn step(
     let has_more = streams.len() == limit;
     let mut budget = limit;
     for (name, record) in streams {
-        if split.takes(&name) && !remove(overlay, &name, record, &mut budget)? {
+        if split.moves_to_child(&name) && !remove(overlay, &name, record, &mut budget)? {
             return Ok(true);
         }
         split.after = Some(name.to_string());

@@ -16,14 +16,14 @@ use crate::{retention, subscriptions, tier};
 const PAGE_ENTRIES: usize = 16 * 1024;
 
 /// The state of the child that is accumulated while the leaving streams are added.
-pub(crate) struct Gathered {
+pub(crate) struct ChildState {
     policies: retention::split::ChildPolicies,
     tier: tier::split::ChildIndex,
     /// The key of the next entry of subscriptions.
     next_entry: Option<String>,
 }
 
-impl Gathered {
+impl ChildState {
     pub(crate) fn begin(view: &impl Rows, split_id: u64) -> Result<Self, StorageError> {
         Ok(Self {
             policies: retention::split::ChildPolicies::begin(view)?,
@@ -89,7 +89,8 @@ impl Gathered {
     pub(crate) fn finish(
         &self,
         view: &impl Rows,
-        (split_id, split): (u64, &Split),
+        split_id: u64,
+        split: &Split,
         child: &mut Mutations,
     ) -> Result<Built, StorageError> {
         self.tier.finish(view, &mut child.entries)?;

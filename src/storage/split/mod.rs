@@ -223,7 +223,7 @@ pub enum Step {
 }
 
 impl Split {
-    pub(crate) fn takes(&self, name: &StreamName) -> bool {
+    pub(crate) fn moves_to_child(&self, name: &StreamName) -> bool {
         self.leaving.contains(slot::of_name(name.as_str()))
     }
 }

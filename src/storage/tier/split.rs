@@ -74,7 +74,7 @@ pub(crate) fn leaving_objects(
     let mut leaving = Vec::new();
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
-        if split.takes(&name) {
+        if split.moves_to_child(&name) {
             leaving.push(record);
         }
         page.next = (visited == PAGE_STREAMS).then_some(name);

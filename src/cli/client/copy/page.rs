@@ -88,7 +88,11 @@ impl<'a> Page<'a> {
             if message.is_some() {
                 return Ok(message);
             }
-            match response.chunk().await.map_err(|error| self.client.broken(&error))? {
+            match response
+                .chunk()
+                .await
+                .map_err(|error| self.client.transport_error(&error))?
+            {
                 Some(chunk) => self.buffer.extend_from_slice(&chunk),
                 None => self.response = None,
             }
