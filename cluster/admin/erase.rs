@@ -13,7 +13,7 @@ use super::{Admin, AdminError};
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct ErasureProgress {
-    /// What to ask for next. It changes if the erasure has to be repeated, as after a replica has moved.
+    /// The id to poll with next. It changes if the erasure has to be repeated, as after a replica has moved.
     pub id: u64,
     /// `running`, `complete` or `failed`.
     pub state: &'static str,
@@ -21,7 +21,7 @@ pub struct ErasureProgress {
     pub nodes: Vec<NodeErasure>,
 }
 
-/// One node's part of it.
+/// One node's part of an erasure.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct NodeErasure {
@@ -29,13 +29,13 @@ pub struct NodeErasure {
     pub node: u64,
     /// `running`, `complete`, `failed` or `unreachable`.
     pub state: &'static str,
-    /// What it has copied and uploaded.
+    /// The bytes that it has copied and uploaded.
     pub rewritten_bytes: u64,
     /// What it could not erase, and why.
     pub errors: Vec<String>,
 }
 
-/// Exact as a number in JSON.
+/// A random id of 53 bits, so that it is exact as a JSON number.
 fn new_id() -> u64 {
     uuid::Uuid::new_v4().as_u64_pair().1 & ((1 << 53) - 1)
 }
@@ -76,8 +76,8 @@ fn is_covered(state: &MetaState, jobs: &[NodeJob<pb::EraseReply>]) -> bool {
 }
 
 impl Admin {
-    /// Without an `id`, begins to erase all that is deleted, trimmed or expired now. With one, reports that erasure's progress,
-    /// and begins it on the nodes that have missed or forgotten it.
+    /// Without an `id`, begins to erase everything that is deleted, trimmed or expired now. With one, reports that erasure's
+    /// progress, and begins it on the nodes that have no record of it.
     ///
     /// # Errors
     /// Before cluster version 6.

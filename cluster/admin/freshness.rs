@@ -10,42 +10,41 @@ use tokio::time::timeout;
 use super::Admin;
 use crate::replicas::calls::group_status;
 
-/// How long this node may take to apply what a voter has. That may never happen, if the entries were not committed.
+/// How long this node may take to apply a voter's log. That may never happen, if the entries were not committed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Admin {
     /// Whether [`Admin::states`] has every command that was acknowledged before this call.
     ///
     /// Such a command is in the logs of a majority of the meta group. So it is enough to have applied as many entries as any
-    /// majority has logged. Unlike a read index, this needs no leader, and so goes on during an election.
+    /// majority has logged. Unlike a read index, this needs no leader, and so works during an election.
     pub async fn confirm_state(&self) -> bool {
         let replica = self.commands.replica();
-        let own = &replica.status();
-        let voters: BTreeSet<u64> = own.voters.iter().flatten().copied().collect();
-        let mut answers = FuturesUnordered::new();
+        let status = &replica.status();
+        let voters: BTreeSet<u64> = status.voters.iter().flatten().copied().collect();
+        let mut confirmations = FuturesUnordered::new();
         for voter in voters {
-            answers.push(async move {
-                let last_log = if voter == own.replica {
-                    own.last_log
+            confirmations.push(async move {
+                let last_log = if voter == status.replica {
+                    status.last_log
                 } else {
-                    group_status(&self.peers, 0, voter, *own.members.get(&voter)?)
-                        .await?
-                        .last_log
+                    let node = *status.members.get(&voter)?;
+                    let remote = group_status(&self.peers, 0, voter, node).await?;
+                    remote.last_log
                 };
                 timeout(CATCH_UP_TIMEOUT, replica.applied(last_log)).await.ok()?.ok()?;
                 Some(voter)
             });
         }
         let mut confirmed = BTreeSet::new();
-        while let Some(answer) = answers.next().await {
-            confirmed.extend(answer);
-            if own
-                .voters
-                .iter()
-                .all(|set| set.intersection(&confirmed).count() * 2 > set.len())
-            {
-                // Catching up may have shown that others vote by now.
-                return replica.status().membership == own.membership;
+        while let Some(confirmation) = confirmations.next().await {
+            if let Some(voter) = confirmation {
+                confirmed.insert(voter);
+            }
+            let is_majority = |voters: &BTreeSet<u64>| voters.intersection(&confirmed).count() * 2 > voters.len();
+            if status.voters.iter().all(is_majority) {
+                // Catching up may have applied a change of the voters.
+                return replica.status().membership == status.membership;
             }
         }
         false

@@ -19,7 +19,7 @@ pub struct ReplicaProblem {
     pub group: u64,
     /// `damaged`, `disk-full` or `lagging`.
     pub kind: &'static str,
-    /// Its store.
+    /// The path of its store.
     pub file: String,
     /// The first stream that was found damaged, if one can be named.
     pub stream: Option<String>,
@@ -79,9 +79,9 @@ fn waits_of(node: u64, waits: Vec<pb::LeaseWait>) -> Vec<LeaseWait> {
 pub struct Health {
     /// The replicas that are not healthy.
     pub problems: Vec<ReplicaProblem>,
-    /// Risks, and trouble with the cold tier. Neither stops writes now.
+    /// Risks, and problems with the cold tier. Neither stops writes now.
     pub warnings: Vec<String>,
-    /// Those of the warnings that concern the cold tier.
+    /// The subset of the warnings that concerns the cold tier.
     pub tier_warnings: Vec<String>,
     /// Work that waits for other work on the same group.
     pub waits: Vec<LeaseWait>,
@@ -95,11 +95,11 @@ pub struct RepairReport {
     pub problems: Vec<ReplicaProblem>,
     /// Replicas that it has repaired since it started.
     pub repaired: u64,
-    /// What its scrubs have read since it started.
+    /// The bytes that its scrubs have read since it started.
     pub scrubbed_bytes: u64,
-    /// How often it has returned as a new node since it started, because its files were damaged.
+    /// How often it has rejoined as a new node since it started, because its files were damaged.
     pub rejoins: u64,
-    /// What its erasures have copied and uploaded since it started.
+    /// The bytes that its erasures have copied and uploaded since it started.
     pub erasure_bytes: u64,
     /// Whether it has failed to erase something within `erase_within`.
     pub is_erasure_overdue: bool,
@@ -144,11 +144,10 @@ impl Admin {
     /// This node's repairs. Sends no requests.
     #[must_use]
     pub fn repair_report(&self) -> RepairReport {
-        let (repaired, scrubbed_bytes) = self.repairs.totals();
         RepairReport {
             problems: problems_of(self.node.0, self.repairs.problems()),
-            repaired,
-            scrubbed_bytes,
+            repaired: self.repairs.repaired_replicas(),
+            scrubbed_bytes: self.repairs.scrubbed_bytes(),
             rejoins: self.repairs.has_rejoined().into(),
             erasure_bytes: self.eraser.rewritten_bytes(),
             is_erasure_overdue: !self.eraser.report().overdue.is_empty(),
@@ -163,7 +162,9 @@ fn zone_warnings(state: &MetaState) -> impl Iterator<Item = String> {
         let nodes = group.replicas.iter().filter_map(|replica| state.node(replica.node));
         let zones: Vec<String> = nodes.map(|node| node.zone.to_string()).collect();
         let has_majority = |zone: &&String| zones.iter().filter(|other| other == zone).count() * 2 > zones.len();
-        if let Some(zone) = zones.iter().find(has_majority).filter(|zone| !zone.is_empty()) {
+        if let Some(zone) = zones.iter().find(has_majority)
+            && !zone.is_empty()
+        {
             *groups_by_zone.entry(zone.clone()).or_default() += 1;
         }
     }

@@ -1,4 +1,4 @@
-//! What scrubs and erasures share: each node runs its own part, and any node collects their progress.
+//! Polling for scrubs and erasures: each node runs its own part, and any node collects their progress.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::Admin;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How far a job has come, on one node or on all.
+/// The state of a job, on one node or on all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum JobState {
     Running,
@@ -31,7 +31,7 @@ pub(super) trait JobReply: Message + Default {
 }
 
 impl JobState {
-    /// Its name in the API.
+    /// The state's name in the API.
     pub(super) fn name<R: JobReply>(self) -> &'static str {
         match self {
             Self::Running => "running",

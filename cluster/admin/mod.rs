@@ -12,10 +12,10 @@
 //! | `split` | splitting groups |
 //! | `retention` | policies and usage |
 //! | `tier` | the cold tier's status; recalling its payload |
-//! | `tier_repair` | data that the bucket has lost, and objects that the cluster does not know |
+//! | `tier_repair` | data that the bucket has lost, and objects that are not in the cluster's index |
 //! | `readiness` | whether this node is ready |
 //! | `freshness` | whether this node's copy of the control plane's state is up to date |
-//! | `shutdown` | transferring leadership before this node ends |
+//! | `shutdown` | transferring leadership before this node shuts down |
 
 mod erase;
 mod freshness;
@@ -51,7 +51,7 @@ use weir_subscription::{Code, Subscriptions};
 use crate::backup;
 use crate::control::{CommandError, Commands, FailureDetector, MetaGroupState, UpgradeError, Upgrader};
 use crate::erasure::{Eraser, await_releases};
-use crate::group::HealthIssue;
+use crate::group::{Group, HealthIssue};
 use crate::repair::Repairs;
 use crate::replicas::ReplicaManager;
 use crate::replicas::calls::transfer_leadership;
@@ -83,10 +83,10 @@ pub struct Admin {
     reconciler: crate::control::Reconciler,
     pub(crate) splitter: Arc<crate::split::Splitter>,
     node: NodeId,
-    /// Held while a state is hashed. One hash at a time is enough load.
+    /// Held while a state is hashed. This limits the load to one hash at a time.
     hashing: Arc<tokio::sync::Mutex<()>>,
     /// Held while the replicas of all groups are asked for their status. These requests share links with heartbeats.
-    asking: Arc<tokio::sync::Mutex<()>>,
+    status_queries: Arc<tokio::sync::Mutex<()>>,
     sizes: Arc<sizes::GroupSizes>,
 }
 
@@ -122,8 +122,12 @@ pub struct ReplicaHash {
     pub hash: String,
 }
 
-/// How long a backup's response waits for its preparation. Until then, a failure has a status and a cause.
+/// How long a backup's response waits for its preparation. A failure within this time gets an error status and a cause.
 const BACKUP_PREPARE_TIMEOUT: Duration = Duration::from_secs(20);
+
+fn no_replica(group: u64) -> AdminError {
+    AdminError::Unknown(format!("there is no replica of group {group} on this node"))
+}
 
 impl Admin {
     /// Must be called within a tokio runtime.
@@ -169,13 +173,21 @@ impl Admin {
             splitter,
             node,
             hashing: Arc::default(),
-            asking: Arc::default(),
+            status_queries: Arc::default(),
             sizes: Arc::default(),
         }
     }
 
     fn state(&self) -> Arc<MetaState> {
         Arc::clone(&self.machine.states().borrow())
+    }
+
+    /// Fails unless this node has an open replica of the group.
+    fn hosted_group(&self, id: u64) -> Result<Arc<Group>, AdminError> {
+        match self.manager.group(id) {
+            Some(group) if group.local().is_some() => Ok(group),
+            _ => Err(no_replica(id)),
+        }
     }
 
     fn require(&self, feature: Feature) -> Result<(), AdminError> {
@@ -203,7 +215,7 @@ impl Admin {
         self.machine.states()
     }
 
-    /// Has the control plane carry out a command.
+    /// Runs a command on the control plane.
     pub async fn run(&self, command: &MetaCommand) -> Result<MetaOutcome, AdminError> {
         // An older program could not decode the command, and would stop.
         let supported = match command {
@@ -270,28 +282,29 @@ impl Admin {
             )
         } else {
             let local = self.manager.group(group).and_then(|group| group.local());
-            let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
-            let local = local.ok_or_else(unknown)?;
+            let local = local.ok_or_else(|| no_replica(group))?;
             (
                 local.replica.id(),
                 Arc::clone(&local.machine) as Arc<dyn ReplicatedState>,
             )
         };
-        let turn = Arc::clone(&self.hashing).lock_owned().await;
-        let read = tokio::task::spawn_blocking(move || {
-            // The read runs to its end even if the caller is gone, so the lock goes with it.
-            let _turn = turn;
+        let guard = Arc::clone(&self.hashing).lock_owned().await;
+        let task = tokio::task::spawn_blocking(move || {
+            // The task runs to completion even if the caller is cancelled, so it must own the guard.
+            let _guard = guard;
             machine.state_hash()
         });
-        let read = read.await;
+        let joined = task.await;
         let failed =
             |error: String| AdminError::Unavailable(format!("the state of group {group} cannot be read: {error}"));
-        let read = read.map_err(|error| failed(error.to_string()))?;
-        let state = read.map_err(|error| {
-            self.check_intact(group)
-                .err()
-                .unwrap_or_else(|| failed(error.to_string()))
-        })?;
+        let state = match joined {
+            Ok(Ok(state)) => state,
+            Ok(Err(error)) => {
+                self.check_intact(group)?;
+                return Err(failed(error.to_string()));
+            }
+            Err(error) => return Err(failed(error.to_string())),
+        };
         Ok(ReplicaHash {
             group,
             node: self.node.0,
@@ -312,18 +325,16 @@ impl Admin {
         }
     }
 
-    /// All that `group` holds, with whatever was acknowledged before this call, as a backup has it.
+    /// The backup file of `group`. It includes every write that was acknowledged before this call.
     ///
     /// # Errors
     /// [`AdminError`], also when this node has no replica of the group.
     pub async fn backup(&self, group: u64) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, AdminError> {
         self.check_intact(group)?;
-        let known = self.manager.group(group).filter(|group| group.local().is_some());
-        let unknown = || AdminError::Unknown(format!("there is no replica of group {group} on this node"));
-        let known = known.ok_or_else(unknown)?;
+        let hosted = self.hosted_group(group)?;
         let streams = Arc::clone(&self.subscriptions.streams);
         let leases = Arc::clone(&self.reconciler.leases);
-        let prepared = tier_repair::export(Arc::clone(&self.tier), leases, Arc::clone(&known));
+        let prepared = tier_repair::export(Arc::clone(&self.tier), leases, Arc::clone(&hosted));
         let mut export = async move {
             // The source of a deleted fork must not be backed up.
             let released = await_releases(&streams.router).await;
@@ -332,12 +343,12 @@ impl Admin {
             prepared.await
         }
         .boxed();
-        let patience = if known.rules().has(Feature::CompressedBackups) {
+        let prepare_timeout = if hosted.rules().has(Feature::CompressedBackups) {
             BACKUP_PREPARE_TIMEOUT
         } else {
             Duration::MAX
         };
-        let export = match tokio::time::timeout(patience, &mut export).await {
+        let export = match tokio::time::timeout(prepare_timeout, &mut export).await {
             Ok(export) => future::ok(export?).boxed(),
             Err(_) => export.map_err(io::Error::other).boxed(),
         };
@@ -345,13 +356,13 @@ impl Admin {
         let cluster = state.cluster().map(|cluster| cluster.id.to_string());
         Ok(backup::stream(
             &cluster.unwrap_or_default(),
-            known,
+            hosted,
             export,
             Arc::clone(&self.tier),
         ))
     }
 
-    /// Records that a backup was completed now, so that monitoring can tell when backups stop.
+    /// Records that a backup was completed now, so that monitoring can detect when backups stop.
     pub async fn record_backup(&self) -> Result<(), AdminError> {
         let now_seconds = self.manager.context().time.wall().as_millis() / 1000;
         self.run(&MetaCommand::RecordBackup(now_seconds)).await.map(drop)

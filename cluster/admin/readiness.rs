@@ -29,7 +29,7 @@ pub enum NotReady {
     DiskFull,
 }
 
-/// [`NotReady`], with the causes that it does not tell apart.
+/// [`NotReady`], with finer causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 enum Cause {
     #[error("starting: {0}")]
@@ -76,20 +76,21 @@ impl Admin {
 
     fn check_replicas(&self) -> Result<(), Cause> {
         let state = self.state();
-        let own = state
+        let assigned = state
             .groups()
             .iter()
             .filter_map(|(id, info)| Some((id, info.replica_on(self.node)?)));
-        let mut own = own.peekable();
-        if self.is_missed(&state, own.peek().is_some()) {
+        let mut assigned = assigned.peekable();
+        let has_replicas = assigned.peek().is_some();
+        if self.expects_replica(&state, has_replicas) {
             return Err(Cause::Starting(NotReady::Replicas));
         }
-        // Checked before the replicas: a node that was taken out hears from no leader, so its replicas never catch up.
+        // Checked before the replicas: a removed node receives nothing from the leaders, so its replicas never catch up.
         if !state.node(self.node).is_some_and(|info| info.state.in_use()) {
             return Err(Cause::Other(NotReady::TakenOut));
         }
         let is_blocked = self.upgrader.fitness.is_blocked();
-        for (id, replica) in own {
+        for (id, replica) in assigned {
             let group = self.manager.group(id.0).ok_or(Cause::Starting(NotReady::Replicas))?;
             let local = group.local();
             match group.health_issue().map(|(_, issue)| issue) {
@@ -118,9 +119,9 @@ impl Admin {
         Ok(())
     }
 
-    /// Whether a group that lacks a replica gets it on this node. A node that `has` no replica yet will get one of those
-    /// that are missing.
-    fn is_missed(&self, state: &MetaState, has: bool) -> bool {
+    /// Whether a group that lacks a replica is about to get it on this node. A node without replicas gets one as soon as
+    /// any group lacks one.
+    fn expects_replica(&self, state: &MetaState, has_replicas: bool) -> bool {
         let is_active = |info: &weir_meta::NodeInfo| info.state == NodeState::Active;
         if !state.node(self.node).is_some_and(is_active) {
             return false;
@@ -129,10 +130,10 @@ impl Admin {
             let node = state.node(replica.node);
             node.is_none_or(|node| !node.state.in_use())
         };
-        let mut short = state
+        let mut under_replicated = state
             .groups()
             .values()
             .filter(|info| info.replicas.len() < state.wanted_replicas() || info.replicas.iter().any(is_lost));
-        short.any(|info| !has || info.incoming().is_some_and(|replica| replica.node == self.node))
+        under_replicated.any(|info| !has_replicas || info.incoming().is_some_and(|replica| replica.node == self.node))
     }
 }

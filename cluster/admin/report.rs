@@ -43,7 +43,7 @@ pub struct Report {
 pub struct ReplicaReport {
     /// Its group.
     pub group: u64,
-    /// Whether it leads, and a majority has acknowledged that lately.
+    /// Whether it leads, and a majority has acknowledged that recently.
     pub leads: bool,
     /// Whether it has a leader that responds, along with a majority.
     pub has_leader: bool,
@@ -60,10 +60,10 @@ pub struct ReplicaReport {
 impl ReplicaReport {
     fn new(group: u64, replica: &Replica, peers: &Peers) -> Self {
         let status = replica.status();
-        let others = status.voters.iter().flatten().filter(|id| **id != status.replica);
-        let has = |id: &u64| status.matched.get(id).copied().unwrap_or_default();
-        let lags = others.map(|id| status.last_log.saturating_sub(has(id)));
-        // A leader that is cut off does not learn of its successor.
+        let other_voters = status.voters.iter().flatten().filter(|id| **id != status.replica);
+        let matched = |id: &u64| status.matched.get(id).copied().unwrap_or_default();
+        let lags = other_voters.map(|id| status.last_log.saturating_sub(matched(id)));
+        // A partitioned leader still reports that it leads.
         let leads = status.is_leader && replica.is_acknowledged();
         Self {
             group,

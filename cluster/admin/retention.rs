@@ -26,12 +26,13 @@ impl Admin {
         Ok(Copies::read(self.subscriptions.router()).await?.states())
     }
 
-    /// Adds a policy, or replaces that of its prefix. On return, no group trims by the old one.
+    /// Adds a policy, or replaces the one with the same prefix. On return, no group trims by the old one.
     pub async fn set_policy(&self, policy: &Policy) -> Result<(), AdminError> {
         self.set_policy_with_options(&policy.clone().into()).await
     }
 
-    /// The same with [`PolicyState::each_child`] and [`PolicyState::delete_when_empty`], which need cluster version 6.
+    /// Like [`Self::set_policy`], with [`PolicyState::each_child`] and [`PolicyState::delete_when_empty`]. These need cluster
+    /// version 6.
     pub async fn set_policy_with_options(&self, policy: &PolicyState) -> Result<(), AdminError> {
         self.change_policy(&policy.policy.prefix, Some(policy)).await
     }
@@ -44,7 +45,7 @@ impl Admin {
     /// The usage of a prefix, with what would be dropped if it had this policy, or none.
     ///
     /// # Errors
-    /// Those of the change itself.
+    /// The errors that the change itself would return.
     pub async fn preview_policy(
         &self,
         prefix: &str,
@@ -55,10 +56,10 @@ impl Admin {
         self.preview_policy_with_options(prefix, policy.as_ref(), ranked).await
     }
 
-    /// The same for [`Self::set_policy_with_options`]. A policy for each child has the usage of the parent.
+    /// Previews [`Self::set_policy_with_options`]. For a policy for each child, returns the parent's usage.
     ///
     /// # Errors
-    /// Those of the change itself.
+    /// The errors that the change itself would return.
     pub async fn preview_policy_with_options(
         &self,
         prefix: &str,
@@ -68,12 +69,12 @@ impl Admin {
         let (set, old) = self.changed_policies(prefix, policy).await?;
         let scopes = policy.into_iter().chain(&old).map(PolicyState::scope);
         let scope = scopes.min_by_key(|scope| scope.len()).unwrap_or(prefix);
-        self.add_up(scope, ranked, Some((&set).into())).await
+        self.sum_usage(scope, ranked, Some((&set).into())).await
     }
 
     /// The usage of a prefix, with the `ranked` largest and busiest streams. Reads the record of each stream below it.
     pub async fn usage(&self, prefix: &str, ranked: u32) -> Result<Usage, AdminError> {
-        self.add_up(prefix, ranked, None).await
+        self.sum_usage(prefix, ranked, None).await
     }
 
     /// The quota of exactly this path, its own or as a child, with the totals that this node enforces it by.
@@ -88,17 +89,18 @@ impl Admin {
     }
 
     async fn change_policy(&self, prefix: &str, policy: Option<&PolicyState>) -> Result<(), AdminError> {
-        while !Copies::install(
-            self.subscriptions.router(),
-            &self.changed_policies(prefix, policy).await?.0,
-        )
-        .await?
-        {}
+        loop {
+            let (policies, _) = self.changed_policies(prefix, policy).await?;
+            let is_installed = Copies::install(self.subscriptions.router(), &policies).await?;
+            if is_installed {
+                break;
+            }
+        }
         tracing::info!(prefix, policy = ?policy.map(|state| &state.policy), "policy changed");
         Ok(())
     }
 
-    /// Also returns the policy that the prefix has now.
+    /// Returns the policies after the change, and the policy that the prefix has now.
     async fn changed_policies(
         &self,
         prefix: &str,
@@ -113,7 +115,9 @@ impl Admin {
         if old.is_none() && policy.is_none() {
             return Err(AdminError::Unknown(format!("there is no policy for '{prefix}/'")));
         }
-        set.states.extend(policy.cloned());
+        if let Some(policy) = policy {
+            set.states.push(policy.clone());
+        }
         if set.states.len() > MAX_POLICIES {
             return Err(AdminError::Impossible(format!(
                 "a cluster can have at most {MAX_POLICIES} policies"
@@ -123,7 +127,7 @@ impl Admin {
         Ok((set, old))
     }
 
-    async fn add_up(&self, prefix: &str, ranked: u32, preview: Option<PolicySet>) -> Result<Usage, AdminError> {
+    async fn sum_usage(&self, prefix: &str, ranked: u32, preview: Option<PolicySet>) -> Result<Usage, AdminError> {
         let query = UsageQuery {
             prefix: prefix.to_owned(),
             after: None,

@@ -1,4 +1,4 @@
-//! What the server measures on each node, and reads on any: samples of the load, and warnings.
+//! Load samples and warnings. The server records them on each node, and can read all of them on any node.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ impl Admin {
         self.manager.context().time.wall().as_millis()
     }
 
-    /// Keeps a sample with its time of day in milliseconds, until `kept` more have followed.
+    /// Stores a sample with its time of day in milliseconds. Only the last `kept` samples are retained.
     pub fn record_sample(&self, at: u64, value: Bytes, kept: usize) {
         self.manager
             .context()
@@ -30,7 +30,7 @@ impl Admin {
     pub async fn samples(&self, after: u64) -> BTreeMap<u64, Option<Vec<(u64, Bytes)>>> {
         let nodes = Vec::from_iter(in_use(&self.state()).map(|(node, _)| node));
         let topic = TOPIC.to_owned();
-        let mut found = self
+        let mut responses = self
             .manager
             .context()
             .gather(nodes.clone(), &Query { topic, after })
@@ -38,7 +38,7 @@ impl Admin {
         let pairs = |entries: Vec<Entry>| entries.into_iter().map(|entry| (entry.at, entry.value)).collect();
         nodes
             .into_iter()
-            .map(|node| (node, found.remove(&node).map(pairs)))
+            .map(|node| (node, responses.remove(&node).map(pairs)))
             .collect()
     }
 

@@ -23,7 +23,7 @@ pub struct NodeScrub {
     pub stores: u64,
     /// How many of them are verified.
     pub stores_done: u64,
-    /// How much was read.
+    /// How many bytes were read.
     pub bytes: u64,
     /// How many objects of the cold tier it has verified.
     pub objects: u64,

@@ -1,4 +1,4 @@
-//! What a node does before it ends, so that its groups go on elsewhere.
+//! Transfers leadership at shutdown, so that this node's groups stay available.
 
 use std::sync::Arc;
 
@@ -11,8 +11,10 @@ impl Admin {
     pub(crate) fn begin_shutdown(&self) {
         self.upgrader.fitness.end();
         self.peers.reachability().end();
-        let end_by = tokio::time::Instant::now() + SHUTDOWN_WRITE_TIMEOUT;
-        self.manager.groups().iter().for_each(|group| group.end_by(end_by));
+        let deadline = tokio::time::Instant::now() + SHUTDOWN_WRITE_TIMEOUT;
+        for group in &self.manager.groups() {
+            group.end_by(deadline);
+        }
     }
 
     /// Transfers the leadership of this node's groups to other nodes. Returns when it leads none, or no other node can lead.
@@ -28,19 +30,19 @@ impl Admin {
                 return;
             }
             let responses = self.upgrader.survey.round(in_use(&self.state())).await;
-            let stays = |node: u64| {
+            let keeps_running = |node: u64| {
                 responses
                     .get(&node)
                     .is_some_and(|response| response.unfit_reason != ENDING)
             };
-            let mut is_any = false;
+            let mut has_target = false;
             for replica in led {
-                if let Some(target) = transfer_target(&replica, &stays) {
-                    is_any = true;
+                if let Some(target) = transfer_target(&replica, &keeps_running) {
+                    has_target = true;
                     let _ = replica.transfer_leadership(target).await;
                 }
             }
-            if !is_any {
+            if !has_target {
                 return;
             }
             tokio::time::sleep(crate::limits::LEADER_PAUSE * 2).await;

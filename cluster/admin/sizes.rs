@@ -29,16 +29,16 @@ pub(super) struct GroupSizes {
 }
 
 struct Count {
-    ended: Instant,
+    finished_at: Instant,
     groups: usize,
     streams: u64,
 }
 
 impl Count {
-    /// A split outdates a count at once, as the old group has lost streams.
+    /// A split invalidates a count at once, as streams have moved out of the old group.
     fn is_current(&self, groups: usize) -> bool {
         let streams = u32::try_from(self.streams).unwrap_or(u32::MAX);
-        self.groups == groups && self.ended.elapsed() < MIN_AGE + AGE_PER_STREAM * streams
+        self.groups == groups && self.finished_at.elapsed() < MIN_AGE + AGE_PER_STREAM * streams
     }
 }
 
@@ -54,7 +54,7 @@ impl GroupSizes {
         let _ = timeout(COUNT_WAIT, counting).await;
     }
 
-    /// One group at a time, so that clients' reads keep their threads.
+    /// Counts one group at a time, so that threads stay free for clients' reads.
     async fn count(&self, groups: &[Arc<Group>]) -> Count {
         let mut streams = 0;
         for group in groups {
@@ -64,7 +64,7 @@ impl GroupSizes {
             }
         }
         Count {
-            ended: Instant::now(),
+            finished_at: Instant::now(),
             groups: groups.len(),
             streams,
         }
@@ -90,7 +90,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn count_expires_by_streams_and_splits() {
         let count = |streams| Count {
-            ended: Instant::now(),
+            finished_at: Instant::now(),
             groups: 3,
             streams,
         };

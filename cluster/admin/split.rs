@@ -13,23 +13,23 @@ use crate::lease::{Work, first_blocker};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::split::failure;
 
-/// What a cluster does about splits.
+/// The status of a cluster's splits.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct SplitStatus {
-    /// The version of the control plane's state that this is from.
+    /// The version of the control plane's state that this status is based on.
     pub version: u64,
     /// How many groups the cluster has.
     pub groups: usize,
-    /// Whether they are split without a command.
+    /// Whether groups are split automatically.
     pub automatic: bool,
     /// The groups that are to be split once.
     pub requested: Vec<u64>,
-    /// The number of groups that was asked for, until it is reached.
+    /// The requested number of groups, until it is reached.
     pub goal: Option<u64>,
     /// The split in progress.
     pub current: Option<CurrentSplit>,
-    /// The group whose turn it is after that.
+    /// The group that is split next.
     pub next: Option<u64>,
     /// Why the split in progress cannot go on, or why none can begin although one is wanted.
     pub waiting_for: Option<String>,
@@ -63,7 +63,7 @@ fn refused(cause: Unsplittable) -> AdminError {
 }
 
 impl Admin {
-    /// Asks for a split of a group, and returns the version of the state that has the request.
+    /// Requests a split of a group, and returns the version of the state that has the request.
     ///
     /// # Errors
     /// If the split could not begin now. Nothing has changed then.
@@ -75,17 +75,18 @@ impl Admin {
         self.run_split(SplitCommand::Request(group, slots)).await
     }
 
-    /// As [`Self::split`], for the largest groups until there are this many.
+    /// Requests splits of the largest groups, until there are `groups` groups.
     ///
     /// # Errors
-    /// The same, and if the cluster has more already.
+    /// As [`Self::split`], and if the cluster already has more groups.
     pub async fn split_to(&self, groups: u64) -> Result<u64, AdminError> {
         let state = self.state();
         let command = SplitCommand::SetGoal(groups);
         let present = state.groups().len() as u64;
         if groups > MAX_GROUPS {
             return Err(refused(Unsplittable::TooMany));
-        } else if groups < present {
+        }
+        if groups < present {
             return Err(AdminError::Impossible(format!(
                 "the cluster has {present} groups, and groups cannot be merged"
             )));
@@ -95,13 +96,15 @@ impl Admin {
             .apply_extended(command.clone().into())
             .map_err(|_| refused(Unsplittable::Version))?;
         let next = self.reconciler.next_split(&planned, &self.reconciler.survey.latest());
-        if let Some((group, _)) = next.filter(|_| groups > present) {
+        if groups > present
+            && let Some((group, _)) = next
+        {
             self.check_split(&state, group).await?;
         }
         self.run_split(command).await
     }
 
-    /// Withdraws what was asked for, and aborts the split in progress unless its new group serves already.
+    /// Withdraws all requests, and aborts the split in progress unless its new group serves already.
     ///
     /// # Errors
     /// Before cluster version 6, and without a leader of the meta group.
@@ -128,30 +131,32 @@ impl Admin {
                 "only groups with the storage redb can be split".to_owned(),
             ));
         }
-        let cannot = |cause| {
-            Err(AdminError::Impossible(format!(
-                "group {group} cannot be split now: {cause}"
-            )))
-        };
-        let obstacle = async || {
-            let responses = self.reconciler.survey.round(in_use(state)).await;
-            let is_silent = in_use(state).any(|(node, _)| node != self.node.0 && !responses.contains_key(&node));
-            self.reconciler
-                .obstacle(state, group, &responses)
-                .filter(|obstacle| is_silent || !obstacle.is_brief)
-        };
-        if obstacle().await.is_some() {
-            // A report may be from before the command that has removed the obstacle.
+        let cannot_split =
+            |cause: String| AdminError::Impossible(format!("group {group} cannot be split now: {cause}"));
+        if self.survey_obstacle(state, group).await.is_some() {
+            // A report may predate the command that has removed the obstacle.
             tokio::time::sleep(HOUSEKEEPING_INTERVAL * 3 / 2).await;
-            if let Some(obstacle) = obstacle().await {
-                return cannot(obstacle.text);
+            if let Some(cause) = self.survey_obstacle(state, group).await {
+                return Err(cannot_split(cause));
             }
         }
         let request = pb::SplitRequest {
             id: 0,
             check_group: group.0,
         };
-        failure(&self.splitter.query_replicas(group, request).await).map_or(Ok(()), cannot)
+        let replies = self.splitter.query_replicas(group, request).await;
+        match failure(&replies) {
+            Some(cause) => Err(cannot_split(cause)),
+            None => Ok(()),
+        }
+    }
+
+    /// Surveys the nodes, and returns why `group` cannot be split. Ignores a brief obstacle if all nodes respond.
+    async fn survey_obstacle(&self, state: &MetaState, group: GroupId) -> Option<String> {
+        let responses = self.reconciler.survey.round(in_use(state)).await;
+        let is_any_silent = in_use(state).any(|(node, _)| node != self.node.0 && !responses.contains_key(&node));
+        let obstacle = self.reconciler.obstacle(state, group, &responses)?;
+        (is_any_silent || !obstacle.is_brief).then_some(obstacle.text)
     }
 
     /// Whether a split is in progress or wanted.
@@ -160,7 +165,7 @@ impl Admin {
         state.splits().current.is_some() || !next_splits(state).is_empty()
     }
 
-    /// Whether one is in progress or about to begin.
+    /// Whether a split is in progress or about to begin.
     pub(super) fn awaits_split(&self, state: &MetaState) -> bool {
         state.splits().current.is_some() || (state.splits().failure.is_empty() && self.reconciler.is_split_near(state))
     }
@@ -207,23 +212,28 @@ impl Admin {
             .reconciler
             .next_split(&state, &self.reconciler.survey.latest())
             .unzip();
-        let waiting_for = match obstacle {
-            _ if !has_majority => Some("most of the group's replicas do not respond".to_owned()),
-            _ if current.is_some() => None,
-            Some(Some(obstacle)) => Some(obstacle.text),
-            Some(None) if first_blocker(&state, Work::Split).is_some() => Some("replicas are moving".to_owned()),
-            _ => None,
+        let waiting_for = if !has_majority {
+            Some("most of the group's replicas do not respond".to_owned())
+        } else if current.is_some() {
+            None
+        } else {
+            match obstacle {
+                Some(Some(obstacle)) => Some(obstacle.text),
+                Some(None) if first_blocker(&state, Work::Split).is_some() => Some("replicas are moving".to_owned()),
+                _ => None,
+            }
         };
+        let groups = state.groups().len();
         SplitStatus {
             version: state.version(),
-            groups: state.groups().len(),
+            groups,
             automatic: splits.are_automatic(),
             requested: splits.requested.iter().map(|group| group.0).collect(),
-            goal: Some(splits.goal).filter(|goal| *goal > state.groups().len() as u64),
+            goal: (splits.goal > groups as u64).then_some(splits.goal),
             current,
             next: next.map(|group| group.0),
             waiting_for,
-            failure: Some(splits.failure.clone()).filter(|failure| !failure.is_empty()),
+            failure: (!splits.failure.is_empty()).then(|| splits.failure.clone()),
         }
     }
 }

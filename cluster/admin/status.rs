@@ -40,8 +40,8 @@ pub struct ClusterStatus {
     pub wanted_replicas: usize,
     /// How many replicas each group should have once there are as many nodes.
     pub replication_factor: u32,
-    /// Whether all is as it should be: every group has a leader that may lead, all its replicas respond and are healthy,
-    /// and nothing is left to move or to elect into the meta group.
+    /// Whether the cluster is in its intended state: every group has a leader that may lead, all its replicas respond and
+    /// are healthy, and nothing is left to move or to elect into the meta group.
     pub settled: bool,
     /// The nodes.
     pub nodes: Vec<NodeStatus>,
@@ -138,19 +138,26 @@ impl Admin {
         let voters = BTreeSet::from_iter(state.meta_voters().iter().map(|replica| replica.0));
         let has_all_voters = meta.is_some_and(|leader| leader.voters == [voters]);
         let nodes = self.surveyed_nodes(&state).await;
-        let troubled = |node: u64| {
-            let mut surveyed = nodes
+        let is_unfit = |id: u64| {
+            let mut reports = nodes
                 .iter()
-                .filter(|known| known.id == node)
-                .flat_map(|known| &known.surveyed);
-            surveyed.any(|said| !said.trouble.is_empty())
+                .filter(|node| node.id == id)
+                .flat_map(|node| &node.surveyed);
+            reports.any(|report| !report.trouble.is_empty())
         };
-        // Unfit leaders hand over their groups if they can. Those they keep take no writes, or judge expiry by a wrong
-        // clock.
+        // Unfit leaders hand over their groups if they can. The groups that they keep accept no writes, or expire streams
+        // by a wrong clock.
         let leaders = groups.iter().filter_map(|group| group.leader_node).chain(meta_leader);
-        let unfit_leaders: BTreeSet<u64> = leaders.filter(|node| troubled(*node)).collect();
+        let unfit_leaders: BTreeSet<u64> = leaders.filter(|node| is_unfit(*node)).collect();
         let replicas = groups.iter().flat_map(|group| &group.replicas);
         let silent_nodes: BTreeSet<u64> = replicas.filter(|line| !line.answers).map(|line| line.node).collect();
+        let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state))
+            && self.health().problems.is_empty()
+            && has_all_voters;
+        // A node that has joined meanwhile may call for moves or a split.
+        let is_stable = is_complete && !self.awaits_split(&state) && self.state().nodes() == state.nodes();
+        let is_served =
+            groups.iter().all(|group| group.leader.is_some()) && silent_nodes.is_empty() && unfit_leaders.is_empty();
         ClusterStatus {
             cluster: state
                 .cluster()
@@ -166,15 +173,7 @@ impl Admin {
                 .filter(|group| group.leader.is_none())
                 .map(|group| group.id)
                 .collect(),
-            settled: is_planned(&self.repairs.without_dead_nodes(&state))
-                && self.health().problems.is_empty()
-                && has_all_voters
-                && !self.awaits_split(&state)
-                // A node that has joined meanwhile may call for moves or a split.
-                && self.state().nodes() == state.nodes()
-                && groups.iter().all(|group| group.leader.is_some())
-                && silent_nodes.is_empty()
-                && unfit_leaders.is_empty(),
+            settled: is_stable && is_served,
             silent_nodes,
             unfit_leaders,
             moves: state.moves(),
@@ -187,9 +186,9 @@ impl Admin {
     /// The replica that leads the meta group and has a majority behind it.
     async fn meta_leader(&self, state: &MetaState) -> Option<ReplicaStatus> {
         let nodes = state.nodes().iter().filter(|(_, info)| info.state.in_use());
-        let asked = nodes.map(|(node, info)| group_status(&self.peers, 0, info.meta_replica.0, node.0));
-        let statuses = futures_util::future::join_all(asked).await;
-        followed(statuses.iter().flatten()).cloned()
+        let calls = nodes.map(|(node, info)| group_status(&self.peers, 0, info.meta_replica.0, node.0));
+        let statuses = futures_util::future::join_all(calls).await;
+        majority_leader(statuses.iter().flatten()).cloned()
     }
 
     /// The nodes, without what they report about themselves.
@@ -201,8 +200,8 @@ impl Admin {
         // bootstrap.
         let voters: BTreeSet<u64> = self.commands.replica().status().voters.into_iter().flatten().collect();
         let describe = |(id, info): (&NodeId, &weir_meta::NodeInfo)| {
-            let leaves = !matches!(info.state, NodeState::Active | NodeState::Removed);
-            let in_the_way = leaves.then(|| {
+            let is_leaving = !matches!(info.state, NodeState::Active | NodeState::Removed);
+            let in_the_way = is_leaving.then(|| {
                 let reasons = weir_meta::plan::may_remove(&state, *id).err().unwrap_or_default();
                 reasons.iter().map(ToString::to_string).collect()
             });
@@ -251,28 +250,28 @@ impl Admin {
 
     /// Status of all groups, from those replicas that respond.
     pub async fn groups(&self) -> Vec<GroupStatus> {
-        let _turn = self.asking.lock().await;
+        let _guard = self.status_queries.lock().await;
         let state = self.state();
-        let asked = state.groups().iter().map(|(id, info)| self.group(*id, info));
-        futures_util::future::join_all(asked).await
+        let calls = state.groups().iter().map(|(id, info)| self.group(*id, info));
+        futures_util::future::join_all(calls).await
     }
 
     pub(super) async fn group(&self, id: GroupId, info: &weir_meta::GroupInfo) -> GroupStatus {
         let replicas: Vec<_> = info.replicas.iter().copied().chain(info.incoming()).collect();
-        let asked = replicas
+        let calls = replicas
             .iter()
             .map(|replica| group_status(&self.peers, id.0, replica.id.0, replica.node.0));
-        let statuses: Vec<Option<ReplicaStatus>> = futures_util::future::join_all(asked).await;
-        let leader = followed(statuses.iter().flatten());
+        let statuses: Vec<Option<ReplicaStatus>> = futures_util::future::join_all(calls).await;
+        let leader = majority_leader(statuses.iter().flatten());
         let matched: BTreeMap<u64, u64> = leader.map(|leader| leader.matched.clone()).unwrap_or_default();
         let lag = |replica: u64| {
             let leader = leader?;
-            let has = if replica == leader.replica {
+            let last_matched = if replica == leader.replica {
                 leader.last_log
             } else {
                 *matched.get(&replica)?
             };
-            Some(leader.last_log.saturating_sub(has))
+            Some(leader.last_log.saturating_sub(last_matched))
         };
         let leader_id = leader.map(|leader| leader.replica);
         let node_of = |id: u64| {
@@ -312,7 +311,7 @@ impl Admin {
 }
 
 /// Whether the planners have nothing left to do.
-fn is_planned(state: &MetaState) -> bool {
+fn is_placement_done(state: &MetaState) -> bool {
     state.moves() == 0
         && next_moves(state, 1).is_empty()
         && rebalance_moves(state, 1).is_empty()
@@ -321,8 +320,8 @@ fn is_planned(state: &MetaState) -> bool {
 
 /// The leader that a majority follows, by the responses of a group's replicas. A partitioned leader goes on believing that
 /// it leads.
-fn followed<'a>(statuses: impl Iterator<Item = &'a ReplicaStatus> + Clone) -> Option<&'a ReplicaStatus> {
-    // Two replicas may report that they lead, until the old leader hears of the new one.
+fn majority_leader<'a>(statuses: impl Iterator<Item = &'a ReplicaStatus> + Clone) -> Option<&'a ReplicaStatus> {
+    // Two replicas may report that they lead, until the old leader sees the new term.
     let leaders = statuses.clone().filter(|status| status.is_leader);
     let leader = leaders.max_by_key(|status| status.term)?;
     let follows = |status: &&ReplicaStatus| (status.term, status.leader) == (leader.term, Some(leader.replica));
@@ -347,8 +346,8 @@ mod tests {
     }
 
     #[test]
-    fn who_leads_is_followed_by_a_majority() {
-        let leader = |statuses: &[ReplicaStatus]| followed(statuses.iter()).map(|status| status.replica);
+    fn leader_needs_majority_of_followers() {
+        let leader = |statuses: &[ReplicaStatus]| majority_leader(statuses.iter()).map(|status| status.replica);
         assert_eq!(leader(&[status(1, 4, 1), status(2, 4, 1)]), Some(1));
         // The others do not respond, or follow another leader that does not.
         assert_eq!(leader(&[status(1, 4, 1)]), None);

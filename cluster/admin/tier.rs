@@ -15,7 +15,7 @@ use crate::text;
 use crate::tier::{LOSS_ADVICE, Location, LostStream, propose_tier};
 
 /// How many lost streams the warnings name.
-const NAMED_STREAMS: usize = 10;
+const MAX_LISTED_STREAMS: usize = 10;
 
 /// The cold tier of some groups, and some nodes' use of its bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -49,35 +49,39 @@ pub struct TierStatus {
     pub problems: BTreeMap<u64, String>,
     /// The bytes that streams need, and the bucket has lost.
     pub lost_bytes: u64,
-    /// How many streams those are.
+    /// How many streams have lost bytes.
     pub lost_streams: u64,
-    /// A few of them per group. Of a stream with many ranges, the last one stands for the rest.
+    /// A few of these streams per group. If a stream has many lost ranges, the last listed one spans the rest.
     pub lost: Vec<LostStream>,
     /// Objects of another cluster with the same id, as after a forced new cluster. Only an operator deletes them.
     pub unknown_objects: u64,
 }
 
 impl TierStatus {
-    fn of(reports: &BTreeMap<u64, pb::TierReport>, counts: impl Fn(&pb::GroupTier) -> bool) -> Option<Self> {
+    fn of(reports: &BTreeMap<u64, pb::TierReport>, includes: impl Fn(&pb::GroupTier) -> bool) -> Option<Self> {
         let mut status = Self::default();
         let mut groups = BTreeMap::new();
         for (node, report) in reports {
-            status.url = std::mem::take(&mut status.url).max(report.url.clone());
-            status
-                .problems
-                .extend((!report.problem.is_empty()).then(|| (*node, report.problem.clone())));
+            if report.url > status.url {
+                status.url.clone_from(&report.url);
+            }
+            if !report.problem.is_empty() {
+                status.problems.insert(*node, report.problem.clone());
+            }
             let traffic = report.traffic.unwrap_or_default();
-            let gets = traffic.gets;
-            let puts = traffic.puts;
-            let lists = traffic.lists;
-            let deletes = traffic.deletes;
-            for (kind, count) in [("get", gets), ("put", puts), ("list", lists), ("delete", deletes)] {
+            let requests = [
+                ("get", traffic.gets),
+                ("put", traffic.puts),
+                ("list", traffic.lists),
+                ("delete", traffic.deletes),
+            ];
+            for (kind, count) in requests {
                 *status.requests.entry(kind).or_default() += count;
             }
             status.failures += traffic.failures;
             status.uploaded_bytes += traffic.uploaded_bytes;
             status.downloaded_bytes += traffic.downloaded_bytes;
-            for group in report.groups.iter().filter(|group| counts(group)) {
+            for group in report.groups.iter().filter(|group| includes(group)) {
                 let latest = groups.entry(group.group).or_insert(group);
                 if group.applied > latest.applied {
                     *latest = group;
@@ -86,7 +90,9 @@ impl TierStatus {
         }
         for group in groups.into_values() {
             status.groups += 1;
-            status.recalling_groups += u64::from(group.recalls);
+            if group.recalls {
+                status.recalling_groups += 1;
+            }
             status.local_bytes += group.local_bytes;
             status.tiered_bytes += group.payload_bytes;
             status.objects += group.objects;
@@ -106,8 +112,8 @@ impl TierStatus {
 
     /// The warnings about the bucket's content.
     fn warnings(&self) -> Vec<String> {
-        let named = self.lost.iter().take(NAMED_STREAMS);
-        let mut warnings = Vec::from_iter(named.map(|lost| format!("stream {:?}: {}", lost.stream, lost.describe())));
+        let listed = self.lost.iter().take(MAX_LISTED_STREAMS);
+        let mut warnings = Vec::from_iter(listed.map(|lost| format!("stream {:?}: {}", lost.stream, lost.describe())));
         if self.lost_bytes > 0 {
             warnings.push(format!(
                 "the cold tier has lost {} of {}, which `weir cluster tier lost` lists: {LOSS_ADVICE}",
@@ -147,7 +153,7 @@ impl Admin {
     /// This node's requests, and the groups that it leads, for its metrics.
     #[must_use]
     pub fn own_tier(&self) -> Option<TierStatus> {
-        // A leader that is cut off would count the same data as its successor.
+        // A partitioned leader would count the same data as its successor.
         let is_acknowledged = |group: u64| {
             let local = self.manager.group(group).and_then(|group| group.local());
             local.is_some_and(|local| local.replica.is_acknowledged())
@@ -172,27 +178,24 @@ impl Admin {
         for node in nodes {
             let report = reports.get(&node);
             let url = url_of(&node);
-            // A node with a problem says itself which URL is right.
-            if !is_unanimous && !location.allows(url) && report.is_none_or(|report| report.problem.is_empty()) {
-                let has = if url.is_empty() {
+            // The problem that a node reports already names the right URL.
+            let has_problem = report.is_some_and(|report| !report.problem.is_empty());
+            if !is_unanimous && !location.allows(url) && !has_problem {
+                let setting = if url.is_empty() {
                     "no tier_url".to_owned()
                 } else {
                     format!("the tier_url {url}")
                 };
                 warnings.push(format!(
-                    "node {node} has {has}, but {location}: set the same tier_url on all nodes"
+                    "node {node} has {setting}, but {location}: set the same tier_url on all nodes"
                 ));
             }
             let Some(report) = report else { continue };
             if !report.problem.is_empty() {
                 warnings.push(format!("node {node} cannot use the cold tier: {}", report.problem));
             }
-            if report.disk() == Disk::Tight
-                && report
-                    .groups
-                    .iter()
-                    .any(|group| group.recalls && group.payload_bytes > 0)
-            {
+            let is_recalling = |group: &pb::GroupTier| group.recalls && group.payload_bytes > 0;
+            if report.disk() == Disk::Tight && report.groups.iter().any(is_recalling) {
                 warnings.push(format!(
                     "the recall from the cold tier waits for disk space on node {node}"
                 ));
@@ -210,7 +213,8 @@ impl Admin {
     /// [`AdminError`]. Some groups may have switched; repeating the call is safe.
     pub async fn set_recalls(&self, recalls: bool) -> Result<(), AdminError> {
         self.require(Feature::ColdTier)?;
-        if self.tier.reports().0.values().all(|report| report.url.is_empty()) {
+        let (reports, _) = self.tier.reports();
+        if reports.values().all(|report| report.url.is_empty()) {
             return Err(AdminError::Impossible("no node has a tier_url".to_owned()));
         }
         let switch = |group: Arc<Group>| async move {
@@ -222,6 +226,7 @@ impl Admin {
         };
         let switch_all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(switch));
         let router = self.subscriptions.router();
-        Ok(router.on_all(Consistency::Linearizable, switch_all).await.map(drop)?)
+        router.on_all(Consistency::Linearizable, switch_all).await?;
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Data that the cold tier's bucket has lost, and objects that the cluster does not know.
+//! Data that the cold tier's bucket has lost, and objects that are not in the cluster's index.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::tier::{GroupTier, LOSS_ADVICE, LostStream, Tier, TierError, losses, l
 /// How many blocks a page of [`Admin::lost_blocks`] has.
 const PAGE_BLOCKS: usize = 10_000;
 
-/// How long a backup's request waits for a split. The response can still have a status then.
+/// How long a backup's request waits for a split. The response has not begun by then, so it can have an error status.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A page of a group's lost streams.
@@ -39,7 +39,7 @@ pub struct LostPage {
 pub struct TierCheck {
     /// The lost bytes that streams still need.
     pub lost_bytes: u64,
-    /// How many streams those are.
+    /// How many streams have lost bytes.
     pub lost_streams: u64,
     /// Objects of another cluster with the same id, as after a forced new cluster.
     pub unknown_objects: u64,
@@ -56,21 +56,20 @@ fn failed(group: u64, error: impl Into<TierError>) -> AdminError {
     }
 }
 
-/// Runs work to its end even if the caller gives up, so that repeating a long request gets further.
+/// Runs `work` to completion even if the caller is cancelled, so that retries of a long request make progress.
 async fn detached<T: Send + 'static>(
     group: u64,
     work: impl Future<Output = Result<T, TierError>> + Send + 'static,
 ) -> Result<T, AdminError> {
-    let ended = tokio::spawn(work).await;
-    let result = ended.unwrap_or_else(|error| Err(Fault::Storage(error.to_string()).into()));
+    let joined = tokio::spawn(work).await;
+    let result = joined.unwrap_or_else(|error| Err(Fault::Storage(error.to_string()).into()));
     result.map_err(|error| failed(group, error))
 }
 
 impl Admin {
     fn local_group(&self, group: u64) -> Result<Arc<Group>, AdminError> {
         self.require(Feature::BucketState)?;
-        let known = self.manager.group(group).filter(|group| group.local().is_some());
-        known.ok_or_else(|| AdminError::Unknown(format!("there is no replica of group {group} on this node")))
+        self.hosted_group(group)
     }
 
     fn group_tier(&self, group: u64) -> Result<GroupTier, AdminError> {
@@ -78,21 +77,21 @@ impl Admin {
         self.tier.of(self.local_group(group)?).ok_or_else(missing)
     }
 
-    /// Compares a group's folder in the bucket with its index, and records what is lost or back. Verifies no checksums of other
-    /// objects.
+    /// Compares a group's folder in the bucket with its index, and records which objects are lost or have reappeared. Does
+    /// not verify the checksums of the other objects.
     ///
     /// # Errors
     /// Before cluster version 6, on a node without a replica or the bucket, and if either fails.
     pub async fn check_tier(&self, group: u64) -> Result<TierCheck, AdminError> {
         let objects = self.group_tier(group)?;
-        let known = self.local_group(group)?;
+        let local = self.local_group(group)?;
         detached(group, async move {
             objects.check().await?;
-            let lost = losses(&known).await?;
+            let lost = losses(&local).await?;
             Ok(TierCheck {
                 lost_bytes: lost.bytes,
                 lost_streams: lost.streams,
-                unknown_objects: known.read_store(tier::bucket_state).await?.unknown_objects,
+                unknown_objects: local.read_store(tier::bucket_state).await?.unknown_objects,
             })
         })
         .await
@@ -112,8 +111,8 @@ impl Admin {
     /// # Errors
     /// Before cluster version 6, and on a node without a current replica.
     pub async fn lost_streams(&self, group: u64, after: Option<StreamName>) -> Result<LostPage, AdminError> {
-        let known = self.local_group(group)?;
-        let page = known.read_after_barrier(move |store| scan_lost(store, after.as_ref()));
+        let local = self.local_group(group)?;
+        let page = local.read_after_barrier(move |store| scan_lost(store, after.as_ref()));
         let page = page.await.map_err(|fault| failed(group, fault))?;
         let streams = page.streams.into_iter().map(|lost| lost_to_pb(lost, usize::MAX));
         Ok(LostPage {
@@ -127,15 +126,15 @@ impl Admin {
     /// # Errors
     /// As [`Admin::lost_streams`].
     pub async fn lost_blocks(&self, group: u64, after: (u64, u64)) -> Result<Vec<LostBlock>, AdminError> {
-        let known = self.local_group(group)?;
-        let page = known
+        let local = self.local_group(group)?;
+        let page = local
             .read_after_barrier(move |store| tier::origins(store, &tier::lost_extents(store, after, PAGE_BLOCKS)?));
         let page = page.await.map_err(|fault| failed(group, fault))?;
         Ok(page.into_iter().map(LostBlock::of).collect())
     }
 
-    /// Stores those of [some blocks](crate::BlockSearch::next_blocks) that a group has lost, and returns their payload's size.
-    /// `None` if `blocks` has another format.
+    /// Stores the blocks that a group has lost, out of [a batch](crate::BlockSearch::next_blocks), and returns their payload's
+    /// size. `None` if `blocks` has another format.
     ///
     /// # Errors
     /// As [`Admin::check_tier`].
@@ -160,7 +159,7 @@ impl Admin {
         detached(group, async move { objects.prune().await }).await
     }
 
-    /// Records the `tier_url` of most nodes as the location of all groups, whatever it lacks, and returns it.
+    /// Records the `tier_url` of most nodes as the location of all groups, even if objects are missing there, and returns it.
     ///
     /// # Errors
     /// Before cluster version 6, and if no such URL exists. Some groups may have switched; repeating the call is safe.

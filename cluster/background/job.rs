@@ -1,7 +1,7 @@
 //! Runs a node's long jobs, such as scrubs and erasures: periodically, and when an operator asks.
 //!
 //! A job consists of parts, and keeps on disk when each was last done. So a periodic run does only what is due, and resumes after
-//! a restart. A requested run does all parts. Requests are in memory: they outlive a panic of the job, but not the process.
+//! a restart. A requested run does all parts. Requests are in memory: they survive a panic of the job, but not the process.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After a failed run, the next periodic one waits for this many times as long as the failed one took.
 const PAUSES_PER_FAILURE: u32 = 4;
 
-/// How many requests a node remembers per job.
+/// How many requests a node keeps per job.
 const MAX_REQUESTS: usize = 32;
 
-/// A long job. It has one run at a time. After a panic, a clone of its first state continues.
+/// A long job. It has one run at a time. After a panic, it restarts from a clone of its initial state.
 pub(crate) trait Job: Clone + Send + 'static {
     /// What a requested run reports.
     type Progress: Clone + Default + Send + 'static;
@@ -62,17 +62,17 @@ pub(crate) struct Request<P> {
 /// The requests for one job. Each gets a run that begins after it has arrived.
 #[derive(Default)]
 pub(crate) struct Requests<P> {
-    /// The oldest first.
+    /// Ordered from oldest to newest.
     queue: Mutex<VecDeque<Request<P>>>,
     added: Notify,
 }
 
 impl<P: Clone + Default> Requests<P> {
-    /// Queues a run unless this id is known, and returns the request. While the queue is full, the caller has to ask again.
+    /// Queues a run unless this id is known, and returns the request. While the queue is full, the caller has to retry.
     pub(crate) fn submit(&self, id: u64) -> Request<P> {
         let mut queue = self.queue.lock();
-        if let Some(known) = queue.iter().find(|request| request.id == id) {
-            return known.clone();
+        if let Some(existing) = queue.iter().find(|request| request.id == id) {
+            return existing.clone();
         }
         if queue.len() == MAX_REQUESTS {
             queue.pop_front_if(|oldest| oldest.is_done);

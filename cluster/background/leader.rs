@@ -27,7 +27,7 @@ pub(crate) trait Leadership: Send + Sync + 'static {
 pub(crate) struct Duty {
     name: &'static str,
     interval: Duration,
-    /// When an interval that begins now ends.
+    /// Returns the end of an interval that begins now.
     next_round: fn(Duration) -> Instant,
     triggered: Arc<Listener>,
 }
@@ -82,7 +82,7 @@ struct Schedule {
     is_running: bool,
     /// When the next round begins. `None`: at the next interval or trigger.
     due: Option<Instant>,
-    /// After a panic: no round begins before this time, and the further delays.
+    /// Set after a panic: the earliest start of the next round, and the delays for further panics.
     backoff: Option<(Instant, Backoff)>,
 }
 
@@ -101,7 +101,7 @@ impl Schedule {
 }
 
 impl Supervisor {
-    /// Runs rounds of `duty` for those of `groups` that this node leads. `round` returns `None` if a group has no work. A round
+    /// Runs rounds of `duty` for the `groups` that this node leads. `round` returns `None` if a group has no work. A round
     /// returns the longest delay until the next one, and one that panics is repeated with backoff.
     pub(crate) fn spawn_for_leaders<G, F>(
         &self,
@@ -155,18 +155,22 @@ async fn run<G: Leadership>(duty: &Duty, groups: &Groups<G>, round: &Round<G>) {
             () = sleep_until(wake_at) => {}
         }
         let now = Instant::now();
-        let is_interval = now >= next_interval;
-        if is_interval {
+        let has_interval_ended = now >= next_interval;
+        if has_interval_ended {
             next_interval = (duty.next_round)(duty.interval);
         }
         let triggered = std::mem::take(&mut *duty.triggered.groups.lock());
         for group in groups() {
             let id = group.id();
             let schedule = schedules.entry(id).or_default();
-            if triggered.contains(&id) || (is_interval && !schedule.is_running) {
+            if triggered.contains(&id) || (has_interval_ended && !schedule.is_running) {
                 schedule.request(now);
             }
-            if schedule.is_running || schedule.due.take_if(|due| *due <= now).is_none() || !group.leads() {
+            if schedule.is_running {
+                continue;
+            }
+            let due = schedule.due.take_if(|due| *due <= now);
+            if due.is_none() || !group.leads() {
                 continue;
             }
             if let Some(round) = round(group) {
@@ -175,7 +179,7 @@ async fn run<G: Leadership>(duty: &Duty, groups: &Groups<G>, round: &Round<G>) {
                 rounds.spawn(async move { (id, catch_panic(name, round).await.ok()) });
             }
         }
-        // What is still due belongs to a group that is gone.
+        // A schedule that is still due belongs to a group that no longer exists.
         schedules.retain(|_, schedule| schedule.is_running || schedule.due.is_none_or(|due| due > now));
     }
 }

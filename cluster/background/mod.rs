@@ -1,4 +1,4 @@
-//! Runs a node's background work, and deals with its panics.
+//! Runs a node's background work, and handles its panics.
 //!
 //! | file | contents |
 //! |---|---|
@@ -7,8 +7,8 @@
 //! | `leader` | work that runs for each group while this node leads it |
 //!
 //! Invariants:
-//! - No panic goes unnoticed: each is logged and counted.
-//! - No task stays dead in a running node. It is restarted, or the node fails.
+//! - Every panic is logged and counted.
+//! - A task that panics is restarted, or the node fails.
 
 mod backoff;
 mod job;
@@ -29,7 +29,7 @@ pub(crate) use self::leader::{Duty, Leadership, Trigger};
 
 const PANICS: &str = "weir_task_panics_total";
 
-/// The delay before a restart doubles from the first to the second. A task that has run for the second starts over.
+/// The delay before a restart doubles from the minimum to the maximum. It is reset once a task has run for the maximum.
 const MIN_RESTART_DELAY: Duration = Duration::from_millis(500);
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(30);
 
@@ -106,7 +106,7 @@ impl Supervisor {
         };
         tokio::spawn(async move {
             tokio::select! {
-                // A task that ran once more would take the closed replicas for a failure.
+                // A task that ran once more would mistake the closed replicas for a failure.
                 biased;
                 _ = stopped.wait_for(|stop| *stop) => {}
                 () = task => {}

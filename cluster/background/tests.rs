@@ -64,7 +64,7 @@ where
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_panics_is_counted_and_restarted_with_backoff_until_it_returns() {
+async fn panic_is_counted_and_restarts_task_with_backoff() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _installed = metrics::set_default_local_recorder(&recorder);
     let (supervisor, starts) = (Supervisor::default(), Times::new());
@@ -83,7 +83,7 @@ async fn a_task_that_panics_is_counted_and_restarted_with_backoff_until_it_retur
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_critical_task_that_panics_fails_the_node() {
+async fn panic_of_critical_task_fails_node() {
     let (supervisor, (_stop, stopped)) = (Supervisor::default(), watch::channel(false));
     supervisor.spawn_critical("healthy", async {});
     sleep(SECOND).await;
@@ -98,7 +98,7 @@ async fn a_critical_task_that_panics_fails_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stopped_node_restarts_nothing() {
+async fn stop_ends_restarts() {
     let (starts, (stop, stopped)) = (Times::new(), watch::channel(false));
     let supervisor = Supervisor::default().until(stopped);
     supervisor.spawn("broken", starts.clone(), async |starts| assert_eq!(starts.record(), 0));
@@ -108,8 +108,9 @@ async fn a_stopped_node_restarts_nothing() {
     assert_eq!(starts.get(), [0, 500]);
 }
 
+/// The other group's running round is neither cancelled nor started again.
 #[tokio::test(start_paused = true)]
-async fn a_round_that_panics_backs_off_and_leaves_other_groups_their_one_round() {
+async fn panic_of_round_backs_off_only_its_group() {
     let trigger = Trigger::default();
     let duty = Duty::every(SECOND, "duty").and_on(&trigger);
     let [broken, busy] = lead(duty, async |group, round| {
@@ -127,7 +128,7 @@ async fn a_round_that_panics_backs_off_and_leaves_other_groups_their_one_round()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_trigger_during_a_round_begins_another_after_it() {
+async fn trigger_during_round_queues_another() {
     let trigger = Trigger::default();
     let round = async |_, _| {
         sleep(Duration::from_millis(100)).await;
@@ -146,7 +147,7 @@ async fn a_trigger_during_a_round_begins_another_after_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rounds_run_as_soon_as_they_ask_and_only_on_a_leader() {
+async fn rounds_follow_returned_delay_and_leadership() {
     let [eager, deposed] = lead(Duty::every(SECOND, "duty"), async |group, round| {
         Duration::from_millis(if group == 1 && round < 3 { 10 } else { 5000 })
     });

@@ -10,7 +10,7 @@
 //! | `rebuild` | replaces a store with a copy from a healthy replica |
 //! | `patch` | repairs a store in place, when no replica is healthy |
 //! | `source` | requests to the replica that is copied |
-//! | `space` | whether a rebuild fits on the disk, and helps a full one |
+//! | `space` | whether a rebuild fits on the disk, and whether it would free space |
 //!
 //! Invariants:
 //! - A repair replaces the store only. The replica keeps its id, and the journal its vote and its log.
@@ -50,7 +50,7 @@ pub(crate) use node_files::NodeFiles;
 pub(crate) use old_files::OldFiles;
 pub(crate) use scrub::scrub_step;
 
-/// When a node repairs without being asked.
+/// When a node scrubs, repairs and erases automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RepairOptions {
@@ -98,11 +98,11 @@ pub(crate) struct Repairs {
     /// Unset on a node that keeps everything in memory.
     files: OnceLock<Arc<NodeFiles>>,
     options: Mutex<RepairOptions>,
-    /// By group.
+    /// The failed repair attempts, by group.
     failures: Mutex<BTreeMap<u64, supervise::Failures>>,
     /// By group: the replica and issue that were last logged.
     reported: Mutex<BTreeMap<u64, Option<(u64, HealthIssue)>>>,
-    /// Their progress lacks the problems of replicas.
+    /// The requested scrubs. Their progress does not include the replicas' problems.
     scrub_requests: Arc<Requests<pb::ScrubReply>>,
     repaired: AtomicU64,
     scrubbed_bytes: AtomicU64,
@@ -160,12 +160,14 @@ impl Repairs {
         supervisor.spawn_critical("repair", async move { repairs.run_repairs().await });
     }
 
-    /// How many replicas were repaired, and how many bytes scrubbed, since the node started.
-    pub(crate) fn totals(&self) -> (u64, u64) {
-        (
-            self.repaired.load(Ordering::Relaxed),
-            self.scrubbed_bytes.load(Ordering::Relaxed),
-        )
+    /// How many replicas were repaired since the node started.
+    pub(crate) fn repaired_replicas(&self) -> u64 {
+        self.repaired.load(Ordering::Relaxed)
+    }
+
+    /// How many bytes were scrubbed since the node started.
+    pub(crate) fn scrubbed_bytes(&self) -> u64 {
+        self.scrubbed_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether this process has replaced a damaged node.
@@ -231,10 +233,10 @@ impl Repairs {
 
     /// The nodes that have been unreachable for `replace_after`.
     pub(crate) fn dead_nodes(&self, state: &MetaState) -> Vec<NodeId> {
-        let after = self.options.lock().replace_after;
-        let reach = self.manager.context().peers.reachability();
+        let replace_after = self.options.lock().replace_after;
+        let reachability = self.manager.context().peers.reachability();
         let in_use = state.nodes().iter().filter(|(_, info)| info.state.in_use());
-        let is_dead = |node: &NodeId| !after.is_zero() && reach.is_silent_for(node.0, after);
+        let is_dead = |node: &NodeId| !replace_after.is_zero() && reachability.is_silent_for(node.0, replace_after);
         in_use.map(|(node, _)| *node).filter(is_dead).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! Scrubs and repairs the files that all of a node's replicas depend on: its journal, its identity and the meta state.
 //!
-//! A running node has in memory what it needs of them, so it repairs them without another node: it writes the identity and
+//! A running node has all that it needs from them in memory, so it repairs them without another node: it writes the identity and
 //! the meta state again, and the journal retires a damaged segment. Their damage is reported as that of group 0.
 
 use std::collections::BTreeMap;
@@ -35,21 +35,21 @@ const RETIREMENT_TIME: Duration = Duration::from_secs(60);
 pub(crate) struct NodeFiles {
     pub(crate) dir: PathBuf,
     pub(crate) disk: Arc<dyn Disk>,
-    /// What the identity file should have. Locked while the file is read or written.
+    /// The expected content of the identity file. Locked while the file is read or written.
     identity: Mutex<Identity>,
     /// Whether this process has replaced a damaged node.
     has_rejoined: bool,
-    damaged: Mutex<BTreeMap<Part, Damaged>>,
+    damaged: Mutex<BTreeMap<FileKind, DamagedFile>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Part {
+enum FileKind {
     Journal,
     Identity,
     MetaState,
 }
 
-struct Damaged {
+struct DamagedFile {
     file: PathBuf,
     cause: String,
     since: Instant,
@@ -72,7 +72,7 @@ impl NodeFiles {
     }
 
     pub(super) fn problems(&self) -> Vec<pb::ReplicaProblem> {
-        let problem = |damaged: &Damaged| pb::ReplicaProblem {
+        let problem = |damaged: &DamagedFile| pb::ReplicaProblem {
             group: 0,
             kind: Kind::Damaged.into(),
             file: damaged.file.display().to_string(),
@@ -83,12 +83,12 @@ impl NodeFiles {
         self.damaged.lock().values().map(problem).collect()
     }
 
-    fn report(&self, part: Part, file: &Path, cause: String) {
+    fn report(&self, kind: FileKind, file: &Path, cause: String) {
         let mut all = self.damaged.lock();
-        if !all.contains_key(&part) {
+        if !all.contains_key(&kind) {
             tracing::error!(group = 0, file = %file.display(), cause, "replica is damaged");
         }
-        all.entry(part).or_insert_with(|| Damaged {
+        all.entry(kind).or_insert_with(|| DamagedFile {
             file: file.to_owned(),
             cause,
             since: Instant::now(),
@@ -110,14 +110,13 @@ impl NodeFiles {
         identity.save(&*self.disk, &self.dir).map_err(io::Error::other)
     }
 
-    /// Returns whether the file has these addresses now.
+    /// Stores the peers' addresses in the identity file. Returns whether it has them now.
     fn record_peers(&self, peers: BTreeMap<u64, String>) -> bool {
         let mut identity = self.identity.lock();
         let mut changed = identity.clone();
-        changed
-            .member
-            .iter_mut()
-            .for_each(|member| member.peers.clone_from(&peers));
+        if let Some(member) = &mut changed.member {
+            member.peers = peers;
+        }
         let is_recorded = changed == *identity || changed.save(&*self.disk, &self.dir).is_ok();
         if is_recorded {
             *identity = changed;
@@ -139,13 +138,14 @@ impl Repairs {
         }
     }
 
-    /// Keeps the identity's addresses current. With a damaged meta state, they may be all that the node knows of others.
+    /// Keeps the identity's addresses current. With a damaged meta state, they may be the node's only way to reach others.
     async fn follow_peers(&self, files: &Arc<NodeFiles>) {
         let mut states = self.meta.states();
         loop {
             let files = Arc::clone(files);
             let peers = addresses(&states.borrow_and_update()).collect();
-            if !blocking(move || files.record_peers(peers)).await.unwrap_or_default() {
+            let is_recorded = blocking(move || files.record_peers(peers)).await.unwrap_or_default();
+            if !is_recorded {
                 sleep(RECORD_RETRY_PAUSE).await;
             } else if states.changed().await.is_err() {
                 return;
@@ -153,14 +153,14 @@ impl Repairs {
         }
     }
 
-    /// Looks for open files that were deleted or replaced, the stores' included. A scrub would come too late: they are lost when
-    /// the process ends.
+    /// Detects open files that were deleted or replaced, including the stores. A scrub would come too late: their data is lost
+    /// when the process ends.
     async fn verify_names(&self, files: &Arc<NodeFiles>) {
         // Other stores cannot be written again, so a directory that was only moved away must stay missing.
         if self.manager.options().kind != StorageKind::Redb {
             return;
         }
-        let mut seen = None;
+        let mut last_identity = None;
         let mut verified = None;
         loop {
             rest(ROUND_PAUSE * 2).await;
@@ -169,8 +169,9 @@ impl Repairs {
             let versions = blocking(move || small_files.map(|path| fs::metadata(path?).map(version).ok()));
             let versions = versions.await.ok();
             let identity = versions.map(|[identity, _]| identity);
-            // The whole directory may be another node's now. The server has a round's time to notice that.
-            if std::mem::replace(&mut seen, identity) != identity {
+            // The whole directory may be another node's now. Skip a round, so that the server can detect that.
+            if identity != last_identity {
+                last_identity = identity;
                 continue;
             }
             let manager = Arc::clone(&self.manager);
@@ -188,22 +189,23 @@ impl Repairs {
         }
     }
 
-    /// Reports what the journal has found, in a scrub or otherwise.
+    /// Reports damage that the journal has found, in a scrub or otherwise.
     fn report_journal(&self, files: &NodeFiles) {
         if let Some(damage) = self.manager.context().journal.take_damage() {
             let cause = format!(
                 "at byte {}: expected {}, found {}",
                 damage.offset, damage.expected, damage.found
             );
-            files.report(Part::Journal, &damage.path, cause);
+            files.report(FileKind::Journal, &damage.path, cause);
         }
     }
 
     /// Returns whether the scrub ran to its end. `on_step` gets the bytes of each step.
     pub(super) async fn scrub_node_files(&self, on_step: impl FnMut(u64)) -> bool {
         let Some(files) = self.files.get() else { return true };
-        let scrubbed = self.scrub_small_files(files).await;
-        let scrubbed = scrubbed.and(self.scrub_journal(files, on_step).await);
+        let small_files = self.scrub_small_files(files).await;
+        let journal = self.scrub_journal(files, on_step).await;
+        let scrubbed = small_files.and(journal);
         if let Err(error) = &scrubbed {
             tracing::warn!(group = 0, %error, "scrub failed");
         }
@@ -214,12 +216,12 @@ impl Repairs {
         let files = Arc::clone(files);
         let meta = Arc::clone(&self.meta);
         let scrubbed = blocking(move || {
-            let report = |part, file: &Path| files.report(part, file, "it differs from what was written".to_owned());
+            let report = |kind, file: &Path| files.report(kind, file, "it differs from what was written".to_owned());
             if !files.is_identity_intact()? {
-                report(Part::Identity, &files.dir.join(IDENTITY_FILE));
+                report(FileKind::Identity, &files.dir.join(IDENTITY_FILE));
             }
             if let Some(file) = meta.damaged_file()? {
-                report(Part::MetaState, &file);
+                report(FileKind::MetaState, &file);
             }
             Ok(())
         });
@@ -231,8 +233,12 @@ impl Repairs {
         loop {
             let journal = Arc::clone(&self.manager.context().journal);
             let began = Instant::now();
-            let step;
-            (step, cursor) = blocking(move || (journal.scrub(&mut cursor, STEP_BYTES), cursor)).await?;
+            let (step, next_cursor) = blocking(move || {
+                let step = journal.scrub(&mut cursor, STEP_BYTES);
+                (step, cursor)
+            })
+            .await?;
+            cursor = next_cursor;
             let Some(step) = step.map_err(io::Error::other)? else {
                 return Ok(());
             };
@@ -247,45 +253,48 @@ impl Repairs {
         loop {
             rest(ROUND_PAUSE).await;
             self.report_journal(files);
-            let parts: Vec<Part> = files.damaged.lock().keys().copied().collect();
-            for part in parts {
-                let own = Arc::clone(files);
+            let kinds: Vec<FileKind> = files.damaged.lock().keys().copied().collect();
+            for kind in kinds {
+                let node_files = Arc::clone(files);
                 let meta = Arc::clone(&self.meta);
-                let written = match part {
-                    Part::Journal => {
-                        // Until the logs are purged, a restart would cost the node its files.
+                let written = match kind {
+                    FileKind::Journal => {
+                        // Until the logs are purged, a restart would find the damage, and the node would have to rejoin.
                         for group in self.manager.groups() {
                             group.checkpoint().await;
                         }
                         Ok(())
                     }
-                    Part::Identity => blocking(move || own.save_identity()).await.flatten(),
-                    Part::MetaState => blocking(move || meta.save_again()).await.flatten(),
+                    FileKind::Identity => blocking(move || node_files.save_identity()).await.flatten(),
+                    FileKind::MetaState => blocking(move || meta.save_again()).await.flatten(),
                 };
-                self.record_repair(files, part, written);
+                self.record_repair(files, kind, written);
             }
         }
     }
 
-    fn record_repair(&self, files: &NodeFiles, part: Part, written: io::Result<()>) {
+    fn record_repair(&self, files: &NodeFiles, kind: FileKind, written: io::Result<()>) {
         let mut all = files.damaged.lock();
-        let Some(damaged) = all.get_mut(&part) else { return };
+        let Some(damaged) = all.get_mut(&kind) else { return };
         let error = match written {
             Err(error) => Some(error.to_string()),
-            Ok(()) if part == Part::Journal && self.manager.context().journal.is_damaged() => {
+            Ok(()) if kind == FileKind::Journal && self.manager.context().journal.is_damaged() => {
                 let reason = "the segment is still needed: a replica cannot purge its log, or the disk is full";
                 (damaged.since.elapsed() >= RETIREMENT_TIME).then(|| reason.to_owned())
             }
             Ok(()) => {
                 tracing::info!(group = 0, file = %damaged.file.display(), "replica is repaired");
-                // A scrub's progress is locked before the problems. It counts the repair before the problem goes.
+                // The lock order is a scrub's progress, then the problems. The repair must be counted before the problem
+                // is removed.
                 drop(all);
                 self.count_repair();
-                files.damaged.lock().remove(&part);
+                files.damaged.lock().remove(&kind);
                 return;
             }
         };
-        if let Some(error) = error.as_ref().filter(|_| damaged.repair_error.is_none()) {
+        if damaged.repair_error.is_none()
+            && let Some(error) = &error
+        {
             tracing::warn!(group = 0, error, "replica cannot be repaired now; retrying");
         }
         damaged.repair_error = error;

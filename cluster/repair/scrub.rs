@@ -17,7 +17,7 @@ use crate::background::{Job, RunResult};
 use crate::group::{Group, HealthIssue};
 use crate::replicas::StorageKind;
 
-/// How much one step reads.
+/// How many bytes one step reads.
 pub(super) const STEP_BYTES: u64 = 512 * 1024;
 
 /// A scrub reads at most this much per second: 2.6 TiB a day.
@@ -115,11 +115,12 @@ impl Repairs {
         if request.start
             && let Some(id) = next_id
         {
-            // What stood in the way of a repair may have been put right.
+            // Resets the backoff of repairs: the operator may have fixed what made them fail.
             self.failures.lock().clear();
             self.scrub_requests.submit(id);
         }
-        // The problems are read under the same lock, so that the reply has each one that the scrub has found, or its repair.
+        // The problems are read under the same lock, so that the reply has each problem that the scrub has found, or
+        // counts its repair.
         self.scrub_requests.with_newest(|newest| {
             let mut reply = newest.map(|newest| newest.progress.clone()).unwrap_or_default();
             reply.is_running = newest.is_some_and(|newest| !newest.is_done);
@@ -141,8 +142,9 @@ impl Repairs {
             return false;
         };
         // A stamp from the future has no age, so a wrong clock cannot postpone scrubs.
-        let age = blocking(move || fs::metadata(stamp).ok()?.modified().ok()?.elapsed().ok());
-        age.await.is_ok_and(|age| age.is_none_or(|age| age >= interval))
+        let read_age = blocking(move || fs::metadata(stamp).ok()?.modified().ok()?.elapsed().ok());
+        let Ok(age) = read_age.await else { return false };
+        age.is_none_or(|age| age >= interval)
     }
 
     /// Makes the store due, so that its damage is found again soon after a restart.

@@ -1,4 +1,4 @@
-//! The bucket's part of a scrub that an operator asked for. One node per group does it.
+//! The bucket's part of a scrub that an operator has requested. One node per group does it.
 
 use std::sync::Arc;
 
@@ -10,21 +10,21 @@ use crate::group::Group;
 use crate::tier::{self, LOSS_ADVICE, LostStream};
 
 impl Repairs {
-    /// Whether it is this node's turn for a group: the groups take turns among those of their replicas that respond. A choice
-    /// by leadership could miss a group whose leader changes while the nodes begin.
+    /// Whether this node scrubs a group's objects. Groups are assigned round-robin to the nodes of their responding replicas. A
+    /// choice by leadership could miss a group whose leader changes while the nodes start their scrubs.
     pub(super) fn scrubs_objects_of(&self, group: &Group) -> bool {
         let context = self.manager.context();
         let routing = context.routing.now();
         let replicas = routing.replicas(group.id());
-        let turns = replicas.iter().cycle().skip(group.id() as usize).take(replicas.len());
+        let candidates = replicas.iter().cycle().skip(group.id() as usize).take(replicas.len());
         let surveyed = self.survey.latest();
-        let is_able = |node: &u64| {
+        let can_scrub = |node: &u64| {
             let is_older = surveyed
                 .get(node)
                 .is_some_and(|node| !Feature::BucketScrubs.is_in(node.versions.newest));
             *node == context.node || !(is_older || context.peers.reachability().is_silent(*node))
         };
-        turns.map(|(_, node)| *node).find(is_able) == Some(context.node)
+        candidates.map(|(_, node)| *node).find(can_scrub) == Some(context.node)
     }
 
     /// Scrubs a group's objects, and adds the result to the progress.
@@ -37,7 +37,7 @@ impl Repairs {
     }
 
     async fn find_losses(&self, group: &Arc<Group>) -> Result<pb::Losses, String> {
-        // A group without objects needs no majority for this, as its store needs none.
+        // Reads locally, so that a group without objects needs no majority. The scrub of its store needs none either.
         let state = group.read_store(weir_storage::tier::state).await;
         let objects = match (state, self.tier.of(Arc::clone(group))) {
             (Ok(state), _) if state.objects == 0 => return Ok(pb::Losses::default()),

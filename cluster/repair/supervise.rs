@@ -58,11 +58,12 @@ impl Repairs {
     /// Returns [`Group::health_issue`], and reports it if it has changed.
     async fn check_health(&self, group: &Group) -> Option<(u64, HealthIssue)> {
         let id = group.id();
-        let found = group.health_issue();
-        if self.reported.lock().insert(id, found.clone()).flatten() == found {
-            return found;
+        let current = group.health_issue();
+        let previous = self.reported.lock().insert(id, current.clone()).flatten();
+        if previous == current {
+            return current;
         }
-        match &found {
+        match &current {
             Some((replica, HealthIssue::Damaged(damage))) => {
                 let file = self.store_path(id, *replica);
                 let stream = damage.stream.as_ref().map(|name| name.as_str());
@@ -79,9 +80,11 @@ impl Repairs {
                 // Live readers reconnect, and then wait on another replica.
                 group.watchers().end_all();
             }
-            None => drop(self.failures.lock().remove(&id)),
+            None => {
+                self.failures.lock().remove(&id);
+            }
         }
-        found
+        current
     }
 
     /// The group's other replicas whose nodes respond and report no problem with them.
@@ -98,16 +101,17 @@ impl Repairs {
         sources
     }
 
-    /// A damaged leader could send no snapshots, and any write may stop it.
+    /// Transfers leadership to a healthy replica. A damaged leader cannot send snapshots, and any write may stop it.
     pub(super) async fn transfer_leadership(&self, group: &Group) {
         let Some(local) = group.local().filter(|local| local.replica.is_leader()) else {
             return;
         };
         let healthy = self.healthy_sources(group).await;
-        if let Some(target) = transfer_target(&local.replica, &|node| {
-            healthy.iter().any(|source| source.node() == node)
-        }) && local.replica.transfer_leadership(target).await.is_ok()
-        {
+        let is_healthy = |node: u64| healthy.iter().any(|source| source.node() == node);
+        let Some(target) = transfer_target(&local.replica, &is_healthy) else {
+            return;
+        };
+        if local.replica.transfer_leadership(target).await.is_ok() {
             local.replica.leader_changed(ROUND_PAUSE * 4).await;
         }
     }
@@ -123,8 +127,11 @@ impl Repairs {
                     .lock()
                     .get(&group.id())
                     .is_none_or(|failures| failures.retry_at <= began);
-                let found = self.check_health(&group).await;
-                if let Some((replica, issue)) = found.filter(|(_, issue)| is_due && *issue != HealthIssue::Lagging) {
+                let current = self.check_health(&group).await;
+                if is_due
+                    && let Some((replica, issue)) = current
+                    && issue != HealthIssue::Lagging
+                {
                     let result = self.repair(&group, replica, issue).await;
                     self.record_attempt(group.id(), result, began.elapsed());
                 }
@@ -137,7 +144,7 @@ impl Repairs {
         let disk = Arc::clone(&self.manager.options().disk);
         let dir = self.manager.replica_dir(group.id(), replica);
         let prepared = blocking(move || {
-            // A file that was linked in the open one's place is the operator's, and must not be deleted with the link.
+            // If a symlink has replaced the open store, its target belongs to the operator, and must not be deleted.
             let store = store_file(&dir);
             if is_displaced && let Ok(target) = fs::read_link(&store) {
                 tracing::warn!(file = %target.display(), "removing a link that replaced an open store; its target stays");
@@ -146,7 +153,7 @@ impl Repairs {
             disk.create_dir(&dir)
         });
         prepared.await??;
-        // A file that has only lost its name needs no other replica.
+        // A store that was only unlinked can be rewritten from the open file, without another replica.
         if is_displaced && !group.is_stopped_by_damage() && self.rewrite(group).await.is_ok() {
             return Ok(());
         }

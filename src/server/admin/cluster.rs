@@ -1,4 +1,4 @@
-//! Reads the state of the cluster. Any node responds for all of it.
+//! Reads the state of the cluster. Every node reports on the whole cluster.
 
 use axum::Router;
 use axum::extract::{Path, State};
@@ -54,8 +54,8 @@ struct GroupSize {
 
 impl Status {
     /// Removed nodes count as joined, as the configuration may still list them.
-    fn new(mut cluster: ClusterStatus, health: Health, named: usize) -> Self {
-        let missing_nodes = named.saturating_sub(cluster.nodes.len());
+    fn new(mut cluster: ClusterStatus, health: Health, configured_nodes: usize) -> Self {
+        let missing_nodes = configured_nodes.saturating_sub(cluster.nodes.len());
         cluster.settled &= missing_nodes == 0;
         Self {
             cluster,
@@ -82,14 +82,16 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
         bytes: size.bytes,
     });
     let state = node.states().borrow().clone();
+    let splits = if node.is_splitting(&state) {
+        Some(node.splits().await)
+    } else {
+        None
+    };
+    let backed_up_at = state.backed_up_at();
     let status = Status {
-        splits: if node.is_splitting(&state) {
-            Some(node.splits().await)
-        } else {
-            None
-        },
+        splits,
         tier: node.tier(),
-        backed_up_at: Some(state.backed_up_at()).filter(|at| *at > 0),
+        backed_up_at: (backed_up_at > 0).then_some(backed_up_at),
         group_sizes: group_sizes.collect(),
         ..Status::new(cluster, health, admin.readiness.configured_nodes())
     };
@@ -151,13 +153,11 @@ pub(super) fn node(admin: &Admin) -> Result<&weir_cluster::Admin, Problem> {
 
 /// Parses a number in a path.
 pub(super) fn number(what: &str, text: &str) -> Result<u64, Problem> {
-    let digits = text
-        .bytes()
-        .all(|byte| byte.is_ascii_digit())
-        .then(|| text.parse().ok());
-    digits
-        .flatten()
-        .ok_or_else(|| Problem::new(Code::Unknown, format!("there is no {what} '{text}'")))
+    let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    match text.parse::<u64>() {
+        Ok(number) if is_digits => Ok(number),
+        _ => Err(Problem::new(Code::Unknown, format!("there is no {what} '{text}'"))),
+    }
 }
 
 /// A JSON response.
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_is_not_settled_before_the_nodes_that_form_it_have_joined() {
+    fn status_is_unsettled_until_configured_nodes_join() {
         let node = |id| NodeStatus {
             id,
             uuid: String::new(),
@@ -190,7 +190,7 @@ mod tests {
             in_the_way: None,
             surveyed: None,
         };
-        let settled = |nodes: u64, named| {
+        let settled = |nodes: u64, configured_nodes| {
             let cluster = ClusterStatus {
                 cluster: String::new(),
                 answered_by: 1,
@@ -207,7 +207,9 @@ mod tests {
                 settled: true,
                 nodes: (1..=nodes).map(node).collect(),
             };
-            Status::new(cluster, Health::default(), named).cluster.settled
+            Status::new(cluster, Health::default(), configured_nodes)
+                .cluster
+                .settled
         };
         assert!(!settled(1, 3) && !settled(2, 3));
         assert!(settled(3, 3) && settled(1, 0) && settled(4, 3));
