@@ -1,6 +1,6 @@
 //! The reconciler: a loop on the meta group's leader that brings groups to their intended state.
 //!
-//! Each round looks at the current state and takes the next step. Nothing is remembered between rounds, so another node can
+//! Each round reads the current state and takes the next step. No state is kept between rounds, so another node can
 //! continue at any point.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,13 +31,13 @@ const MEMBERS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a majority to confirm that this node's replica of the meta group leads.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Every so many rounds, all groups are checked and leaders are balanced.
+/// The number of rounds between two that check all groups and balance the leaders.
 const BALANCE_EVERY: u64 = 20;
 
 /// Concurrent moves. Each one copies a group's streams.
 const MAX_MOVES: usize = 4;
 
-/// What the repairs know about the nodes.
+/// The nodes' health, as the repair component reports it.
 pub(crate) trait NodeHealth: Send + Sync {
     /// The state that the planners work on: nodes that have been unreachable for too long count as lost.
     fn without_dead_nodes(&self, state: &Arc<MetaState>) -> Arc<MetaState>;
@@ -74,25 +74,25 @@ pub(crate) async fn run(reconciler: Reconciler) {
         }
         round += 1;
         // Asking all leaders twice a second would be too much for an idle cluster.
-        let is_balanced = round.is_multiple_of(BALANCE_EVERY);
+        let is_balancing_round = round.is_multiple_of(BALANCE_EVERY);
         let moves = reconciler.machine.states().borrow().moves();
         // Groups accept membership changes from any node. So this node must first confirm that it leads the meta group, and
         // knows the latest decisions.
-        if (is_balanced || moves > 0) && !reconciler.is_confirmed().await {
+        if (is_balancing_round || moves > 0) && !reconciler.is_confirmed().await {
             continue;
         }
         let state = Arc::clone(&reconciler.machine.states().borrow());
         if state.cluster().is_none() {
             continue;
         }
-        let living = reconciler.health.without_dead_nodes(&state);
-        let leaders = reconciler.groups(&living, is_balanced).await;
+        let without_dead = reconciler.health.without_dead_nodes(&state);
+        let leaders = reconciler.groups(&without_dead, is_balancing_round).await;
         reconciler
-            .plan(&living, is_balanced.then_some(&leaders), &mut retries)
+            .plan(&without_dead, is_balancing_round.then_some(&leaders), &mut retries)
             .await;
         reconciler.remove_replaced(&state).await;
         // The groups must not wait for a slow change of the meta group's members. The next round tries again.
-        let members = reconciler.meta_members(&state, &living);
+        let members = reconciler.reconcile_meta_members(&state, &without_dead);
         if tokio::time::timeout(MEMBERS_TIMEOUT, members).await.is_err() {
             tracing::warn!("a change of the meta group's members is slow");
         }
@@ -120,8 +120,8 @@ impl Reconciler {
         matches!(tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await, Ok(Some(())))
     }
 
-    /// Makes every node in use a member of the meta group, and some of those in `living` voters.
-    async fn meta_members(&self, state: &MetaState, living: &MetaState) {
+    /// Makes every node in use a member of the meta group, and chooses the voters among the nodes of `without_dead`.
+    async fn reconcile_meta_members(&self, state: &MetaState, without_dead: &MetaState) {
         let replica = self.commands.replica();
         let status = replica.status();
         // All decisions here are based on this membership. A leader that was replaced meanwhile must not undo later
@@ -146,17 +146,17 @@ impl Reconciler {
         }
         let voters = all_voters(&status);
         let current: BTreeSet<ReplicaId> = voters.iter().copied().map(ReplicaId).collect();
-        let wanted: BTreeSet<u64> = meta_voters(living, &current).into_iter().map(|id| id.0).collect();
-        let ready = wanted
+        let wanted: BTreeSet<u64> = meta_voters(without_dead, &current).into_iter().map(|id| id.0).collect();
+        let is_ready = wanted
             .iter()
             .all(|id| voters.contains(id) || is_caught_up(&status, *id));
         if wanted != voters {
-            if ready && !wanted.is_empty() {
+            if is_ready && !wanted.is_empty() {
                 // Records the old and the new voters first, so that no node with a vote is removed meanwhile.
                 let wanted_ids = wanted.iter().copied().map(ReplicaId);
-                let either: BTreeSet<ReplicaId> = current.iter().copied().chain(wanted_ids).collect();
-                if !state.meta_voters().is_superset(&either) {
-                    let _ = self.commands.run(&MetaCommand::RecordMetaVoters(either)).await;
+                let old_and_new: BTreeSet<ReplicaId> = current.iter().copied().chain(wanted_ids).collect();
+                if !state.meta_voters().is_superset(&old_and_new) {
+                    let _ = self.commands.run(&MetaCommand::RecordMetaVoters(old_and_new)).await;
                     return;
                 }
                 let changed = replica.set_voters_keep_learners(wanted, expected).await;
@@ -208,7 +208,7 @@ impl Reconciler {
     async fn plan(&self, state: &MetaState, leaders: Option<&BTreeMap<GroupId, NodeId>>, retries: &mut Retries) {
         let mut commands = feasible_moves(state, MAX_MOVES);
         if commands.is_empty() {
-            // With its dead nodes, which the other planners leave out.
+            // Splits are planned on the state with its dead nodes, which the other planners leave out.
             let latest = Arc::clone(&self.machine.states().borrow());
             // Splitting first leaves less to move.
             let is_split_next = self.plan_split(&latest, retries).await;
@@ -234,10 +234,11 @@ impl Reconciler {
 
     fn balancing_moves(&self, state: &MetaState) -> Vec<MetaCommand> {
         let mut commands = rebalance_moves(state, MAX_MOVES);
-        // A dead node is the emptiest one, and this node may not have watched it for long enough to know.
-        let reach = self.peers.reachability();
-        commands
-            .retain(|command| !matches!(command, MetaCommand::StartMove { to: Some(to), .. } if reach.is_silent(to.0)));
+        // A dead node has the fewest replicas, and this node may not have observed it for long enough to count it as dead.
+        let reachability = self.peers.reachability();
+        commands.retain(
+            |command| !matches!(command, MetaCommand::StartMove { to: Some(to), .. } if reachability.is_silent(to.0)),
+        );
         commands
     }
 
@@ -250,7 +251,8 @@ impl Reconciler {
         if wanted.is_empty() {
             return;
         }
-        // A node may have ended or started since the last survey. Groups that go to it then take no writes for seconds.
+        // A node may have stopped or started since the last survey. A group transferred to it would accept no writes
+        // for seconds.
         let responses = self.survey.round(in_use(state)).await;
         let is_fit = |node: NodeId, group: u64| {
             if node.0 == self.survey.node() {
@@ -261,7 +263,7 @@ impl Reconciler {
                     .is_some_and(|node| node.is_fit_to_lead() && node.is_healthy_in(group))
             }
         };
-        // A part of one would be undone by the next round.
+        // The next round would undo a partial exchange.
         if is_exchange && !wanted.iter().all(|(group, _, to)| is_fit(*to, group.0)) {
             return;
         }

@@ -17,7 +17,7 @@ use crate::lease::Work;
 /// A store of this size takes about two minutes to move.
 const DEFAULT_MAX_GROUP_BYTES: u64 = 8 << 30;
 
-/// The pause before an aborted split is tried again doubles from the first to the second.
+/// The pause before an aborted split is tried again doubles from the minimum to the maximum.
 const MIN_RETRY_PAUSE: Duration = Duration::from_secs(2);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(600);
 
@@ -48,7 +48,7 @@ impl Default for SplitOptions {
 #[derive(Debug, Clone)]
 pub(crate) struct Obstacle {
     pub(crate) text: String,
-    /// Whether it passes in a moment, without an operator.
+    /// Whether it goes away soon, without an operator.
     pub(crate) is_brief: bool,
 }
 
@@ -56,9 +56,26 @@ fn lasting(text: String) -> Option<Obstacle> {
     Some(Obstacle { text, is_brief: false })
 }
 
-/// When this leader of the meta group may start a split after an aborted one, and the further pauses.
+/// The backoff after aborted splits, on this leader of the meta group.
 #[derive(Default)]
-pub(super) struct Retries(Option<(Option<Instant>, Backoff)>);
+pub(super) struct Retries {
+    /// When the next attempt may start. `None` until an abort is seen.
+    retry_at: Option<Instant>,
+    pauses: Option<Backoff>,
+}
+
+impl Retries {
+    /// Whether the pause after an abort has passed. The first call after an attempt starts that pause.
+    fn is_due(&mut self) -> bool {
+        let pauses = self
+            .pauses
+            .get_or_insert_with(|| Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE));
+        let retry_at = self
+            .retry_at
+            .get_or_insert_with(|| Instant::now() + pauses.next_delay());
+        !retry_at.elapsed().is_zero()
+    }
+}
 
 impl Reconciler {
     /// Starts a split, if one is wanted and can begin. Returns whether it is next, so that optional moves should not begin.
@@ -74,31 +91,23 @@ impl Reconciler {
         if state.splits().current.is_some() {
             return false;
         }
-        // The last survey spares the nodes a round of their own twice a second, while a split has to wait.
+        // Checks the last survey first, so that a split that has to wait does not cause a survey twice a second.
         if !self.is_split_near(state) {
             return false;
         }
         if state.splits().failure.is_empty() {
-            retries.0 = None;
-        } else {
-            let (at, pauses) = retries
-                .0
-                .get_or_insert_with(|| (None, Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE)));
-            if at
-                .get_or_insert_with(|| Instant::now() + pauses.next_delay())
-                .elapsed()
-                .is_zero()
-            {
-                return false;
-            }
+            *retries = Retries::default();
+        } else if !retries.is_due() {
+            return false;
         }
         if self.leases.check_all(state, Work::Split).is_err() {
             return true;
         }
-        let Some((group, None)) = self.next_split(state, &self.survey.round(in_use(state)).await) else {
+        let responses = self.survey.round(in_use(state)).await;
+        let Some((group, None)) = self.next_split(state, &responses) else {
             return false;
         };
-        retries.0.iter_mut().for_each(|(at, _)| *at = None);
+        retries.retry_at = None;
         match self
             .commands
             .run_split(SplitCommand::Start(group, state.version()))
@@ -122,17 +131,17 @@ impl Reconciler {
         state: &MetaState,
         responses: &BTreeMap<u64, Surveyed>,
     ) -> Option<(GroupId, Option<Obstacle>)> {
-        let mut wanted = next_splits(state)
-            .into_iter()
-            .map(|group| (group, self.obstacle(state, group, responses)));
-        let first = wanted.next()?;
-        Some(
-            first
-                .1
-                .as_ref()
-                .and_then(|_| wanted.find(|(_, obstacle)| obstacle.is_none()))
-                .unwrap_or(first),
-        )
+        let mut first = None;
+        for group in next_splits(state) {
+            let obstacle = self.obstacle(state, group, responses);
+            if obstacle.is_none() {
+                return Some((group, None));
+            }
+            if first.is_none() {
+                first = Some((group, obstacle));
+            }
+        }
+        first
     }
 
     /// Why a split of a group cannot begin now. It needs all nodes, as its child is balanced among them afterwards.
@@ -142,16 +151,17 @@ impl Reconciler {
         group: GroupId,
         responses: &BTreeMap<u64, Surveyed>,
     ) -> Option<Obstacle> {
-        let mut replicas = state.group(group)?.replicas.iter();
-        let is_leaving = |node| state.node(node).is_none_or(|info| info.state != NodeState::Active);
-        if let Some(node) = replicas.find_map(|replica| Some(replica.node).filter(|node| is_leaving(*node))) {
-            return lasting(format!(
-                "node {node} is being emptied, and has a replica of group {group}"
-            ));
+        for replica in &state.group(group)?.replicas {
+            let node = replica.node;
+            if state.node(node).is_none_or(|info| info.state != NodeState::Active) {
+                return lasting(format!(
+                    "node {node} is being emptied, and has a replica of group {group}"
+                ));
+            }
         }
-        let own = self.health.tier();
+        let own_report = self.health.tier();
         let reports = responses.values().filter_map(|response| response.tier.as_ref());
-        let tier = tier_obstacle(group, &Vec::from_iter(reports.chain(&own))).and_then(lasting);
+        let tier = tier_obstacle(group, &Vec::from_iter(reports.chain(&own_report))).and_then(lasting);
         let nodes = in_use(state).filter_map(|(node, _)| self.node_obstacle(state, node, responses.get(&node)));
         nodes.chain(tier).min_by_key(|obstacle| obstacle.is_brief)
     }
@@ -169,7 +179,7 @@ impl Reconciler {
                 other.versions.newest,
             ),
             None => {
-                // One that has just joined may not have been asked yet.
+                // A node that has just joined may not have been surveyed yet.
                 let is_brief = !self.peers.reachability().is_silent(node);
                 let text = format!("node {node} does not respond");
                 return Some(Obstacle { text, is_brief });
@@ -196,13 +206,13 @@ fn tier_obstacle(group: GroupId, reports: &[&TierReport]) -> Option<String> {
                 .to_owned(),
         );
     }
-    let own = groups.get(&group.0).filter(|own| own.objects > 0)?;
-    if own.losses.is_some() {
+    let tier = groups.get(&group.0).filter(|tier| tier.objects > 0)?;
+    if tier.losses.is_some() {
         return Some(format!(
             "group {group} has lost tiered data: see `weir cluster tier lost`"
         ));
     }
-    let leads = |report: &&&TierReport| report.groups.iter().any(|own| own.group == group.0 && own.leads);
+    let leads = |report: &&&TierReport| report.groups.iter().any(|tier| tier.group == group.0 && tier.leads);
     let problem = &reports.iter().find(leads)?.problem;
     (!problem.is_empty()).then(|| format!("the objects of group {group} cannot be copied: {problem}"))
 }

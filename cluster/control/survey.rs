@@ -27,7 +27,7 @@ pub(crate) struct Surveyed {
     pub(crate) program: String,
     /// How far its wall clock is ahead of this node's, in milliseconds. `None` if it does not report its time.
     pub(crate) ahead_ms: Option<i64>,
-    /// The same for the time of day that it has agreed on with others. `None` if it has not.
+    /// How far its agreed time of day is ahead of this node's clock. `None` if it has not agreed on one with others.
     agreed_ahead_ms: Option<i64>,
     /// Why it should not lead groups. Empty if it may.
     pub(crate) unfit_reason: String,
@@ -46,7 +46,7 @@ pub(crate) struct Surveyed {
 
 impl Surveyed {
     fn new(hello: pb::HelloReply, asked_at: Timestamp, took_ms: u64) -> Self {
-        let known = Versions {
+        let versions = Versions {
             oldest: hello.oldest_version,
             newest: hello.newest_version,
         };
@@ -57,7 +57,11 @@ impl Surveyed {
         };
         Self {
             uuid: hello.uuid,
-            versions: if known.newest == 0 { FIRST } else { known },
+            versions: if versions.newest == 0 {
+                DEFAULT_VERSIONS
+            } else {
+                versions
+            },
             program: hello.program,
             ahead_ms: ahead(hello.wall),
             agreed_ahead_ms: ahead(hello.agreed_wall),
@@ -90,7 +94,7 @@ impl Surveyed {
 }
 
 /// The versions of a program that reports none.
-const FIRST: Versions = Versions { oldest: 1, newest: 1 };
+const DEFAULT_VERSIONS: Versions = Versions { oldest: 1, newest: 1 };
 
 /// Calls the other nodes.
 pub(crate) struct Survey {
@@ -115,8 +119,8 @@ impl Survey {
     pub(crate) async fn round(&self, nodes: impl IntoIterator<Item = (u64, String)>) -> BTreeMap<u64, Surveyed> {
         let own_ms = self.time.own_offset_ms();
         let others: Vec<_> = nodes.into_iter().filter(|(node, _)| *node != self.node).collect();
-        let count = others.len() + 1;
-        let asked = others.into_iter().map(|(node, address)| async move {
+        let node_count = others.len() + 1;
+        let calls = others.into_iter().map(|(node, address)| async move {
             let asked_at = self.time.system_time();
             let began = Instant::now();
             let response = self
@@ -126,13 +130,13 @@ impl Survey {
             let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
             Some((node, Surveyed::new(hello, asked_at, took_ms)))
         });
-        let responses = futures_util::future::join_all(asked).await;
+        let responses = futures_util::future::join_all(calls).await;
         let responses: BTreeMap<u64, Surveyed> = responses.into_iter().flatten().collect();
         for steady in responses.values().filter_map(|response| response.steady) {
             self.time.advance_steady(steady);
         }
         let clocks: Vec<OtherClocks> = responses.values().filter_map(Surveyed::clocks).collect();
-        self.time.update_from_clocks(own_ms, &clocks, count);
+        self.time.update_from_clocks(own_ms, &clocks, node_count);
         *self.latest.lock() = responses.clone();
         responses
     }
@@ -153,7 +157,7 @@ impl Survey {
     }
 }
 
-/// Each group as the replica that is furthest ahead reports it.
+/// Each group's tier, as reported by the replica that has applied the most entries.
 pub(crate) fn newest_tiers<'a>(reports: impl Iterator<Item = &'a pb::TierReport>) -> BTreeMap<u64, &'a pb::GroupTier> {
     let mut groups = Vec::from_iter(reports.flat_map(|report| &report.groups));
     groups.sort_by_key(|group| group.applied);
@@ -166,16 +170,16 @@ pub(crate) fn in_use(state: &MetaState) -> impl Iterator<Item = (u64, String)> {
     nodes.map(|(node, info)| (node.0, info.addresses.peer.to_string()))
 }
 
-/// Waits until the next round is due: soon while the clocks have not agreed, and when a node has come or gone.
+/// Waits until the next round is due: soon while the clocks have not agreed, and at once when the number of nodes changes.
 async fn until_due(survey: &Survey, states: &mut watch::Receiver<Arc<MetaState>>) {
     let pause = if survey.time.is_agreed() {
         SURVEY_INTERVAL
     } else {
         CLOCK_PAUSE
     };
-    let asked = in_use(&states.borrow_and_update()).count();
-    let others_are_there = states.wait_for(|state| in_use(state).count() != asked);
-    let _ = tokio::time::timeout(pause, others_are_there).await;
+    let surveyed = in_use(&states.borrow_and_update()).count();
+    let nodes_changed = states.wait_for(|state| in_use(state).count() != surveyed);
+    let _ = tokio::time::timeout(pause, nodes_changed).await;
 }
 
 /// Runs rounds forever. Logs when this machine's clock goes wrong, and when it is right again.

@@ -36,7 +36,7 @@ const GENERATION_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a group may fail to respond. Longer than an election.
 const FAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What has not happened in time.
+/// Why a wait has timed out.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum PendingError {
     #[error(
@@ -57,10 +57,10 @@ struct Request {
     erasure_age_ms: Option<u64>,
 }
 
-/// What one group has yet to do.
+/// One group's pending work.
 #[derive(Clone, prost::Message)]
 struct PendingDrops {
-    /// The index of the last entry that all the rest reflects.
+    /// The index of the last entry that the other fields reflect.
     #[prost(uint64, tag = "1")]
     applied: u64,
     #[prost(message, required, tag = "2")]
@@ -76,7 +76,7 @@ struct PendingDrops {
     has_more: bool,
 }
 
-/// By group.
+/// The pending work of all groups, by group.
 type Round = BTreeMap<u64, PendingDrops>;
 
 /// Waits until no source is kept for a fork that was deleted before the call.
@@ -84,17 +84,17 @@ pub(crate) async fn await_releases(router: &Router) -> Result<(), PendingError> 
     await_rounds(router, None).await
 }
 
-/// As [`await_releases`]. Also waits until expired streams are removed, and subscriptions are notified of all that are gone.
+/// As [`await_releases`]. Also waits until expired streams are removed, and subscriptions are notified of all removed streams.
 pub(super) async fn await_drops(router: &Router) -> Result<(), PendingError> {
     await_rounds(router, Some(Instant::now())).await
 }
 
 /// Whether the wait covers all groups. Nodes of earlier versions cannot be asked.
 pub(super) fn covers_all_groups(router: &Router) -> bool {
-    can_ask(router) || router.groups().iter().all(|group| group.serving().is_some())
+    can_query_peers(router) || router.groups().iter().all(|group| group.serving().is_some())
 }
 
-fn can_ask(router: &Router) -> bool {
+fn can_query_peers(router: &Router) -> bool {
     router.context().has(Feature::NameErasure)
 }
 
@@ -127,7 +127,7 @@ async fn await_rounds(router: &Router, erasure_began: Option<Instant>) -> Result
 async fn read_round(router: &Router, request: Request) -> Result<Round, Fault> {
     let read = |group: Arc<Group>| async move { Ok::<_, Fault>((group.id(), pending_drops(&group, request).await?)) };
     let read_all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(read));
-    let round = if can_ask(router) {
+    let round = if can_query_peers(router) {
         router.on_all(Consistency::Linearizable, read_all).await?
     } else {
         let mut hosted = router.groups();
@@ -150,7 +150,7 @@ pub(crate) async fn serve_pending_drops(group: &Group, body: Bytes) -> Result<(S
 async fn pending_drops_local(group: &Group, request: Request) -> Result<PendingDrops, Fault> {
     let machine = Arc::clone(&group.local().ok_or(NOT_SERVING)?.machine);
     let read = move |store: &dyn Storage, now: Moment| {
-        // In the order of cause and effect: what one read misses because it is done, a later one finds.
+        // Reads causes before their effects: if work completes before one read, a later read finds its effect.
         let (applied, cascades) = machine.cascades();
         let cutoff = request
             .erasure_age_ms
@@ -181,7 +181,8 @@ fn earlier(now: Moment, millis: u64) -> Moment {
 
 impl PendingDrops {
     fn add_releases(&mut self, store: &dyn Storage) -> Result<(), StorageError> {
-        let releases = store.replica().map_or(Ok(Vec::new()), |store| store.outbox(PAGE))?;
+        let Some(replica) = store.replica() else { return Ok(()) };
+        let releases = replica.outbox(PAGE)?;
         self.has_more |= releases.len() == PAGE;
         self.messages.extend(releases.iter().map(|release| release.fork_id));
         Ok(())
@@ -192,7 +193,8 @@ impl PendingDrops {
         self.has_more |= notifications.len() == PAGE;
         for notification in notifications {
             let name = StreamName::new(&notification.stream);
-            if !name.is_ok_and(|name| store.head(&name, Moment::default()).is_ok()) {
+            let exists = name.is_ok_and(|name| store.head(&name, Moment::default()).is_ok());
+            if !exists {
                 let id = xxh3_64_with_seed(notification.stream.as_bytes(), notification.seen.incarnation);
                 self.messages.push(id);
             }
@@ -201,26 +203,27 @@ impl PendingDrops {
     }
 }
 
-/// Decides from successive rounds when the wait is over.
+/// Decides from successive rounds when the wait ends.
 #[derive(Default)]
 struct Wait {
     current: Option<Generation>,
     /// At most how many generations are needed, the current one included, if that is known.
     remaining: Option<u32>,
+    /// How many generations have finished.
     finished: u32,
 }
 
 struct Generation {
-    /// By group: its position at the start.
+    /// Each group's applied index at the start.
     applied: BTreeMap<u64, u64>,
-    /// The messages of that moment that are not delivered yet, with their groups.
+    /// The messages that were pending at the start and are not delivered yet, each after its group.
     awaited: BTreeSet<(u64, u64)>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Wait(PendingError),
-    /// All is delivered. The next round shows whether that has removed streams.
+    /// All messages are delivered. The next round shows whether that has removed streams.
     Confirm,
     NextGeneration,
     Done,
@@ -240,7 +243,10 @@ impl Wait {
             return generation.step();
         }
         let depth = generation.depth_of_removed(round);
-        self.remaining = depth.map(|depth| self.remaining.map_or(depth, |remaining| depth.min(remaining - 1)));
+        self.remaining = match (depth, self.remaining) {
+            (Some(depth), Some(remaining)) => Some(depth.min(remaining - 1)),
+            (depth, _) => depth,
+        };
         if self.remaining == Some(0) || self.finished >= MAX_FORK_DEPTH {
             return Step::Done;
         }
@@ -313,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn later_deletes_do_not_prolong_the_wait() {
+    fn later_deletes_do_not_prolong_wait() {
         let rounds = [
             round(&[(5, 2, &[7])]),
             round(&[(6, 2, &[7, 8])]),
@@ -325,13 +331,13 @@ mod tests {
     }
 
     #[test]
-    fn a_release_that_passes_between_two_reads_is_noticed() {
+    fn release_between_two_reads_begins_generation() {
         let rounds = [round(&[(5, 0, &[]), (9, 0, &[])]), round(&[(6, 6, &[]), (9, 0, &[])])];
         assert_eq!(steps(&rounds), [Step::Confirm, Step::NextGeneration]);
     }
 
     #[test]
-    fn a_new_group_begins_a_generation() {
+    fn new_group_begins_generation() {
         let rounds = [round(&[(5, 0, &[])]), round(&[(6, 0, &[]), (1, 0, &[])])];
         assert_eq!(steps(&rounds), [Step::Confirm, Step::NextGeneration]);
     }
@@ -381,8 +387,9 @@ mod tests {
         wait.finished + 1
     }
 
+    /// Also if the cascades never end.
     #[test]
-    fn endless_cascades_end_after_the_depth_of_their_chains() {
+    fn chain_depth_bounds_generations() {
         assert_eq!(generations(|_| 1), 2);
         assert_eq!(generations(|_| 30), 32);
         // Deeper chains that are deleted later do not count.

@@ -1,5 +1,5 @@
-//! When each part of a node was last erased. It is the wall clock that counts, as a deadline does not wait for a cluster that is
-//! shut down.
+//! When each part of a node was last erased. The stamps use the wall clock, as the deadline also runs while the cluster is shut
+//! down.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,11 +15,11 @@ use crate::control::{read, write_atomically};
 use crate::disk::META_DIR;
 use crate::group::Group;
 
-/// Beside the meta state. Without it, a node only erases sooner.
+/// The stamps' file, in the meta state's directory. If it is lost, the node only erases sooner.
 const FILE: &str = "erased.json";
 
 /// How far a stamp may lie in the future.
-const MAX_LEAD: Duration = Duration::from_secs(60);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 /// When the last complete erasures began, in milliseconds.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub(super) struct Stamps {
     /// When the last successful preparation began. Earlier releases have none.
     #[serde(default)]
     pub(super) prepared_at: Option<u64>,
-    /// By group.
+    /// The stores' stamps, by group.
     pub(super) stores: BTreeMap<u64, StoreStamp>,
 }
 
@@ -52,25 +52,25 @@ impl Stamps {
         stores.chain([self.journal_at, self.prepared_at()])
     }
 
-    /// Keeps a stamp for each of these replicas, and no others. A new one begins with the journal's: it may have replayed an
-    /// old log.
+    /// Keeps a stamp for each of these replicas, and no others. A new replica begins with the journal's stamp, as it may have
+    /// replayed an old log.
     pub(super) fn track(&mut self, hosted: &[(Arc<Group>, u64)]) {
         let stamp = |(group, replica): &(Arc<Group>, u64)| {
-            let known = self.stores.get(&group.id()).filter(|stamp| stamp.replica == *replica);
+            let existing = self.stores.get(&group.id()).filter(|stamp| stamp.replica == *replica);
             let new = StoreStamp {
                 replica: *replica,
                 at: self.journal_at,
                 ..StoreStamp::default()
             };
-            (group.id(), known.copied().unwrap_or(new))
+            (group.id(), existing.copied().unwrap_or(new))
         };
         self.stores = hosted.iter().map(stamp).collect();
     }
 }
 
-/// Whether `age` has passed since a time. One in the future is from a wrong clock, and must not postpone an erasure.
+/// Whether `age` has passed since `at`. A stamp in the future is from a wrong clock, and must not postpone an erasure.
 pub(super) fn is_older(at: u64, now: u64, age: Duration) -> bool {
-    let limit = if at > now { age.min(MAX_LEAD) } else { age };
+    let limit = if at > now { age.min(MAX_CLOCK_SKEW) } else { age };
     Duration::from_millis(now.abs_diff(at)) >= limit
 }
 

@@ -26,7 +26,7 @@ use crate::tier::{self, Tier};
 use crate::time::ClusterTime;
 use crate::{fork, retention, subscription};
 
-/// What this node says about itself.
+/// This node's description of itself.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Hello {
     pub(super) uuid: String,
@@ -67,7 +67,7 @@ pub(super) struct MemberParts {
     pub(super) tier: Arc<Tier>,
     pub(super) splitter: Arc<crate::split::Splitter>,
     pub(super) streams: Arc<ClusterStreams>,
-    /// Held while a damaged node's request to return is decided.
+    /// Held while a damaged node's request to rejoin is decided.
     pub(super) rejoining: tokio::sync::Mutex<()>,
 }
 
@@ -121,7 +121,7 @@ impl Dispatch for SharedDispatcher {
 impl Incoming for Stream {
     fn take(&mut self, method: Method, frame: Frame, mut reply: Reply) {
         if !self.dispatcher.is_sender(&frame, self.node) {
-            tokio::spawn(reply.send(Status::WrongReplica, NOTHING));
+            tokio::spawn(reply.send(Status::WrongReplica, EMPTY_BODY));
             return;
         }
         if method == Method::Append {
@@ -136,7 +136,9 @@ impl Incoming for Stream {
                         group.is_none_or(|group| group.admits_entries(request))
                     });
                 }
-                None => drop(tokio::spawn(reply.send(Status::WrongReplica, Bytes::new()))),
+                None => {
+                    tokio::spawn(reply.send(Status::WrongReplica, EMPTY_BODY));
+                }
             }
             return;
         }
@@ -152,17 +154,20 @@ impl Incoming for Stream {
     }
 }
 
-const NOTHING: Bytes = Bytes::new();
+const EMPTY_BODY: Bytes = Bytes::new();
 
 impl Dispatcher {
-    /// Whether `node` hosts the replica that a frame names as its sender. Refuses replicas that the state knows to be gone.
-    /// Accepts those that are newer than the state.
+    /// Whether `node` hosts the replica that a frame names as its sender. Refuses replicas that were removed from the state.
+    /// Accepts replicas that are newer than the state.
     fn is_sender(&self, frame: &Frame, node: u64) -> bool {
-        let Some(parts) = self.member.get().filter(|_| frame.from != 0) else {
+        if frame.from == 0 {
+            return true;
+        }
+        let Some(parts) = self.member.get() else {
             return true;
         };
         let state = Arc::clone(&parts.machine.states().borrow());
-        let known = if frame.group == 0 {
+        let host = if frame.group == 0 {
             // A removed node may still have a majority of the former members, but must not become this node's leader.
             let mut nodes = state
                 .nodes()
@@ -178,8 +183,8 @@ impl Dispatcher {
             let replica = replicas.find(|replica| replica.id.0 == frame.from);
             replica.map(|replica| replica.node.0)
         };
-        match known {
-            Some(owner) => owner == node,
+        match host {
+            Some(host) => host == node,
             None => frame.from > state.last_replica_id(),
         }
     }
@@ -200,68 +205,68 @@ impl Dispatcher {
             Method::Rejoin => match self.member.get() {
                 Some(parts) => match super::readmit::serve(parts, frame.body).await {
                     Some(reply) => (Status::Done, reply.encode_to_vec().into()),
-                    None => (Status::Malformed, NOTHING),
+                    None => (Status::Malformed, EMPTY_BODY),
                 },
-                None => (Status::Unavailable, NOTHING),
+                None => (Status::Unavailable, EMPTY_BODY),
             },
-            Method::Hello | Method::Append => (Status::Malformed, NOTHING),
+            Method::Hello | Method::Append => (Status::Malformed, EMPTY_BODY),
             Method::Meta => match self.member.get() {
                 Some(parts) => parts.commands.serve(frame.body).await,
-                None => (Status::Unavailable, NOTHING),
+                None => (Status::Unavailable, EMPTY_BODY),
             },
             Method::Scrub => match (self.member.get(), pb::ScrubRequest::decode(frame.body)) {
                 (Some(parts), Ok(request)) => (Status::Done, parts.repairs.scrub(request).encode_to_vec().into()),
-                (None, _) => (Status::Unavailable, NOTHING),
-                (_, Err(_)) => (Status::Malformed, NOTHING),
+                (None, _) => (Status::Unavailable, EMPTY_BODY),
+                (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
             Method::Erase => match (self.member.get(), pb::EraseRequest::decode(frame.body)) {
                 (Some(parts), Ok(request)) => (Status::Done, parts.eraser.erase(request).encode_to_vec().into()),
-                (None, _) => (Status::Unavailable, NOTHING),
-                (_, Err(_)) => (Status::Malformed, NOTHING),
+                (None, _) => (Status::Unavailable, EMPTY_BODY),
+                (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
             Method::CompareBucket => match (self.member.get(), pb::CompareBucket::decode(frame.body)) {
                 (Some(parts), Ok(request)) => match parts.tier.compare_bucket(request).await {
                     Some(reply) => (Status::Done, reply.encode_to_vec().into()),
-                    None => (Status::Unavailable, NOTHING),
+                    None => (Status::Unavailable, EMPTY_BODY),
                 },
-                (None, _) => (Status::Unavailable, NOTHING),
-                (_, Err(_)) => (Status::Malformed, NOTHING),
+                (None, _) => (Status::Unavailable, EMPTY_BODY),
+                (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
             Method::Recent => match (self.member.get(), crate::recent::Query::decode(frame.body)) {
                 (Some(parts), Ok(query)) => (
                     Status::Done,
                     parts.manager.context().recent.find(&query).encode_to_vec().into(),
                 ),
-                (None, _) => (Status::Unavailable, NOTHING),
-                (_, Err(_)) => (Status::Malformed, NOTHING),
+                (None, _) => (Status::Unavailable, EMPTY_BODY),
+                (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
             Method::Split => match (self.member.get(), pb::SplitRequest::decode(frame.body)) {
                 (Some(parts), Ok(request)) => {
                     (Status::Done, parts.splitter.serve(request).await.encode_to_vec().into())
                 }
-                (None, _) => (Status::Unavailable, NOTHING),
-                (_, Err(_)) => (Status::Malformed, NOTHING),
+                (None, _) => (Status::Unavailable, EMPTY_BODY),
+                (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
             Method::Copy => self.group_request(method, frame, permit).await,
             Method::Snapshot if frame.group != 0 => self.group_request(method, frame, permit).await,
             Method::Vote | Method::PreVote | Method::CurrentVote | Method::TransferLeader | Method::Snapshot => {
                 match self.replica(&frame) {
                     Some(replica) => replica.handle(method, frame.body).await,
-                    None => (Status::WrongReplica, NOTHING),
+                    None => (Status::WrongReplica, EMPTY_BODY),
                 }
             }
             Method::GroupStatus => match self.replica(&frame) {
                 Some(replica) => (Status::Done, status_to_pb(&replica.status()).encode_to_vec().into()),
-                None => (Status::WrongReplica, NOTHING),
+                None => (Status::WrongReplica, EMPTY_BODY),
             },
             Method::ChangeMembers => match self.replica(&frame) {
                 Some(replica) => change_members(&replica, frame.body).await,
-                None => (Status::WrongReplica, NOTHING),
+                None => (Status::WrongReplica, EMPTY_BODY),
             },
             Method::StartTransfer => match (self.replica(&frame), pb::StartTransfer::decode(frame.body)) {
                 (Some(replica), Ok(request)) => status_of(replica.transfer_leadership(request.to).await),
-                (None, _) => (Status::WrongReplica, NOTHING),
-                (_, Err(_)) => (Status::Malformed, NOTHING),
+                (None, _) => (Status::WrongReplica, EMPTY_BODY),
+                (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
             Method::ReadIndex
             | Method::Propose
@@ -280,24 +285,24 @@ impl Dispatcher {
             | Method::ListUpdated
             | Method::ChildTotals
             | Method::ForkNames
-            | Method::Subscription => self.bounded_request(method, frame, permit).await,
+            | Method::Subscription => self.request_with_timeout(method, frame, permit).await,
         }
     }
 
-    async fn bounded_request(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
-        let response = self.fitting_response(method, frame, permit);
+    async fn request_with_timeout(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
+        let response = self.response_within_budget(method, frame, permit);
         if !method.is_read() {
             return response.await;
         }
         // The caller waits no longer than this, so the request need not hold its slot for longer.
         timeout(READ_TIMEOUT, response)
             .await
-            .unwrap_or((Status::Unavailable, NOTHING))
+            .unwrap_or((Status::Unavailable, EMPTY_BODY))
     }
 
     /// A read returns whole messages, so a response may be larger than requested. If there is no memory for the excess, the
     /// response is dropped, and built again once there is.
-    async fn fitting_response(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
+    async fn response_within_budget(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
         loop {
             let response = self.group_request(method, frame.clone(), permit).await;
             let bytes = response.1.len() as u64;
@@ -306,26 +311,26 @@ impl Dispatcher {
             }
             drop(response);
             if permit.is_refused() || permit.acquire(bytes).await.is_err() {
-                return (Status::Unavailable, NOTHING);
+                return (Status::Unavailable, EMPTY_BODY);
             }
         }
     }
 
     async fn group_request(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
-        let found = self.member.get().and_then(|parts| {
+        let target = self.member.get().and_then(|parts| {
             let group = parts.manager.group(frame.group)?;
             Some((group.local()?, group, parts))
         });
-        let Some((local, group, parts)) = found else {
-            return (Status::WrongReplica, NOTHING);
+        let Some((local, group, parts)) = target else {
+            return (Status::WrongReplica, EMPTY_BODY);
         };
         if frame.to != 0 && frame.to != local.replica.id() {
-            return (Status::WrongReplica, NOTHING);
+            return (Status::WrongReplica, EMPTY_BODY);
         }
         // A replica that would have to forward the read refuses it: the others might forward it back.
-        let asks_store = method.is_read() || method == Method::Wait;
-        if asks_store && group.serving().is_none() {
-            return (Status::WrongReplica, NOTHING);
+        let reads_store = method.is_read() || method == Method::Wait;
+        if reads_store && group.serving().is_none() {
+            return (Status::WrongReplica, EMPTY_BODY);
         }
         let response = match method {
             Method::Read => parts.streams.serve_read(&group, frame.body, permit).await,
@@ -339,10 +344,10 @@ impl Dispatcher {
             Method::ChildTotals => retention::serve_child_totals(&group, frame.body).await,
             _ => group.serve(&local, method, frame.body, permit).await,
         };
-        response.unwrap_or((Status::Malformed, NOTHING))
+        response.unwrap_or((Status::Malformed, EMPTY_BODY))
     }
 
-    /// What this node says about itself to the node `asker`, which is 0 while that belongs to no cluster.
+    /// The response to a `Hello` from the node `asker`, which is 0 if the caller belongs to no cluster.
     pub(super) fn hello(&self, asker: u64) -> pb::HelloReply {
         let state = self
             .member
@@ -354,7 +359,7 @@ impl Dispatcher {
         // Only members of the cluster get the reports.
         let reporter = if asker.is_some() { self.member.get() } else { None };
         let hello = self.hello.clone();
-        let known = self.versions.known();
+        let versions = self.versions.known();
         pb::HelloReply {
             uuid: hello.uuid,
             // Set before the node is fully open, as the caller may be about to bootstrap another cluster.
@@ -363,8 +368,8 @@ impl Dispatcher {
             client_address: hello.client_address,
             admin_address: hello.admin_address,
             zone: hello.zone,
-            oldest_version: known.oldest,
-            newest_version: known.newest,
+            oldest_version: versions.oldest,
+            newest_version: versions.newest,
             program: env!("CARGO_PKG_VERSION").to_owned(),
             wall: self.time.system_time().as_millis(),
             agreed_wall: self.time.agreed().map_or(0, Timestamp::as_millis),
@@ -387,7 +392,7 @@ impl Dispatcher {
     /// Registers a new node. Any member of the cluster can do that.
     async fn join(&self, body: Bytes) -> Response {
         let Some(parts) = self.member.get() else {
-            return (Status::Unavailable, NOTHING);
+            return (Status::Unavailable, EMPTY_BODY);
         };
         if !parts.can_replicate {
             let reply = pb::JoinReply {
@@ -398,16 +403,16 @@ impl Dispatcher {
         }
         let command = match MetaCommand::decode(&body) {
             Ok(command @ MetaCommand::RegisterNode(_)) => command,
-            _ => return (Status::Malformed, NOTHING),
+            _ => return (Status::Malformed, EMPTY_BODY),
         };
         let reply = match parts.commands.run(&command).await {
             Ok(outcome) => match parts.joined(&outcome.detail) {
                 Some(reply) => reply,
-                None => return (Status::Unavailable, NOTHING),
+                None => return (Status::Unavailable, EMPTY_BODY),
             },
             // The first node has not finished yet. A retry will succeed.
             Err(CommandError::Refused(MetaError::NotBootstrapped) | CommandError::NoLeader) => {
-                return (Status::Unavailable, NOTHING);
+                return (Status::Unavailable, EMPTY_BODY);
             }
             Err(CommandError::Refused(error)) => pb::JoinReply {
                 refused: error.to_string(),
@@ -421,22 +426,22 @@ impl Dispatcher {
 async fn change_members(replica: &Replica, body: Bytes) -> Response {
     use pb::change_members::Change;
     let Ok(request) = pb::ChangeMembers::decode(body) else {
-        return (Status::Malformed, NOTHING);
+        return (Status::Malformed, EMPTY_BODY);
     };
     let expected = ExpectedMembership(request.membership);
-    let all = |set: pb::ReplicaSet| set.replicas.into_iter().collect();
+    let replica_ids = |set: pb::ReplicaSet| set.replicas.into_iter().collect();
     status_of(match request.change {
         Some(Change::AddLearner(new)) => replica.add_learner(new.replica, new.node, expected).await,
-        Some(Change::SetVoters(voters)) => replica.set_voters(all(voters), expected).await,
-        Some(Change::RemoveLearners(learners)) => replica.remove_learners(all(learners), expected).await,
-        None => return (Status::Malformed, NOTHING),
+        Some(Change::SetVoters(voters)) => replica.set_voters(replica_ids(voters), expected).await,
+        Some(Change::RemoveLearners(learners)) => replica.remove_learners(replica_ids(learners), expected).await,
+        None => return (Status::Malformed, EMPTY_BODY),
     })
 }
 
 fn status_of(result: Result<(), WriteError>) -> Response {
     match result {
-        Ok(()) => (Status::Done, NOTHING),
-        Err(WriteError::NotLeader(_)) => (Status::NotLeader, NOTHING),
+        Ok(()) => (Status::Done, EMPTY_BODY),
+        Err(WriteError::NotLeader(_)) => (Status::NotLeader, EMPTY_BODY),
         Err(WriteError::Refused(why)) => (Status::Unavailable, Bytes::from(why)),
         Err(error) => (Status::Unknown, Bytes::from(error.to_string())),
     }

@@ -8,8 +8,8 @@
 //! | `peer_endpoint` | The endpoint for other nodes |
 //! | `dispatch` | Passes their requests to the groups, the features and the control plane |
 //! | `bootstrap` | Bootstraps a cluster, or waits until an existing one registers the node |
-//! | `rejoin` | Brings a node with damaged files back as a new node |
-//! | `readmit` | Decides whether another node may come back so |
+//! | `rejoin` | Rejoins as a new node when the files are damaged |
+//! | `readmit` | Decides whether another damaged node may rejoin |
 //! | `attempts` | Lets a node start again on the same peer port |
 //! | `journal` | Opens the journal |
 //! | `memory` | Divides the node's memory among caches and queues |
@@ -81,7 +81,7 @@ pub struct Node {
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Replicas that close concurrently. Each syncs its store, and the disk coalesces concurrent syncs.
-const CLOSING_AT_ONCE: usize = 32;
+const CONCURRENT_CLOSES: usize = 32;
 
 /// How long reads in flight may keep the stores open at shutdown.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -105,13 +105,13 @@ impl Node {
         *self.admin.tier.scrub_interval.lock() = options.scrub_interval;
     }
 
-    /// Has webhooks posted by `transport`. Without one, subscriptions that need it are refused.
+    /// Sets the transport that posts webhooks. Without one, subscriptions that need it are refused.
     pub fn post_webhooks_by(&self, transport: Arc<dyn Transport>) {
         self.subscriptions.set_transport(transport);
     }
 
-    /// Has subscriptions tell clients and receivers that this URL is the root of all streams. Otherwise it is the one
-    /// that the creator of each has used.
+    /// Sets the base URL of all streams, which subscriptions send to clients and receivers. Without it, each subscription uses
+    /// the URL through which it was created.
     pub fn name_root(&self, base_url: String) {
         self.subscriptions.set_base_url(base_url);
     }
@@ -182,20 +182,25 @@ impl Node {
             let machine = Arc::downgrade(&local.machine);
             Some(async move { (local.replica.close().await, machine) })
         });
-        let closed: Vec<_> = stream::iter(closing).buffer_unordered(CLOSING_AT_ONCE).collect().await;
+        let closed: Vec<_> = stream::iter(closing)
+            .buffer_unordered(CONCURRENT_CLOSES)
+            .collect()
+            .await;
         let (results, machines): (Vec<_>, Vec<_>) = closed.into_iter().unzip();
-        let mut result = results.into_iter().collect::<Result<(), _>>();
+        let replicas_closed = results.into_iter().collect::<Result<(), _>>();
         // This precedes the close of the meta group, which the failure watcher would report as a failure.
         self.stop.send_replace(true);
-        result = result.and(self.meta.close().await);
+        let meta_closed = self.meta.close().await;
         // Reads in flight end soon. After the last one, the next process can open the stores' files.
-        let end = tokio::time::Instant::now() + RELEASE_TIMEOUT;
-        while machines.iter().any(|machine| machine.strong_count() > 0) && tokio::time::Instant::now() < end {
+        let deadline = tokio::time::Instant::now() + RELEASE_TIMEOUT;
+        while machines.iter().any(|machine| machine.strong_count() > 0) && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(LEADER_PAUSE / 5).await;
         }
         let journal = Arc::clone(&self.journal);
         let closed = blocking(move || journal.close()).await;
         closed.map_err(|error| CloseError(error.to_string()))?;
-        result.map_err(|error| CloseError(error.to_string()))
+        replicas_closed
+            .and(meta_closed)
+            .map_err(|error| CloseError(error.to_string()))
     }
 }

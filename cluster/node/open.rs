@@ -46,7 +46,7 @@ use crate::tier::{Tier, TierOptions};
 
 impl Node {
     /// Opens a node. The first start bootstraps or joins a cluster. Later ones recover the node's state, also after a crash.
-    /// A node whose journal, identity or meta state is damaged returns as a new node, if its groups can do without it.
+    /// A node whose journal, identity or meta state is damaged rejoins as a new node, if its groups can do without it.
     /// Waits for other nodes where necessary. Must be called within a tokio runtime.
     pub async fn open(options: impl Into<NodeSetup>) -> Result<Self, OpenError> {
         Self::open_as(options.into(), false).await
@@ -113,7 +113,7 @@ struct Opening {
     data_dir: DataDirectory,
     description: NodeDescription,
     member: Member,
-    known: NodeState,
+    node_state: NodeState,
     endpoint: PeerEndpoint,
     peers: PeerLinks,
     stores: StoreOptions,
@@ -126,12 +126,12 @@ struct Opening {
     upgrade_after: Duration,
     splits: SplitOptions,
     /// Whether the node was a member before this start.
-    comes_back: bool,
+    was_member: bool,
     forces_new_cluster: bool,
-    has_ignored_order: bool,
-    /// Whether the settings ask for that, even if it was done before.
+    /// Whether `force_new_cluster` was ignored, because it had been carried out before.
+    is_force_ignored: bool,
     stop: signal::Sender<bool>,
-    /// Its tasks do not end with `stop`.
+    /// Supervises the tasks that do not end with `stop`.
     supervisor: Supervisor,
 }
 
@@ -155,7 +155,7 @@ struct Services {
 
 impl Opening {
     /// Opens the data directory and the peer port. On the first start, finds or forms a cluster.
-    async fn join(setup: NodeSetup, is_ordered_to_force: bool) -> Result<Self, OpenError> {
+    async fn join(setup: NodeSetup, is_force_requested: bool) -> Result<Self, OpenError> {
         let NodeSetup {
             options,
             memory,
@@ -175,9 +175,9 @@ impl Opening {
         }
         let mut data_dir = DataDirectory::open(&options)?;
         let description = describe_node(&options, splits.chooses_groups, &data_dir.identity)?;
-        let force_state = force_new_cluster::force_state(&data_dir, is_ordered_to_force)?;
+        let force_state = force_new_cluster::force_state(&data_dir, is_force_requested)?;
         let forces_new_cluster = force_state == force_new_cluster::ForceState::Due;
-        let comes_back = data_dir.identity.member.is_some();
+        let was_member = data_dir.identity.member.is_some();
         let flush_requested = Arc::default();
         let stores = store_options(&options, &data_dir, memory, Arc::clone(&flush_requested));
         let (stop, stopped) = signal::channel(false);
@@ -186,12 +186,12 @@ impl Opening {
         let until_stopped = supervisor.until(stopped.clone());
         until_stopped.spawn("disk-reserve", Arc::clone(&space), DiskSpace::run);
 
-        let known = NodeState::of(&options);
-        let versions = &known.versions;
+        let node_state = NodeState::of(&options);
+        let versions = &node_state.versions;
         let endpoint = PeerEndpoint::of(
             hello(&options, &data_dir.identity),
             &data_dir.identity,
-            known.clone(),
+            node_state.clone(),
             memory,
         );
         endpoint.open(options.peer_listener, &stopped, &supervisor);
@@ -205,7 +205,7 @@ impl Opening {
             data_dir,
             description,
             member,
-            known,
+            node_state,
             endpoint,
             peers,
             stores,
@@ -217,9 +217,9 @@ impl Opening {
             peer_address: options.peer_address,
             upgrade_after: options.upgrade_after,
             splits,
-            comes_back,
+            was_member,
             forces_new_cluster,
-            has_ignored_order: force_state == force_new_cluster::ForceState::Ignored,
+            is_force_ignored: force_state == force_new_cluster::ForceState::Ignored,
             stop,
             supervisor,
         })
@@ -244,11 +244,11 @@ impl Opening {
             cluster: member.cluster.to_string(),
             node: member.node,
             uuid: data_dir.identity.uuid,
-            process: self.known.process,
+            process: self.node_state.process,
             listed: listed.chain([&self.peer_address]).cloned().collect(),
         });
         let checked = async {
-            if self.comes_back && !data_dir.in_memory {
+            if self.was_member && !data_dir.in_memory {
                 discovery.check_disk().await
             } else {
                 Ok(())
@@ -281,7 +281,7 @@ impl Opening {
             )
             .await?;
         }
-        self.known
+        self.node_state
             .versions
             .note_running(meta.machine.states().borrow().cluster_version());
         Ok(Recovered {
@@ -297,8 +297,8 @@ impl Opening {
         let meta = &recovered.meta;
         let member = &self.member;
         let peers = &self.peers;
-        let versions = &self.known.versions;
-        let time = &self.known.time;
+        let versions = &self.node_state.versions;
+        let time = &self.node_state.time;
         let routing = Routing::new(RoutingTable::default());
         let tier = Tier::new(
             self.tier.clone(),
@@ -347,7 +347,7 @@ impl Opening {
             Arc::clone(&repairs),
             Arc::clone(&leases),
         ));
-        if self.has_ignored_order {
+        if self.is_force_ignored {
             force_new_cluster::suspend_tier(&self.data_dir, &tier);
         }
         let splitter = Splitter::new(
@@ -408,22 +408,20 @@ impl Opening {
             } => bootstrapped,
             failure = first_failure(&recovered.journal, &meta.replica) => Err(OpenError::Replica(failure)),
         }?;
-        self.known.versions.note_running(state.cluster_version());
+        self.node_state.versions.note_running(state.cluster_version());
         self.peers.addresses.update(addresses(&state));
         manager.context().routing.replace(routing_table(&state));
         // Sets the clocks before anything depends on them.
         services.survey.round(in_use(&state)).await;
-        let followed = if self.forces_new_cluster {
+        let opened = if self.forces_new_cluster {
             Box::pin(services.splitter.open_forced(&state)).await
         } else {
             manager.follow(&state).await.map_err(BuildError::Host)
         };
-        followed.map_err(|error| {
-            Failure::new(
-                error.to_string(),
-                matches!(error, BuildError::Host(HostError::LogLost { .. })),
-            )
-        })?;
+        if let Err(error) = opened {
+            let is_damage = matches!(error, BuildError::Host(HostError::LogLost { .. }));
+            return Err(Failure::new(error.to_string(), is_damage));
+        }
         if self.forces_new_cluster {
             force_new_cluster::begin_lineage(manager, &state).await?;
             force_new_cluster::note_end(&self.data_dir)?;
@@ -465,9 +463,9 @@ impl Opening {
         let subscriptions = Arc::new(Service::new(Arc::clone(&streams), meta.machine.states()));
         let supervisor = self.until_stopped();
         let tasks = Tasks {
-            own: self.description.node,
+            new_node: self.description.node,
             node: self.member.node,
-            known: self.known.clone(),
+            node_state: self.node_state.clone(),
             states,
             commands: meta.commands,
             machine: Arc::clone(&meta.machine),
@@ -490,7 +488,7 @@ impl Opening {
             admin: tasks.spawn(&supervisor),
             streams,
             subscriptions,
-            time: self.known.time,
+            time: self.node_state.time,
             manager,
             meta: meta.replica,
             meta_machine: meta.machine,

@@ -38,10 +38,10 @@ const IDLE_CHECKPOINT_EVERY: u64 = 25;
 
 /// What the background tasks need.
 pub(super) struct Tasks {
-    /// This node, as it introduces itself.
-    pub(super) own: NewNode,
+    /// This node's UUID, addresses and zone.
+    pub(super) new_node: NewNode,
     pub(super) node: NodeId,
-    pub(super) known: super::peer_endpoint::NodeState,
+    pub(super) node_state: super::peer_endpoint::NodeState,
     /// The last state seen is the one that the node was opened with.
     pub(super) states: signal::Receiver<Arc<MetaState>>,
     pub(super) commands: Arc<Commands>,
@@ -69,7 +69,7 @@ impl Tasks {
             states: self.states,
             addresses: self.addresses,
             routing: self.routing,
-            versions: Arc::clone(&self.known.versions),
+            versions: Arc::clone(&self.node_state.versions),
             manager: Arc::clone(&self.manager),
             failed: supervisor.failed().clone(),
         };
@@ -79,8 +79,8 @@ impl Tasks {
             machine: Arc::clone(&self.machine),
             peers: Arc::clone(&self.peers),
             survey: Arc::clone(&self.survey),
-            fitness: Arc::clone(&self.known.fitness),
-            versions: Arc::clone(&self.known.versions),
+            fitness: Arc::clone(&self.node_state.fitness),
+            versions: Arc::clone(&self.node_state.versions),
             leases: Arc::clone(&self.leases),
             splits: self.splitter.options,
         };
@@ -88,13 +88,13 @@ impl Tasks {
             commands: Arc::clone(&self.commands),
             machine: Arc::clone(&self.machine),
             survey: Arc::clone(&self.survey),
-            versions: self.known.versions,
-            fitness: Arc::clone(&self.known.fitness),
+            versions: self.node_state.versions,
+            fitness: Arc::clone(&self.node_state.fitness),
             after: self.upgrade_after,
         });
         let fitness = (
-            Arc::clone(&self.known.fitness),
-            self.known.time,
+            Arc::clone(&self.node_state.fitness),
+            self.node_state.time,
             Arc::clone(&self.manager),
             Arc::clone(&self.meta),
             Arc::clone(&self.machine),
@@ -105,11 +105,11 @@ impl Tasks {
             machine: Arc::clone(&self.machine),
             peers: Arc::clone(&self.peers),
             node: self.node,
-            own: self.own,
+            own: self.new_node,
         };
         let failed = supervisor.failed().clone();
         let failures = watch_failures(self.journal, Arc::clone(&self.meta), Arc::clone(&self.manager), failed);
-        // The first opens and closes replicas, and the second ends the process when storage fails.
+        // Both are critical: `placement` opens and closes replicas, and `storage-watch` ends the process when storage fails.
         supervisor.spawn_critical("placement", follower.run());
         supervisor.spawn_critical("storage-watch", failures);
         supervisor.spawn("reconcile", reconciler.clone(), reconcile);
@@ -152,7 +152,7 @@ impl Tasks {
             self.repairs,
             self.eraser,
         );
-        let start = (admin.clone(), self.known.fitness);
+        let start = (admin.clone(), self.node_state.fitness);
         supervisor.spawn("readiness", start, |(admin, fitness)| watch_start(admin, fitness));
         admin
     }
@@ -213,9 +213,11 @@ pub(super) async fn first_failure(journal: &Journal, meta: &Replica) -> String {
 }
 
 fn failure_of(journal: &Journal, meta: &Replica) -> Option<String> {
-    let failure = journal.failed().map(|failure| failure.to_string());
-    // A check that is under way during a shutdown may find the journal closed, which follows the close of the meta group.
-    failure.filter(|_| !meta.is_closed()).or_else(|| meta.failure())
+    match journal.failed() {
+        // A check that races with a shutdown may find the journal closed. The meta group is always closed before it.
+        Some(failure) if !meta.is_closed() => Some(failure.to_string()),
+        _ => meta.failure(),
+    }
 }
 
 /// Watches for failures of storage, which are final and end the process. Also makes the meta group's checkpoints.
@@ -229,8 +231,8 @@ pub(super) async fn watch_failures(
     for round in 1_u64.. {
         rest(WATCH_PAUSE).await;
         let mut failure = failure_of(&journal, &meta);
-        for group in manager.groups() {
-            failure = failure.or_else(|| group.failure());
+        if failure.is_none() {
+            failure = manager.groups().iter().find_map(|group| group.failure());
         }
         if let Some(failure) = failure {
             tracing::error!(failure, "the node's storage failed");

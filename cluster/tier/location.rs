@@ -1,6 +1,6 @@
-//! Which bucket is the right one.
+//! Decides which bucket is the right one.
 //!
-//! A group records the URL with its first object, and forgets it with the last. While no group has one, the URL of most nodes
+//! A group records the URL with its first object, and clears it with the last. While no group has one, the URL of most nodes
 //! counts. A node with another URL uploads and deletes nothing, so the objects are never split over two places.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,13 +39,13 @@ pub(crate) struct Cluster {
 pub(crate) enum Location {
     /// The groups have their objects there. Several only while they are being relocated.
     Recorded(BTreeSet<String>),
-    /// No group has recorded one, and most nodes have this.
+    /// No group has recorded one, and most nodes have this URL.
     Majority(String),
     Undecided,
 }
 
 impl Location {
-    /// `nodes` is how many there are, with those that have no report.
+    /// `nodes` is the number of nodes, including those without a report.
     pub(crate) fn of(reports: &BTreeMap<u64, pb::TierReport>, nodes: usize) -> Self {
         let recorded = crate::control::newest_tiers(reports.values())
             .into_values()
@@ -111,7 +111,7 @@ impl Tier {
         state.map_or_else(Vec::new, |state| in_use(&state).map(|(node, _)| node).collect())
     }
 
-    /// As [`Self::reports`], after asking the nodes.
+    /// Surveys the nodes, and returns [`Self::reports`].
     pub(super) async fn current_reports(&self) -> (BTreeMap<u64, pb::TierReport>, usize) {
         if let Some(Cluster { survey, states, .. }) = self.cluster.get() {
             let state = Arc::clone(&states.borrow());
@@ -137,19 +137,21 @@ impl Tier {
     }
 
     /// The groups that have a replica on this node.
-    fn hosted(&self) -> Vec<GroupTier> {
-        let manager = self.cluster.get().and_then(|cluster| cluster.manager.upgrade());
-        let groups = manager.into_iter().flat_map(|manager| manager.groups());
+    fn hosted_groups(&self) -> Vec<GroupTier> {
+        let Some(manager) = self.cluster.get().and_then(|cluster| cluster.manager.upgrade()) else {
+            return Vec::new();
+        };
+        let groups = manager.groups().into_iter();
         groups
             .filter(|group| group.local().is_some())
             .filter_map(|group| self.of(group))
             .collect()
     }
 
-    /// The objects that this node's replicas need and its bucket lacks, but for those with a recorded loss.
+    /// The objects that this node's replicas need and its bucket lacks, except for those with a recorded loss.
     pub(super) async fn missing_objects(&self) -> Result<Vec<ObjectKey>, TierError> {
         let mut missing = Vec::new();
-        for group in self.hosted() {
+        for group in self.hosted_groups() {
             missing.extend(group.missing().await?.into_iter().map(|id| (group.id(), id)));
         }
         Ok(missing)
@@ -158,7 +160,7 @@ impl Tier {
     /// Whether this node's replicas need objects, and its bucket has none of them.
     async fn lacks_all_objects(&self) -> Result<bool, TierError> {
         let mut needs_any = false;
-        for group in self.hosted() {
+        for group in self.hosted_groups() {
             if !self.client.has_found_object() && group.state().await?.payload_bytes > 0 {
                 group.missing().await?;
                 needs_any = true;
@@ -183,8 +185,9 @@ impl Tier {
             .into_iter()
             .filter_map(|(_, node)| reports.get(&node));
         let serves = |report: &pb::TierReport| report.problem.is_empty() || report.stops_only_uploads;
-        (!is_right(&self.client.url()) || self.has_wrong_server() || self.verifications.problem().is_some())
-            && others.any(|report| is_right(&report.url) && serves(report))
+        let lacks_bucket =
+            !is_right(&self.client.url()) || self.has_wrong_server() || self.verifications.problem().is_some();
+        lacks_bucket && others.any(|report| is_right(&report.url) && serves(report))
     }
 }
 
@@ -206,8 +209,9 @@ impl GroupTier {
                 self.tier.rejected.lock().remove(&id);
             }
             Err(TierError::Location(reason)) => {
-                if self.tier.rejected.lock().insert(id, reason.clone()).is_none() {
-                    // Not an error: it passes while the groups of a copied bucket find their objects.
+                let previous = self.tier.rejected.lock().insert(id, reason.clone());
+                if previous.is_none() {
+                    // Only a warning: after a bucket was copied, this lasts until the groups have found their objects.
                     tracing::warn!(group = id, cause = reason, "this node's tier_url is not accepted");
                 }
             }
@@ -230,17 +234,22 @@ impl GroupTier {
         }
         let listed = self.list().await?;
         let found = live.iter().filter(|id| listed.contains(id)).count();
-        let has_known = listed.len() > self.unknown_among(listed).await?.len();
-        let has_others = matches!(Location::of(&reports, nodes), Location::Recorded(urls) if urls.contains(&url));
-        let is_there = if location.is_empty() {
+        let has_all_live = found == live.len();
+        let listed_count = listed.len();
+        let unknown = self.unknown_among(listed).await?;
+        let has_indexed = listed_count > unknown.len();
+        let is_used_by_other_groups =
+            matches!(Location::of(&reports, nodes), Location::Recorded(urls) if urls.contains(&url));
+        let has_objects = if location.is_empty() {
             // A group of version 5 may have lost some of its objects.
-            (found > 0 && found == live.len()) || (is_majority && (found > 0 || live.is_empty()))
+            (found > 0 && has_all_live) || (is_majority && (found > 0 || live.is_empty()))
         } else {
-            found == live.len() && (has_known || has_others)
+            has_all_live && (has_indexed || is_used_by_other_groups)
         };
-        if !is_there {
+        if !has_objects {
             // During a slow listing, another leader may have replaced the objects.
-            if self.group.read_after_barrier(read).await?.1 != live {
+            let (_, live_now) = self.group.read_after_barrier(read).await?;
+            if live_now != live {
                 return Err(Fault::Unavailable("the group's objects changed while they were listed").into());
             }
             let advice = if location.is_empty() {
@@ -272,7 +281,7 @@ impl GroupTier {
             }
         }
         if !is_urgent && self.tier.lacks_all_objects().await? {
-            // This tells whether another node has them.
+            // The comparison reports whether another node has the objects.
             if self.has_bucket_state() {
                 self.tier.confirm_server(self.group.context()).await?;
             }
@@ -282,7 +291,7 @@ impl GroupTier {
     }
 }
 
-/// What a node says whose URL is not the recorded one. Either may be empty.
+/// The error text of a node whose URL is not the recorded location. Either argument may be empty.
 pub(super) fn wrong_url(own: &str, location: &str) -> String {
     match (own, location) {
         (_, "") => "streams are in object storage, but this node has no tier_url".to_owned(),

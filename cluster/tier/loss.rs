@@ -8,9 +8,9 @@ use weir_storage::{Storage, StorageError};
 
 use crate::group::Group;
 
-/// How many lost streams a report names per group, and how many ranges of each. Every ping carries it.
-const NAMED_STREAMS: usize = 5;
-const NAMED_RANGES: usize = 4;
+/// How many lost streams a report names per group, and how many ranges of each. Every ping carries the report.
+const MAX_LISTED_STREAMS: usize = 5;
+const MAX_LISTED_RANGES: usize = 4;
 
 pub(crate) const LOSS_ADVICE: &str = "run `weir cluster tier repair --from BACKUP`, or delete or trim what is lost";
 
@@ -22,7 +22,7 @@ pub struct LostStream {
     pub group: u64,
     /// Its name.
     pub stream: String,
-    /// What is lost.
+    /// The lost ranges.
     pub ranges: Vec<LostRange>,
     /// Whether it is deleted, and only kept for its forks.
     pub deleted: bool,
@@ -34,9 +34,9 @@ pub struct LostStream {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct LostRange {
-    /// The offset of the first.
+    /// The offset of the first lost byte.
     pub from: String,
-    /// The offset after the last.
+    /// The offset after the last lost byte.
     pub until: String,
 }
 
@@ -91,8 +91,8 @@ pub(crate) async fn losses(group: &Group) -> Result<pb::Losses, Fault> {
         for stream in page.streams {
             losses.streams += 1;
             losses.bytes += stream.ranges.iter().map(|range| range.end - range.start).sum::<u64>();
-            if losses.named.len() < NAMED_STREAMS {
-                losses.named.push(lost_to_pb(stream, NAMED_RANGES));
+            if losses.named.len() < MAX_LISTED_STREAMS {
+                losses.named.push(lost_to_pb(stream, MAX_LISTED_RANGES));
             }
         }
         after = page.next;
@@ -102,7 +102,7 @@ pub(crate) async fn losses(group: &Group) -> Result<pb::Losses, Fault> {
     }
 }
 
-/// With more than `max_ranges` ranges, the last one stands for the rest.
+/// Keeps at most `max_ranges` ranges. The last one is extended to span those that are left out.
 pub(crate) fn lost_to_pb(stream: tier::LostStream, max_ranges: usize) -> pb::LostStream {
     let mut ranges = Vec::from_iter(stream.ranges.iter().flat_map(|range| [range.start, range.end]));
     if stream.ranges.len() > max_ranges {

@@ -20,7 +20,7 @@ fn tier_outcome(outcome: Outcome) -> Result<(), Fault> {
     }
 }
 
-/// Asks the local replica, or a node that has one. A boundary never moves, so any replica will do.
+/// Finds a boundary in the local replica, or on a node that has one. A boundary never moves, so any replica will do.
 pub(crate) async fn local_boundary(group: &Group, query: &BoundaryQuery) -> Result<LocalBoundary, Fault> {
     match local_boundary_here(group, query.clone()).await {
         Err(NOT_SERVING) if group.context().has(Feature::RemoteBoundaries) => {
@@ -31,7 +31,9 @@ pub(crate) async fn local_boundary(group: &Group, query: &BoundaryQuery) -> Resu
 }
 
 async fn local_boundary_here(group: &Group, query: BoundaryQuery) -> Result<LocalBoundary, Fault> {
-    group.serving().ok_or(NOT_SERVING)?;
+    if group.serving().is_none() {
+        return Err(NOT_SERVING);
+    }
     group
         .read_replica_store(move |storage| storage.local_boundary(&query))
         .await

@@ -5,8 +5,8 @@
 //! the others read it.
 //!
 //! - A loss is recorded only if every node has read a new nonce.
-//! - Uploads need the same once. Or else most nodes must read it, the bucket must have every object that this node's replicas
-//!   need, and the nodes on another server must have stopped their uploads.
+//! - Uploads need every node to have read a nonce once. Otherwise most nodes must read it, the bucket must have every object that
+//!   this node's replicas need, and the nodes on another server must have stopped their uploads.
 //! - If another node finds an object that this one lacks, this one's server is the wrong one, however many nodes share it.
 
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(super) enum Server {
     /// Uploads may go there.
     Confirmed,
     /// These nodes cannot read what this one stores, and nothing shows that they are the wrong ones.
-    Apart(Vec<u64>),
+    Mismatched(Vec<u64>),
     /// That node has found an object which this one lacks.
     Wrong(u64),
 }
@@ -50,7 +50,7 @@ impl Server {
     pub(super) fn problem(&self) -> Option<String> {
         match self {
             Self::Unknown | Self::Confirmed => None,
-            Self::Apart(nodes) => Some(format!(
+            Self::Mismatched(nodes) => Some(format!(
                 "node {} cannot read what this node stores: all nodes need the same AWS_ENDPOINT_URL",
                 join(nodes)
             )),
@@ -71,21 +71,21 @@ pub(super) struct Comparison {
     readers: usize,
     /// The nodes that have this `tier_url`, and could not read it.
     mismatched: Vec<u64>,
-    /// The nodes that could not tell.
+    /// The nodes that did not respond, or could not check their bucket.
     silent: Vec<u64>,
     /// The nodes with another `tier_url`, or none. They upload nothing.
-    elsewhere: Vec<u64>,
+    other_url: Vec<u64>,
 }
 
 impl Comparison {
-    /// The nodes that have not read it.
+    /// The nodes that have not read the nonce.
     pub(super) fn unconfirmed_nodes(&self) -> Vec<u64> {
-        [&self.mismatched[..], &self.silent, &self.elsewhere].concat()
+        [&self.mismatched[..], &self.silent, &self.other_url].concat()
     }
 
     pub(super) fn require_one_server(self) -> Result<(), TierError> {
         if !self.mismatched.is_empty()
-            && let Some(problem) = Server::Apart(self.mismatched).problem()
+            && let Some(problem) = Server::Mismatched(self.mismatched).problem()
         {
             return Err(TierError::Location(problem));
         }
@@ -98,7 +98,7 @@ impl Comparison {
 }
 
 impl Tier {
-    /// Responds to another node's comparison. `None` if this one cannot tell.
+    /// Responds to another node's comparison. `None` if this node cannot check its bucket.
     pub(crate) async fn compare_bucket(&self, request: pb::CompareBucket) -> Option<pb::CompareBucketReply> {
         let mut reply = pb::CompareBucketReply {
             has_url: request.url == self.client.url(),
@@ -126,18 +126,18 @@ impl Tier {
         Ok(None)
     }
 
-    /// Fails unless the bucket returns what is stored in it now, and has the other nodes read that. Needs cluster version 6.
+    /// Stores a nonce, and asks the other nodes to read it. Fails unless this node can read it back. Needs cluster version 6.
     pub(super) async fn compare_server(&self, context: &NodeContext) -> Result<Comparison, TierError> {
         let mut others = self.nodes_in_use();
         others.retain(|node| *node != context.node);
-        let ask_all = |nonce| self.ask_all(context, &others, |request| request.nonce = nonce);
+        let call_nodes = |nonce| self.call_nodes(context, &others, |request| request.nonce = nonce);
         let mut comparison = Comparison::default();
-        for (node, reply) in self.client.with_nonce(context.node, ask_all).await? {
+        for (node, reply) in self.client.with_nonce(context.node, call_nodes).await? {
             match reply {
                 None => comparison.silent.push(node),
                 Some(reply) if reply.has_nonce => comparison.readers += 1,
                 Some(reply) if reply.has_url => comparison.mismatched.push(node),
-                Some(_) => comparison.elsewhere.push(node),
+                Some(_) => comparison.other_url.push(node),
             }
         }
         Ok(comparison)
@@ -151,7 +151,7 @@ impl Tier {
         objects: &[ObjectKey],
     ) -> Result<(), TierError> {
         let missing = objects.iter().take(MAX_OBJECTS).copied().map(to_pb).collect();
-        let replies = self.ask_all(context, &comparison.mismatched, |request| request.missing = missing);
+        let replies = self.call_nodes(context, &comparison.mismatched, |request| request.missing = missing);
         for (node, reply) in replies.await {
             if let Some((group, id)) = reply.and_then(|reply| parse(&reply.found?))
                 && !self.client.has_object(group, id).await?
@@ -174,9 +174,9 @@ impl Tier {
         let mut missing = self.missing_objects().await?;
         let mut may_upload = missing.is_empty() && comparison.is_majority();
         if may_upload && !comparison.mismatched.is_empty() {
-            let replies = self.ask_all(context, &comparison.mismatched, |request| request.takes_over = true);
+            let replies = self.call_nodes(context, &comparison.mismatched, |request| request.takes_over = true);
             may_upload = replies.await.iter().all(|(_, reply)| reply.is_some());
-            // They may have published one more meanwhile.
+            // Those nodes may have published another object before they stopped.
             missing = self.missing_objects().await?;
         }
         if may_upload && missing.is_empty() {
@@ -185,20 +185,20 @@ impl Tier {
         if !missing.is_empty() {
             self.search_other_servers(context, &comparison, &missing).await?;
         }
-        // The node that has shown this one wrong may be down.
+        // The node that has found the missing object may be down now.
         let stays_wrong = self.has_wrong_server() && !missing.is_empty();
         if !stays_wrong {
-            let mismatched = comparison.mismatched;
-            self.set_server(if mismatched.is_empty() {
+            let server = if comparison.mismatched.is_empty() {
                 Server::Unknown
             } else {
-                Server::Apart(mismatched)
-            })?;
+                Server::Mismatched(comparison.mismatched)
+            };
+            self.set_server(server)?;
         }
         Err(UNDECIDED.into())
     }
 
-    /// Has the next upload compare the servers again.
+    /// Makes the next upload compare the servers again.
     pub(super) fn unconfirm_server(&self) {
         let mut server = self.server.lock();
         if *server == Server::Confirmed {
@@ -206,7 +206,7 @@ impl Tier {
         }
     }
 
-    /// Fails if the server has a problem.
+    /// Records the result of a comparison. Fails if it is a problem.
     fn set_server(&self, server: Server) -> Result<(), TierError> {
         let problem = server.problem();
         let before = std::mem::replace(&mut *self.server.lock(), server);
@@ -223,7 +223,7 @@ impl Tier {
         matches!(*self.server.lock(), Server::Wrong(_))
     }
 
-    async fn ask_all(
+    async fn call_nodes(
         &self,
         context: &NodeContext,
         nodes: &[u64],
@@ -236,7 +236,7 @@ impl Tier {
         };
         fill(&mut request);
         let body = Bytes::from(request.encode_to_vec());
-        let calls = Vec::from_iter(nodes.iter().map(|node| ask(context, *node, body.clone())));
+        let calls = Vec::from_iter(nodes.iter().map(|node| call_node(context, *node, body.clone())));
         nodes.iter().copied().zip(join_all(calls).await).collect()
     }
 }
@@ -252,7 +252,7 @@ fn parse(name: &pb::ObjectName) -> Option<ObjectKey> {
     Some((name.group, ObjectId::parse(&name.id)?))
 }
 
-async fn ask(context: &NodeContext, node: u64, body: Bytes) -> Option<pb::CompareBucketReply> {
+async fn call_node(context: &NodeContext, node: u64, body: Bytes) -> Option<pb::CompareBucketReply> {
     let call = context.peers.call(
         Address::of_node(node),
         TrafficClass::Control,

@@ -9,7 +9,7 @@ use weir_storage::tier::{self, Object, ObjectId};
 use super::{CONCURRENT_OBJECTS, GroupTier, TierError};
 
 impl GroupTier {
-    /// Copies the objects with leaving extents that are not among those `copied`. `on_progress` gets how many are left.
+    /// Copies the objects with leaving extents unless they are in `copied`. `on_progress` gets how many are left.
     pub(crate) async fn copy_to_child(
         &self,
         split_id: u64,
@@ -41,7 +41,7 @@ impl GroupTier {
         let copy_of = |id: ObjectId| id.in_child(split_id, state.lineage());
         wanted.retain(|id| !copied.contains(&copy_of(*id)));
         // An earlier leader may have stored some.
-        let listed = &if wanted.is_empty() {
+        let listed = if wanted.is_empty() {
             BTreeSet::new()
         } else {
             self.list_folder(child).await?
@@ -52,7 +52,9 @@ impl GroupTier {
         let copies = Vec::from_iter(wanted.into_iter().map(copy));
         let mut copies = stream::iter(copies).buffer_unordered(CONCURRENT_OBJECTS);
         while let Some(copy) = copies.next().await {
-            copied.extend(copy?);
+            if let Some(id) = copy? {
+                copied.insert(id);
+            }
             left -= 1;
             on_progress(left);
         }
@@ -75,7 +77,7 @@ impl GroupTier {
         }
     }
 
-    /// Returns the copy's id, unless the object has died meanwhile.
+    /// Returns the copy's id, or `None` if the object is no longer live.
     async fn copy_object(
         &self,
         id: ObjectId,
@@ -83,12 +85,12 @@ impl GroupTier {
         copy: ObjectId,
         is_listed: bool,
     ) -> Result<Option<ObjectId>, TierError> {
-        let live = move |store: &dyn weir_storage::Storage| {
+        let read_live = move |store: &dyn weir_storage::Storage| {
             Ok(tier::object(store, id)?.filter(|object| object.dead_at.is_none()))
         };
         let memory = self.tier.memory.acquire().await;
         let client = &self.tier.client;
-        let Some(object) = self.group.read_store(live).await? else {
+        let Some(object) = self.group.read_store(read_live).await? else {
             return Ok(None);
         };
         let copy = Object { id: copy, ..object };
@@ -97,10 +99,10 @@ impl GroupTier {
         }
         let Some(data) = client.get(self.id(), object).await? else {
             drop(memory);
-            if self.group.read_after_barrier(live).await?.is_none() {
+            if self.group.read_after_barrier(read_live).await?.is_none() {
                 return Ok(None);
             }
-            // That records the loss, or repairs it for the next attempt.
+            // Records the loss, or repairs the object for the next attempt.
             self.verify_loss(vec![id]).await?;
             let key = client.key(self.id(), id);
             return Err(TierError::Damaged(format!("{key} is missing or damaged")));
