@@ -138,7 +138,8 @@ fn with_lines_flag(arguments: &[OsString]) -> Option<Cli> {
         count.parse::<usize>().is_ok().then(|| format!("-n{count}"))
     };
     let tail = arguments.iter().position(|argument| argument == "tail")?;
-    let (at, flag) = (tail + 1..arguments.len()).find_map(|at| Some((at, to_flag(&arguments[at])?)))?;
+    let mut after_tail = tail + 1..arguments.len();
+    let (at, flag) = after_tail.find_map(|at| Some((at, to_flag(&arguments[at])?)))?;
     let mut rewritten = arguments.to_vec();
     rewritten[at] = flag.into();
     parse_exactly(&rewritten).ok()

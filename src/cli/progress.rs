@@ -33,14 +33,14 @@ impl Progress {
         }
     }
 
-    /// Does not repeat a line in a log, for commands that may be idle for hours.
+    /// Like [`Self::show`], but does not repeat a line in a log. For commands that may be idle for hours.
     pub(crate) fn show_if_changed(&mut self, text: String) {
         if text != self.logged {
             self.show(text);
         }
     }
 
-    /// Prints a line that stays.
+    /// Prints a line that is not redrawn.
     pub(crate) fn note(&self, text: &str) {
         self.bar.suspend(|| print_stderr(format_args!("weir: {text}")));
     }

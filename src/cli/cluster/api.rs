@@ -107,9 +107,10 @@ impl fmt::Display for Problem {
         if let Some(stream) = &self.stream {
             write!(f, " (stream {stream:?})")?;
         }
-        self.repair_error
-            .as_ref()
-            .map_or(Ok(()), |error| write!(f, "; not repaired: {error}"))
+        if let Some(error) = &self.repair_error {
+            write!(f, "; not repaired: {error}")?;
+        }
+        Ok(())
     }
 }
 
@@ -166,7 +167,7 @@ pub(super) struct Group {
     #[serde(default)]
     pub(super) slots: usize,
     pub(super) parent: Option<u64>,
-    /// `None` from an older server, and before the group is counted. So is `bytes`.
+    /// This and `bytes` are `None` from an older server, and before the group is counted.
     pub(super) streams: Option<u64>,
     pub(super) bytes: Option<u64>,
 }
@@ -191,13 +192,14 @@ pub(crate) async fn post(client: &Client, path: &str, body: &Value) -> Result<Va
     let request = client.admin(Method::POST, path);
     let request = request.header(CONTENT_TYPE, "application/json").body(body.to_string());
     let response = client.send(request).await?;
-    Ok(parse_response::<Value>(client, &response.body)?.0)
+    let (value, _) = parse_response::<Value>(client, &response.body)?;
+    Ok(value)
 }
 
 pub(crate) fn parse_response<T: DeserializeOwned>(client: &Client, body: &[u8]) -> Result<(Value, T), ClientError> {
-    let strange = |_| ClientError::NoAdminPort(client.url().to_owned());
-    let value: Value = serde_json::from_slice(body).map_err(strange)?;
-    let typed = T::deserialize(&value).map_err(strange)?;
+    let no_admin_port = |_| ClientError::NoAdminPort(client.url().to_owned());
+    let value: Value = serde_json::from_slice(body).map_err(no_admin_port)?;
+    let typed = T::deserialize(&value).map_err(no_admin_port)?;
     Ok((value, typed))
 }
 

@@ -22,7 +22,7 @@ use super::split;
 use crate::format::{count, size};
 use crate::progress::Progress;
 
-/// How often the groups that were split meanwhile are copied again, and the pause before that.
+/// Groups that are split during a backup are copied again: the limit on passes, and the pause between two.
 const MAX_PASSES: u32 = 20;
 const SPLIT_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 
@@ -61,17 +61,15 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
         groups: Vec::new(),
         tokens: Vec::new(),
     };
-    let mut sources = Sources::new(client, status.answered_by, &status.nodes).patient();
+    let mut sources = Sources::new(client, status.answered_by, &status.nodes).with_long_retries();
     let written = async {
         for pass in 1.. {
-            for group in groups.iter().filter(|group| {
-                target.is_outdated(
-                    group.id,
-                    group.slots,
-                    groups.iter().any(|child| child.parent == Some(group.id)),
-                )
-            }) {
-                let hosts = |node| group.replicas.iter().any(|replica| replica.node == node);
+            for group in &groups {
+                let has_child = groups.iter().any(|child| child.parent == Some(group.id));
+                if !target.is_outdated(group.id, group.slots, has_child) {
+                    continue;
+                }
+                let has_replica = |node| group.replicas.iter().any(|replica| replica.node == node);
                 let copy = async |client: &Client, progress: &mut Progress| {
                     let before: u64 = manifest.groups.iter().map(|file| file.bytes).sum();
                     let show = |bytes| {
@@ -84,8 +82,10 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
                     };
                     copy_group(client, &target, &manifest.cluster, group.id, show).await
                 };
-                let file =
-                    split::retry_during_split(client, Some(group.id), async || sources.ask(hosts, &copy).await).await?;
+                let file = split::retry_during_split(client, Some(group.id), async || {
+                    sources.try_nodes(has_replica, &copy).await
+                })
+                .await?;
                 match manifest.groups.get_mut(group.id as usize - 1) {
                     Some(outdated) => *outdated = file,
                     None => manifest.groups.push(file),
@@ -95,19 +95,23 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
                 break;
             }
             tokio::time::sleep(SPLIT_PAUSE).await;
-            groups = sources
-                .ask(|_| true, async |client, _| api::groups(client).await)
-                .await?
-                .1;
+            let (_, current) = sources
+                .try_nodes(|_| true, async |client, _| api::groups(client).await)
+                .await?;
+            groups = current;
         }
-        manifest.tokens = sources.ask(|_| true, async |client, _| tokens(client).await).await?;
+        manifest.tokens = sources
+            .try_nodes(|_| true, async |client, _| tokens(client).await)
+            .await?;
         Ok(target.finish(&manifest)?)
     };
     if let Err(error) = written.await {
         target.abandon();
         return Err(error);
     }
-    let recorded = sources.ask(|_| true, async |client, _| record(client).await).await;
+    let recorded = sources
+        .try_nodes(|_| true, async |client, _| record(client).await)
+        .await;
     drop(sources);
     if let Err(error) = recorded {
         print_stderr(format_args!(
@@ -117,13 +121,16 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
     let (value, text) = describe(target.folder().path(), &manifest, "a backup");
     let reported = report(json, &value, &text);
     // A closed stdout ends the command with code 0, so it must not skip this.
-    let pruned = args.keep.map_or(Ok(Vec::new()), |keep| series.prune(&name, keep.get()));
-    let pruned = pruned.map_err(|error| ClientError::Incomplete {
-        summary: format!("the backup is written, but older ones were not removed: {error}"),
-        exit: Exit::Failed,
-    });
-    for removed in pruned? {
-        print_stderr(format_args!("weir: removed {removed}"));
+    if let Some(keep) = args.keep {
+        let pruned = series
+            .prune(&name, keep.get())
+            .map_err(|error| ClientError::Incomplete {
+                summary: format!("the backup is written, but older ones were not removed: {error}"),
+                exit: Exit::Failed,
+            })?;
+        for removed in pruned {
+            print_stderr(format_args!("weir: removed {removed}"));
+        }
     }
     reported
 }

@@ -25,11 +25,13 @@ pub(super) struct BackupsArgs {
 
 pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError> {
     let series = Series(folder(&args.dir)?);
-    let own = series.list()?;
-    let mut listed = in_other_folders(&series, &own)?;
-    let latest = own.iter().rposition(|backup| backup.state != BackupState::Unfinished);
+    let in_series = series.list()?;
+    let mut listed = in_other_folders(&series, &in_series)?;
+    let latest = in_series
+        .iter()
+        .rposition(|backup| backup.state != BackupState::Unfinished);
     let latest = latest.map(|index| listed.len() + index);
-    listed.extend(own);
+    listed.extend(in_series);
     if listed.is_empty() {
         return Err(ClientError::Incomplete {
             summary: format!("{} has no backup", args.dir.display()),
@@ -41,17 +43,18 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
     for (index, backup) in listed.iter().enumerate() {
         let (state, problem) = state(backup);
         let is_latest = Some(index) == latest;
-        let known = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
+        let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let mark = if is_latest { ", latest" } else { "" };
+        let state_text = match problem {
+            Some(problem) => format!("{state}{mark}: {problem}"),
+            None => format!("{state}{mark}"),
+        };
         rows.push([
             backup.name.clone(),
-            known(&backup.begun_at),
+            or_dash(&backup.begun_at),
             size(backup.bytes),
-            known(&backup.cluster),
-            problem.map_or_else(
-                || format!("{state}{mark}"),
-                |problem| format!("{state}{mark}: {problem}"),
-            ),
+            or_dash(&backup.cluster),
+            state_text,
         ]);
         values.push(json!({
             "name": backup.name,
@@ -68,15 +71,15 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
     report(json, &json!({ "backups": values }), &shown_lines(&text))
 }
 
-/// The backups in those folders of a series that are not its `own` backups. Their names are relative to the series.
-fn in_other_folders(series: &Series, own: &[ListedBackup]) -> Result<Vec<ListedBackup>, BackupError> {
+/// The backups in the subfolders of a series, except for the folders `in_series`. Their names are relative to the series.
+fn in_other_folders(series: &Series, in_series: &[ListedBackup]) -> Result<Vec<ListedBackup>, BackupError> {
     let failed = |source| BackupError::File {
         path: series.0.path().to_owned(),
         source,
     };
-    let mut found = Vec::new();
+    let mut listed = Vec::new();
     for entry in series.0.entries().map_err(failed)? {
-        if entry.bytes.is_some() || own.iter().any(|backup| backup.name == entry.name) {
+        if entry.bytes.is_some() || in_series.iter().any(|backup| backup.name == entry.name) {
             continue;
         }
         let mut backups = match Series(series.0.join(&entry.name).map_err(failed)?).list() {
@@ -92,9 +95,9 @@ fn in_other_folders(series: &Series, own: &[ListedBackup]) -> Result<Vec<ListedB
                 format!("{}/{}", entry.name, backup.name)
             };
         }
-        found.append(&mut backups);
+        listed.append(&mut backups);
     }
-    Ok(found)
+    Ok(listed)
 }
 
 fn state(backup: &ListedBackup) -> (&'static str, Option<&str>) {

@@ -90,27 +90,29 @@ pub(super) async fn transfer(client: &Client, args: &TransferArgs, json: bool) -
         let response = api::post(client, &path, &body).await?;
         return report(json, &response, &format!("node {to} was asked to lead group {group}"));
     }
-    let mut given: Option<(Instant, Value)> = None;
-    let ask = async || {
+    let mut last_request: Option<(Instant, Value)> = None;
+    let poll = async || {
         // A replica that lacks an entry at that moment does not take over, and nothing reports this.
-        let is_fresh = given
+        let is_recent = last_request
             .as_ref()
-            .is_some_and(|(at, _)| at.elapsed() < TRANSFER_RETRY_AFTER);
-        if !is_fresh {
-            given = Some((Instant::now(), api::post(client, &path, &body).await?));
+            .is_some_and(|(sent_at, _)| sent_at.elapsed() < TRANSFER_RETRY_AFTER);
+        if !is_recent {
+            let sent_at = Instant::now();
+            let response = api::post(client, &path, &body).await?;
+            last_request = Some((sent_at, response));
         }
-        Ok(api::groups(client).await?.1)
+        api::groups(client).await
     };
-    let missing = |groups: &Vec<Group>| {
-        let known = groups.iter().find(|known| known.id == group);
-        match known.and_then(|known| known.leader_node) {
+    let missing = |(_, groups): &(Value, Vec<Group>)| {
+        let info = groups.iter().find(|info| info.id == group);
+        match info.and_then(|info| info.leader_node) {
             Some(node) if node == to => None,
             Some(node) => Some(format!("node {node} still leads group {group}")),
             None => Some(format!("group {group} currently has no leader")),
         }
     };
-    wait::until(ask, missing).await?;
-    let response = given.map(|(_, response)| response).unwrap_or_default();
+    wait::until(poll, missing).await?;
+    let response = last_request.map(|(_, response)| response).unwrap_or_default();
     report(json, &response, &format!("node {to} leads group {group}"))
 }
 
@@ -123,16 +125,16 @@ pub(super) async fn move_replica(client: &Client, args: &MoveArgs, json: bool) -
         return report(json, &response, &text);
     }
     let to_replica = response.get("to_replica").and_then(Value::as_u64).unwrap_or_default();
-    let mut seen = false;
-    until_group(client, group, |known| {
-        seen |= known.replicas.iter().any(|replica| replica.id == to_replica);
-        let under_way = known
+    let mut has_begun = false;
+    until_group(client, group, |info| {
+        has_begun |= info.replicas.iter().any(|replica| replica.id == to_replica);
+        let in_progress = info
             .change
             .as_ref()
             .filter(|change| change.ends_with(&describe_replica(to_replica, to)));
-        match under_way {
+        match in_progress {
             Some(change) => Some(format!("group {group}: {change}")),
-            None if seen => None,
+            None if has_begun => None,
             None => Some(format!(
                 "group {group} has not begun to move, as far as this node knows"
             )),
@@ -156,26 +158,32 @@ async fn until_group(
     group: u64,
     mut pending: impl FnMut(&Group) -> Option<String>,
 ) -> Result<(), ClientError> {
-    let ask = async || Ok(api::groups(client).await?.1);
-    let missing = |groups: &Vec<Group>| match groups.iter().find(|known| known.id == group) {
-        Some(known) => pending(known),
+    let poll = async || api::groups(client).await;
+    let missing = |(_, groups): &(Value, Vec<Group>)| match groups.iter().find(|info| info.id == group) {
+        Some(info) => pending(info),
         None => Some(format!("group {group} is not known")),
     };
-    wait::until(ask, missing).await.map(drop)
+    wait::until(poll, missing).await.map(drop)
 }
 
 pub(super) async fn decommission(client: &Client, args: &WaitNodeArgs, json: bool) -> Result<(), ClientError> {
     let response = post_for_node(client, args.node, "decommission", &json!({})).await?;
-    leaving(client, args.node, args.wait, json, &response).await
+    report_leaving(client, args.node, args.wait, json, &response).await
 }
 
 pub(super) async fn replace(client: &Client, args: &ReplaceArgs, json: bool) -> Result<(), ClientError> {
     let response = post_for_node(client, args.node, "replace", &json!({ "with": args.with })).await?;
-    leaving(client, args.node, args.wait, json, &response).await
+    report_leaving(client, args.node, args.wait, json, &response).await
 }
 
 /// Reports that a node is leaving, or waits until it may be removed.
-async fn leaving(client: &Client, node: u64, wait: bool, json: bool, response: &Value) -> Result<(), ClientError> {
+async fn report_leaving(
+    client: &Client,
+    node: u64,
+    wait: bool,
+    json: bool,
+    response: &Value,
+) -> Result<(), ClientError> {
     if !wait {
         let text = format!(
             "moving the replicas of node {node} to other nodes where possible; `weir cluster nodes` shows when \
@@ -183,12 +191,12 @@ async fn leaving(client: &Client, node: u64, wait: bool, json: bool, response: &
         );
         return report(json, response, &text);
     }
-    let ask = async || Ok(api::nodes(client).await?.1);
-    let missing = |nodes: &Vec<Node>| match nodes.iter().find(|known| known.id == node) {
-        Some(known) => removal_blockers(known),
+    let poll = async || api::nodes(client).await;
+    let missing = |(_, nodes): &(Value, Vec<Node>)| match nodes.iter().find(|info| info.id == node) {
+        Some(info) => removal_blockers(info),
         None => Some(format!("node {node} is not known")),
     };
-    wait::until(ask, missing).await?;
+    wait::until(poll, missing).await?;
     report(
         json,
         response,

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::sources::patience;
+use super::sources::retry_time;
 use crate::client::{Client, ClientError};
 
 /// A piece is requested at least this often before another node takes over.
@@ -20,7 +20,7 @@ const MIN_ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(3);
 
-/// A node ends an idle download by itself, so the command does not wait long to do it.
+/// Timeout of the request that ends a download. It is short, as a node ends idle downloads by itself.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Download<'a> {
@@ -38,7 +38,7 @@ enum Source {
     /// The download's path.
     Pieces(String),
     /// The file in one response, from a node of an older release or through a load balancer.
-    Whole(Response),
+    SingleResponse(Response),
 }
 
 #[derive(Deserialize)]
@@ -53,7 +53,7 @@ impl<'a> Download<'a> {
             .admin(Method::POST, &path)
             .header("content-type", "application/json");
         let source = match client.send(request.body(json!({}).to_string())).await {
-            Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => whole(client, &path).await?,
+            Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => request_file(client, &path).await?,
             response => {
                 let begun = serde_json::from_slice(&response?.body);
                 let Begun { download } = begun.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
@@ -73,31 +73,32 @@ impl<'a> Download<'a> {
     /// The next bytes; `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         match &mut self.source {
-            Source::Whole(response) => {
+            Source::SingleResponse(response) => {
                 return response
                     .chunk()
                     .await
                     .map_err(|error| self.client.transport_error(&error));
             }
             Source::Pieces(path) if self.chunks.is_empty() => {
-                self.chunks = piece(self.client, path, self.offset, patience(self.began)).await?;
+                self.chunks = fetch_piece(self.client, path, self.offset, retry_time(self.began)).await?;
             }
             Source::Pieces(_) => {}
         }
-        Ok(self
-            .chunks
-            .pop_front()
-            .inspect(|chunk| self.offset += chunk.len() as u64))
+        let chunk = self.chunks.pop_front();
+        if let Some(chunk) = &chunk {
+            self.offset += chunk.len() as u64;
+        }
+        Ok(chunk)
     }
 
-    /// Begins the file again in one response if `error` says that the download is unknown, as it is to the other nodes behind a
-    /// load balancer. Returns any other error.
+    /// Begins the file again in one response if `error` says that the download is unknown, which happens when a load
+    /// balancer picks another node. Returns any other error.
     pub(super) async fn begin_again_after(&mut self, error: ClientError) -> Result<(), ClientError> {
         if error.status() != Some(StatusCode::NOT_FOUND) {
             return Err(error);
         }
         self.end().await;
-        self.source = whole(self.client, &self.path).await?;
+        self.source = request_file(self.client, &self.path).await?;
         Ok(())
     }
 
@@ -109,38 +110,50 @@ impl<'a> Download<'a> {
     }
 }
 
-async fn whole(client: &Client, path: &str) -> Result<Source, ClientError> {
-    Ok(Source::Whole(client.begin(client.admin(Method::GET, path)).await?))
+async fn request_file(client: &Client, path: &str) -> Result<Source, ClientError> {
+    Ok(Source::SingleResponse(
+        client.begin(client.admin(Method::GET, path)).await?,
+    ))
 }
 
 /// Requests the bytes at an offset until some arrive. There are none at the end.
-async fn piece(client: &Client, path: &str, offset: u64, patience: Duration) -> Result<VecDeque<Bytes>, ClientError> {
+async fn fetch_piece(
+    client: &Client,
+    path: &str,
+    offset: u64,
+    retry_time: Duration,
+) -> Result<VecDeque<Bytes>, ClientError> {
     let began = Instant::now();
     let mut attempts = 0;
-    let mut previous = None;
+    let mut previous_error = None;
     loop {
         let mut data = VecDeque::new();
-        let received = async {
+        let receive = async {
             let mut response = client
                 .begin(client.list(path, &[("offset", &offset.to_string())]))
                 .await?;
             while let Some(chunk) = response.chunk().await.map_err(|error| client.transport_error(&error))? {
-                data.extend((!chunk.is_empty()).then_some(chunk));
+                if !chunk.is_empty() {
+                    data.push_back(chunk);
+                }
             }
             Ok::<_, ClientError>(())
         };
-        let Some(error) = received.await.err().filter(|_| data.is_empty()) else {
-            return Ok(data);
+        let result = receive.await;
+        let error = match result {
+            Err(error) if data.is_empty() => error,
+            // After a partial response, the next request continues at the new offset.
+            _ => return Ok(data),
         };
         attempts += 1;
-        // A node forgets a download when it reports its failure, or restarts.
+        // A node discards a download when it reports its failure, or restarts.
         if error.status() == Some(StatusCode::NOT_FOUND) {
-            return Err(previous.unwrap_or(error));
+            return Err(previous_error.unwrap_or(error));
         }
-        if !error.is_transient() || (attempts >= MIN_ATTEMPTS && began.elapsed() >= patience) {
+        if !error.is_transient() || (attempts >= MIN_ATTEMPTS && began.elapsed() >= retry_time) {
             return Err(error);
         }
-        previous = Some(error);
+        previous_error = Some(error);
         sleep(MAX_PAUSE.min(PAUSE * (attempts - 1))).await;
     }
 }

@@ -14,11 +14,11 @@ use crate::progress::Progress;
 
 const PATH: &str = "/v1/cluster/erase";
 
-/// How long a node may be unreachable, once the others are done. It begins again after a restart.
+/// How long a node may be unreachable, once the others are done. A node that restarts begins its erasure again.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often an erasure may be repeated because replicas or leaders have moved.
-const REPEATS: usize = 10;
+const MAX_REPEATS: usize = 10;
 
 #[derive(Debug, Args)]
 pub(super) struct EraseArgs {
@@ -92,7 +92,7 @@ pub(super) async fn erase(client: &Client, args: &EraseArgs, json: bool) -> Resu
             earlier_bytes = bytes;
         }
         id = Some(erasure.id);
-        if repeats > REPEATS {
+        if repeats > MAX_REPEATS {
             let cause = "replicas or leaders keep moving: try again once `weir cluster status` says settled";
             return Err(ClientError::Unhealthy(cause.to_owned()));
         }

@@ -9,10 +9,10 @@ use tokio::time::sleep;
 
 use crate::client::{Client, ClientError, report};
 
-use super::api::{self, Group};
+use super::api;
 use crate::format::table;
 
-/// How often to ask again while the replicas are at different indexes.
+/// How often to retry while the replicas are at different indexes.
 const ATTEMPTS: usize = 20;
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -21,7 +21,7 @@ const META_GROUP: u64 = 0;
 
 /// The response of one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
-struct Hashed {
+struct ReplicaHash {
     node: u64,
     applied: u64,
     hash: String,
@@ -53,11 +53,11 @@ impl Verdict {
 }
 
 /// Compares one response per replica.
-fn compare_hashes(responses: &[Option<Hashed>]) -> Verdict {
+fn compare_hashes(responses: &[Option<ReplicaHash>]) -> Verdict {
     let mut by_index: BTreeMap<u64, &str> = BTreeMap::new();
     for response in responses.iter().flatten() {
-        let known = by_index.entry(response.applied).or_insert(&response.hash);
-        if *known != response.hash {
+        let first_hash = by_index.entry(response.applied).or_insert(&response.hash);
+        if *first_hash != response.hash {
             return Verdict::Different;
         }
     }
@@ -78,36 +78,35 @@ pub(super) async fn compare(client: &Client, json: bool) -> Result<(), ClientErr
     let in_use = nodes
         .iter()
         .filter(|node| matches!(node.state.as_str(), "active" | "draining"));
-    let everywhere = (META_GROUP, in_use.map(|node| node.id).collect());
-    let placed = |group: &Group| (group.id, group.replicas.iter().map(|replica| replica.node).collect());
-    let placed: Vec<(u64, Vec<u64>)> = std::iter::once(everywhere).chain(groups.iter().map(placed)).collect();
+    let mut placements: Vec<(u64, Vec<u64>)> = vec![(META_GROUP, in_use.map(|node| node.id).collect())];
+    for group in &groups {
+        placements.push((group.id, group.replicas.iter().map(|replica| replica.node).collect()));
+    }
     let clients: BTreeMap<u64, Client> = nodes
         .iter()
         .filter_map(|node| Some((node.id, client.for_address(&node.admin_address).ok()?)))
         .collect();
     let mut results = Vec::new();
-    for (group, replicas) in placed {
+    for (group, replicas) in placements {
         let (responses, verdict) = compare_group(&clients, group, &replicas).await;
         results.push((group, replicas, responses, verdict));
     }
-    let rows: Vec<_> = results
-        .iter()
-        .flat_map(|(group, replicas, responses, verdict)| {
-            replicas.iter().zip(responses).map(|(node, response)| {
-                let (applied, hash) = match response {
-                    Some(response) => (response.applied.to_string(), response.hash.clone()),
-                    None => ("no response".to_owned(), String::new()),
-                };
-                [
-                    group.to_string(),
-                    node.to_string(),
-                    applied,
-                    hash,
-                    verdict.text().to_owned(),
-                ]
-            })
-        })
-        .collect();
+    let mut rows = Vec::new();
+    for (group, replicas, responses, verdict) in &results {
+        for (node, response) in replicas.iter().zip(responses) {
+            let (applied, hash) = match response {
+                Some(response) => (response.applied.to_string(), response.hash.clone()),
+                None => ("no response".to_owned(), String::new()),
+            };
+            rows.push([
+                group.to_string(),
+                node.to_string(),
+                applied,
+                hash,
+                verdict.text().to_owned(),
+            ]);
+        }
+    }
     let value = results.iter().map(|(group, _, responses, verdict)| {
         json!({ "id": group, "verdict": verdict, "replicas": responses.iter().flatten().collect::<Vec<_>>() })
     });
@@ -142,7 +141,7 @@ async fn compare_group(
     clients: &BTreeMap<u64, Client>,
     group: u64,
     replicas: &[u64],
-) -> (Vec<Option<Hashed>>, Verdict) {
+) -> (Vec<Option<ReplicaHash>>, Verdict) {
     let mut outcome = (Vec::new(), Verdict::Incomplete);
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
@@ -150,11 +149,11 @@ async fn compare_group(
         }
         let mut responses = Vec::new();
         for node in replicas {
-            let asked = match clients.get(node) {
+            let fetched = match clients.get(node) {
                 Some(client) => api::get(client, &format!("/v1/cluster/groups/{group}/hash")).await.ok(),
                 None => None,
             };
-            let response = asked.map(|(_, response): (_, Hashed)| response);
+            let response = fetched.map(|(_, response): (_, ReplicaHash)| response);
             // An advertised address such as 127.0.0.1 may belong to another node here, whose response must not count.
             responses.push(response.filter(|response| response.node == *node));
         }
@@ -171,9 +170,9 @@ async fn compare_group(
 mod tests {
     use super::*;
 
-    fn response(node: u64, applied: u64, hash: &str) -> Option<Hashed> {
+    fn response(node: u64, applied: u64, hash: &str) -> Option<ReplicaHash> {
         let hash = hash.to_owned();
-        Some(Hashed { node, applied, hash })
+        Some(ReplicaHash { node, applied, hash })
     }
 
     #[test]

@@ -10,10 +10,10 @@ use crate::progress::Progress;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What one poll has found.
+/// The result of one poll.
 pub(super) enum Step<T> {
     Running,
-    /// The job makes no progress, but may yet, as when a node restarts. This is its result if the stall lasts.
+    /// The job makes no progress, but may resume, as after the restart of a node. Holds the result in case the stall lasts.
     Stalled(Result<T, ClientError>),
     Done(T),
 }

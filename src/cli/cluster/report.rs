@@ -22,7 +22,7 @@ const DOCUMENTS: [(&str, &str); 5] = [
     ("metrics", "/metrics"),
 ];
 
-/// The same, of only one node.
+/// What only the node at `--admin-url` is asked for.
 const SHARED_DOCUMENTS: [(&str, &str); 2] = [("policies", "/v1/policies"), ("history", "/v1/cluster/history")];
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -35,7 +35,7 @@ pub(super) struct ReportArgs {
 }
 
 pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Result<(), ClientError> {
-    // A node that is still starting knows no others, and is worth a report all the same.
+    // A node that is still starting knows no others, but a report on it is still useful.
     let members = match api::nodes(client).await {
         Ok((_, nodes)) => nodes,
         Err(error) if error.is_transient() && error.status().is_some() => {
@@ -49,21 +49,23 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
     let members = members.iter().filter(|node| node.state != "removed");
     let others = members.map(|node| async {
         let mut documents = collect(&client.for_address(&node.admin_address)?, &DOCUMENTS).await;
-        if let Some(other) = documents["status"]["answered_by"].as_u64().filter(|id| *id != node.id) {
+        if let Some(other) = documents["status"]["answered_by"].as_u64()
+            && other != node.id
+        {
             let error = format!(
                 "node {other} responds at {}: check admin_listen and admin_advertise",
                 node.admin_address
             );
-            documents
-                .values_mut()
-                .for_each(|document| *document = json!({ "error": error }));
+            for document in documents.values_mut() {
+                *document = json!({ "error": error });
+            }
         }
         documents.insert("id".to_owned(), json!(node.id));
         Ok::<_, ClientError>(documents)
     });
-    // The other nodes' addresses may be out of reach, as through a forwarded port.
-    let own = [&DOCUMENTS[..], &SHARED_DOCUMENTS].concat();
-    let (asked, nodes) = tokio::join!(collect(client, &own), join_all(others));
+    // The other nodes' addresses may be unreachable, as through a forwarded port.
+    let all_documents = [&DOCUMENTS[..], &SHARED_DOCUMENTS].concat();
+    let (given_node, nodes) = tokio::join!(collect(client, &all_documents), join_all(others));
     let nodes: Vec<_> = nodes.into_iter().collect::<Result<_, _>>()?;
     let mut silent = Vec::new();
     for node in &nodes {
@@ -74,19 +76,19 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
             silent.push(id.clone());
         }
     }
-    let whole = json!({
+    let content = json!({
         "written_at": humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
         "command_version": env!("CARGO_PKG_VERSION"),
-        "asked": asked,
+        "asked": given_node,
         "nodes": nodes,
     });
     if args.file.as_os_str() == "-" {
-        return crate::client::report(false, &whole, &format!("{whole:#}"));
+        return crate::client::report(false, &content, &format!("{content:#}"));
     }
     create_files_private();
     let written = std::fs::File::create_new(&args.file).and_then(|mut file| {
         use std::io::Write as _;
-        file.write_all(format!("{whole:#}\n").as_bytes())?;
+        file.write_all(format!("{content:#}\n").as_bytes())?;
         file.sync_all()
     });
     written.map_err(|cause| ClientError::File {

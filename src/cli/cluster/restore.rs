@@ -27,7 +27,7 @@ pub(super) struct RestoreArgs {
 }
 
 /// How many names a message has at most.
-const NAMED: usize = 10;
+const MAX_LISTED_NAMES: usize = 10;
 
 pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError> {
     let tier_url = args.tier_url.as_deref().filter(|url| !url.is_empty());
@@ -37,7 +37,7 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
     let tier = tier.map_err(|error| ClientError::Argument(format!("--tier-url: {error}")))?;
     // A wrong argument must leave the directory as it is.
     folder(&args.backup)?;
-    let taken = data_dir::take_new(&args.data_dir)?;
+    let new_dir = data_dir::take_new(&args.data_dir)?;
     let latest = backups::latest(&args.backup, "restoring")?;
     if let Err(error) = Restore::remove_orphans(&args.data_dir) {
         print_stderr(format_args!(
@@ -47,11 +47,16 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
     let mut restore = Restore::new(latest.folder.clone());
     restore.tier = tier;
     let restored = restore.run(&args.data_dir)?;
-    taken.keep()?;
+    new_dir.keep()?;
     let left_out: Vec<&str> = restored.left_out.iter().map(|name| name.as_str()).collect();
     if !left_out.is_empty() {
-        let names = left_out.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
-        let more = if left_out.len() > NAMED { ", ..." } else { "" };
+        let names = left_out
+            .iter()
+            .take(MAX_LISTED_NAMES)
+            .copied()
+            .collect::<Vec<_>>()
+            .join(", ");
+        let more = if left_out.len() > MAX_LISTED_NAMES { ", ..." } else { "" };
         print_stderr(format_args!(
             "weir: left out {}, created or deleted while the backup was written: {names}{more}",
             count(left_out.len() as u64, "fork")

@@ -58,7 +58,7 @@ impl Scrub {
         self.nodes_in("running").next().is_some() || self.damage().any(|problem| problem.repair_error.is_none())
     }
 
-    /// Has no size, so that it is not taken for the result.
+    /// Omits the size, so that the line is not mistaken for the result.
     fn progress(&self) -> String {
         let done: u64 = self.nodes.iter().map(|node| node.stores_done).sum();
         let stores: u64 = self.nodes.iter().map(|node| node.stores).sum();
@@ -91,7 +91,7 @@ impl Scrub {
     }
 
     fn summary(&self) -> String {
-        let sum = |of: fn(&NodeScrub) -> u64| self.nodes.iter().map(of).sum::<u64>();
+        let sum = |field: fn(&NodeScrub) -> u64| self.nodes.iter().map(field).sum::<u64>();
         let objects = match sum(|node| node.objects) {
             0 => String::new(),
             objects => format!(

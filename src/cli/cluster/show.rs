@@ -10,7 +10,6 @@ use crate::client::{Client, ClientError, report};
 
 use super::api::{self, Group, Node, Status};
 use super::split::Splits;
-use super::tier::Tier;
 use super::wait;
 use crate::format::{count, size, table};
 
@@ -42,43 +41,47 @@ pub(super) async fn status(client: &Client, args: &StatusArgs, json: bool) -> Re
         0 => "all with a leader".to_owned(),
         count => format!("{count} without a leader: {}", numbers(&status.groups_without_leader)),
     };
-    let problems = status
-        .problems
-        .iter()
-        .map(|problem| format!("problem       {problem}\n"));
-    let backup = status.backed_up_at.map(|at| {
-        let at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at));
-        format!("last backup   {at}\n")
-    });
-    let split = status.splits.as_ref().and_then(Splits::describe);
-    let split = split.map(|split| format!("split         {split}\n"));
-    let storage = split
-        .into_iter()
-        .chain(status.tier.iter().map(Tier::lines))
-        .chain(backup);
-    let waits = status.waits.iter().map(|wait| format!("waiting       {wait}\n"));
-    let findings: String = storage
-        .chain(waits)
-        .chain(problems)
-        .chain(status.warning_lines())
-        .collect();
+    let findings = optional_lines(&status);
+    let settled = match (status.settled, unsettled(&status)) {
+        (true, _) => "yes".to_owned(),
+        (false, None) => "no".to_owned(),
+        (false, Some(reason)) => format!("no: {reason}"),
+    };
     let text = format!(
         "cluster       {}\nversion       {}\nanswered by   node {}\nmeta group    led by {leader}\n\
-         groups        {}, {without}\nreplicas      {} of each group are wanted\nmoves         {}\nsettled       {}\n{findings}\n{}",
+         groups        {}, {without}\nreplicas      {} of each group are wanted\nmoves         {}\nsettled       {settled}\n{findings}\n{}",
         status.cluster,
         version(&status),
         status.answered_by,
         status.groups,
         status.wanted_replicas,
         status.moves,
-        match (status.settled, unsettled(&status)) {
-            (true, _) => "yes".to_owned(),
-            (false, None) => "no".to_owned(),
-            (false, Some(reason)) => format!("no: {reason}"),
-        },
         surveyed_table(&status.nodes)
     );
     report(json, &value, &text)
+}
+
+/// The lines of `status` that only some clusters have.
+fn optional_lines(status: &Status) -> String {
+    let mut lines = Vec::new();
+    if let Some(split) = status.splits.as_ref().and_then(Splits::describe) {
+        lines.push(format!("split         {split}\n"));
+    }
+    if let Some(tier) = &status.tier {
+        lines.push(tier.lines());
+    }
+    if let Some(at) = status.backed_up_at {
+        let at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at));
+        lines.push(format!("last backup   {at}\n"));
+    }
+    for wait in &status.waits {
+        lines.push(format!("waiting       {wait}\n"));
+    }
+    for problem in &status.problems {
+        lines.push(format!("problem       {problem}\n"));
+    }
+    lines.extend(status.warning_lines());
+    lines.concat()
 }
 
 /// List the groups.
@@ -91,25 +94,25 @@ pub(super) struct GroupsArgs {
 
 /// A short text with what is still missing.
 fn pending(status: &Status, wanted: usize) -> Option<String> {
-    let is_there = |node: &&Node| node.state == "active" && node.answers != Some(false);
-    let there = status.nodes.iter().filter(is_there).count();
-    if there < wanted {
-        return Some(format!("{there} of {wanted} nodes have joined"));
+    let has_joined = |node: &&Node| node.state == "active" && node.answers != Some(false);
+    let joined = status.nodes.iter().filter(has_joined).count();
+    if joined < wanted {
+        return Some(format!("{joined} of {wanted} nodes have joined"));
     }
-    (!status.settled).then(|| {
-        let without = status.groups_without_leader.len();
-        match (status.moves, without, unsettled(status)) {
-            (0, 0, None) => {
-                "not settled yet: replica moves or changes of the meta group's voters are pending".to_owned()
-            }
-            (0, 0, Some(reason)) => format!("not settled yet: {reason}"),
-            (moves, _, _) => format!(
-                "not settled yet: {} in progress, {} without a leader",
-                count(moves as u64, "move"),
-                count(without as u64, "group")
-            ),
-        }
-    })
+    if status.settled {
+        return None;
+    }
+    let without = status.groups_without_leader.len();
+    let text = match (status.moves, without, unsettled(status)) {
+        (0, 0, None) => "not settled yet: replica moves or changes of the meta group's voters are pending".to_owned(),
+        (0, 0, Some(reason)) => format!("not settled yet: {reason}"),
+        (moves, _, _) => format!(
+            "not settled yet: {} in progress, {} without a leader",
+            count(moves as u64, "move"),
+            count(without as u64, "group")
+        ),
+    };
+    Some(text)
 }
 
 /// Why a cluster without pending moves is not settled, if that is known.
@@ -168,7 +171,7 @@ fn version(status: &Status) -> String {
         .nodes
         .iter()
         .filter(|node| matches!(node.state.as_str(), "active" | "draining"));
-    let newest = in_use.map(|node| node.cluster_versions.as_ref().map(|known| known.newest));
+    let newest = in_use.map(|node| node.cluster_versions.as_ref().map(|versions| versions.newest));
     let newest: Vec<Option<u32>> = newest.collect();
     let best = newest.iter().flatten().max().copied().unwrap_or(current);
     match newest.iter().copied().min().flatten() {
@@ -183,7 +186,7 @@ fn version(status: &Status) -> String {
 /// The nodes, with what each reports about itself.
 fn surveyed_table(nodes: &[Node]) -> String {
     let row = |node: &Node| {
-        let known = node.cluster_versions.as_ref();
+        let versions = node.cluster_versions.as_ref();
         let clock = node.clock_ahead_ms.map(|ahead| match ahead.abs() {
             ..1000 => "same".to_owned(),
             _ => format!("{:+.1} s", ahead as f64 / 1000.0),
@@ -191,14 +194,14 @@ fn surveyed_table(nodes: &[Node]) -> String {
         [
             node.id.to_string(),
             node.program.clone().unwrap_or_else(|| "no response".to_owned()),
-            known.map_or_else(String::new, |known| format!("{} to {}", known.oldest, known.newest)),
+            versions.map_or_else(String::new, |range| format!("{} to {}", range.oldest, range.newest)),
             clock.unwrap_or_default(),
             node.trouble.clone().unwrap_or_default(),
         ]
     };
     let rows: Vec<_> = nodes.iter().filter(|node| node.state != "removed").map(row).collect();
-    let said = table(["NODE", "PROGRAM", "KNOWS VERSIONS", "CLOCK", "SHOULD NOT LEAD"], &rows);
-    format!("{}\n\n{said}", nodes_table(nodes))
+    let reports = table(["NODE", "PROGRAM", "KNOWS VERSIONS", "CLOCK", "SHOULD NOT LEAD"], &rows);
+    format!("{}\n\n{reports}", nodes_table(nodes))
 }
 
 fn state(node: &Node) -> String {
@@ -218,10 +221,17 @@ pub(super) async fn groups(client: &Client, json: bool) -> Result<(), ClientErro
 fn groups_table(groups: &[Group]) -> String {
     let row = |group: &Group| {
         // Only a leader reports these, and a 0 would look like lost data.
-        let known = |number: u64| {
-            group
-                .leader_node
-                .map_or_else(|| "unknown".to_owned(), |_| number.to_string())
+        let from_leader = |number: u64| {
+            if group.leader_node.is_some() {
+                number.to_string()
+            } else {
+                "unknown".to_owned()
+            }
+        };
+        let slots = if group.slots > 0 {
+            group.slots.to_string()
+        } else {
+            String::new()
         };
         let leader = group
             .leader_node
@@ -238,12 +248,10 @@ fn groups_table(groups: &[Group]) -> String {
         [
             group.id.to_string(),
             leader,
-            known(group.term),
-            known(group.applied),
+            from_leader(group.term),
+            from_leader(group.applied),
             replicas.collect::<Vec<_>>().join(", "),
-            Some(group.slots.to_string())
-                .filter(|_| group.slots > 0)
-                .unwrap_or_default(),
+            slots,
             group.streams.map(|streams| streams.to_string()).unwrap_or_default(),
             group.bytes.map(size).unwrap_or_default(),
             group.change.clone().unwrap_or_default(),
@@ -332,8 +340,8 @@ mod tests {
         ];
         for (mut changes, reason) in cases {
             changes["settled"] = json!(false);
-            let said = pending(&status(&changes), 0).unwrap();
-            assert!(said.contains(reason), "{said}");
+            let text = pending(&status(&changes), 0).unwrap();
+            assert!(text.contains(reason), "{text}");
         }
     }
 
@@ -348,8 +356,9 @@ mod tests {
         assert_eq!(groups_table(&[serde_json::from_value(group).unwrap()]), expected);
     }
 
+    /// `weir cluster add` must not tell another machine to join such an address.
     #[test]
-    fn no_other_machine_is_told_to_join_loopback() {
+    fn loopback_addresses_are_recognized() {
         for address in ["127.0.0.1:4436", "127.0.1.1:1", "localhost:4436", "[::1]:4436"] {
             assert!(is_loopback(address), "{address}");
         }

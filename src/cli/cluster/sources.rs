@@ -9,7 +9,7 @@ use super::api::Node;
 use crate::client::{Client, ClientError};
 use crate::progress::Progress;
 
-/// How often all nodes are tried for one request, and the pause in between. That outlasts an election.
+/// How often all nodes are tried for one request, and the pause in between. Together, they take longer than an election.
 const ROUNDS: u32 = 4;
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 
@@ -17,46 +17,46 @@ const MAX_RETRY_TIME: Duration = Duration::from_secs(300);
 
 /// How long to retry a failure before giving up the work that started at `began`: the more work would be lost, the
 /// longer.
-pub(super) fn patience(began: Instant) -> Duration {
+pub(super) fn retry_time(began: Instant) -> Duration {
     began.elapsed().min(MAX_RETRY_TIME)
 }
 
-/// The nodes that a command asks, by id. The one that was named comes first, and one that fails goes to the end.
+/// The nodes that a command may call, by id. The one at `--admin-url` comes first, and one that fails moves to the end.
 pub(super) struct Sources<'a> {
-    named: &'a Client,
-    /// `None` stands for `named`.
+    given: &'a Client,
+    /// `None` stands for `given`.
     nodes: Vec<(u64, Option<Client>)>,
-    /// When the command began, if it waits through an outage.
+    /// When the command began, if it retries through an outage.
     began: Option<Instant>,
     pub(super) progress: Progress,
 }
 
 impl<'a> Sources<'a> {
-    pub(super) fn new(named: &'a Client, named_id: u64, nodes: &[Node]) -> Self {
+    pub(super) fn new(given: &'a Client, given_id: u64, nodes: &[Node]) -> Self {
         let in_use = nodes
             .iter()
             .filter(|node| matches!(node.state.as_str(), "active" | "draining"));
-        // The named address may be a load balancer's, so its node is also asked directly.
-        let others = in_use.filter_map(|node| Some((node.id, named.for_address(&node.admin_address).ok()?)));
+        // The given address may be a load balancer's, so its node is also called directly.
+        let others = in_use.filter_map(|node| Some((node.id, given.for_address(&node.admin_address).ok()?)));
         let others = others
-            .filter(|(_, client)| client.url() != named.url())
+            .filter(|(_, client)| client.url() != given.url())
             .map(|(id, client)| (id, Some(client)));
         Self {
-            named,
-            nodes: std::iter::once((named_id, None)).chain(others).collect(),
+            given,
+            nodes: std::iter::once((given_id, None)).chain(others).collect(),
             began: None,
             progress: Progress::new(),
         }
     }
 
-    /// Tries further rounds, for as long as [`patience`] allows.
-    pub(super) fn patient(self) -> Self {
+    /// Tries further rounds, for as long as [`retry_time`] allows.
+    pub(super) fn with_long_retries(self) -> Self {
         let began = Some(Instant::now());
         Self { began, ..self }
     }
 
     /// Runs `request` against one node after the other until it succeeds, the `preferred` ones first.
-    pub(super) async fn ask<T>(
+    pub(super) async fn try_nodes<T>(
         &mut self,
         preferred: impl Fn(u64) -> bool,
         request: impl AsyncFn(&Client, &mut Progress) -> Result<T, ClientError>,
@@ -72,7 +72,7 @@ impl<'a> Sources<'a> {
             errors.clear();
             for &index in &order {
                 let (node, client) = &self.nodes[index];
-                match request(client.as_ref().unwrap_or(self.named), &mut self.progress).await {
+                match request(client.as_ref().unwrap_or(self.given), &mut self.progress).await {
                     Ok(response) => {
                         if let Some(error) = errors.first() {
                             self.progress
@@ -86,15 +86,16 @@ impl<'a> Sources<'a> {
                 }
             }
             let now = Instant::now();
-            let deadline = *deadline.get_or_insert_with(|| now + self.began.map_or(Duration::ZERO, patience));
-            if !errors.iter().any(ClientError::is_transient) || (round + 1 >= ROUNDS && now >= deadline) {
+            let deadline = *deadline.get_or_insert_with(|| now + self.began.map_or(Duration::ZERO, retry_time));
+            let is_exhausted = round + 1 >= ROUNDS && now >= deadline;
+            if is_exhausted || !errors.iter().any(ClientError::is_transient) {
                 break;
             }
         }
         // An error response is more informative than a missing one.
-        let most_telling = errors
+        let best_error = errors
             .into_iter()
             .min_by_key(|error| (error.exit() == Exit::NotFound, error.is_transient()));
-        Err(most_telling.unwrap_or_else(|| ClientError::NoAdminPort(self.named.url().to_owned())))
+        Err(best_error.unwrap_or_else(|| ClientError::NoAdminPort(self.given.url().to_owned())))
     }
 }

@@ -17,11 +17,11 @@ use crate::progress::Progress;
 const PATH: &str = "/v1/cluster/split";
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long `--wait` tolerates a node that does not respond, or with a split that cannot begin or keeps failing.
+/// How long `--wait` tolerates a node that does not respond, or a split that cannot begin or keeps failing.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long other commands wait for splits that are in their way.
-const LONGEST_SPLIT: Duration = Duration::from_secs(600);
+/// How long other commands wait for splits that block them.
+const SPLIT_WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("what").args(["group", "to", "cancel"])))]
@@ -68,7 +68,7 @@ struct Accepted {
     version: u64,
 }
 
-/// How far a split's copies have come.
+/// The progress of a split's copying.
 #[derive(Clone, Copy, Default)]
 struct Copied {
     bytes: u64,
@@ -118,17 +118,21 @@ impl Splits {
         self.current.as_ref().map(|current| current.group)
     }
 
-    /// What comes after that.
-    fn outlook(&self) -> String {
-        let waiting = self.requested.iter().copied();
-        let waiting =
-            waiting.filter(|group| self.current.as_ref().map_or(self.next, |own| Some(own.group)) != Some(*group));
-        let groups = waiting.map(|group| format!("\ngroup {group} is split afterwards"));
-        let goal = self
-            .goal
-            .map(|goal| format!("\nsplits go on until there are {goal} groups"));
-        let automatic = format!("\nautomatic splits are {}", if self.automatic { "on" } else { "off" });
-        groups.chain(goal).chain([automatic]).collect()
+    /// The lines about later splits. Each begins with a line break.
+    fn describe_queue(&self) -> String {
+        let described = self.group().or(self.next);
+        let mut lines = Vec::new();
+        for &group in &self.requested {
+            if Some(group) != described {
+                lines.push(format!("\ngroup {group} is split afterwards"));
+            }
+        }
+        if let Some(goal) = self.goal {
+            lines.push(format!("\nsplits go on until there are {goal} groups"));
+        }
+        let automatic = if self.automatic { "on" } else { "off" };
+        lines.push(format!("\nautomatic splits are {automatic}"));
+        lines.concat()
     }
 
     fn copied(&self) -> Copied {
@@ -148,14 +152,14 @@ impl Splits {
 }
 
 pub(super) async fn split(client: &Client, args: &SplitArgs, json: bool) -> Result<(), ClientError> {
-    let order = match (args.group, args.to) {
+    let request = match (args.group, args.to) {
         (Some(group), _) => Some((format!("/v1/cluster/groups/{group}/split"), json!({}))),
         (_, Some(groups)) => Some((PATH.to_owned(), json!({ "groups": groups }))),
         _ => args.cancel.then(|| (format!("{PATH}/cancel"), json!({}))),
     };
     let mut version = 0;
     let mut slots_before = None;
-    if let Some((path, body)) = order {
+    if let Some((path, body)) = request {
         status(client).await?;
         slots_before = slots(client, args.group).await?;
         let accepted = Accepted::deserialize(api::post(client, &path, &body).await?);
@@ -167,9 +171,12 @@ pub(super) async fn split(client: &Client, args: &SplitArgs, json: bool) -> Resu
     let text = splits
         .describe()
         .unwrap_or_else(|| format!("the cluster has {}", count(splits.groups, "group")));
-    report(json, &value, &(text + &splits.outlook()))?;
-    let is_whole = args.wait && slots_before.is_some() && slots(client, args.group).await? == slots_before;
-    if is_whole || (args.wait && splits.groups < args.to.unwrap_or_default()) {
+    report(json, &value, &(text + &splits.describe_queue()))?;
+    if !args.wait {
+        return Ok(());
+    }
+    let has_same_slots = slots_before.is_some() && slots(client, args.group).await? == slots_before;
+    if has_same_slots || splits.groups < args.to.unwrap_or_default() {
         return Err(ClientError::Unhealthy("the split was cancelled".to_owned()));
     }
     Ok(())
@@ -178,31 +185,31 @@ pub(super) async fn split(client: &Client, args: &SplitArgs, json: bool) -> Resu
 /// How many slots a group has.
 async fn slots(client: &Client, group: Option<u64>) -> Result<Option<usize>, ClientError> {
     let Some(id) = group else { return Ok(None) };
-    let mut groups = api::groups(client).await?.1.into_iter();
-    Ok(groups.find(|group| group.id == id).map(|group| group.slots))
+    let (_, groups) = api::groups(client).await?;
+    Ok(groups.iter().find(|group| group.id == id).map(|group| group.slots))
 }
 
-/// Repeats a request that fails for a passing cause while `group`, or else any group, is being split.
+/// Retries a request after transient errors while `group` is being split. `None` stands for any group.
 pub(super) async fn retry_during_split<T>(
     client: &Client,
     group: Option<u64>,
     mut request: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
     let began = Instant::now();
-    let is_split = async || {
+    let is_splitting = async || {
         let current = status(client).await.ok().and_then(|(_, splits)| splits.group());
         current.is_some_and(|current| group.is_none_or(|group| group == current))
     };
     loop {
-        let was_split = is_split().await;
-        match request().await {
-            Err(error)
-                if error.is_transient() && began.elapsed() < LONGEST_SPLIT && (was_split || is_split().await) =>
-            {
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
+        let was_splitting = is_splitting().await;
+        let error = match request().await {
+            Err(error) if error.is_transient() && began.elapsed() < SPLIT_WAIT_TIMEOUT => error,
             result => return result,
+        };
+        if !was_splitting && !is_splitting().await {
+            return Err(error);
         }
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -216,7 +223,7 @@ async fn status(client: &Client) -> Result<(Value, Splits), ClientError> {
     })
 }
 
-/// The first status from `version` on, or with `waits` the first without a split.
+/// Polls until the status has at least `version`. With `waits`, also until no split is left.
 async fn follow(client: &Client, version: u64, waits: bool) -> Result<(Value, Splits), ClientError> {
     let stalled = |cause: &str| {
         let advice = "the cluster goes on trying until `weir cluster split --cancel`";

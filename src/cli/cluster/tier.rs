@@ -88,9 +88,9 @@ impl Tier {
 }
 
 pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result<(), ClientError> {
-    let ask = || api::get::<Status>(client, "/v1/cluster");
+    let get_status = || api::get::<Status>(client, "/v1/cluster");
     let (value, status) = match &args.operation {
-        None => ask().await?,
+        None => get_status().await?,
         Some(Operation::Lost) => return tier_repair::lost(client, json).await,
         Some(Operation::Repair { from }) => return tier_repair::repair(client, from, json).await,
         Some(Operation::Prune { yes }) => return tier_repair::prune(client, *yes, json).await,
@@ -107,15 +107,14 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
         }
         Some(Operation::Recall { wait: true }) => {
             switch(client, "recall").await?;
-            let recalled = wait::until(ask, |(_, status)| pending(status)).await?;
-            if recalled
-                .1
+            let (value, status) = wait::until(get_status, |(_, status)| pending(status)).await?;
+            let can_sweep = status
                 .cluster_version
-                .is_some_and(|version| Feature::BucketState.is_in(version))
-            {
+                .is_some_and(|version| Feature::BucketState.is_in(version));
+            if can_sweep {
                 split::retry_during_split(client, None, async || tier_repair::sweep(client).await).await?;
             }
-            recalled
+            (value, status)
         }
     };
     let lines = status
@@ -158,10 +157,7 @@ fn pending(status: &Status) -> Option<String> {
             size(tier.tiered_bytes.saturating_add(1).next_power_of_two())
         ),
     };
-    Some(
-        status
-            .warnings
-            .iter()
-            .fold(text, |text, warning| format!("{text}; {warning}")),
-    )
+    let mut parts = vec![text];
+    parts.extend(status.warnings.iter().cloned());
+    Some(parts.join("; "))
 }

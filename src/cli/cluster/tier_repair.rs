@@ -49,40 +49,44 @@ struct Blocks {
     blocks: Vec<LostBlock>,
 }
 
-/// Asks the groups' replicas.
-struct Replicas<'a>(Sources<'a>);
+/// Sends requests to the groups' replicas.
+struct Replicas<'a> {
+    sources: Sources<'a>,
+}
 
 impl<'a> Replicas<'a> {
     async fn of(client: &'a Client) -> Result<(Self, Vec<Group>), ClientError> {
         let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
         let sources = Sources::new(client, status.answered_by, &status.nodes);
-        Ok((Self(sources), api::groups(client).await?.1))
+        let (_, groups) = api::groups(client).await?;
+        Ok((Self { sources }, groups))
     }
 
     /// Sends a request for `action` below the group's `tier`.
-    async fn ask<T: DeserializeOwned>(
+    async fn request<T: DeserializeOwned>(
         &mut self,
         group: &Group,
         action: &str,
         request: impl Fn(&Client, &str) -> reqwest::RequestBuilder,
     ) -> Result<(Value, T), ClientError> {
         let path = format!("/v1/cluster/groups/{}/tier/{action}", group.id);
-        let hosts = |node| group.replicas.iter().any(|replica| replica.node == node);
+        let has_replica = |node| group.replicas.iter().any(|replica| replica.node == node);
         let send = async |client: &Client, _: &mut _| {
             api::parse_response(client, &client.send(request(client, &path)).await?.body)
         };
-        self.0.ask(hosts, send).await
+        self.sources.try_nodes(has_replica, send).await
     }
 
     async fn post<T: DeserializeOwned>(&mut self, group: &Group, action: &str) -> Result<T, ClientError> {
-        self.0.progress.show(format!("group {}: {action}", group.id));
+        self.sources.progress.show(format!("group {}: {action}", group.id));
         let post = |client: &Client, path: &str| {
             client
                 .long_post(path)
                 .header(CONTENT_TYPE, "application/json")
                 .body("{}")
         };
-        Ok(self.ask(group, action, post).await?.1)
+        let (_, response) = self.request(group, action, post).await?;
+        Ok(response)
     }
 
     /// Compares the bucket with the index of each group, and adds up the results.
@@ -104,7 +108,7 @@ impl<'a> Replicas<'a> {
             let stream_id = stream_id.to_string();
             let end = end.to_string();
             let get = |client: &Client, path: &str| client.list(path, &[("stream_id", &stream_id), ("end", &end)]);
-            let (_, Blocks { blocks }) = self.ask(group, "blocks", get).await?;
+            let (_, Blocks { blocks }) = self.request(group, "blocks", get).await?;
             if blocks.is_empty() {
                 return Ok(lost);
             }
@@ -130,7 +134,7 @@ pub(super) async fn sweep(client: &Client) -> Result<(), ClientError> {
 
 pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError> {
     let (mut replicas, groups) = Replicas::of(client).await?;
-    // What is recorded can be listed without the bucket.
+    // Recorded losses are listed even if the bucket cannot be checked.
     let checked = replicas.check(&groups).await;
     let mut values = Vec::new();
     let mut rows = Vec::new();
@@ -139,7 +143,7 @@ pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError>
         loop {
             let query = Vec::from_iter(after.as_deref().map(|after| ("after", after)));
             let get = |client: &Client, path: &str| client.list(path, &query);
-            let (value, page): (_, LostPage) = replicas.ask(group, "lost", get).await?;
+            let (value, page): (_, LostPage) = replicas.request(group, "lost", get).await?;
             values.extend(value["streams"].as_array().into_iter().flatten().cloned());
             for lost in &page.streams {
                 let name = format!("{}{}", lost.stream, if lost.deleted { " (deleted)" } else { "" });
@@ -173,25 +177,27 @@ pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError>
     checked.map(drop)
 }
 
+/// The groups of a backup, in the order in which to search them for the blocks of `group`. The likely one comes first: a backup
+/// from before a split has the streams in the parent. After a restore or a forced new cluster, they may be in any group.
+fn search_order(group: &Group, groups: &[Group], backup_groups: u64) -> Vec<u64> {
+    let parent = |id: &u64| groups.iter().find(|group| group.id == *id)?.parent;
+    let likely = std::iter::successors(Some(group.id), parent).find(|id| *id <= backup_groups);
+    let others = (1..=backup_groups).filter(|other| Some(*other) != likely);
+    likely.into_iter().chain(others).collect()
+}
+
 pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(), ClientError> {
     let backup = Series(folder(from)?).latest()?;
     let manifest = Manifest::read_in(&backup)?;
     let (mut replicas, groups) = Replicas::of(client).await?;
     let before = replicas.check(&groups).await?;
     let mut restored = 0;
-    // The likely file comes first: a backup from before a split has the streams in the group that they came from. After a
-    // restore or a forced new cluster, they may be in any.
-    let parent = |id: &u64| groups.iter().find(|group| group.id == *id)?.parent;
-    let last = manifest.groups.len() as u64;
-    let sources = |group: &Group| {
-        let own = std::iter::successors(Some(group.id), parent).find(|id| *id <= last);
-        own.into_iter()
-            .chain((1..=last).filter(move |other| Some(*other) != own))
-    };
-    let searches = groups
-        .iter()
-        .flat_map(|group| sources(group).map(move |source| (group, source)));
-    let mut unsearched = VecDeque::from_iter(searches);
+    let mut unsearched = VecDeque::new();
+    for group in &groups {
+        for source in search_order(group, &groups, manifest.groups.len() as u64) {
+            unsearched.push_back((group, source));
+        }
+    }
     while let Some((group, source)) = unsearched.pop_front() {
         let lost = replicas.lost_blocks(group).await?;
         let restored_before = restored;
@@ -202,13 +208,13 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
         let mut search = BlockSearch::new(&backup, &manifest, source, &lost)?;
         loop {
             let progress = format!("searching group {} of the backup, {} put back", source, size(restored));
-            replicas.0.progress.show(progress);
+            replicas.sources.progress.show(progress);
             let Some(blocks) = search.next_blocks()? else { break };
             let post = |client: &Client, path: &str| {
                 let request = client.long_post(path).header(CONTENT_TYPE, "application/octet-stream");
                 request.body(blocks.clone())
             };
-            let (_, response): (_, Value) = replicas.ask(group, "blocks", post).await?;
+            let (_, response): (_, Value) = replicas.request(group, "blocks", post).await?;
             restored += response["restored_bytes"].as_u64().unwrap_or_default();
         }
         // A search finds only one of the blocks that overlap, such as a block and a piece of it.
@@ -223,12 +229,12 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
         before
     };
     drop(replicas);
-    let place = backup.path().display();
+    let location = backup.path().display();
     let text = if restored + left.lost_bytes == 0 {
         "no data is known to be lost; `weir cluster scrub` also verifies the checksums".to_owned()
     } else {
         let restored = size(restored);
-        format!("put {restored} back from {place}; `weir cluster scrub` also verifies the other objects' checksums")
+        format!("put {restored} back from {location}; `weir cluster scrub` also verifies the other objects' checksums")
     };
     let value = json!({ "restored_bytes": restored, "lost_bytes": left.lost_bytes, "lost_streams": left.lost_streams });
     report(json, &value, &text)?;
@@ -236,7 +242,7 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
         return Ok(());
     }
     Err(ClientError::Unhealthy(format!(
-        "{} are still lost, as {place} does not have them. Try another backup, or delete or trim what `weir cluster tier lost` lists",
+        "{} are still lost, as {location} does not have them. Try another backup, or delete or trim what `weir cluster tier lost` lists",
         left.losses()
     )))
 }
@@ -245,7 +251,7 @@ pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), 
     let (mut replicas, groups) = Replicas::of(client).await?;
     if !yes {
         let check = replicas.check(&groups).await?;
-        replicas.0.progress = crate::progress::Progress::new();
+        replicas.sources.progress = crate::progress::Progress::new();
         confirm(&format!(
             "Delete {} that this cluster does not know? If another cluster with the same id still runs, such as the \
              other side of a forced new cluster, that one loses its data.",

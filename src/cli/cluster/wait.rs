@@ -8,17 +8,17 @@ use crate::client::{ClientError, print_stderr};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Polls with `ask`, and returns the first response for which `pending` returns nothing.
+/// Calls `poll` repeatedly, and returns the first response for which `pending` returns nothing.
 ///
 /// # Errors
 /// The first permanent error. Transient errors are reported, and polling goes on.
 pub(super) async fn until<T>(
-    mut ask: impl AsyncFnMut() -> Result<T, ClientError>,
+    mut poll: impl AsyncFnMut() -> Result<T, ClientError>,
     mut pending: impl FnMut(&T) -> Option<String>,
 ) -> Result<T, ClientError> {
-    let mut said = String::new();
+    let mut printed = String::new();
     loop {
-        let missing = match ask().await {
+        let missing = match poll().await {
             Ok(response) => match pending(&response) {
                 None => return Ok(response),
                 Some(missing) => missing,
@@ -26,9 +26,9 @@ pub(super) async fn until<T>(
             Err(error) if error.is_transient() => error.to_string(),
             Err(error) => return Err(error),
         };
-        if missing != said {
+        if missing != printed {
             print_stderr(format_args!("weir: {missing}"));
-            said = missing;
+            printed = missing;
         }
         sleep(POLL_INTERVAL).await;
     }
