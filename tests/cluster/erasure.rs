@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use weir_storage::compression::decompress;
 use weir_storage::tier::{self, Block, ObjectId};
 
-use super::operator::{append, assert_holds, client, command, create, delete, metric, status, stream, text};
+use super::operator::{append, assert_holds, client, command, create, delete, metric, noise, status, stream, text};
 use super::tier::{fork, offset, wait_until_tiered};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
@@ -201,6 +201,54 @@ fn idle_cluster_erases_by_deadline_or_reports_why() {
     eventually("it is erased", || !is_overdue() && places(&cluster, &s3).is_empty());
     assert_kept(&cluster, "a");
     assert!((0..NODES).all(|node| metric(&cluster, node, "weir_erasure_rewritten_bytes_total") > 0));
+}
+
+#[test]
+fn erasure_waits_for_running_backup() {
+    let s3 = S3::start();
+    let tier_url = s3.url("tier");
+    let flags = [
+        "--groups",
+        "1",
+        "--replication-factor",
+        "1",
+        "--tier-url",
+        &tier_url,
+        "--tier-after",
+        "1s",
+    ];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let node = cluster.leader_of(1);
+    let url = stream(&cluster, node, "large");
+    create(&url, "");
+    // More than the sockets' buffers take, so that the download stalls.
+    let message = noise("message", 4 << 20);
+    for _ in 0..6 {
+        append(&url, &message);
+    }
+    wait_until_tiered(&cluster);
+    let backup_url = format!("{}/v1/cluster/groups/1/backup", cluster.admin_urls()[node]);
+    let mut download = client().get(backup_url).send().unwrap();
+
+    delete(&url);
+    command(&cluster, node, &["erase"]).unwrap();
+    let other = (node + 1) % NODES;
+    eventually("the erasure waits for the backup", || {
+        let waits = status(&cluster, other)["waits"].clone();
+        let mut waits = waits.as_array().unwrap().iter();
+        waits.any(|wait| wait["waiter"] == "erasure" && wait["holder"] == "backup" && wait["group"] == 1)
+    });
+
+    let backup = scratch();
+    let mut file = fs::File::create(backup.path().join("group-1")).unwrap();
+    download.copy_to(&mut file).unwrap();
+    let id = status(&cluster, node)["cluster"].as_str().unwrap().to_owned();
+    weir_cluster::verify_group(backup.path(), &id, 1, |_| {}).unwrap();
+    command(&cluster, node, &["erase", "--wait"]).unwrap();
+    assert!(s3.keys("tier").is_empty());
+    eventually("nothing waits", || {
+        status(&cluster, other)["waits"] == serde_json::json!([])
+    });
 }
 
 #[test]

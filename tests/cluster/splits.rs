@@ -261,6 +261,12 @@ fn split_waiting_for_bucket_can_be_cancelled() {
         eventually("objects are being copied", || {
             status(&cluster, 0)["splits"]["current"]["objects_left"].as_u64() > Some(0)
         });
+        command(&cluster, 0, &["erase"]).unwrap();
+        eventually("every node's erasure waits for the split", || {
+            let text = command(&cluster, 2, &["status"]).unwrap();
+            let is_wait = |line: &&str| line.contains("the erasure on node") && line.ends_with("the split of group 1");
+            text.lines().filter(is_wait).count() == NODES
+        });
         command(&cluster, 0, &["split", "--cancel", "--wait"]).unwrap();
         assert!(waiting.join().unwrap().unwrap_err().contains("was cancelled"));
     });
