@@ -11,20 +11,20 @@ from pathlib import Path
 
 from jobs import Job, Result
 
-# Debug information and the state for incremental builds take time to write. Panics name their lines without them.
+# Debug information takes time to write. Panics name their lines without it.
 SETTINGS = {
-    "CARGO_INCREMENTAL": "0",
     "CARGO_PROFILE_DEV_DEBUG": "false",
     "RUSTC_WORKSPACE_WRAPPER": str(Path(__file__).resolve().with_name("rustc")),
 }
 
 
-def build() -> tuple[list[Job], Result]:
-    """Returns a job for each test, and the time of the build."""
+def build(arguments: list[str], is_incremental: bool) -> tuple[list[Job], Result]:
+    """Runs Cargo with these arguments. Returns a job for each test, and the time of the build."""
     print("== building the tests", flush=True)
     started = time.monotonic()
-    command = ["cargo", "test-all", "--locked", "--no-run", "--message-format=json-render-diagnostics"]
-    built = subprocess.run(command, env=SETTINGS | os.environ, stdout=subprocess.PIPE, check=False)
+    command = ["cargo", *arguments, "--locked", "--no-run", "--message-format=json-render-diagnostics"]
+    environment = SETTINGS | {"CARGO_INCREMENTAL": str(int(is_incremental))} | os.environ
+    built = subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=False)
     if built.returncode:
         sys.exit(built.returncode)
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)

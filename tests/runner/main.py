@@ -5,21 +5,14 @@ target/test-results.
 """
 
 import argparse
-import os
-import shlex
 import sys
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from pathlib import Path
 
 from build import build
-from jobs import Job, Runner
-from report import Report
-
-SUITE = "weir/suite"
-SIMULATION = "weir-sim/seeds"
-FAULT_TESTS = "weir-jepsen/runs"
+from jobs import AT_ONCE, FAULT_TESTS, SIMULATION, SUITE, Job, Runner
+from report import RESULTS, Report
 
 
 def position(job: Job) -> float:
@@ -27,11 +20,11 @@ def position(job: Job) -> float:
     return zlib.crc32(job.name.encode()) * (0.7 if job.binary == SUITE else 1)
 
 
-def run_all(runner: Runner, tests: list[Job], meanwhile: list[Job], at_once: int) -> None:
+def run_all(runner: Runner, tests: list[Job], at_once: int) -> None:
     faults = [job for job in tests if job.binary == FAULT_TESTS]
     simulations = [job for job in tests if job.binary == SIMULATION]
     others = sorted((job for job in tests if job.binary not in (FAULT_TESTS, SIMULATION)), key=position)
-    idle = [replace(job, command=["nice", "-n", "19", *job.command]) for job in [*simulations, *meanwhile]]
+    idle = [replace(job, command=["nice", "-n", "19", *job.command]) for job in simulations]
     with ThreadPoolExecutor(1) as background, ThreadPoolExecutor(at_once) as foreground:
         try:
             in_idle_time = background.map(runner.run, idle)
@@ -52,24 +45,24 @@ def main() -> int:
     add(
         "filters", nargs="*", metavar="FILTER", help="run only tests with this in their names, such as weir/cli or tier"
     )
-    # Most tests wait for timers.
-    at_once = min(2 * len(os.sched_getaffinity(0)) + 1, 16)
-    add("--jobs", type=int, default=at_once, help="how many tests run at a time (default: %(default)s)")
+    add("--jobs", type=int, default=AT_ONCE, help="how many tests run at a time (default: %(default)s)")
     add("--no-skips", action="store_true", help="fail if a test is skipped")
-    add("--meanwhile", action="append", default=[], metavar="COMMAND", help="also run this check in idle CPU time")
+    add("--no-run", action="store_true", help="only build the tests")
     options = parser.parse_args()
     if options.jobs < 1:
         parser.error("--jobs must be at least 1")
 
-    report = Report(Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "test-results")
-    tests, built = build()
+    report = Report(RESULTS)
+    tests, built = build(["test-all"], is_incremental=False)
+    if options.no_run:
+        return 0
     for part in options.filters:
         if not any(part in job.name for job in tests):
             parser.error(f"no test has {part} in its name")
     tests = [job for job in tests if any(part in job.name for part in options.filters or [""])]
-    meanwhile = [Job(command, "", shlex.split(command), Path.cwd()) for command in options.meanwhile]
-    report.begin(built, len(tests) + len(meanwhile))
-    run_all(Runner(report.add), tests, meanwhile, options.jobs)
+    report.add_build(built)
+    report.begin(len(tests))
+    run_all(Runner(report.add), tests, options.jobs)
     return 0 if report.end(options.no_skips) else 1
 
 

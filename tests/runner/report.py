@@ -1,5 +1,6 @@
 """Prints progress and the summary, and keeps each test's output and time."""
 
+import os
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable
@@ -7,6 +8,7 @@ from pathlib import Path
 
 from jobs import Result
 
+RESULTS = Path(os.environ.get("CARGO_TARGET_DIR", "target"), "test-results")
 # A test that passes gets a line only if there was none for so long.
 PROGRESS_SECONDS = 5
 SLOWEST = 15
@@ -22,10 +24,14 @@ class Report:
         self._directory = directory
         self._started = time.monotonic()
         self._printed = 0.0
+        self._builds: list[Result] = []
         self._results: list[Result] = []
 
-    def begin(self, built: Result, total: int) -> None:
-        self._built, self._total = built, total
+    def add_build(self, built: Result) -> None:
+        self._builds.append(built)
+
+    def begin(self, total: int) -> None:
+        self._total = total
         self._directory.mkdir(parents=True, exist_ok=True)
         for name in ("output.log", "times.txt"):
             (self._directory / name).write_text("")
@@ -47,12 +53,12 @@ class Report:
     def end(self, no_skips: bool) -> bool:
         """Prints the summary. Returns whether the run has passed."""
         binaries = defaultdict(list)
-        for result in [self._built, *self._results]:
+        for result in [*self._builds, *self._results]:
             binaries[result.job.binary].append(result)
         print("\n== sums by binary")
         for name, results in sorted(binaries.items(), key=lambda item: sum(each.cpu_seconds for each in item[1])):
             print(times(results, name))
-        print(times([self._built, *self._results], "in all"))
+        print(times([*self._builds, *self._results], "in all"))
         print(f"\n== most CPU time; {self._directory} has the time and output of every test")
         for result in sorted(self._results, key=lambda each: each.cpu_seconds)[-SLOWEST:]:
             print(times([result], result.job.name))

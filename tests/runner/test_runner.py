@@ -10,6 +10,7 @@ from pathlib import Path
 from unittest import mock
 
 from jobs import Job, Result, Runner
+from quick import ROOT, Folder, folder_of
 from report import Report
 
 PASS = "echo 'test result: ok. 1 passed'"
@@ -24,7 +25,7 @@ def run(script: str) -> Result:
 def passes(script: str, no_skips: bool) -> bool:
     with tempfile.TemporaryDirectory() as directory, contextlib.redirect_stdout(io.StringIO()):
         report = Report(Path(directory))
-        report.begin(run(PASS), 1)
+        report.begin(1)
         report.add(run(script))
         return report.end(no_skips)
 
@@ -49,3 +50,25 @@ class Tests(unittest.TestCase):
         with mock.patch.dict(os.environ, WEIR_AUTH="on", WEIR_TESTS="release"):
             result = run('echo "$(umask) $WEIR_AUTH $WEIR_TESTS"; kill -HUP $$')
         self.assertEqual((result.output, result.code), ("0022  release\n", -signal.SIGHUP))
+
+    def test_a_path_has_its_crate_and_module(self) -> None:
+        for path, folder in [
+            ("cluster/tier/plan/delete.rs", Folder("weir-cluster", ("tier", "plan"))),
+            ("cluster/group/tests", Folder("weir-cluster", ("group",))),
+            ("cluster/meta/plan", Folder("weir-meta", ("plan",))),
+            ("src/http/tests/main.rs", Folder("weir-http", ())),
+            ("tests/cluster", None),
+            ("README.md", None),
+        ]:
+            self.assertEqual(folder_of(ROOT / path), folder, path)
+
+    def test_a_folder_has_its_unit_tests_and_those_named_after_it(self) -> None:
+        for binary, test, expected in [
+            ("weir-cluster/lib", "split::tests::case", True),
+            ("weir-cluster/lib", "splitter::tests::case", False),
+            ("weir-cluster/cluster", "splits::case", True),
+            ("weir-cluster/cluster", "forming::split_brain", False),
+            ("weir-meta/meta", "splits::case", False),
+        ]:
+            job = Job(binary, test, [], ROOT)
+            self.assertEqual(Folder("weir-cluster", ("split",)).has(job), expected, test)
