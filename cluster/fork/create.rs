@@ -54,7 +54,7 @@ impl Forks {
                 response => return response,
             }
         }
-        #[cfg(feature = "mutants")]
+        #[cfg(any(test, feature = "mutants"))]
         if weir_mutant::is(weir_mutant::Mutant::ForkBeforeRetain) {
             return self.create_before_retain(name, create, window, request).await;
         }

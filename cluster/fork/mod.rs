@@ -22,7 +22,7 @@
 
 mod boundary;
 mod create;
-#[cfg(feature = "mutants")]
+#[cfg(any(test, feature = "mutants"))]
 mod mutant;
 mod ops;
 mod orphans;

@@ -51,7 +51,7 @@ mod lag;
 mod leader_hint;
 mod list;
 mod list_updated;
-#[cfg(feature = "mutants")]
+#[cfg(any(test, feature = "mutants"))]
 mod mutant;
 mod ownership;
 mod propose;

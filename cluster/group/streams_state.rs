@@ -519,7 +519,7 @@ impl ReplicatedState for StreamsState {
     }
 
     fn apply(&self, entries: Vec<LogEntry>, position: Position) -> io::Result<Vec<ApplyResult>> {
-        #[cfg(feature = "mutants")]
+        #[cfg(any(test, feature = "mutants"))]
         let entries = weir_mutant::instead_of(weir_mutant::Mutant::SwitchLate, entries, |entries| {
             super::mutant::switch_late(entries, &self.kind)
         });

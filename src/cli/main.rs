@@ -53,7 +53,7 @@ use weir_server::exit::Exit;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    #[cfg(feature = "mutants")]
+    #[cfg(any(test, feature = "mutants"))]
     if let Err(name) = weir_mutant::chosen() {
         eprintln!("weir: {}: there is no planted bug {name}", weir_mutant::VARIABLE);
         return Exit::Usage.into();

@@ -138,6 +138,15 @@ impl Mutant {
 /// Whether this build contains the planted bugs.
 pub const IS_PLANTED: bool = cfg!(feature = "planted");
 
+/// The bug that the environment variable names: none in this build.
+///
+/// # Errors
+/// Only in a build with planted bugs.
+#[cfg(not(feature = "planted"))]
+pub const fn chosen() -> Result<Option<Mutant>, String> {
+    Ok(None)
+}
+
 /// Whether this bug is active.
 #[cfg(not(feature = "planted"))]
 #[inline(always)]

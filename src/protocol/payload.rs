@@ -54,7 +54,7 @@ impl Payload {
         let Self { bytes, lengths } = self;
         let expected = bytes.len();
         let bytes = hold(bytes);
-        debug_assert_eq!(bytes.len(), expected, "the owner changes nothing");
+        assert_eq!(bytes.len(), expected, "the owner changes nothing");
         Self { bytes, lengths }
     }
 

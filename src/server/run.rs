@@ -172,7 +172,7 @@ fn start(
 
 async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Sender<Bound>) -> Result<(), RunError> {
     telemetry::start_logs(config);
-    #[cfg(feature = "mutants")]
+    #[cfg(any(test, feature = "mutants"))]
     tracing::warn!(active = ?weir_mutant::chosen(), "this build has planted bugs");
     let mut signals = Signals::install(parent).map_err(|cause| RunError::Setup(cause.to_string()))?;
     let mut process = Process::prepare(config, mode)?;

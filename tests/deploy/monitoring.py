@@ -5,6 +5,7 @@ That the metrics exist is a test of the program's.
 
 import itertools
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -155,7 +156,11 @@ def promtool(title: str, spec: Object, tests: list[Object]) -> Iterator[str]:
         suite = {"rule_files": ["rules.yaml"], "evaluation_interval": "1m", "tests": tests}
         Path(directory, "tests.yaml").write_text(json.dumps(suite))
         command = [program, "test", "rules", "tests.yaml"]
-        done = subprocess.run(command, cwd=directory, check=False, capture_output=True, text=True, timeout=600)
+        # By default, it spends much of its time on collecting garbage.
+        lazy = os.environ | {"GOGC": "1000"}
+        done = subprocess.run(
+            command, cwd=directory, env=lazy, check=False, capture_output=True, text=True, timeout=600
+        )
     if done.returncode:
         yield f"{title}: promtool test rules:\n{done.stdout}{done.stderr}"
 

@@ -12,6 +12,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import listing
@@ -23,11 +24,22 @@ from signatures import Json
 HERE = Path(__file__).resolve().parent
 FILE = HERE / "api.txt"
 RUSTDOC = HERE / "rustdoc"
+RUSTC_ONLY = ("--emit=", "--error-format=", "--json=")
 # The generated protobuf types, and the crates of the fault tests.
 EXEMPT = ("weir-proto", "weir-jepsen", "weir-mutant", "weir-sim-disk")
 
 
-def document(workspace: Path) -> Mapping[str, Json]:
+def document_recorded(workspace: Path, recorded: Path, file: Path, version: str) -> None:
+    """Writes a library's JSON, with the rustc command that has built it. Its words are in a file, each ended by a NUL."""
+    _, *words = (recorded / file.stem).read_text().split("\0")[:-1]
+    words = [word for word in words if not word.startswith(RUSTC_ONLY)]
+    words[words.index("--out-dir") + 1] = str(file.parent)
+    environment = os.environ | {"CARGO_PKG_VERSION": version}
+    if subprocess.run([RUSTDOC, *words], cwd=workspace, env=environment, check=False).returncode:
+        raise Failure(f"rustdoc failed for {file.stem}")
+
+
+def document(workspace: Path, recorded: Path | None) -> Mapping[str, Json]:
     """Returns rustdoc's JSON of each published library that is not exempt."""
     command = ["cargo", "metadata", "--no-deps", "--format-version=1"]
     metadata = json.loads(subprocess.run(command, cwd=workspace, stdout=subprocess.PIPE, check=True).stdout)
@@ -39,10 +51,14 @@ def document(workspace: Path) -> Mapping[str, Json]:
     }
     for file in files.values():
         file.unlink(missing_ok=True)
-    # With these targets, dependencies have the same features as for Clippy, so that none is compiled again.
-    command = ["cargo", "doc", "--locked", "--no-deps", "--quiet", "--workspace", "--lib", "--examples"]
-    if subprocess.run(command, cwd=workspace, env=os.environ | {"RUSTDOC": str(RUSTDOC)}, check=False).returncode:
-        raise Failure("cargo doc failed")
+    if recorded:
+        version = next(package["version"] for package in metadata["packages"] if package["name"] == "weir")
+        with ThreadPoolExecutor(os.cpu_count()) as pool:
+            list(pool.map(lambda file: document_recorded(workspace, recorded, file, version), files.values()))
+    else:
+        command = ["cargo", "doc", "--locked", "--no-deps", "--quiet", "--workspace", "--lib"]
+        if subprocess.run(command, cwd=workspace, env=os.environ | {"RUSTDOC": str(RUSTDOC)}, check=False).returncode:
+            raise Failure("cargo doc failed")
     return {name: json.loads(file.read_text()) for name, file in files.items()}
 
 
@@ -78,9 +94,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("work", choices=["make", "check"])
     parser.add_argument("--workspace", type=Path, default=HERE.parents[1], help="another work tree than this one")
+    parser.add_argument("--recorded", type=Path, help="use the build whose commands .ci/rustc has put into this folder")
     options = parser.parse_args()
     try:
-        (make if options.work == "make" else check)(document(options.workspace))
+        (make if options.work == "make" else check)(document(options.workspace, options.recorded))
     except Failure as failure:
         print(failure, file=sys.stderr)
         return 1

@@ -61,7 +61,7 @@ impl SegmentHeader {
         page.extend_from_slice(&self.number.to_le_bytes());
         page.extend_from_slice(&self.bytes.to_le_bytes());
         page.extend_from_slice(&self.salt.to_le_bytes());
-        debug_assert_eq!(page.len(), CHECKSUMMED_BYTES);
+        assert_eq!(page.len(), CHECKSUMMED_BYTES);
         let crc = crc32c::crc32c(&page);
         page.extend_from_slice(&crc.to_le_bytes());
         page.resize(SEGMENT_HEADER_BYTES as usize, 0);

@@ -2,7 +2,7 @@
 //! the callbacks.
 
 mod fill;
-#[cfg(feature = "mutants")]
+#[cfg(any(test, feature = "mutants"))]
 mod mutant;
 mod output;
 
@@ -168,7 +168,7 @@ impl Writer {
             // Only a frame without records gets here: not even the header fits.
             return self.rotate();
         }
-        #[cfg(feature = "mutants")]
+        #[cfg(any(test, feature = "mutants"))]
         if weir_mutant::is(weir_mutant::Mutant::AnswerBeforeFsync) {
             let written = self.write_without_sync(&built);
             return self.finish(built, written);

@@ -107,8 +107,8 @@ fn splits_lose_nothing() {
     }
 }
 
-#[cfg(feature = "mutants")]
-#[test]
+#[cfg_attr(feature = "mutants", test)]
+#[cfg_attr(not(feature = "mutants"), allow(dead_code))]
 fn planted_bugs_are_found() {
     for (bug, variant, found) in [
         ("keep-generation", "--workload=subscriptions", "wakes: "),

@@ -12,6 +12,9 @@ fn broken_rule(line: &str) -> Option<&'static str> {
     if line.contains(".filter(|_|") {
         return Some("use `if` for a condition");
     }
+    if line.contains("debug_assert") {
+        return Some("use `assert!`, as no profile has debug assertions");
+    }
     if is_tuple_binding(line) {
         return Some("bind one value per statement");
     }
