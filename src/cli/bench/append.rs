@@ -79,8 +79,14 @@ pub(super) fn run(args: &AppendArgs) -> Result<(), BenchError> {
 pub(super) fn message(content_type: &str, size: usize) -> Vec<u8> {
     let mut message: Vec<u8> = (0..size).map(|_| fastrand::alphanumeric() as u8).collect();
     if content_type.starts_with("application/json") {
-        message[0] = b'"';
-        message[size - 1] = b'"';
+        match message.as_mut_slice() {
+            [] => {}
+            [only] => *only = b'0',
+            [first, .., last] => {
+                *first = b'"';
+                *last = b'"';
+            }
+        }
     }
     message
 }
@@ -119,5 +125,20 @@ impl Operation for Append {
         self.request.extend_from_slice(body);
         let head = connection.exchange(&self.request, |_, _| {}, |_| {}).await?;
         head.expect(&[200, 204], body.len() as u64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_json_messages_are_valid() {
+        assert_eq!(message("application/json", 0), b"");
+        for size in 1..4 {
+            let message = message("application/json", size);
+            assert_eq!(message.len(), size);
+            serde_json::from_slice::<serde_json::Value>(&message).unwrap();
+        }
     }
 }
