@@ -16,8 +16,6 @@ from pathlib import Path
 SUITE = "weir/suite"
 SIMULATION = "weir-sim/seeds"
 FAULT_TESTS = "weir-jepsen/runs"
-# Most tests wait for timers.
-AT_ONCE = min(2 * len(os.sched_getaffinity(0)) + 1, 16)
 
 # Variables that configure Weir, or change how tests run and print. Those that configure the tests themselves stay.
 UNWANTED = re.compile(r"WEIR_(?!TEST|CRASH_|JOURNAL_CRASH_|MODEL_)|OTEL_|CLICOLOR|RUST_TEST_|PYTHONOPTIMIZE")

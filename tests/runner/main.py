@@ -11,8 +11,12 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from build import build
-from jobs import AT_ONCE, FAULT_TESTS, SIMULATION, SUITE, Job, Runner
+from jobs import FAULT_TESTS, SIMULATION, SUITE, Job, Runner
 from report import RESULTS, Report
+from schedule import AT_ONCE, MAX_FACTOR, IdleMeter, run_side_by_side
+
+# These only compute, and have no deadlines.
+IN_IDLE_TIME = (SIMULATION, f"{SUITE} deploy::manifests")
 
 
 def position(job: Job) -> float:
@@ -22,10 +26,10 @@ def position(job: Job) -> float:
 
 def run_all(runner: Runner, tests: list[Job], at_once: int) -> None:
     faults = [job for job in tests if job.binary == FAULT_TESTS]
-    simulations = [job for job in tests if job.binary == SIMULATION]
-    others = sorted((job for job in tests if job.binary not in (FAULT_TESTS, SIMULATION)), key=position)
-    idle = [replace(job, command=["nice", "-n", "19", *job.command]) for job in simulations]
-    with ThreadPoolExecutor(1) as background, ThreadPoolExecutor(at_once) as foreground:
+    computing = [job for job in tests if job.name.startswith(IN_IDLE_TIME)]
+    others = sorted((job for job in tests if job not in faults and job not in computing), key=position)
+    idle = [replace(job, command=["nice", "-n", "19", *job.command]) for job in computing]
+    with ThreadPoolExecutor(1) as background, ThreadPoolExecutor(at_once * MAX_FACTOR) as foreground:
         try:
             in_idle_time = background.map(runner.run, idle)
             # The fault tests judge how soon a cluster recovers, so nothing of equal priority runs beside them. They come
@@ -33,7 +37,7 @@ def run_all(runner: Runner, tests: list[Job], at_once: int) -> None:
             for job in faults:
                 print(f"== {job.name} has the machine for itself, for up to some minutes", flush=True)
                 runner.run(job)
-            list(foreground.map(runner.run, others))
+            run_side_by_side(foreground, runner.run, others, at_once, IdleMeter().has_room)
             list(in_idle_time)
         finally:
             runner.stop()
@@ -45,7 +49,12 @@ def main() -> int:
     add(
         "filters", nargs="*", metavar="FILTER", help="run only tests with this in their names, such as weir/cli or tier"
     )
-    add("--jobs", type=int, default=AT_ONCE, help="how many tests run at a time (default: %(default)s)")
+    add(
+        "--jobs",
+        type=int,
+        default=AT_ONCE,
+        help="tests at a time; up to twice as many on idle CPUs (default: %(default)s)",
+    )
     add("--no-skips", action="store_true", help="fail if a test is skipped")
     add("--no-run", action="store_true", help="only build the tests")
     options = parser.parse_args()

@@ -14,8 +14,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from build import build
-from jobs import AT_ONCE, SIMULATION, Job, Runner
+from jobs import SIMULATION, Job, Runner
 from report import RESULTS, Report
+from schedule import AT_ONCE, MAX_FACTOR, IdleMeter, run_side_by_side
 
 ROOT = Path(__file__).resolve().parents[2]
 # Only the simulation needs these optimised, which takes minutes.
@@ -95,9 +96,9 @@ def main() -> int:
         tests += [job for job in own if job not in tests]
     report.begin(len(tests))
     runner = Runner(report.add)
-    with ThreadPoolExecutor(AT_ONCE) as pool:
+    with ThreadPoolExecutor(AT_ONCE * MAX_FACTOR) as pool:
         try:
-            list(pool.map(runner.run, tests))
+            run_side_by_side(pool, runner.run, tests, AT_ONCE, IdleMeter().has_room)
         finally:
             runner.stop()
     return 0 if report.end(no_skips=False) else 1

@@ -5,13 +5,16 @@ import io
 import os
 import signal
 import tempfile
+import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
 from jobs import Job, Result, Runner
 from quick import ROOT, Folder, folder_of
 from report import Report
+from schedule import run_side_by_side
 
 PASS = "echo 'test result: ok. 1 passed'"
 
@@ -28,6 +31,23 @@ def passes(script: str, no_skips: bool) -> bool:
         report.begin(1)
         report.add(run(script))
         return report.end(no_skips)
+
+
+def most_at_once(at_once: int, has_room: bool) -> int:
+    running: list[Job] = []
+    counts: list[int] = []
+
+    def work(job: Job) -> None:
+        running.append(job)
+        counts.append(len(running))
+        time.sleep(0.3)
+        running.remove(job)
+
+    jobs = [Job("binary", str(number), [], Path.cwd()) for number in range(5)]
+    with ThreadPoolExecutor(len(jobs)) as pool:
+        run_side_by_side(pool, work, jobs, at_once, lambda: has_room)
+    assert len(counts) == len(jobs)
+    return max(counts)
 
 
 class Tests(unittest.TestCase):
@@ -72,3 +92,7 @@ class Tests(unittest.TestCase):
         ]:
             job = Job(binary, test, [], ROOT)
             self.assertEqual(Folder("weir-cluster", ("split",)).has(job), expected, test)
+
+    def test_idle_cpus_admit_more_tests(self) -> None:
+        for at_once, has_room, expected in [(2, False, 2), (2, True, 4), (1, True, 1)]:
+            self.assertEqual(most_at_once(at_once, has_room), expected, (at_once, has_room))
