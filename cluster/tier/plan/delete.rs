@@ -1,7 +1,8 @@
 //! Whether an object may be deleted. Every deletion of an object follows a verdict of this file.
 //!
-//! A verdict to delete stays right however late it is carried out, as it rests on facts that the log never takes back. So a leader
-//! that was deposed without knowing it does no harm.
+//! An object that may be deleted never becomes needed again by the index, a backup or a split. So a verdict may be carried out
+//! late, as by a leader that was deposed without knowing it. Only [`Reason::LastCopy`] is a best effort: it covers the losses
+//! that are known at the time.
 //!
 //! Some facts take a listing of the bucket, and can only turn a deletion into [`Reason::LastCopy`]. Callers decide without them
 //! first, and gather them only if anything would be deleted.
@@ -81,8 +82,8 @@ pub(crate) fn indexed(object: &Object, successors: &[ObjectId], grace_ms: u64, f
     }
 }
 
-/// Decides about an object in the group's folder that the index lacks. That must be known from the same store as `facts.state`,
-/// and be read after it: otherwise the object may have been published in between.
+/// Decides about an object in the group's folder that the index lacks. The caller reads `facts.state` first, and then looks the
+/// object up in the same store. In the other order, it could be published and its epoch end in between.
 pub(crate) fn unindexed(id: ObjectId, facts: &GroupFacts) -> Verdict {
     if id.lineage() != facts.state.lineage() {
         weir_mutant::instead(Mutant::ForcedClusterSweeps, Verdict::Keep(Reason::OtherLineage), || {
