@@ -70,7 +70,7 @@ impl NodeScrub {
 }
 
 impl Admin {
-    /// Starts a scrub on each node that has replicas, unless a requested one is running there.
+    /// Starts a scrub on each node that has replicas. Where a requested one is running, another follows it.
     pub async fn start_scrub(&self) -> Vec<NodeScrub> {
         self.poll_scrub(pb::ScrubRequest { start: true }).await
     }

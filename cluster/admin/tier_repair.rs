@@ -193,7 +193,8 @@ pub(super) async fn export(
     let unavailable =
         |fault| AdminError::Unavailable(format!("the streams of group {id} cannot be copied now: {fault}"));
     leases
-        .wait(&group, Work::Backup, LEASE_TIMEOUT)
+        .waiter(Work::Backup)
+        .wait(&group, LEASE_TIMEOUT)
         .await
         .map_err(unavailable)?;
     free_unpinned(&group).await.map_err(unavailable)?;

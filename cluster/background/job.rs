@@ -55,6 +55,7 @@ pub(crate) enum RunResult {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Request<P> {
     pub(crate) id: u64,
+    has_begun: bool,
     pub(crate) is_done: bool,
     pub(crate) progress: P,
 }
@@ -88,17 +89,24 @@ impl<P: Clone + Default> Requests<P> {
         request
     }
 
-    /// Reads the newest request. It does not change during `read`.
-    pub(crate) fn with_newest<T>(&self, read: impl FnOnce(Option<&Request<P>>) -> T) -> T {
-        read(self.queue.lock().back())
+    /// Queues a run, unless one is queued that has not begun. For a job whose requests have no ids.
+    pub(crate) fn submit_next(&self) {
+        let id = match self.queue.lock().back() {
+            Some(newest) if !newest.has_begun => return,
+            Some(newest) => newest.id + 1,
+            None => 0,
+        };
+        self.submit(id);
+    }
+
+    /// Reads the running request, or else the last one. It does not change during `read`.
+    pub(crate) fn with_current<T>(&self, read: impl FnOnce(Option<&Request<P>>) -> T) -> T {
+        read(current(&mut self.queue.lock()).as_deref())
     }
 
     /// Changes the progress of the running request, or else that of the last one.
     pub(crate) fn update(&self, change: impl FnOnce(&mut P)) {
-        let mut queue = self.queue.lock();
-        let running = queue.iter().position(|request| !request.is_done);
-        let index = running.unwrap_or(queue.len().saturating_sub(1));
-        if let Some(request) = queue.get_mut(index) {
+        if let Some(request) = current(&mut self.queue.lock()) {
             change(&mut request.progress);
         }
     }
@@ -113,10 +121,29 @@ impl<P: Clone + Default> Requests<P> {
         }
     }
 
-    fn finish_running(&self) {
-        if let Some(running) = self.queue.lock().iter_mut().find(|request| !request.is_done) {
-            running.is_done = true;
+    /// Returns whether there is a request to run.
+    fn begin_next(&self) -> bool {
+        match current(&mut self.queue.lock()) {
+            Some(request) if !request.is_done => {
+                request.has_begun = true;
+                true
+            }
+            _ => false,
         }
+    }
+
+    fn finish_running(&self) {
+        if let Some(request) = current(&mut self.queue.lock()) {
+            request.is_done = true;
+        }
+    }
+}
+
+/// The oldest request that is not done, or else the newest.
+fn current<P>(queue: &mut VecDeque<Request<P>>) -> Option<&mut Request<P>> {
+    match queue.iter().position(|request| !request.is_done) {
+        Some(index) => queue.get_mut(index),
+        None => queue.back_mut(),
     }
 }
 
@@ -135,7 +162,7 @@ async fn run<J: Job>(mut job: J, requests: Arc<Requests<J::Progress>>) {
         let is_due = job
             .check_interval()
             .is_some_and(|interval| ended_at.elapsed() >= interval.max(backoff));
-        let result = if requests.has_pending() {
+        let result = if requests.begin_next() {
             let result = job.run_all().await;
             requests.finish_running();
             result
@@ -250,12 +277,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn requests_during_run_share_next_run() {
+        let job = Logged::<false>::start(RunResult::Done, false);
+        job.requests.submit_next();
+        assert_eq!(job.log_after(MARGIN).await, "all");
+        job.requests.submit_next();
+        job.requests.submit_next();
+        assert_eq!(job.log_after(2 * RUN_TIME + MARGIN).await, "all end all end");
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn request_is_resumed_after_panic() {
         let job = Logged::<false>::start(RunResult::Done, true);
         job.requests.submit(1);
         assert_eq!(job.log_after(RUN_TIME + MARGIN).await, "all all end");
         let expected = Request {
             id: 1,
+            has_begun: true,
             is_done: true,
             progress: 2,
         };
@@ -273,7 +311,7 @@ mod tests {
     #[test]
     fn full_queue_drops_only_finished_requests() {
         let requests = Requests::<u32>::default();
-        let newest = || requests.with_newest(|request| request.map(|request| request.id));
+        let newest = || requests.queue.lock().back().map(|request| request.id);
         let last = MAX_REQUESTS as u64;
         for id in 1..=last + 1 {
             requests.submit(id);

@@ -20,7 +20,7 @@ use super::fitness::Fitness;
 use super::meta_group_state::MetaGroupState;
 use super::splits::Retries;
 use super::survey::{Survey, in_use};
-use crate::lease::{Leases, Work};
+use crate::lease::{Leases, Waiter, Work};
 use crate::replicas::calls::transfer_leadership;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
@@ -63,13 +63,26 @@ pub(crate) struct Reconciler {
     pub(crate) splits: super::SplitOptions,
 }
 
+/// What the planners keep from round to round.
+struct Planning {
+    retries: Retries,
+    split_waiter: Waiter,
+    move_waiter: Waiter,
+}
+
 /// Runs rounds forever. On nodes that do not lead the meta group, they do nothing.
 pub(crate) async fn run(reconciler: Reconciler) {
     let mut round = 0_u64;
-    let mut retries = Retries::default();
+    let mut planning = Planning {
+        retries: Retries::default(),
+        split_waiter: reconciler.leases.waiter(Work::Split),
+        move_waiter: reconciler.leases.waiter(Work::Move),
+    };
     loop {
         rest(ROUND_PAUSE).await;
         if !reconciler.commands.replica().is_leader() {
+            planning.split_waiter.clear();
+            planning.move_waiter.clear();
             continue;
         }
         round += 1;
@@ -88,7 +101,7 @@ pub(crate) async fn run(reconciler: Reconciler) {
         let without_dead = reconciler.health.without_dead_nodes(&state);
         let leaders = reconciler.groups(&without_dead, is_balancing_round).await;
         reconciler
-            .plan(&without_dead, is_balancing_round.then_some(&leaders), &mut retries)
+            .plan(&without_dead, is_balancing_round.then_some(&leaders), &mut planning)
             .await;
         reconciler.remove_replaced(&state).await;
         // The groups must not wait for a slow change of the meta group's members. The next round tries again.
@@ -205,17 +218,21 @@ impl Reconciler {
 
     /// Starts moves and splits. If there are none, and `leaders` has the leaders of all groups, also balances the leaders over the
     /// nodes.
-    async fn plan(&self, state: &MetaState, leaders: Option<&BTreeMap<GroupId, NodeId>>, retries: &mut Retries) {
+    async fn plan(&self, state: &MetaState, leaders: Option<&BTreeMap<GroupId, NodeId>>, planning: &mut Planning) {
         let mut commands = feasible_moves(state, MAX_MOVES);
         if commands.is_empty() {
             // Splits are planned on the state with its dead nodes, which the other planners leave out.
             let latest = Arc::clone(&self.machine.states().borrow());
             // Splitting first leaves less to move.
-            let is_split_next = self.plan_split(&latest, retries).await;
+            let is_split_next = self
+                .plan_split(&latest, &mut planning.retries, &planning.split_waiter)
+                .await;
             if !is_split_next && state.moves() == 0 {
                 commands = self.balancing_moves(state);
             }
-            if !commands.is_empty() && self.leases.check_all(&latest, Work::Move).is_err() {
+            if commands.is_empty() {
+                planning.move_waiter.clear();
+            } else if planning.move_waiter.check_all(&latest).is_err() {
                 commands.clear();
             }
         }

@@ -12,7 +12,7 @@ use weir_protocol::Feature;
 use super::reconcile::Reconciler;
 use super::survey::{Surveyed, in_use, newest_tiers};
 use crate::background::Backoff;
-use crate::lease::Work;
+use crate::lease::Waiter;
 
 /// A store of this size takes about two minutes to move.
 const DEFAULT_MAX_GROUP_BYTES: u64 = 8 << 30;
@@ -79,7 +79,7 @@ impl Retries {
 
 impl Reconciler {
     /// Starts a split, if one is wanted and can begin. Returns whether it is next, so that optional moves should not begin.
-    pub(super) async fn plan_split(&self, state: &MetaState, retries: &mut Retries) -> bool {
+    pub(super) async fn plan_split(&self, state: &MetaState, retries: &mut Retries, waiter: &Waiter) -> bool {
         if state.has(Feature::Splits) && state.splits().setting != self.splits.automatic {
             // All nodes then agree on whether a split is wanted, whatever each is set to.
             let _ = self
@@ -88,20 +88,13 @@ impl Reconciler {
                 .await;
             return true;
         }
-        if state.splits().current.is_some() {
+        if !self.wants_split(state, retries) {
+            waiter.clear();
             return false;
         }
-        // Checks the last survey first, so that a split that has to wait does not cause a survey twice a second.
-        if !self.is_split_near(state) {
-            return false;
-        }
-        if state.splits().failure.is_empty() {
-            *retries = Retries::default();
-        } else if !retries.is_due() {
-            return false;
-        }
-        if self.leases.check_all(state, Work::Split).is_err() {
-            return true;
+        if waiter.check_all(state).is_err() {
+            // During a split, moves wait for its lease anyway.
+            return state.splits().current.is_none();
         }
         let responses = self.survey.round(in_use(state)).await;
         let Some((group, None)) = self.next_split(state, &responses) else {
@@ -117,6 +110,24 @@ impl Reconciler {
             Err(error) => tracing::debug!(%group, %error, "a split has not started"),
         }
         true
+    }
+
+    /// Whether a split would start if the leases were free.
+    fn wants_split(&self, state: &MetaState, retries: &mut Retries) -> bool {
+        let splits = state.splits();
+        if let Some(current) = &splits.current {
+            // Which others are needed is only known once this one has ended.
+            return splits.requested.iter().any(|group| *group != current.parent);
+        }
+        // Checks the last survey, so that a split that has to wait does not cause a survey twice a second.
+        if !self.is_split_near(state) {
+            return false;
+        }
+        if splits.failure.is_empty() {
+            *retries = Retries::default();
+            return true;
+        }
+        retries.is_due()
     }
 
     /// Whether a split is wanted, and needs no operator to begin.

@@ -37,7 +37,13 @@ impl Eraser {
                 let Some(group) = self.manager.group(id.0) else {
                     continue;
                 };
-                if !limit_cache(&group, self.manager.cache_share(&state, id.0)) {
+                let share_bytes = self.manager.cache_share(&state, id.0);
+                if !limit_cache(&group, share_bytes) {
+                    continue;
+                }
+                let _copying = self.copying.lock().await;
+                // An erasure may have copied it meanwhile.
+                if !limit_cache(&group, share_bytes) {
                     continue;
                 }
                 let on_bytes = |bytes| self.count_rewritten(bytes);

@@ -11,7 +11,7 @@ use weir_storage::{Storage, StorageError};
 use super::error::{EraseError, retried};
 use super::{Eraser, SPLIT_TIMEOUT, catch_up};
 use crate::group::Group;
-use crate::lease::{Holder, Lease, Work, first_blocker};
+use crate::lease::{Holder, Lease, Waiter, Work, first_blocker};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::tier::{GroupTier, MIN_GRACE, OnUpload, TierError};
 
@@ -40,7 +40,7 @@ impl Eraser {
             if !is_blocked || began.elapsed() >= SPLIT_TIMEOUT {
                 return result;
             }
-            if self.leases.wait_all(Work::Erasure, SPLIT_TIMEOUT).await.is_err() {
+            if self.leases.waiter(Work::Erasure).wait_all(SPLIT_TIMEOUT).await.is_err() {
                 return result;
             }
         }
@@ -66,15 +66,16 @@ impl Eraser {
             tier.require_one_server().await?;
         }
         let mut evacuated = tier.evacuate(on_upload).await?;
-        delete_dead(group, tier, std::mem::take(&mut evacuated.dead)).await?;
+        let dead = std::mem::take(&mut evacuated.dead);
+        delete_dead(group, tier, self.leases.waiter(Work::ErasureDelete), dead).await?;
         // Uploads that began before the fence become orphans, and the sweep must see them. Only the leader has any.
         self.repairs.tier.wait_for_uploads().await;
         evacuated.require_complete()?;
         // A split's child would inherit the time of this erasure.
         let lease = Lease::read(group, Consistency::Linearizable).await?;
-        self.leases
-            .check(group.id(), &lease, Work::Erasure)
-            .map_err(Fault::from)?;
+        if let Some(holder) = lease.blocker(Work::Erasure) {
+            return Err(Fault::from(holder).into());
+        }
         // Objects of other lineages may have erased bytes, and no scrub may have counted them yet.
         let unknown_objects = tier.sweep_all().await?;
         tier.update(|update| {
@@ -87,12 +88,17 @@ impl Eraser {
 }
 
 /// Deletes dead objects until the index has forgotten all of these.
-async fn delete_dead(group: &Group, tier: &GroupTier, mut left: Vec<ObjectId>) -> Result<(), TierError> {
+async fn delete_dead(
+    group: &Group,
+    tier: &GroupTier,
+    waiter: Waiter,
+    mut left: Vec<ObjectId>,
+) -> Result<(), TierError> {
     // A reader that finds an object gone looks up where its blocks are now, so a short grace period is enough.
     let grace = MIN_GRACE.min(tier.options.grace);
     let mut progressed_at = Instant::now();
     while !left.is_empty() {
-        tier.delete_dead(grace, Work::ErasureDelete).await?;
+        tier.delete_dead(grace, &waiter).await?;
         let count = left.len();
         left = group.read_after_barrier(move |store| indexed(store, left)).await?;
         if left.len() < count {

@@ -33,7 +33,8 @@ impl Pass<'_> {
         let mut has_released = false;
         if is_older(self.stamps.prepared_at(), self.now, self.age) {
             // No part would cover the unopened store of a split's child. One that is begun later has nothing that is dropped now.
-            if self.eraser.leases.wait_all(Work::Erasure, SPLIT_TIMEOUT).await.is_err() {
+            let waiter = self.eraser.leases.waiter(Work::Erasure);
+            if waiter.wait_all(SPLIT_TIMEOUT).await.is_err() {
                 let cause = "a split is copying a store: `weir cluster split --cancel` ends it";
                 self.reply.errors.push(cause.to_owned());
                 return self.reply;
@@ -99,6 +100,7 @@ impl Pass<'_> {
             if !self.is_due(last.at) {
                 continue;
             }
+            let _copying = eraser.copying.lock().await;
             match retried(|| eraser.erase_store(group, last.dropped, on_bytes)).await {
                 Ok(dropped) => {
                     let stamp = StoreStamp {

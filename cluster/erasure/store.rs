@@ -18,14 +18,14 @@ const BYTES_PER_SECOND: u64 = 64 << 20;
 const MIN_PAUSE: Duration = Duration::from_millis(5);
 
 impl Eraser {
-    /// `erased` is the last result for this replica. If nothing was dropped since, the store is only scrubbed.
+    /// `erased` is the last result for this replica. If nothing was dropped since, the store is only scrubbed. The caller holds
+    /// [`Eraser::copying`].
     pub(super) async fn erase_store(
         &self,
         group: &Group,
         erased: Dropped,
         on_bytes: OnUpload<'_>,
     ) -> Result<Dropped, EraseError> {
-        let _copying = self.copying.lock().await;
         catch_up(group).await?;
         // Neither may be held between steps, as closing a replica waits for that.
         let weak = |local: Arc<LocalReplica>| (Arc::downgrade(&local.machine), Arc::downgrade(&local.machine.store()));

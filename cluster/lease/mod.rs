@@ -12,12 +12,13 @@ mod rules;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use weir_meta::MetaState;
+use weir_meta::{GroupId, MetaState};
 use weir_proto::control as pb;
 use weir_protocol::{Consistency, Fault};
 use weir_storage::tier;
@@ -27,20 +28,26 @@ use crate::group::Group;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A wait is reported for this long after its last check. Waiting work checks at least once a second, unless it was cancelled.
-const WAIT_EXPIRY: Duration = Duration::from_secs(3);
-
 /// A node's access to the groups' leases.
 pub(crate) struct Leases {
     states: watch::Receiver<Arc<MetaState>>,
-    /// By the work that waits, and the group whose lease it needs.
-    waits: Mutex<BTreeMap<(Work, u64), Wait>>,
+    /// By the id of the waiter.
+    waits: Mutex<BTreeMap<u64, Wait>>,
+    next_id: AtomicU64,
 }
 
 struct Wait {
+    work: Work,
+    group: u64,
     holder: Holder,
     began: Instant,
-    checked_at: Instant,
+}
+
+/// One piece of work that checks leases. A failed check is reported as a wait until a check succeeds, or this is dropped.
+pub(crate) struct Waiter {
+    leases: Arc<Leases>,
+    id: u64,
+    work: Work,
 }
 
 impl Lease {
@@ -57,35 +64,53 @@ impl Leases {
         Self {
             states,
             waits: Mutex::default(),
+            next_id: AtomicU64::default(),
         }
     }
 
-    /// Fails with the holder that `work` has to wait for, and records that wait.
-    pub(crate) fn check(&self, group: u64, lease: &Lease, work: Work) -> Result<(), Holder> {
-        let Some(holder) = lease.blocker(work) else {
-            self.waits.lock().remove(&(work, group));
-            return Ok(());
+    pub(crate) fn waiter(self: &Arc<Self>, work: Work) -> Waiter {
+        Waiter {
+            leases: Arc::clone(self),
+            id: self.next_id.fetch_add(1, Ordering::Relaxed),
+            work,
+        }
+    }
+
+    /// The work of this node that is waiting.
+    pub(crate) fn waits(&self) -> Vec<pb::LeaseWait> {
+        let to_pb = |wait: &Wait| pb::LeaseWait {
+            group: wait.group,
+            waiter: wait.work.name().to_owned(),
+            holder: wait.holder.name().to_owned(),
+            seconds: wait.began.elapsed().as_secs(),
         };
-        self.record(group, work, holder);
-        Err(holder)
+        self.waits.lock().values().map(to_pb).collect()
+    }
+}
+
+impl Waiter {
+    /// Fails with the holder that the work has to wait for.
+    pub(crate) fn check(&self, group: u64, lease: &Lease) -> Result<(), Holder> {
+        let blocker = lease.blocker(self.work);
+        self.record(blocker.map(|holder| (GroupId(group), holder)))
     }
 
     /// As [`Self::check`], for work that needs the leases of all groups.
-    pub(crate) fn check_all(&self, state: &MetaState, work: Work) -> Result<(), Holder> {
-        let Some((group, holder)) = first_blocker(state, work) else {
-            self.waits.lock().retain(|(waiter, _), _| *waiter != work);
-            return Ok(());
-        };
-        self.record(group.0, work, holder);
-        Err(holder)
+    pub(crate) fn check_all(&self, state: &MetaState) -> Result<(), Holder> {
+        self.record(first_blocker(state, self.work))
     }
 
-    /// Waits until `work` may use a group of this node.
-    pub(crate) async fn wait(&self, group: &Group, work: Work, timeout: Duration) -> Result<(), Fault> {
+    /// Ends the wait, as there is nothing to do any more.
+    pub(crate) fn clear(&self) {
+        self.leases.waits.lock().remove(&self.id);
+    }
+
+    /// Waits until the work may use a group of this node.
+    pub(crate) async fn wait(self, group: &Group, timeout: Duration) -> Result<(), Fault> {
         let deadline = Instant::now() + timeout;
         loop {
             let lease = Lease::read(group, Consistency::Eventual).await?;
-            match self.check(group.id(), &lease, work) {
+            match self.check(group.id(), &lease) {
                 Ok(()) => return Ok(()),
                 Err(holder) if Instant::now() >= deadline => return Err(holder.into()),
                 Err(_) => sleep(POLL_INTERVAL).await,
@@ -93,10 +118,10 @@ impl Leases {
         }
     }
 
-    /// Waits for the holder that keeps `work` from any group now. Does not wait for later ones, which could starve it.
-    pub(crate) async fn wait_all(&self, work: Work, timeout: Duration) -> Result<(), Holder> {
+    /// Waits for the holder that keeps the work from any group now. Does not wait for later ones, which could starve it.
+    pub(crate) async fn wait_all(self, timeout: Duration) -> Result<(), Holder> {
         let deadline = Instant::now() + timeout;
-        let check = || self.check_all(&self.states.borrow(), work);
+        let check = || self.check_all(&self.leases.states.borrow());
         let Err(first) = check() else { return Ok(()) };
         while check() == Err(first) {
             if Instant::now() >= deadline {
@@ -107,32 +132,31 @@ impl Leases {
         Ok(())
     }
 
-    /// The work of this node that is waiting.
-    pub(crate) fn waits(&self) -> Vec<pb::LeaseWait> {
-        let mut waits = self.waits.lock();
-        waits.retain(|_, wait| wait.checked_at.elapsed() < WAIT_EXPIRY);
-        let to_pb = |((work, group), wait): (&(Work, u64), &Wait)| pb::LeaseWait {
-            group: *group,
-            waiter: work.name().to_owned(),
-            holder: wait.holder.name().to_owned(),
-            seconds: wait.began.elapsed().as_secs(),
+    fn record(&self, blocker: Option<(GroupId, Holder)>) -> Result<(), Holder> {
+        let Some((GroupId(group), holder)) = blocker else {
+            self.clear();
+            return Ok(());
         };
-        waits.iter().map(to_pb).collect()
+        let mut waits = self.leases.waits.lock();
+        let is_known = waits
+            .get(&self.id)
+            .is_some_and(|wait| wait.group == group && wait.holder == holder);
+        if !is_known {
+            let wait = Wait {
+                work: self.work,
+                group,
+                holder,
+                began: Instant::now(),
+            };
+            waits.insert(self.id, wait);
+        }
+        Err(holder)
     }
+}
 
-    fn record(&self, group: u64, work: Work, holder: Holder) {
-        let now = Instant::now();
-        let mut waits = self.waits.lock();
-        let began = match waits.get(&(work, group)) {
-            Some(wait) if wait.holder == holder && wait.checked_at.elapsed() < WAIT_EXPIRY => wait.began,
-            _ => now,
-        };
-        let wait = Wait {
-            holder,
-            began,
-            checked_at: now,
-        };
-        waits.insert((work, group), wait);
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.clear();
     }
 }
 
@@ -143,31 +167,33 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn wait_is_reported_until_granted_or_abandoned() {
+    async fn wait_is_reported_until_granted_or_dropped() {
         let (_sender, states) = watch::channel(Arc::new(MetaState::new()));
-        let leases = Leases::new(states);
+        let leases = Arc::new(Leases::new(states));
         let tier = tier::State {
             held_until: 1,
             ..tier::State::default()
         };
         let held = Lease::in_store(&Ownership::default(), &tier, 0);
-        for _ in 0..5 {
-            assert_eq!(leases.check(3, &held, Work::ErasureDelete), Err(Holder::Backup));
-            sleep(Duration::from_secs(1)).await;
+        let waiter = leases.waiter(Work::ErasureDelete);
+        // Work that backs off checks rarely.
+        for _ in 0..2 {
+            assert_eq!(waiter.check(3, &held), Err(Holder::Backup));
+            sleep(Duration::from_secs(30)).await;
         }
         let expected = pb::LeaseWait {
             group: 3,
             waiter: "erasure".to_owned(),
             holder: "backup".to_owned(),
-            seconds: 5,
+            seconds: 60,
         };
         assert_eq!(leases.waits(), [expected]);
 
-        assert_eq!(leases.check(3, &Lease::default(), Work::ErasureDelete), Ok(()));
+        assert_eq!(waiter.check(3, &Lease::default()), Ok(()));
         assert_eq!(leases.waits(), []);
 
-        assert_eq!(leases.check(3, &held, Work::Delete), Err(Holder::Backup));
-        sleep(WAIT_EXPIRY).await;
+        assert_eq!(waiter.check(3, &held), Err(Holder::Backup));
+        drop(waiter);
         assert_eq!(leases.waits(), []);
     }
 }

@@ -150,7 +150,10 @@ impl Repairs {
 
     /// Starts the background work.
     pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
-        supervisor.spawn_job(scrub::ScrubJob::new(Arc::clone(self)), Arc::clone(&self.scrub_requests));
+        let repairs = Arc::clone(self);
+        supervisor.spawn_job(scrub::ScrubJob { repairs }, Arc::clone(&self.scrub_requests));
+        let repairs = Arc::clone(self);
+        supervisor.spawn_job(scrub::NodeFilesJob { repairs }, Arc::default());
         supervisor.spawn("health", Arc::clone(self), async |repairs| repairs.supervise().await);
         supervisor.spawn("node-files", Arc::clone(self), async |repairs| {
             repairs.maintain_node_files().await

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use weir_consensus::blocking::blocking;
 use weir_proto::control as pb;
 use weir_storage::{ScrubCursor, Scrubbed, StorageError};
@@ -33,21 +33,37 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// An empty file in a replica's directory. Its modification time is that of the last scrub that found no damage.
 const STAMP_FILE: &str = "scrubbed";
 
-/// Scrubs the stores and the node's own files. A requested scrub also covers the bucket, which leaders scrub periodically.
+/// Scrubs the node's own files. It is a job of its own, so that hours of scrubbing stores or objects do not delay it.
 #[derive(Clone)]
-pub(super) struct ScrubJob {
-    repairs: Arc<Repairs>,
-    /// When the node's own files were last verified. A start verifies all of them.
-    node_files_at: Instant,
+pub(super) struct NodeFilesJob {
+    pub(super) repairs: Arc<Repairs>,
 }
 
-impl ScrubJob {
-    pub(super) fn new(repairs: Arc<Repairs>) -> Self {
-        Self {
-            repairs,
-            node_files_at: Instant::now(),
-        }
+impl Job for NodeFilesJob {
+    type Progress = ();
+    const NAME: &'static str = "node-files-scrub";
+    const IS_CANCEL_SAFE: bool = true;
+
+    /// A start verifies all these files, so the first interval counts from there.
+    fn check_interval(&self) -> Option<Duration> {
+        let interval = self.repairs.options().scrub_interval;
+        (!interval.is_zero()).then_some(interval)
     }
+
+    async fn run_due(&mut self) -> RunResult {
+        self.run_all().await
+    }
+
+    async fn run_all(&mut self) -> RunResult {
+        self.repairs.scrub_node_files(|_| {}).await;
+        RunResult::Done
+    }
+}
+
+/// Scrubs the stores. A requested scrub also covers the node's own files and the bucket.
+#[derive(Clone)]
+pub(super) struct ScrubJob {
+    pub(super) repairs: Arc<Repairs>,
 }
 
 /// A part that fails stays due, and must not delay the others. So no run counts as failed.
@@ -64,10 +80,6 @@ impl Job for ScrubJob {
     async fn run_due(&mut self) -> RunResult {
         let repairs = &self.repairs;
         let interval = repairs.options().scrub_interval;
-        if self.node_files_at.elapsed() >= interval {
-            repairs.scrub_node_files(|_| {}).await;
-            self.node_files_at = Instant::now();
-        }
         for group in repairs.manager.groups() {
             if group.health_issue().is_none() && repairs.is_due(&group, interval).await {
                 repairs.scrub_and_stamp(&group, |_| {}).await;
@@ -106,24 +118,19 @@ impl Job for ScrubJob {
 }
 
 impl Repairs {
-    /// Requests a scrub of everything if asked to and none is running. Reports the progress of the last requested one.
+    /// Requests a scrub of everything if asked to. One that is running has passed some data already, so another follows it.
+    /// Reports the progress of the running one, or else the result of the last.
     pub(crate) fn scrub(&self, request: pb::ScrubRequest) -> pb::ScrubReply {
-        let next_id = self.scrub_requests.with_newest(|newest| match newest {
-            None => Some(0),
-            Some(newest) => newest.is_done.then_some(newest.id + 1),
-        });
-        if request.start
-            && let Some(id) = next_id
-        {
+        if request.start {
             // Resets the backoff of repairs: the operator may have fixed what made them fail.
             self.failures.lock().clear();
-            self.scrub_requests.submit(id);
+            self.scrub_requests.submit_next();
         }
         // The problems are read under the same lock, so that the reply has each problem that the scrub has found, or
         // counts its repair.
-        self.scrub_requests.with_newest(|newest| {
-            let mut reply = newest.map(|newest| newest.progress.clone()).unwrap_or_default();
-            reply.is_running = newest.is_some_and(|newest| !newest.is_done);
+        self.scrub_requests.with_current(|current| {
+            let mut reply = current.map(|current| current.progress.clone()).unwrap_or_default();
+            reply.is_running = current.is_some_and(|current| !current.is_done);
             reply.problems = [self.problems(), reply.problems].concat();
             reply
         })

@@ -12,7 +12,7 @@ use super::group::PER_COMMAND;
 use super::plan::delete::{self as plan, GroupFacts, Reason, Verdict};
 use super::restore_blocks::Catalog;
 use super::{GroupTier, TierError, propose_tier};
-use crate::lease::{Lease, Work};
+use crate::lease::{Lease, Waiter};
 
 const CONCURRENT_DELETES: usize = 8;
 
@@ -59,8 +59,8 @@ pub(super) fn select(verdicts: &[(ObjectId, Verdict)], wanted: Verdict) -> Vec<O
 }
 
 impl GroupTier {
-    /// Deletes the objects that have been dead for `grace`, unless `work` has to wait for the group's lease.
-    pub(crate) async fn delete_dead(&self, grace: Duration, work: Work) -> Result<(), TierError> {
+    /// Deletes the objects that have been dead for `grace`, unless the work has to wait for the group's lease.
+    pub(crate) async fn delete_dead(&self, grace: Duration, waiter: &Waiter) -> Result<(), TierError> {
         let grace_ms = grace.as_millis() as u64;
         loop {
             let now_ms = self.group.now().steady.as_millis();
@@ -71,7 +71,11 @@ impl GroupTier {
             };
             // An idle group needs no read barrier.
             let (facts, dead) = self.group.read_store(read).await?;
-            if dead.is_empty() || self.cluster()?.leases.check(self.id(), &facts.lease, work).is_err() {
+            if dead.is_empty() {
+                waiter.clear();
+                return Ok(());
+            }
+            if waiter.check(self.id(), &facts.lease).is_err() {
                 return Ok(());
             }
             self.tier.require_lineage()?;

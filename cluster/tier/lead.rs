@@ -11,7 +11,7 @@ use super::plan::upload::{LastScan, SCANS_PER_AGE, is_scan_due, next_age};
 use super::{Cluster, GroupTier, Tier, TierError, lineage, monitor};
 use crate::background::{Backoff, Duty, Supervisor};
 use crate::group::Group;
-use crate::lease::Work;
+use crate::lease::{Leases, Waiter, Work};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::replicas::{ReplicaManager, Router};
 
@@ -33,6 +33,7 @@ pub(crate) fn spawn(
     supervisor: &Supervisor,
 ) {
     let shared = || (Arc::clone(tier), Arc::clone(manager));
+    let leases = Arc::clone(&cluster.leases);
     // A node starts its work once.
     let _ = tier.cluster.set(cluster);
     supervisor.spawn("tier-report", shared(), monitor::refresh_report);
@@ -49,7 +50,7 @@ pub(crate) fn spawn(
     let duty = Duty::every(HOUSEKEEPING_INTERVAL, "tier");
     let leading = Arc::clone(tier);
     router.spawn_for_leaders(supervisor, duty, move |group| {
-        Some(Leader::new(supported(&leading, group)?).run())
+        Some(Leader::new(supported(&leading, group)?, &leases).run())
     });
     let duty = Duty::every(HOUSEKEEPING_INTERVAL, "tier-scrub");
     let scrubbing = Arc::clone(tier);
@@ -78,6 +79,8 @@ pub(super) struct Leader {
     ended_split: Option<u64>,
     /// The term of the last round.
     term: Option<u64>,
+    delete_waiter: Waiter,
+    recall_waiter: Waiter,
 }
 
 /// A finished scan for payload to upload.
@@ -90,7 +93,7 @@ pub(super) struct Scan {
 }
 
 impl Leader {
-    fn new(tier: GroupTier) -> Self {
+    fn new(tier: GroupTier, leases: &Arc<Leases>) -> Self {
         let now = Instant::now();
         Self {
             age: tier.options.after,
@@ -98,6 +101,8 @@ impl Leader {
             last_scan: None,
             term: None,
             ended_split: None,
+            delete_waiter: leases.waiter(Work::Delete),
+            recall_waiter: leases.waiter(Work::Recall),
             // The previous leader may have left orphans.
             sweep_at: now + tier.options.grace,
             tier,
@@ -144,8 +149,9 @@ impl Leader {
         let deleted = self.delete().await;
         let repacked = self.tier.repack_damaged().await;
         if self.tier.state().await?.recalls {
-            self.tier.recall().await?;
+            self.tier.recall(&self.recall_waiter).await?;
         } else {
+            self.recall_waiter.clear();
             self.upload_if_due().await?;
         }
         deleted?;
@@ -173,7 +179,9 @@ impl Leader {
 
     /// Deletes dead objects, and orphans if a sweep is due.
     pub(super) async fn delete(&mut self) -> Result<(), TierError> {
-        self.tier.delete_dead(self.tier.options.grace, Work::Delete).await?;
+        self.tier
+            .delete_dead(self.tier.options.grace, &self.delete_waiter)
+            .await?;
         let ownership = self.tier.group.ownership(Consistency::Eventual).await?;
         if ownership.split.is_some() {
             self.ended_split.get_or_insert(0);

@@ -86,8 +86,12 @@ impl GroupTier {
             self.add_losses(&mut facts).await?;
         }
         for id in orphans {
-            if plan::unindexed(id, &facts) != Verdict::Delete {
-                return Err(LAST_COPY.into());
+            // A node that may be a copy begins a new lineage at any time, and the rest is inherited then.
+            facts.state = self.state().await?;
+            match plan::unindexed(id, &facts) {
+                Verdict::Delete => {}
+                Verdict::Keep(Reason::LastCopy) => return Err(LAST_COPY.into()),
+                _ => continue,
             }
             tracing::info!(group = self.id(), object = %id, "deleting an object that was never published");
             self.tier.client.delete(self.id(), id).await?;

@@ -9,7 +9,7 @@ use weir_storage::{Storage, StorageError};
 
 use super::cache::spans;
 use super::{GroupTier, TierError, propose_tier};
-use crate::lease::{Lease, Work};
+use crate::lease::{Lease, Waiter};
 
 /// About how much one command brings back. Clients' writes wait behind it in the log.
 const COMMAND_BYTES: u64 = 2 << 20;
@@ -36,10 +36,10 @@ fn choose_extents(store: &dyn Storage, streams: Vec<Candidate>) -> Result<Vec<(S
 
 impl GroupTier {
     /// Recalls payload while it may. Skips streams whose objects cannot be read, and fails for them at the end.
-    pub(super) async fn recall(&self) -> Result<(), TierError> {
+    pub(super) async fn recall(&self, waiter: &Waiter) -> Result<(), TierError> {
         let mut after = None;
         let mut result = Ok(());
-        while self.may_recall().await? {
+        while self.may_recall(waiter).await? {
             let page = self.scan(after.clone(), self.options.after).await?;
             let mut streams = page.candidates;
             streams.retain(|stream| stream.last_tiered.is_some());
@@ -68,14 +68,15 @@ impl GroupTier {
     }
 
     /// A recall stops while a disk is tight, as clients' writes need the rest.
-    async fn may_recall(&self) -> Result<bool, Fault> {
+    async fn may_recall(&self, waiter: &Waiter) -> Result<bool, Fault> {
         let state = self.state().await?;
         let has_work = state.recalls && state.payload_bytes > 0;
         if !has_work || self.disk() == Disk::Tight || !self.group.leads() {
+            waiter.clear();
             return Ok(false);
         }
         let lease = Lease::read(&self.group, Consistency::Eventual).await?;
-        Ok(self.cluster()?.leases.check(self.id(), &lease, Work::Recall).is_ok())
+        Ok(waiter.check(self.id(), &lease).is_ok())
     }
 
     /// The blocks of a page of streams that trims have freed in part. Earlier rules take only whole blocks.
