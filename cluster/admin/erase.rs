@@ -1,8 +1,10 @@
 //! Erases deleted data on all nodes now.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use weir_consensus::peer::Method;
-use weir_meta::{MetaState, NodeState};
+use weir_meta::{GroupId, GroupInfo, NodeState};
 use weir_proto::control as pb;
 use weir_protocol::Feature;
 
@@ -66,12 +68,14 @@ impl NodeErasure {
     }
 }
 
-/// Whether the nodes have erased every replica that the cluster has now, and the objects of every group.
-fn is_covered(state: &MetaState, jobs: &[NodeJob<pb::EraseReply>]) -> bool {
-    state.groups().iter().all(|(group, info)| {
+/// Whether the nodes have erased every replica that the cluster has now, and the objects of every group. A replica that is being
+/// added counts, as it may have received deleted data from a log that was not purged yet.
+fn is_covered(groups: &BTreeMap<GroupId, GroupInfo>, jobs: &[NodeJob<pb::EraseReply>]) -> bool {
+    groups.iter().all(|(group, info)| {
         let has_objects = jobs.iter().any(|job| job.reply.buckets.contains(&group.0));
         let has_replica = |id: u64| jobs.iter().any(|job| job.reply.replicas.get(&group.0) == Some(&id));
-        has_objects && info.replicas.iter().all(|replica| has_replica(replica.id.0))
+        let mut replicas = info.replicas.iter().copied().chain(info.incoming());
+        has_objects && replicas.all(|replica| has_replica(replica.id.0))
     })
 }
 
@@ -95,7 +99,7 @@ impl Admin {
             JobState::Running
         } else if jobs.iter().any(|job| job.state != JobState::Complete) {
             JobState::Failed
-        } else if is_covered(&self.state(), &jobs) {
+        } else if is_covered(self.state().groups(), &jobs) {
             JobState::Complete
         } else {
             id = new_id();
@@ -120,5 +124,41 @@ impl Admin {
                     report.overdue
                 )
             })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use weir_meta::{Move, NodeId, Replica, ReplicaId};
+
+    use super::*;
+
+    #[test]
+    fn incoming_replica_must_be_erased() {
+        let replica = |id| Replica {
+            id: ReplicaId(id),
+            node: NodeId(id),
+        };
+        let change = Move {
+            from: None,
+            to: Some(replica(2)),
+            started_version: 1,
+        };
+        let info = GroupInfo {
+            replicas: vec![replica(1)],
+            change: Some(change),
+        };
+        let groups = BTreeMap::from([(GroupId(1), info)]);
+        let erased = |node| NodeJob {
+            node,
+            state: JobState::Complete,
+            reply: pb::EraseReply {
+                replicas: [(1, node)].into(),
+                buckets: vec![1],
+                ..pb::EraseReply::default()
+            },
+        };
+        assert!(!is_covered(&groups, &[erased(1)]));
+        assert!(is_covered(&groups, &[erased(1), erased(2)]));
     }
 }

@@ -56,7 +56,15 @@ impl Job for ErasureJob {
             eraser.count_rewritten(bytes);
             eraser.requests.update(|progress| progress.rewritten_bytes += bytes);
         };
-        let mut reply = self.run_pass(Duration::ZERO, &on_bytes).await;
+        let hosted = || Vec::from_iter(eraser.hosted().into_iter().map(|(_, replica)| replica));
+        let mut reply = loop {
+            let before = hosted();
+            let reply = self.run_pass(Duration::ZERO, &on_bytes).await;
+            // A replica that moves away during a pass fails it.
+            if reply.errors.is_empty() || hosted() == before {
+                break reply;
+            }
+        };
         let result = result_of(&reply);
         let leftovers = eraser.leftovers(self.subscriptions.router(), &reply.buckets).await;
         reply.errors.extend(leftovers);
