@@ -195,6 +195,25 @@ fn responses_are_identical_from_bucket_and_after_recall() {
 }
 
 #[test]
+fn waiting_recall_fails_after_resume() {
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let url = stream(&cluster, 0, "old");
+    create(&url, "payload");
+    wait_until_tiered(&cluster);
+    // The recall cannot end before it is withdrawn.
+    s3.bucket().fault = Fault::Down;
+    std::thread::scope(|scope| {
+        let recall = scope.spawn(|| command(&cluster, 0, &["tier", "recall", "--wait"]));
+        eventually("the recall has begun", || tier(&cluster, "recalling_groups") == 1);
+        command(&cluster, 0, &["tier", "resume"]).unwrap();
+        let said = recall.join().unwrap().unwrap_err();
+        assert!(said.contains("the recall was ended"), "{said}");
+    });
+}
+
+#[test]
 fn failing_bucket_affects_only_cold_reads() {
     let s3 = S3::start();
     s3.bucket().fault = Fault::KeepsObjects;

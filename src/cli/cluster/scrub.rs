@@ -82,9 +82,10 @@ impl Scrub {
             let reply = self.nodes.iter().find(|reply| reply.node == node);
             failures.push(match reply.and_then(|reply| reply.bucket_error.as_ref()) {
                 Some(error) => format!("node {node} could not verify the bucket: {error}"),
-                None => {
-                    format!("node {node} was not verified: it is unreachable, has restarted, or runs an older release")
+                None if reply.is_some_and(|reply| reply.state == "incomplete") => {
+                    format!("node {node} was not verified: it has restarted, or its replicas have changed")
                 }
+                None => format!("node {node} was not verified: it is unreachable, or runs an older release"),
             });
         }
         failures

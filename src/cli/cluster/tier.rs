@@ -1,6 +1,7 @@
 //! `tier`: shows the cold tier's figures, and recalls its data.
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use serde::Deserialize;
@@ -11,6 +12,9 @@ use super::api::{self, Status};
 use super::{split, tier_repair, wait};
 use crate::client::{Client, ClientError, report};
 use crate::format::{count, size};
+
+/// The status has a change of the tier's mode after this time at the latest.
+const REPORT_DELAY: Duration = Duration::from_secs(20);
 
 /// Show or repair the cold tier, or bring its data back.
 #[derive(Debug, Args)]
@@ -107,7 +111,7 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
         }
         Some(Operation::Recall { wait: true }) => {
             switch(client, "recall").await?;
-            let (value, status) = wait::until(get_status, |(_, status)| pending(status)).await?;
+            let (value, status) = wait_for_recall(client).await?;
             let can_sweep = status
                 .cluster_version
                 .is_some_and(|version| Feature::BucketState.is_in(version));
@@ -132,6 +136,23 @@ async fn post(client: &Client, action: &str, text: &str, json: bool) -> Result<(
 async fn switch(client: &Client, action: &str) -> Result<Value, ClientError> {
     let path = format!("/v1/cluster/tier/{action}");
     split::retry_during_split(client, None, async || api::post(client, &path, &json!({})).await).await
+}
+
+async fn wait_for_recall(client: &Client) -> Result<(Value, Status), ClientError> {
+    let mut recalling_at = Instant::now();
+    let poll = async || {
+        let (value, status) = api::get::<Status>(client, "/v1/cluster").await?;
+        let is_resumed = |tier: &Tier| tier.groups == status.groups && tier.recalling_groups == 0;
+        if !status.tier.as_ref().is_some_and(is_resumed) {
+            recalling_at = Instant::now();
+        } else if recalling_at.elapsed() >= REPORT_DELAY {
+            return Err(ClientError::Unhealthy(
+                "the recall was ended by `weir cluster tier resume`".to_owned(),
+            ));
+        }
+        Ok((value, status))
+    };
+    wait::until(poll, |(_, status)| pending(status)).await
 }
 
 /// What a recall still waits for.
