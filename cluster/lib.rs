@@ -5,21 +5,23 @@
 //!
 //! | layer | module | contents |
 //! |---|---|---|
-//! | 11 | `node` | a node's lifecycle; dispatches the requests of other nodes |
-//! | 10 | `admin` | what operators see and do; a node's metrics |
-//! | 9 | `erasure` | erasing deleted data from files and objects |
-//! | 8 | `backup` | backups of a running cluster, and restoring them |
-//! | 8 | `repair` | scrubs, and rebuilding replicas that are damaged or out of space |
-//! | 7 | `split` | splitting a group in two |
-//! | 7 | `retention` | policies, sweeps and usage |
-//! | 7 | `subscription` | subscriptions: notifications of appends, wakes, deliveries |
-//! | 6 | `streams` | the trait `Streams` across groups |
-//! | 5 | `fork` | forks of streams in other groups |
-//! | 5 | `tier` | the cold tier: old payload in object storage |
-//! | 4 | `control` | the control plane: bootstrap, membership, placement of replicas, upgrades |
-//! | 3 | `replicas` | opens this node's replicas, and finds a stream's group |
-//! | 3 | `lease` | keeps splits, moves, backups, erasures and recalls of a group apart |
-//! | 2 | `group` | one group: batching writes, read barrier, TTL renewals, watches, the replicated state machine |
+//! | 12 | `node` | a node's lifecycle; dispatches the requests of other nodes |
+//! | 11 | `admin` | what operators see and do; a node's metrics |
+//! | 10 | `erasure` | erasing deleted data from files and objects |
+//! | 9 | `recovery` | continuing with the surviving nodes |
+//! | 9 | `backup` | backups of a running cluster, and restoring them |
+//! | 9 | `repair` | scrubs, and rebuilding replicas that are damaged or out of space |
+//! | 8 | `split` | splitting a group in two |
+//! | 8 | `retention` | policies, sweeps and usage |
+//! | 8 | `subscription` | subscriptions: notifications of appends, wakes, deliveries |
+//! | 7 | `streams` | the trait `Streams` across groups |
+//! | 6 | `fork` | forks of streams in other groups |
+//! | 6 | `tier` | the cold tier: old payload in object storage |
+//! | 5 | `control` | the control plane: bootstrap, membership, placement of replicas, upgrades |
+//! | 4 | `replicas` | opens this node's replicas, and finds a stream's group |
+//! | 4 | `lease` | keeps splits, moves, backups, erasures and recalls of a group apart |
+//! | 3 | `group` | one group: batching writes, read barrier, TTL renewals, watches, the replicated state machine |
+//! | 2 | `history` | whether the node belongs to the cluster's history, and may take part |
 //! | 1 | `background` | runs background work: tasks, long jobs, and duties of leaders; restarts it after a panic |
 //! | 1 | `codec` | encoding of commands, outcomes and reads |
 //! | 1 | `disk` | free space, damaged files, a disk in memory |
@@ -49,10 +51,12 @@ mod disk;
 mod erasure;
 mod fork;
 mod group;
+mod history;
 mod lease;
 mod limits;
 mod node;
 mod recent;
+mod recovery;
 mod repair;
 mod replicas;
 mod retention;
@@ -64,9 +68,9 @@ mod tier;
 mod time;
 
 pub use admin::{
-    Admin, AdminError, ClusterStatus, CurrentSplit, ErasureProgress, GroupStatus, Health, LeaseWait, LostPage,
-    NodeErasure, NodeScrub, NodeStatus, NotReady, RepairReport, ReplicaHash, ReplicaLine, ReplicaProblem,
-    ReplicaReport, Report, SplitStatus, SurveyedNode, TierCheck, TierStatus,
+    Admin, AdminError, ClusterStatus, CurrentSplit, DroppedGroup, ErasureProgress, GroupStatus, Health, LeaseWait,
+    LostPage, NodeErasure, NodeScrub, NodeStatus, NotReady, RecoveryStatus, RepairReport, ReplicaHash, ReplicaLine,
+    ReplicaProblem, ReplicaReport, Report, SplitStatus, SurveyedNode, TierCheck, TierStatus,
 };
 pub use background::Supervisor;
 pub use backup::{
@@ -74,11 +78,12 @@ pub use backup::{
     Restore, Restored, Series, Target as BackupTarget, Token as BackupToken, group_file, is_unfinished_part, restore,
     verify_group,
 };
-pub use control::{BootstrapError, CommandError, DiskError, IdentityError, SplitOptions, UpgradeError};
+pub use control::{BootstrapError, CommandError, DiskError, IdentityError, SharedSettings, SplitOptions, UpgradeError};
 pub use node::{
     CloseError, Done, MemoryBudget, Node, NodeOptions, NodeSetup, OpenError, Platform, Probe, Replay, StepJournal,
     SubscriptionWork, Threads,
 };
+pub use recovery::{RecoveryReport, RecoveryRequest};
 pub use repair::RepairOptions;
 pub use replicas::StorageKind;
 pub use subscription::NextKey;

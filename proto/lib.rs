@@ -21,6 +21,24 @@ pub mod entry {
 /// Raft's messages and log records.
 pub mod raft {
     include!("generated/weir.raft.rs");
+
+    impl LogId {
+        /// Its leader's term and replica id, by which leaders are ordered.
+        #[must_use]
+        pub fn leader_rank(&self) -> (u64, u64) {
+            self.leader.map_or((0, 0), |leader| (leader.term, leader.replica))
+        }
+
+        /// Whether no log can have both entries. Along a log, leaders never decrease.
+        #[must_use]
+        pub fn conflicts_with(&self, other: &Self) -> bool {
+            match self.index.cmp(&other.index) {
+                std::cmp::Ordering::Less => self.leader_rank() > other.leader_rank(),
+                std::cmp::Ordering::Equal => self.leader_rank() != other.leader_rank(),
+                std::cmp::Ordering::Greater => self.leader_rank() < other.leader_rank(),
+            }
+        }
+    }
 }
 
 /// Frames between two nodes.
@@ -37,4 +55,8 @@ pub mod control {
 /// The meta group's commands, answers and state.
 pub mod meta {
     include!("generated/weir.meta.rs");
+
+    // The generator derives this for no message that has a list of others.
+    impl Eq for Recovery {}
+    impl Eq for Markers {}
 }

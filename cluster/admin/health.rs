@@ -6,7 +6,7 @@ use serde::Serialize;
 use weir_meta::MetaState;
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
-use super::Admin;
+use super::{Admin, RecoveryStatus};
 use crate::control::in_use;
 
 /// A replica that is not healthy.
@@ -17,7 +17,7 @@ pub struct ReplicaProblem {
     pub node: u64,
     /// Its group. 0 stands for the node's journal, identity and meta state.
     pub group: u64,
-    /// `damaged`, `disk-full` or `lagging`.
+    /// `damaged`, `diverged`, `disk-full` or `lagging`. For group 0 also `rolled-back` or `superseded`.
     pub kind: &'static str,
     /// The path of its store.
     pub file: String,
@@ -37,6 +37,9 @@ pub(super) fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<R
             Kind::Damaged => "damaged",
             Kind::DiskFull => "disk-full",
             Kind::Lagging => "lagging",
+            Kind::Diverged => "diverged",
+            Kind::RolledBack => "rolled-back",
+            Kind::Superseded => "superseded",
         },
         file: problem.file,
         stream: problem.stream,
@@ -85,6 +88,12 @@ pub struct Health {
     pub tier_warnings: Vec<String>,
     /// Work that waits for other work on the same group.
     pub waits: Vec<LeaseWait>,
+    /// The settings that should be the same on all nodes and are not, each with its values.
+    pub differing_settings: BTreeMap<String, String>,
+    /// Whether a node without authentication refuses to serve.
+    pub requires_auth: bool,
+    /// The last recovery, if there was one.
+    pub recovery: Option<RecoveryStatus>,
 }
 
 /// A node's own repairs, for its metrics.
@@ -131,6 +140,13 @@ impl Admin {
         }
         warnings.extend(self.split_warning(&state));
         warnings.extend(self.erasure_warnings());
+        warnings.extend(self.recovery_warnings(&state));
+        let differing_settings = self.differing_settings();
+        for (key, values) in &differing_settings {
+            warnings.push(format!(
+                "the setting {key} should be the same on all nodes, but is {values}"
+            ));
+        }
         let tier_warnings = self.tier_warnings();
         warnings.extend(tier_warnings.clone());
         Health {
@@ -138,6 +154,9 @@ impl Admin {
             warnings,
             tier_warnings,
             waits,
+            differing_settings,
+            requires_auth: self.requires_auth(),
+            recovery: RecoveryStatus::of(&state),
         }
     }
 

@@ -9,6 +9,8 @@
 //! | `sizes` | the streams and bytes of each group |
 //! | `job` | collecting the progress of a job from all nodes |
 //! | `scrub`, `erase` | requesting these two jobs |
+//! | `recovery` | continuing with the surviving nodes |
+//! | `settings` | the settings that differ between nodes; whether they need authentication |
 //! | `split` | splitting groups |
 //! | `retention` | policies and usage |
 //! | `tier` | the cold tier's status; recalling its payload |
@@ -22,10 +24,12 @@ mod freshness;
 mod health;
 mod job;
 mod readiness;
+mod recovery;
 mod report;
 mod retention;
 mod samples;
 mod scrub;
+mod settings;
 mod shutdown;
 mod sizes;
 mod split;
@@ -49,9 +53,10 @@ use weir_protocol::Feature;
 use weir_subscription::{Code, Subscriptions};
 
 use crate::backup;
-use crate::control::{CommandError, Commands, FailureDetector, MetaGroupState, UpgradeError, Upgrader};
+use crate::control::{CommandError, Commands, FailureDetector, MetaGroupState, OwnSettings, UpgradeError, Upgrader};
 use crate::erasure::{Eraser, await_releases};
 use crate::group::{Group, HealthIssue};
+use crate::recovery::Recoverer;
 use crate::repair::Repairs;
 use crate::replicas::ReplicaManager;
 use crate::replicas::calls::transfer_leadership;
@@ -61,6 +66,7 @@ use crate::tier::Tier;
 pub use erase::{ErasureProgress, NodeErasure};
 pub use health::{Health, LeaseWait, RepairReport, ReplicaProblem};
 pub use readiness::NotReady;
+pub use recovery::{DroppedGroup, RecoveryStatus};
 pub use report::{ReplicaReport, Report};
 pub use scrub::NodeScrub;
 pub use split::{CurrentSplit, SplitStatus};
@@ -82,12 +88,27 @@ pub struct Admin {
     pub(crate) tier: Arc<Tier>,
     reconciler: crate::control::Reconciler,
     pub(crate) splitter: Arc<crate::split::Splitter>,
+    pub(crate) recoverer: Arc<Recoverer>,
+    settings: OwnSettings,
     node: NodeId,
     /// Held while a state is hashed. This limits the load to one hash at a time.
     hashing: Arc<tokio::sync::Mutex<()>>,
     /// Held while the replicas of all groups are asked for their status. These requests share links with heartbeats.
     status_queries: Arc<tokio::sync::Mutex<()>>,
     sizes: Arc<sizes::GroupSizes>,
+}
+
+/// What the admin interface works with.
+pub(crate) struct AdminParts {
+    pub(crate) reconciler: crate::control::Reconciler,
+    pub(crate) splitter: Arc<crate::split::Splitter>,
+    pub(crate) manager: Arc<ReplicaManager>,
+    pub(crate) upgrader: Arc<Upgrader>,
+    pub(crate) subscriptions: Arc<Service>,
+    pub(crate) repairs: Arc<Repairs>,
+    pub(crate) eraser: Arc<Eraser>,
+    pub(crate) recoverer: Arc<Recoverer>,
+    pub(crate) settings: OwnSettings,
 }
 
 /// Why an admin request failed.
@@ -131,15 +152,18 @@ fn no_replica(group: u64) -> AdminError {
 
 impl Admin {
     /// Must be called within a tokio runtime.
-    pub(crate) fn new(
-        reconciler: crate::control::Reconciler,
-        splitter: Arc<crate::split::Splitter>,
-        manager: Arc<ReplicaManager>,
-        upgrader: Arc<Upgrader>,
-        subscriptions: Arc<Service>,
-        repairs: Arc<Repairs>,
-        eraser: Arc<Eraser>,
-    ) -> Self {
+    pub(crate) fn new(parts: AdminParts) -> Self {
+        let AdminParts {
+            reconciler,
+            splitter,
+            manager,
+            upgrader,
+            subscriptions,
+            repairs,
+            eraser,
+            recoverer,
+            settings,
+        } = parts;
         let crate::control::Reconciler {
             commands,
             machine,
@@ -171,6 +195,8 @@ impl Admin {
             tier,
             reconciler,
             splitter,
+            recoverer,
+            settings,
             node,
             hashing: Arc::default(),
             status_queries: Arc::default(),

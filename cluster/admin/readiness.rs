@@ -38,6 +38,10 @@ enum Cause {
     Lagging,
     #[error("the other nodes cannot connect to this node's peer port: check firewalls and peer_advertise")]
     Blocked,
+    #[error("a local replica has diverged from its group; `weir cluster status` says more")]
+    Diverged,
+    #[error("{0}")]
+    Refusing(&'static str),
     #[error(transparent)]
     Other(NotReady),
 }
@@ -46,7 +50,7 @@ impl From<Cause> for NotReady {
     fn from(cause: Cause) -> Self {
         match cause {
             Cause::Starting(reason) | Cause::Other(reason) => reason,
-            Cause::Lagging | Cause::Blocked => Self::Behind,
+            Cause::Lagging | Cause::Blocked | Cause::Diverged | Cause::Refusing(_) => Self::Behind,
         }
     }
 }
@@ -75,6 +79,9 @@ impl Admin {
     }
 
     fn check_replicas(&self) -> Result<(), Cause> {
+        if let Some(reason) = self.refusal() {
+            return Err(Cause::Refusing(reason));
+        }
         let state = self.state();
         let assigned = state
             .groups()
@@ -95,6 +102,7 @@ impl Admin {
             let local = group.local();
             match group.health_issue().map(|(_, issue)| issue) {
                 Some(HealthIssue::DiskFull) => return Err(Cause::Other(NotReady::DiskFull)),
+                Some(HealthIssue::Diverged(_)) => return Err(Cause::Diverged),
                 Some(HealthIssue::Lagging) => return Err(Cause::Lagging),
                 Some(HealthIssue::Damaged(_)) if local.is_none() => return Err(Cause::Other(NotReady::Rebuilding)),
                 // A damaged replica that is open still votes, and serves what is intact. It may be the only one.

@@ -153,7 +153,8 @@ impl Admin {
         let silent_nodes: BTreeSet<u64> = replicas.filter(|line| !line.answers).map(|line| line.node).collect();
         let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state))
             && self.health().problems.is_empty()
-            && has_all_voters;
+            && has_all_voters
+            && state.recovery_step().is_none();
         // A node that has joined meanwhile may call for moves or a split.
         let is_stable = is_complete && !self.awaits_split(&state) && self.state().nodes() == state.nodes();
         let is_served =

@@ -12,7 +12,7 @@ use weir_storage::tier::Command;
 use super::{Admin, AdminError};
 use crate::group::Group;
 use crate::text;
-use crate::tier::{LOSS_ADVICE, Location, LostStream, propose_tier};
+use crate::tier::{CONTESTED, LOSS_ADVICE, Location, LostStream, propose_tier};
 
 /// How many lost streams the warnings name.
 const MAX_LISTED_STREAMS: usize = 10;
@@ -53,8 +53,10 @@ pub struct TierStatus {
     pub lost_streams: u64,
     /// A few of these streams per group. If a stream has many lost ranges, the last listed one spans the rest.
     pub lost: Vec<LostStream>,
-    /// Objects of another cluster with the same id, as after a forced new cluster. Only an operator deletes them.
+    /// Objects of another cluster with the same id: a copy, or the one before a recovery. Only an operator deletes them.
     pub unknown_objects: u64,
+    /// Whether another cluster uses the same folder, or has used it. No object is deleted then.
+    pub is_contested: bool,
 }
 
 impl TierStatus {
@@ -68,6 +70,7 @@ impl TierStatus {
             if !report.problem.is_empty() {
                 status.problems.insert(*node, report.problem.clone());
             }
+            status.is_contested |= report.is_contested;
             let traffic = report.traffic.unwrap_or_default();
             let requests = [
                 ("get", traffic.gets),
@@ -121,9 +124,12 @@ impl TierStatus {
                 text::count(self.lost_streams, "stream")
             ));
         }
+        if self.is_contested {
+            warnings.push(CONTESTED.to_owned());
+        }
         if self.unknown_objects > 0 {
             warnings.push(format!(
-                "the cold tier keeps {} of another cluster with this id, as after a forced new cluster: once that one is \
+                "the cold tier keeps {} of another cluster with this id, such as a copy or the one before a recovery: once that one is \
                  gone for good, `weir cluster tier prune` deletes them",
                 text::count(self.unknown_objects, "object")
             ));
@@ -170,7 +176,10 @@ impl Admin {
         };
         let location = Location::of(&reports, count);
         let mut warnings = status.warnings();
-        let mut nodes: Vec<u64> = self.upgrader.survey.latest().into_keys().chain([self.node.0]).collect();
+        let mut others = self.upgrader.survey.latest();
+        // A node that is still opening reports nothing.
+        others.retain(|_, surveyed| !surveyed.is_starting || surveyed.settings.is_some() || surveyed.tier.is_some());
+        let mut nodes: Vec<u64> = others.into_keys().chain([self.node.0]).collect();
         nodes.sort_unstable();
         let url_of = |node: &u64| reports.get(node).map_or("", |report| &report.url);
         // Without a majority of responses, nodes that agree are not wrong.

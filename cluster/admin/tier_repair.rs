@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use serde::Serialize;
+use weir_meta::HistoryCommand;
+use weir_proto::meta::Claim;
 use weir_protocol::{Fault, Feature, StreamName};
 use weir_storage::Export;
 use weir_storage::tier::{self, ObjectId, Update};
@@ -41,7 +43,7 @@ pub struct TierCheck {
     pub lost_bytes: u64,
     /// How many streams have lost bytes.
     pub lost_streams: u64,
-    /// Objects of another cluster with the same id, as after a forced new cluster.
+    /// Objects of another cluster with the same id, such as a copy or the one before a recovery.
     pub unknown_objects: u64,
 }
 
@@ -150,7 +152,7 @@ impl Admin {
     }
 
     /// Deletes a group's [unknown objects](TierCheck::unknown_objects), and returns how many there were. From then on, the
-    /// objects from before a forced new cluster are deleted like any others.
+    /// objects from before a recovery are deleted like any others.
     ///
     /// # Errors
     /// As [`Admin::check_tier`].
@@ -179,7 +181,27 @@ impl Admin {
             }
         };
         try_join_all(self.manager.groups().into_iter().map(relocate)).await?;
+        if self.state().has(Feature::BucketOwner) {
+            self.commands
+                .run_extended(&HistoryCommand::Claim(Claim::Any).into())
+                .await?;
+        }
         Ok(url)
+    }
+
+    /// Takes back the cluster's folder in the bucket, after another cluster with the same id has used it. If that one still
+    /// runs, it contests the folder again.
+    ///
+    /// # Errors
+    /// Before cluster version 7, and if the meta group has no leader.
+    pub async fn claim_tier(&self) -> Result<(), AdminError> {
+        self.require(Feature::BucketOwner)?;
+        if self.tier().is_some_and(|tier| tier.is_contested) {
+            self.commands
+                .run_extended(&HistoryCommand::Claim(Claim::Marked).into())
+                .await?;
+        }
+        Ok(())
     }
 }
 

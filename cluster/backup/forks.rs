@@ -44,6 +44,7 @@ impl Forks {
         for (index, (_, fork)) in self.forks.iter().enumerate() {
             by_source.entry((&fork.source, fork.source_id)).or_default().push(index);
             if let Some(reference) = &fork.reference
+                && !reference.is_detached()
                 && !self.references.contains(reference)
             {
                 orphans.push(index);

@@ -14,7 +14,7 @@ use weir_meta::{MetaCommand, MetaState, TokenInfo};
 use super::frames::{FrameError, Frames, HEAD_BYTES};
 use super::series::number_of;
 use super::{BackupError, FORMAT, objects, verify_group};
-use crate::control::write_atomically;
+use crate::disk::write_atomically;
 
 pub(super) const FILE: &str = "backup.json";
 pub(super) const UNFINISHED_FILE: &str = "backup.json.new";

@@ -253,6 +253,7 @@ fn fill_data_dir(
             MetaCommand::Bootstrap(bootstrap.clone()).encode()
         },
         started: false,
+        journal_cluster: None,
         peers: [].into(),
     });
     if let Some(copy) = copy.as_ref() {

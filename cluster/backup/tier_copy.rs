@@ -14,7 +14,7 @@ use weir_storage::tier::ObjectId;
 
 use super::BackupError;
 use super::manifest::failed;
-use crate::control::write_atomically;
+use crate::disk::write_atomically;
 use crate::tier;
 
 const RECORD: &str = "RESTORE";

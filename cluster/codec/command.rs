@@ -5,7 +5,7 @@ use prost::Message as _;
 use weir_proto::entry as pb;
 use weir_proto::entry::proposal::Op as PbOp;
 use weir_protocol::{Append, Create, Feature, Precondition, ProducerHeaders, StreamName, StreamSeq, Timestamp};
-use weir_storage::{ExtendedOp, Moment, Op, ResolvedOrigin, RulesVersion, retention, tier};
+use weir_storage::{ExtendedOp, Inheritance, Moment, Op, ResolvedOrigin, RulesVersion, retention, tier};
 
 use super::failure::maybe_offset;
 use super::fork::{
@@ -58,6 +58,17 @@ fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
         ExtendedOp::Retain(retain, fork_time) => Some(PbOp::Retain(pb::Retain {
             fork_time: Some(fork_time.as_millis()),
             ..retain_to_pb(retain)
+        })),
+        ExtendedOp::Attach(fork) => Some(PbOp::Relink(pb::Relink {
+            reference: Some(reference_to_pb(&fork.reference)),
+            from: fork.range.start,
+            until: fork.range.end,
+            detaches: false,
+        })),
+        ExtendedOp::Detach(reference) => Some(PbOp::Relink(pb::Relink {
+            reference: Some(reference_to_pb(reference)),
+            detaches: true,
+            ..pb::Relink::default()
         })),
         // The crates are released together. A leader refuses a proposal without an operation.
         _ => None,
@@ -213,6 +224,14 @@ fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
             Some(fork_time) => return Ok(ExtendedOp::Retain(Box::new(retain_from_pb(retain)?), fork_time)),
             None => Op::Retain(retain_from_pb(retain)?),
         },
+        PbOp::Relink(relink) => {
+            let reference = reference_from_pb(relink.reference)?;
+            return Ok(if relink.detaches {
+                ExtendedOp::Detach(Box::new(reference))
+            } else {
+                ExtendedOp::Attach(Box::new(Inheritance::new(reference, relink.from..relink.until)))
+            });
+        }
         PbOp::Release(release) => Op::Release(reference_from_pb(release.reference)?),
         PbOp::Acknowledge(acknowledge) => Op::Acknowledge {
             fork_id: acknowledge.fork_id,

@@ -243,6 +243,7 @@ fn first_member(description: &NodeDescription, nodes: Vec<NewNode>, version: u32
             MetaCommand::Bootstrap(bootstrap).encode()
         },
         started: false,
+        journal_cluster: None,
         peers,
     }
 }

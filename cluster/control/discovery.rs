@@ -49,14 +49,15 @@ pub enum DiskError {
     Copy(String),
     /// The cluster has removed this node.
     #[error(
-        "the node at {0} reports that this node was removed from the cluster, so its data directory is \
-         obsolete. To rejoin, empty it and start with --join"
+        "the node at {0} reports that this node was removed from the cluster. If a recovery or a forced new cluster \
+         has done that, the log says whether this node has writes that the cluster lacks. With an empty data directory \
+         and --join, it becomes a new node"
     )]
     Removed(String),
     /// Other nodes still respond. A new cluster would leave them behind.
     #[error(
         "a new cluster cannot be forced while other nodes respond: {0}. If they form a majority, the cluster \
-         works as it is; otherwise stop them permanently first"
+         works as it is; otherwise start this node as usual, and run `weir cluster recover`"
     )]
     NotAlone(String),
 }
@@ -64,8 +65,13 @@ pub enum DiskError {
 impl Discovery {
     /// Calls all known addresses.
     pub(crate) async fn call_all(&self) -> BTreeMap<String, HelloResult> {
-        let listed = self.listed.iter().map(|address| address.to_ascii_lowercase());
-        let mut next: BTreeSet<String> = listed.chain(self.addresses.all()).collect();
+        self.call_all_and(BTreeSet::new()).await
+    }
+
+    /// Calls all known addresses, and those in `next`.
+    pub(crate) async fn call_all_and(&self, mut next: BTreeSet<String>) -> BTreeMap<String, HelloResult> {
+        next.extend(self.listed.iter().map(|address| address.to_ascii_lowercase()));
+        next.extend(self.addresses.all());
         {
             let state = Arc::clone(&self.machine.states().borrow());
             let in_use = state.nodes().values().filter(|info| info.state.in_use());
@@ -178,7 +184,8 @@ impl Discovery {
     pub(crate) async fn check_alone(&self) -> Result<(), DiskError> {
         let responses = self.call_all().await;
         let others = responses.iter().filter_map(|(address, response)| {
-            let node = self.member(response.as_ref().ok()?).filter(|node| *node != self.node)?;
+            let hello = response.as_ref().ok()?;
+            let node = self.member(hello).filter(|node| *node != self.node)?;
             Some(format!("node {node} at {address}"))
         });
         let others: Vec<String> = others.collect();

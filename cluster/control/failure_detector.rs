@@ -115,6 +115,9 @@ async fn ping(peers: &Peers, time: &ClusterTime, fitness: &Fitness, node: u64, s
         let call = peers.call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
         let mut cannot_connect = None;
         let (health, has_ended) = match call.await.map(pb::HelloReply::decode) {
+            Ok(Ok(hello)) if hello.is_isolated || hello.history.is_some_and(|history| history != state.history()) => {
+                (Health::Down, true)
+            }
             // The address may belong to another node by now, so its identity must match.
             Ok(Ok(hello)) if hello.uuid == info.uuid.to_string() => {
                 // A restarted node's steady clock is behind. The later it steps forward, the more leases that cuts short.

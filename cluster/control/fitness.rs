@@ -1,6 +1,6 @@
 //! Decides whether this node is fit to lead groups. It is not if its clock is wrong, its disk is full, the other nodes cannot
-//! connect to it, or it is shutting down. It then transfers its leaderships to healthy nodes, and the meta group's leader assigns
-//! it none.
+//! connect to it, it lacks the cluster's authentication, or it is shutting down. It then transfers its leaderships to healthy nodes,
+//! and the meta group's leader assigns it none.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -97,6 +97,7 @@ pub(crate) async fn run(
         rest(PAUSE).await;
         let is_blocked = fitness.is_blocked();
         let reason = match (time.is_wrong(), manager.has_space()) {
+            _ if manager.context().standing.lacks_auth() => Some("it has no authentication"),
             _ if is_blocked => Some("the other nodes cannot connect to it"),
             (true, _) => Some("its clock differs from the other nodes'"),
             (false, false) => Some("its disk is full"),

@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use thiserror::Error;
 use weir_journal::Disk;
 use weir_meta::{ClusterId, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control::JoinReply;
 
-use crate::disk::{JOURNAL_DIR, damage, is_damage};
+use crate::disk::{JOURNAL_DIR, damage, is_damage, read, seal, unseal, write_atomically};
 
 pub(crate) const IDENTITY_FILE: &str = "identity.json";
 
@@ -35,7 +33,7 @@ impl IdentityError {
 pub(crate) struct Identity {
     /// Generated at random when the data directory is created.
     pub(crate) uuid: NodeUuid,
-    /// Set when the node joins a cluster, and never changed to another one.
+    /// Set when the node joins a cluster. Only a copy that becomes a cluster of its own changes it.
     pub(crate) member: Option<Member>,
     /// Encoded commands that complete the state of a restored cluster. Its first node runs them right after the
     /// bootstrap.
@@ -59,6 +57,9 @@ pub(crate) struct Member {
     /// Peer addresses of other nodes, for when the meta group's state is not known yet, or is damaged.
     #[serde(default)]
     pub(crate) peers: BTreeMap<u64, String>,
+    /// The cluster that the journal's files name, if this node's was a copy of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) journal_cluster: Option<ClusterId>,
 }
 
 impl Member {
@@ -70,33 +71,10 @@ impl Member {
             meta_replica: ReplicaId(reply.meta_replica),
             bootstrap: Vec::new(),
             started: false,
+            journal_cluster: None,
             peers: reply.peers.into_iter().collect(),
         }
     }
-}
-
-/// Version of the file's format. Version 1 is not written to the file, as programs that read only that one refuse unknown
-/// fields.
-const FORMAT: u32 = 1;
-
-/// The part of the file that all formats have in common.
-#[derive(Debug, Deserialize)]
-struct Versioned {
-    #[serde(default = "first_format")]
-    format: u32,
-}
-
-const fn first_format() -> u32 {
-    1
-}
-
-/// The file's content: the identity and its checksum. Without the checksum, a damaged UUID or node id would look valid.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Sealed<'a> {
-    crc32c: u32,
-    #[serde(borrow)]
-    identity: &'a RawValue,
 }
 
 impl Identity {
@@ -149,57 +127,6 @@ impl Identity {
     }
 }
 
-/// Encodes a small file's content, with a checksum.
-pub(crate) fn seal(content: &impl Serialize) -> io::Result<Vec<u8>> {
-    let text = serde_json::to_string_pretty(content)?;
-    let sealed = Sealed {
-        crc32c: crc32c::crc32c(text.as_bytes()),
-        identity: serde_json::from_str(&text)?,
-    };
-    Ok(serde_json::to_vec(&sealed)?)
-}
-
-/// Decodes the result of [`seal`].
-pub(crate) fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    let damaged = |error: serde_json::Error| damage(format!("it is damaged: {error}"));
-    let Versioned { format } = serde_json::from_slice(bytes).map_err(damaged)?;
-    if format > FORMAT {
-        let newer = format!("a newer Weir wrote it: it has format {format}, but this binary supports {FORMAT}");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, newer));
-    }
-    let sealed: Sealed<'_> = serde_json::from_slice(bytes).map_err(damaged)?;
-    if crc32c::crc32c(sealed.identity.get().as_bytes()) != sealed.crc32c {
-        return Err(damage("it is damaged: its checksum is wrong"));
-    }
-    serde_json::from_str(sealed.identity.get()).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-}
-
-/// Replaces a file atomically and durably. After a crash, it has either the old or the new content.
-pub(crate) fn write_atomically(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let temporary = dir.join(format!("{name}.new"));
-    let file = match disk.create(&temporary) {
-        // The directory was deleted. A running node has everything that it contained, so it is created again.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            disk.create_dir(dir)?;
-            disk.create(&temporary)?
-        }
-        file => file?,
-    };
-    file.write_at(bytes, 0)?;
-    file.sync()?;
-    disk.rename(&temporary, &dir.join(name))?;
-    disk.sync_dir(dir)
-}
-
-/// Reads a whole file, which must be small.
-pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
-    let file = disk.open(path)?;
-    file.forget_cached();
-    let mut bytes = vec![0; usize::try_from(file.size()?).map_err(|_| io::ErrorKind::FileTooLarge)?];
-    file.read_at(&mut bytes, 0)?;
-    Ok(bytes)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,6 +147,7 @@ mod tests {
             meta_replica: ReplicaId(1),
             bootstrap: Vec::new(),
             started: true,
+            journal_cluster: None,
             peers: BTreeMap::from([(2, "127.0.0.1:4436".to_owned())]),
         });
         let bytes = seal(&identity).unwrap();

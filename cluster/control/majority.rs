@@ -43,14 +43,15 @@ pub(crate) async fn check_majorities(
         let uuid = state.node(id)?.uuid.to_string();
         responses.get(&id.0).filter(|response| response.uuid == uuid)
     };
-    if node.0 == survey.node() || response_of(node).is_some() {
+    if node.0 == survey.node() || response_of(node).is_some_and(|response| !response.is_isolated) {
         return Err(StillNeeded::Running(node));
     }
     let is_healthy = |id: NodeId, group: u64| {
         let problems = if id.0 == survey.node() {
             Some(&own_problems)
         } else {
-            response_of(id).map(|response| &response.problems)
+            let response = response_of(id).filter(|response| !response.is_isolated);
+            response.map(|response| &response.problems)
         };
         // Damage that would take down all of a node's replicas at its next start is reported for group 0.
         let affects = |problem: &pb::ReplicaProblem| {

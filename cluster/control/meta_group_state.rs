@@ -9,8 +9,8 @@ use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use tokio::sync::watch;
 use weir_consensus::raft::{
-    ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotMark, SnapshotSink, SnapshotSource,
-    Staged, StateHash,
+    ApplyResult, LogEntry, PendingCheckpoint, Position, Replica, ReplicatedState, SnapshotMark, SnapshotSink,
+    SnapshotSource, Staged, StateHash,
 };
 use weir_consensus::version::Versions;
 use weir_journal::{Disk, is_lost_name};
@@ -18,8 +18,7 @@ use weir_meta::{Bootstrap, ExtendedCommand, MetaCommand, MetaState, StateError};
 use weir_proto::{control as pb, raft};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::identity::{read, write_atomically};
-use crate::disk::damage;
+use crate::disk::{damage, read, write_atomically};
 
 /// Layout of the file: checksum of the rest, length of the position, position, state.
 const HEAD_BYTES: usize = 8;
@@ -139,6 +138,33 @@ impl MetaGroupState {
         self.save(&mut saved, bytes)
     }
 
+    /// The state with its position, as a snapshot has them.
+    pub(crate) fn encoded(&self) -> Bytes {
+        encode(&self.current())
+    }
+
+    /// Encodes a state that a recovery has planned, like [`Self::encoded`].
+    pub(crate) fn encode(position: Position, state: MetaState) -> Bytes {
+        encode(&Current { position, state })
+    }
+
+    /// Decodes the result of [`Self::encoded`].
+    pub(crate) fn decode(bytes: &[u8]) -> io::Result<(Position, MetaState)> {
+        decode(bytes).map(|current| (current.position, current.state))
+    }
+
+    /// The state as it will be if all entries in the replica's log are committed.
+    pub(crate) async fn with_whole_log(&self, replica: &Replica) -> io::Result<MetaState> {
+        let Current { position, mut state } = self.current().clone();
+        let apply = |entry| {
+            // A command that fails changes nothing.
+            let _ = state.apply_extended(decode_command(entry)?);
+            Ok(())
+        };
+        replica.visit_commands(position.index(), apply).await?;
+        Ok(state)
+    }
+
     fn publish(&self, state: &MetaState) {
         self.states.send_replace(Arc::new(state.clone()));
     }
@@ -151,6 +177,11 @@ fn check_version(version: u32, newest: u32) -> io::Result<()> {
     } else {
         Ok(())
     }
+}
+
+fn decode_command(entry: Bytes) -> io::Result<ExtendedCommand> {
+    let entry = pb::MetaEntry::decode(entry).map_err(invalid)?;
+    ExtendedCommand::decode(&entry.command).map_err(invalid)
 }
 
 /// The cluster version that a command sets, if it sets one.
@@ -223,8 +254,7 @@ impl ReplicatedState for MetaGroupState {
                 responses.push(ApplyResult::nothing());
                 continue;
             };
-            let entry = pb::MetaEntry::decode(command).map_err(invalid)?;
-            let command = ExtendedCommand::decode(&entry.command).map_err(invalid)?;
+            let command = decode_command(command)?;
             if let Some(version) = version_set_by(&command) {
                 check_version(version, self.newest_version)?;
             }

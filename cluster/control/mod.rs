@@ -15,6 +15,7 @@
 //! | `splits` | when the meta group's leader starts a split |
 //! | `failure_detector` | which nodes respond, and which groups have a leader |
 //! | `survey` | asks all nodes for their versions, clocks and fitness |
+//! | `settings` | the settings that nodes compare; the record that they have authentication |
 //! | `fitness` | whether this node should lead groups |
 //! | `upgrade` | raising the cluster version |
 //!
@@ -35,6 +36,7 @@ mod meta_group_state;
 mod moves;
 mod reconcile;
 mod reminder;
+mod settings;
 mod splits;
 mod succession;
 mod survey;
@@ -45,16 +47,18 @@ pub(crate) use bootstrap::{NodeDescription, bootstrap, check_restored};
 pub use commands::CommandError;
 pub(crate) use commands::Commands;
 pub use discovery::DiskError;
-pub(crate) use discovery::{Discovery, Process};
+pub(crate) use discovery::{Discovery, HelloResult, Process};
 pub(crate) use failure_detector::{FailureDetector, leading_node};
 pub(crate) use fitness::{ENDING, Fitness, run as watch_fitness, target as transfer_target};
 pub use identity::IdentityError;
-pub(crate) use identity::{IDENTITY_FILE, Identity, Member, read, seal, unseal, write_atomically};
+pub(crate) use identity::{IDENTITY_FILE, Identity, Member};
 pub(crate) use locate::Locator;
 pub(crate) use majority::{StillNeeded, check_majorities};
 pub(crate) use meta_group_state::{MetaGroupState, StateFile};
 pub(crate) use reconcile::{NodeHealth, Reconciler, run as reconcile};
 pub(crate) use reminder::Reminder;
+pub use settings::SharedSettings;
+pub(crate) use settings::{AuthRecorder, OwnSettings, differences};
 pub use splits::SplitOptions;
 pub(crate) use survey::{Survey, in_use, newest_tiers, run as survey};
 pub use upgrade::UpgradeError;

@@ -99,11 +99,14 @@ pub(crate) async fn run(reconciler: Reconciler) {
             continue;
         }
         let without_dead = reconciler.health.without_dead_nodes(&state);
-        let leaders = reconciler.groups(&without_dead, is_balancing_round).await;
-        reconciler
-            .plan(&without_dead, is_balancing_round.then_some(&leaders), &mut planning)
-            .await;
-        reconciler.remove_replaced(&state).await;
+        // The steps of a recovery need each group's replicas to stay where they are.
+        if state.recovery_step().is_none() {
+            let leaders = reconciler.groups(&without_dead, is_balancing_round).await;
+            reconciler
+                .plan(&without_dead, is_balancing_round.then_some(&leaders), &mut planning)
+                .await;
+            reconciler.remove_replaced(&state).await;
+        }
         // The groups must not wait for a slow change of the meta group's members. The next round tries again.
         let members = reconciler.reconcile_meta_members(&state, &without_dead);
         if tokio::time::timeout(MEMBERS_TIMEOUT, members).await.is_err() {

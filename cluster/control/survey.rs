@@ -38,8 +38,14 @@ pub(crate) struct Surveyed {
     pub(crate) erasure: pb::ErasureReport,
     /// Its work that waits for a group's lease.
     pub(crate) waits: Vec<pb::LeaseWait>,
+    /// `None` if it does not report them.
+    pub(crate) settings: Option<pb::SharedSettings>,
+    /// The directories of replicas that have left it, and that it keeps.
+    pub(crate) kept_replicas: Vec<String>,
+    /// Whether it takes no part in the cluster.
+    pub(crate) is_isolated: bool,
     /// Whether its replicas have not caught up since it was started.
-    is_starting: bool,
+    pub(crate) is_starting: bool,
     /// Its steady clock, if that is set.
     steady: Option<Timestamp>,
 }
@@ -70,6 +76,9 @@ impl Surveyed {
             tier: hello.tier,
             erasure: hello.erasure.unwrap_or_default(),
             waits: hello.waits,
+            settings: hello.settings,
+            kept_replicas: hello.kept_replicas,
+            is_isolated: hello.is_isolated,
             is_starting: hello.starting,
             steady: (hello.steady != 0).then(|| Timestamp::from_millis(hello.steady)),
         }
@@ -84,12 +93,12 @@ impl Surveyed {
 
     /// Whether its replica of `group`, if it has one, is healthy.
     pub(crate) fn is_healthy_in(&self, group: u64) -> bool {
-        self.problems.iter().all(|problem| problem.group != group)
+        !self.is_isolated && self.problems.iter().all(|problem| problem.group != group)
     }
 
     /// Whether groups may be handed over to it now.
     pub(crate) fn is_fit_to_lead(&self) -> bool {
-        self.unfit_reason.is_empty() && !self.is_starting
+        self.unfit_reason.is_empty() && !self.is_starting && !self.is_isolated
     }
 }
 
@@ -123,10 +132,14 @@ impl Survey {
         let calls = others.into_iter().map(|(node, address)| async move {
             let asked_at = self.time.system_time();
             let began = Instant::now();
-            let response = self
-                .peers
-                .call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
+            let request = pb::HelloRequest { wants_settings: true };
+            let body = Bytes::from(request.encode_to_vec());
+            let response = self.peers.call_at(&address, Method::Hello, body, SURVEY_TIMEOUT);
             let hello = pb::HelloReply::decode(response.await.ok()?).ok()?;
+            // An empty or damaged node may wait at the address. The first release reports no id.
+            if hello.node != node && hello.newest_version > DEFAULT_VERSIONS.newest {
+                return None;
+            }
             let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
             Some((node, Surveyed::new(hello, asked_at, took_ms)))
         });
@@ -149,6 +162,11 @@ impl Survey {
     /// How full a node's disk was in the last round, if it has a bucket.
     pub(crate) fn disk_of(&self, node: u64) -> Option<pb::tier_report::Disk> {
         Some(self.latest.lock().get(&node)?.tier.as_ref()?.disk())
+    }
+
+    /// Whether a node had authentication in the last round, if it has said so.
+    pub(crate) fn has_auth(&self, node: u64) -> Option<bool> {
+        Some(self.latest.lock().get(&node)?.settings.as_ref()?.has_auth)
     }
 
     /// The responses of the last round.

@@ -4,12 +4,15 @@
 //! |---|---|
 //! | `space` | admission control on a nearly full disk |
 //! | `damage` | which errors mean damaged files |
+//! | `small_file` | files that are replaced as a whole, with a checksum |
 //! | `memory` | the journal's disk on a node that keeps everything in memory |
 
 mod damage;
 mod memory;
+mod small_file;
 mod space;
 
 pub(crate) use damage::{JOURNAL_DIR, META_DIR, damage, is_damage, is_log_lost};
 pub(crate) use memory::MemoryDisk;
+pub(crate) use small_file::{read, seal, unseal, write_atomically};
 pub(crate) use space::{DiskSpace, Room, SparingDisk};

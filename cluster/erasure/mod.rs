@@ -149,7 +149,7 @@ impl Eraser {
     /// The groups with a replica on this node, with its id.
     fn hosted(&self) -> Vec<(Arc<Group>, u64)> {
         let hosted = self.manager.groups().into_iter().filter_map(|group| {
-            let replica = match group.local() {
+            let replica = match group.hosted() {
                 Some(local) => local.replica.id(),
                 None => group.offline()?.replica,
             };

@@ -76,7 +76,7 @@ impl Eraser {
         if let Some(holder) = lease.blocker(Work::Erasure) {
             return Err(Fault::from(holder).into());
         }
-        // Objects of other lineages may have erased bytes, and no scrub may have counted them yet.
+        // Objects of other clusters may have erased bytes, and no scrub may have counted them yet.
         let unknown_objects = tier.sweep_all().await?;
         tier.update(|update| {
             update.erased_at = Some(began);
@@ -98,6 +98,7 @@ async fn delete_dead(
     let grace = MIN_GRACE.min(tier.options.grace);
     let mut progressed_at = Instant::now();
     while !left.is_empty() {
+        tier.await_sole_owner().await?;
         tier.delete_dead(grace, &waiter).await?;
         let count = left.len();
         left = group.read_after_barrier(move |store| indexed(store, left)).await?;

@@ -11,8 +11,7 @@ use weir_consensus::blocking::blocking;
 use weir_storage::Dropped;
 
 use super::Eraser;
-use crate::control::{read, write_atomically};
-use crate::disk::META_DIR;
+use crate::disk::{META_DIR, read, write_atomically};
 use crate::group::Group;
 
 /// The stamps' file, in the meta state's directory. If it is lost, the node only erases sooner.

@@ -8,6 +8,7 @@
 //! | `ops` | reads in one group: inherited data |
 //! | `orphans` | releases references without a fork now, for an erasure |
 //! | `outbox_relay` | background work: releases the sources of deleted forks, and references without a fork |
+//! | `relink` | joins forks and their sources again after a recovery |
 //! | `mutant` | a planted bug, in builds for fault tests only |
 //! | `tests/` | crashes between any two steps, reads across groups, random histories |
 //!
@@ -28,6 +29,7 @@ mod ops;
 mod orphans;
 mod outbox_relay;
 mod read;
+mod relink;
 #[cfg(test)]
 mod tests;
 

@@ -166,7 +166,15 @@ fn needs_room(proposal: &pb::Proposal) -> bool {
         Some(Op::Tier(command)) => {
             tier::Command::decode(command.clone()).is_ok_and(|command| !command.recalls.is_empty())
         }
-        Some(Op::Trim(_) | Op::Retention(_) | Op::Upgrade(_) | Op::Bucket(_) | Op::Split(_) | Op::Install(_))
+        Some(
+            Op::Trim(_)
+            | Op::Retention(_)
+            | Op::Upgrade(_)
+            | Op::Bucket(_)
+            | Op::Split(_)
+            | Op::Install(_)
+            | Op::Relink(_),
+        )
         | None => false,
     }
 }

@@ -79,7 +79,7 @@ impl Group {
             _ => return result,
         }
         // The other replica may lack what this one has served already.
-        let is_member = self.voting().is_some() || self.offline().is_some();
+        let is_member = self.voting().is_some() || self.health_issue().is_some();
         let consistency = if is_member {
             Consistency::Linearizable
         } else {

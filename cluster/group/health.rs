@@ -17,6 +17,7 @@ const REPORTED_LAG: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HealthIssue {
     Damaged(Damage),
+    Diverged(String),
     DiskFull,
     Lagging,
 }
@@ -58,10 +59,12 @@ impl Group {
 
     /// The id of the replica on this node and its issue, unless it is healthy.
     pub(crate) fn health_issue(&self) -> Option<(u64, HealthIssue)> {
-        let Some(local) = self.local() else {
+        let Some(local) = self.hosted() else {
             return self.offline().map(|offline| (offline.replica, offline.issue));
         };
-        let issue = if let Some(damage) = local.damage() {
+        let issue = if let Some(cause) = local.replica.divergence() {
+            HealthIssue::Diverged(cause)
+        } else if let Some(damage) = local.damage() {
             HealthIssue::Damaged(damage)
         } else if local.lag.is_disk_full() || local.machine.is_waiting_for_space() {
             HealthIssue::DiskFull

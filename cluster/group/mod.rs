@@ -96,6 +96,7 @@ use self::renew::Renewals;
 use self::streams_state::Triggers;
 use crate::background::{Leadership, Supervisor, Trigger};
 use crate::disk::DiskSpace;
+use crate::history::Standing;
 use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE, MIN_REUSABLE_BYTES};
 use crate::recent::{self, Recent};
 use crate::time::ClusterTime;
@@ -119,6 +120,7 @@ pub(crate) struct NodeContext {
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) versions: Arc<Compatibility>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) standing: Arc<Standing>,
     pub(crate) routing: Routing,
     pub(crate) rounds: Rounds,
     pub(crate) recent: Recent,
@@ -302,9 +304,9 @@ impl Group {
         self.id
     }
 
-    /// Whether the local replica leads.
+    /// Whether the local replica leads, and should do a leader's work.
     pub(crate) fn leads(&self) -> bool {
-        self.local().is_some_and(|local| local.replica.is_leader())
+        !self.context.standing.is_idle() && self.local().is_some_and(|local| local.replica.is_leader())
     }
 
     /// The rules that the local replica has switched to.
@@ -329,8 +331,13 @@ impl Group {
         &self.watchers
     }
 
-    /// The local replica.
+    /// The local replica, unless it has diverged.
     pub(crate) fn local(&self) -> Option<Arc<LocalReplica>> {
+        self.hosted().filter(|local| !local.replica.has_diverged())
+    }
+
+    /// The local replica, also if it has diverged. It then only waits for a recovery.
+    pub(crate) fn hosted(&self) -> Option<Arc<LocalReplica>> {
         self.local.read().clone()
     }
 

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prost::Message as _;
 use weir_consensus::raft::{
-    ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotMark, SnapshotSink, SnapshotSource,
-    Staged, StateHash,
+    ApplyResult, LogEntry, PendingCheckpoint, PendingHash, Position, ReplicatedState, SnapshotMark, SnapshotSink,
+    SnapshotSource, Staged, StateHash,
 };
 use weir_consensus::version::Versions;
 use weir_journal::Leader;
@@ -587,14 +587,20 @@ impl ReplicatedState for StreamsState {
     }
 
     fn state_hash(&self) -> io::Result<StateHash> {
+        self.begin_hash()?()
+    }
+
+    fn begin_hash(&self) -> io::Result<PendingHash> {
         let (export, replicated) = self.export()?;
-        let mut hash = Xxh3::new();
-        hash.update(&encode_with_sessions(&replicated));
-        hash.update(&export.digest().map_err(io_error)?.to_le_bytes());
-        Ok(StateHash {
-            applied: replicated.position.index(),
-            hash: hash.digest128(),
-        })
+        Ok(Box::new(move || {
+            let mut hash = Xxh3::new();
+            hash.update(&encode_with_sessions(&replicated));
+            hash.update(&export.digest().map_err(io_error)?.to_le_bytes());
+            Ok(StateHash {
+                applied: replicated.position.index(),
+                hash: hash.digest128(),
+            })
+        }))
     }
 
     fn receive(&self) -> io::Result<Box<dyn SnapshotSink>> {

@@ -62,6 +62,8 @@ pub(crate) struct Context {
 #[derive(Default)]
 pub(crate) struct Counters {
     pub(crate) frames: AtomicU64,
+    /// The number of the last synced frame.
+    pub(crate) synced_frame: AtomicU64,
     pub(crate) frame_bytes: AtomicU64,
     /// Moving average of the frames' size.
     pub(crate) recent_frame_bytes: AtomicU64,

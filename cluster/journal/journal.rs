@@ -121,6 +121,11 @@ impl Journal {
         self.context.max_append()
     }
 
+    /// The number of the last synced frame. No crash or power loss lowers it.
+    pub fn synced_frame(&self) -> u64 {
+        self.context.counters.synced_frame.load(Ordering::Acquire)
+    }
+
     /// Counters and gauges.
     pub fn stats(&self) -> Stats {
         let counters = &self.context.counters;
@@ -234,6 +239,8 @@ fn create_first_segment(context: &Context) -> Result<Loaded, OpenError> {
 /// Makes the writer and the preparer continue from the recovered state.
 fn resume(context: &Arc<Context>, loaded: Loaded, watermark: Option<Watermark>) -> Stepper {
     let next_number = loaded.next_number();
+    let synced_frame = loaded.next_frame.saturating_sub(1);
+    context.counters.synced_frame.store(synced_frame, Ordering::Release);
     context
         .queue()
         .begin(&loaded.tail, loaded.offset, loaded.ready, loaded.free);

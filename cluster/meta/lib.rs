@@ -6,8 +6,9 @@
 //! | `command` | commands, outcomes and errors |
 //! | `state` | the replicated state |
 //! | `split` | splits in that state, and their commands |
+//! | `history` | its last recovery, the markers in its bucket, and whether nodes need authentication |
 //! | `apply/` | the effect of each command |
-//! | `plan/` | planners, which decide what to do next: moves, splits, voters, leaders |
+//! | `plan/` | planners, which decide what to do next: moves, splits, voters, leaders, a recovery |
 //! | `placement/` | assigns slots to groups, and replicas to nodes |
 //! | `slots`, `hashing` | slots of stream names; the hash function, which never changes |
 //! | `tokens` | tokens of clients and operators |
@@ -30,6 +31,7 @@ pub mod check;
 pub mod command;
 pub mod encode;
 mod hashing;
+mod history;
 pub mod ids;
 pub mod limits;
 pub mod placement;
@@ -44,6 +46,7 @@ pub use check::StateError;
 pub use command::{Bootstrap, BootstrapRefusal, Detail, MetaCommand, MetaError, MetaOutcome, NewNode, Reason};
 pub use encode::DecodeError;
 pub use hashing::HASH_VERSION;
+pub use history::{HistoryCommand, recoveries};
 pub use ids::{ClusterId, GroupId, IdError, NodeId, NodeUuid, ReplicaId};
 pub use slots::{Slot, SlotTable, slot_of};
 pub use split::{ExtendedCommand, POLICIES_PATH, SPLIT_VERSION, Split, SplitCommand, SplitStage, Splits, Unsplittable};

@@ -39,6 +39,8 @@ pub struct Splits {
     pub setting: Option<bool>,
     /// Why the last split was aborted. Empty once one has succeeded.
     pub failure: String,
+    /// The child of the last split that was aborted, whose objects may be left in the bucket. 0 before cluster version 7.
+    pub aborted_child: u64,
 }
 
 impl Splits {
@@ -109,6 +111,14 @@ pub enum ExtendedCommand {
     BootstrapAutomatic(crate::Bootstrap),
     /// A command about splits.
     Split(SplitCommand),
+    /// A command about the cluster's history.
+    History(crate::HistoryCommand),
+}
+
+impl From<crate::HistoryCommand> for ExtendedCommand {
+    fn from(command: crate::HistoryCommand) -> Self {
+        Self::History(command)
+    }
 }
 
 impl From<MetaCommand> for ExtendedCommand {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use weir_proto::meta as pb;
 use weir_protocol::Feature;
 
 use crate::address::{Addresses, Zone};
@@ -19,7 +20,7 @@ pub const TOKENS_VERSION: u32 = Feature::Tokens.version();
 /// The first cluster version with an [epoch](MetaState::epoch).
 pub const EPOCH_VERSION: u32 = Feature::Epochs.version();
 
-/// The state of the meta group. Only [`MetaState::apply`] changes it. All replicas have the same state at the same log
+/// The state of the meta group. Only [`MetaState::apply`] changes it, and a recovery replaces it. All replicas have the same state at the same log
 /// position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MetaState {
@@ -37,6 +38,9 @@ pub struct MetaState {
     pub(crate) epoch: u64,
     pub(crate) backed_up_at: u64,
     pub(crate) splits: crate::split::Splits,
+    pub(crate) recovery: Option<pb::Recovery>,
+    pub(crate) markers: pb::Markers,
+    pub(crate) auth: pb::Auth,
 }
 
 /// Settings that are fixed when the cluster is bootstrapped, except for the cluster version and the slots.

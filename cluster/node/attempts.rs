@@ -70,6 +70,7 @@ impl Attempts {
             options,
             tier: self.setup.tier.clone(),
             restore: self.setup.restore.take(),
+            settings: self.setup.settings.clone(),
             ..self.setup
         })
     }

@@ -1,16 +1,18 @@
 //! A node's data directory.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use weir_consensus::blocking::{has_threads, on_its_own_thread};
 use weir_consensus::peer::{Network, Peers};
 use weir_consensus::version::Compatibility;
 use weir_journal::Disk;
+use weir_meta::MetaState;
 
 use super::options::{NodeOptions, OpenError, RestoreHook};
-use crate::control::{Identity, Member, NodeDescription, bootstrap, check_restored};
-use crate::disk::DiskSpace;
+use crate::control::{Identity, Member, MetaGroupState, NodeDescription, StateFile, bootstrap, check_restored};
+use crate::disk::{DiskSpace, META_DIR};
+use crate::history::Files;
 use crate::replicas::StorageKind;
 
 /// The data directory, and the identity in it.
@@ -37,12 +39,47 @@ impl DataDirectory {
             })?;
             Identity::load(&*disk, &dir)?
         };
-        Ok(Self {
+        let mut opened = Self {
             dir,
             disk,
             in_memory,
             identity,
-        })
+        };
+        if !in_memory {
+            opened.leave_original()?;
+        }
+        Ok(opened)
+    }
+
+    /// Takes the new id of a copy that a recovery has made a cluster of its own.
+    fn leave_original(&mut self) -> Result<(), OpenError> {
+        let Some(member) = &mut self.identity.member else {
+            return Ok(());
+        };
+        let Some(state) = stored_state(&self.disk, &self.dir) else {
+            return Ok(());
+        };
+        let Some(cluster) = state.cluster() else {
+            return Ok(());
+        };
+        if state.copied_from() != Some(member.cluster) {
+            return Ok(());
+        }
+        member.journal_cluster.get_or_insert(member.cluster);
+        member.cluster = cluster.id;
+        member.peers.clear();
+        self.save()
+    }
+
+    /// Where the node keeps its standing in a cluster. `None` if it keeps everything in memory.
+    pub(super) fn standing_files(&self, member: &Member) -> Option<Files> {
+        let files = Files::new(
+            Arc::clone(&self.disk),
+            self.dir.clone(),
+            member.cluster,
+            self.identity.uuid,
+        );
+        (!self.in_memory).then_some(files)
     }
 
     pub(super) fn space(&self) -> DiskSpace {
@@ -110,4 +147,14 @@ impl DataDirectory {
         self.identity.restored.clear();
         self.save()
     }
+}
+
+/// The meta group's state, if it is intact.
+pub(super) fn stored_state(disk: &Arc<dyn Disk>, dir: &Path) -> Option<Arc<MetaState>> {
+    let dir = dir.join(META_DIR);
+    let names = disk.list(&dir).ok()?;
+    let file = names.into_iter().find(|name| name.ends_with(".state"))?;
+    let disk = Arc::clone(disk);
+    let machine = MetaGroupState::open(Some(StateFile { disk, dir, file })).ok()?;
+    Some(Arc::clone(&machine.states().borrow()))
 }

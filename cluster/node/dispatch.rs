@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::timeout;
-use weir_consensus::peer::{ClusterName, Dispatch, Incoming, MemoryPermit, Method, Reply, Status, TrafficClass};
+use weir_consensus::peer::{
+    ClusterName, Dispatch, Incoming, MemoryPermit, Method, Reply, Screen, Status, TrafficClass,
+};
 use weir_consensus::raft::{Appends, ExpectedMembership, Replica, WriteError};
 use weir_consensus::version::Compatibility;
 use weir_meta::{Detail, GroupId, MetaCommand, MetaError, MetaState, NodeId, NodeState};
@@ -14,10 +16,12 @@ use weir_proto::control as pb;
 use weir_proto::peer::Frame;
 use weir_protocol::Timestamp;
 
-use crate::control::{CommandError, Commands, Fitness, MetaGroupState, Process};
+use crate::control::{CommandError, Commands, Fitness, MetaGroupState, OwnSettings, Process};
 use crate::erasure::{self, Eraser};
+use crate::history::Standing;
 use crate::lease::Leases;
 use crate::limits::READ_TIMEOUT;
+use crate::recovery::Recoverer;
 use crate::repair::Repairs;
 use crate::replicas::calls::status_to_pb;
 use crate::replicas::{ReplicaManager, addresses};
@@ -50,6 +54,8 @@ pub(super) struct Dispatcher {
     pub(super) versions: Arc<Compatibility>,
     pub(super) time: Arc<ClusterTime>,
     pub(super) fitness: Arc<Fitness>,
+    pub(super) standing: Arc<Standing>,
+    pub(super) settings: OwnSettings,
     pub(super) member: OnceLock<MemberParts>,
 }
 
@@ -67,6 +73,7 @@ pub(super) struct MemberParts {
     pub(super) tier: Arc<Tier>,
     pub(super) splitter: Arc<crate::split::Splitter>,
     pub(super) streams: Arc<ClusterStreams>,
+    pub(super) recoverer: Arc<Recoverer>,
     /// Held while a damaged node's request to rejoin is decided.
     pub(super) rejoining: tokio::sync::Mutex<()>,
 }
@@ -109,6 +116,10 @@ impl Dispatch for SharedDispatcher {
         self.0.response_bytes
     }
 
+    fn screen(&self) -> Arc<dyn Screen> {
+        Arc::clone(&self.0.standing) as Arc<dyn Screen>
+    }
+
     fn accept(&self, node: u64, class: TrafficClass) -> Box<dyn Incoming> {
         Box::new(Stream {
             dispatcher: Arc::clone(&self.0),
@@ -146,7 +157,11 @@ impl Incoming for Stream {
         let node = self.node;
         tokio::spawn(async move {
             let (status, body) = match method {
-                Method::Hello => (Status::Done, dispatcher.hello(node).encode_to_vec().into()),
+                Method::Hello => {
+                    let request = pb::HelloRequest::decode(frame.body).unwrap_or_default();
+                    let hello = dispatcher.hello(node, request.wants_settings);
+                    (Status::Done, hello.encode_to_vec().into())
+                }
                 _ => dispatcher.handle(method, frame, reply.permit()).await,
             };
             reply.send(status, body).await;
@@ -247,14 +262,25 @@ impl Dispatcher {
                 (None, _) => (Status::Unavailable, EMPTY_BODY),
                 (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
+            Method::Recover => match (self.member.get(), pb::RecoverRequest::decode(frame.body)) {
+                (Some(parts), Ok(request)) => (
+                    Status::Done,
+                    parts.recoverer.serve(request).await.encode_to_vec().into(),
+                ),
+                (None, _) => (Status::Unavailable, EMPTY_BODY),
+                (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
+            },
             Method::Copy => self.group_request(method, frame, permit).await,
             Method::Snapshot if frame.group != 0 => self.group_request(method, frame, permit).await,
-            Method::Vote | Method::PreVote | Method::CurrentVote | Method::TransferLeader | Method::Snapshot => {
-                match self.replica(&frame) {
-                    Some(replica) => replica.handle(method, frame.body).await,
-                    None => (Status::WrongReplica, EMPTY_BODY),
-                }
-            }
+            Method::Vote
+            | Method::PreVote
+            | Method::CurrentVote
+            | Method::TransferLeader
+            | Method::Snapshot
+            | Method::Compare => match self.replica(&frame) {
+                Some(replica) => replica.handle(method, frame.body).await,
+                None => (Status::WrongReplica, EMPTY_BODY),
+            },
             Method::GroupStatus => match self.replica(&frame) {
                 Some(replica) => (Status::Done, status_to_pb(&replica.status()).encode_to_vec().into()),
                 None => (Status::WrongReplica, EMPTY_BODY),
@@ -348,7 +374,7 @@ impl Dispatcher {
     }
 
     /// The response to a `Hello` from the node `asker`, which is 0 if the caller belongs to no cluster.
-    pub(super) fn hello(&self, asker: u64) -> pb::HelloReply {
+    pub(super) fn hello(&self, asker: u64, wants_settings: bool) -> pb::HelloReply {
         let state = self
             .member
             .get()
@@ -360,6 +386,7 @@ impl Dispatcher {
         let reporter = if asker.is_some() { self.member.get() } else { None };
         let hello = self.hello.clone();
         let versions = self.versions.known();
+        let surveyed = if wants_settings { reporter } else { None };
         pb::HelloReply {
             uuid: hello.uuid,
             // Set before the node is fully open, as the caller may be about to bootstrap another cluster.
@@ -383,6 +410,10 @@ impl Dispatcher {
             tier: reporter.and_then(|parts| parts.tier.report()),
             erasure: reporter.map(|parts| parts.eraser.report()),
             waits: reporter.map_or_else(Vec::new, |parts| parts.leases.waits()),
+            settings: surveyed.and_then(|parts| self.settings.report(&parts.cluster)),
+            kept_replicas: surveyed.map_or_else(Vec::new, |parts| parts.manager.kept.paths()),
+            history: self.standing.history(),
+            is_isolated: self.standing.verdict().is_some(),
             asker_is_silent,
             removed: asker.is_some_and(|asker| asker.state == NodeState::Removed),
             asker_address: asker.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),

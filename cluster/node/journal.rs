@@ -40,7 +40,7 @@ pub(super) async fn open_journal(
         return Err(OpenError::JournalLost(path));
     }
     let mut options = Options::new(Owner {
-        cluster: member.cluster.0.to_be_bytes(),
+        cluster: member.journal_cluster.unwrap_or(member.cluster).0.to_be_bytes(),
         node: data_dir.identity.uuid.0.to_be_bytes(),
     });
     options.cache_bytes = memory.journal_cache_bytes();

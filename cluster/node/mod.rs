@@ -9,6 +9,7 @@
 //! | `dispatch` | Passes their requests to the groups, the features and the control plane |
 //! | `bootstrap` | Bootstraps a cluster, or waits until an existing one registers the node |
 //! | `rejoin` | Rejoins as a new node when the files are damaged |
+//! | `restart` | Asks for a restart when the node's identity changes |
 //! | `readmit` | Decides whether another damaged node may rejoin |
 //! | `attempts` | Lets a node start again on the same peer port |
 //! | `journal` | Opens the journal |
@@ -16,7 +17,7 @@
 //! | `flush` | Flushes memtables in the background |
 //! | `tasks` | Background tasks |
 //! | `announce` | Reports the node's addresses to the cluster |
-//! | `force_new_cluster` | Continues as a new cluster after the loss of a majority of the disks |
+//! | `force_new_cluster` | A recovery with this node alone, at its start |
 //! | `platform`, `probe` | For simulations: what they replace, and what they inspect |
 
 mod announce;
@@ -35,6 +36,7 @@ mod platform;
 mod probe;
 mod readmit;
 mod rejoin;
+mod restart;
 mod tasks;
 
 use std::sync::Arc;
@@ -73,6 +75,7 @@ pub struct Node {
     meta_machine: Arc<MetaGroupState>,
     journal: Arc<Journal>,
     failed: signal::Receiver<Option<String>>,
+    restart: restart::Restart,
     /// Dropping it stops the node's tasks.
     stop: signal::Sender<bool>,
 }
@@ -162,6 +165,13 @@ impl Node {
         failure.unwrap_or_else(|| "the node's tasks ended".to_owned())
     }
 
+    /// Whether [`Self::failed`] has returned only because the node's identity changes. It should then be closed, and be opened
+    /// again in a new process.
+    #[must_use]
+    pub fn wants_restart(&self) -> bool {
+        self.restart.is_requested()
+    }
+
     /// Shuts down gracefully: transfers leadership, refuses new writes, responds to the queued ones, and makes everything
     /// durable.
     pub async fn close(&self) -> Result<(), CloseError> {
@@ -177,7 +187,7 @@ impl Node {
         // The balancer may have transferred other groups' leadership to this node meanwhile.
         let _ = transfer_leadership().await;
         let closing = groups.iter().filter_map(|group| {
-            let local = group.local()?;
+            let local = group.hosted()?;
             group.set_local(None);
             let machine = Arc::downgrade(&local.machine);
             Some(async move { (local.replica.close().await, machine) })
@@ -196,6 +206,7 @@ impl Node {
         while machines.iter().any(|machine| machine.strong_count() > 0) && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(LEADER_PAUSE / 5).await;
         }
+        self.manager.context().standing.save().await;
         let journal = Arc::clone(&self.journal);
         let closed = blocking(move || journal.close()).await;
         closed.map_err(|error| CloseError(error.to_string()))?;

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore, watch as signal};
-use weir_consensus::blocking::{blocking, stay_on_this_thread};
-use weir_consensus::peer::{Addresses, Network, Peers};
-use weir_consensus::raft::{RaftSettings, Replica, ReplicaOptions, Rounds};
-use weir_consensus::version::Compatibility;
+use weir_consensus::blocking::{blocking, has_threads, stay_on_this_thread};
+use weir_consensus::peer::{Addresses, Network, Peers, Screen};
+use weir_consensus::raft::{Guards, RaftSettings, Replica, ReplicaOptions, Rounds};
 use weir_journal::{Journal, ReplicaKey};
 use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
@@ -19,27 +18,32 @@ use super::bootstrap::{bootstrap_cluster, complete_restored, describe_node, wait
 use super::data_directory::DataDirectory;
 use super::dispatch::MemberParts;
 use super::flush::flush_memtables;
+use super::force_new_cluster::ForceMarker;
 use super::journal::open_journal;
 use super::memory::MemoryBudget;
 use super::options::{Failure, NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
-use super::rejoin::{Intent, rejoin};
+use super::rejoin::{Intent, Rejoiner, rejoin};
+use super::restart::Restart;
 use super::tasks::{Tasks, first_failure};
 use super::{Node, Threads, force_new_cluster};
 use crate::background::Supervisor;
 use crate::control::{
-    Commands, Discovery, Locator, Member, MetaGroupState, NodeDescription, SplitOptions, StateFile, Survey, in_use,
+    Commands, Discovery, DiskError, Locator, Member, MetaGroupState, NodeDescription, SplitOptions, StateFile, Survey,
+    in_use,
 };
 use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
 use crate::erasure::Eraser;
 use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
+use crate::history::Standing;
 use crate::lease::Leases;
 use crate::limits::READS_IN_FLIGHT;
+use crate::recovery::{Recoverer, superseded_at_start};
 use crate::repair::{NodeFiles, RepairOptions, Repairs};
 use crate::replicas::{
     GROUPS_DIR, HostError, ReplicaManager, Router, StorageKind, StoreOptions, addresses, routing_table,
 };
-use crate::split::{BuildError, Splitter};
+use crate::split::Splitter;
 use crate::streams::ClusterStreams;
 use crate::subscription::Service;
 use crate::tier::{Tier, TierOptions};
@@ -97,7 +101,14 @@ impl Node {
         let recovered = opening.recover().await?;
         let services = opening.serve_peers(&recovered);
         match opening.open_replicas(&recovered, &services).await {
-            Ok(states) => Ok(opening.start(recovered, services, states, has_rejoined)),
+            Ok(states) => {
+                let marker = opening.force_marker.clone();
+                let node = opening.start(recovered, services, states, has_rejoined);
+                if let Some(marker) = marker {
+                    marker.force(&node).await?;
+                }
+                Ok(node)
+            }
             Err(failure) => {
                 if matches!(failure, Failure::Damage(_)) {
                     opening.abandon(recovered, services).await;
@@ -127,9 +138,8 @@ struct Opening {
     splits: SplitOptions,
     /// Whether the node was a member before this start.
     was_member: bool,
-    forces_new_cluster: bool,
-    /// Whether `force_new_cluster` was ignored, because it had been carried out before.
-    is_force_ignored: bool,
+    /// Set if this start forces a new cluster.
+    force_marker: Option<ForceMarker>,
     stop: signal::Sender<bool>,
     /// Supervises the tasks that do not end with `stop`.
     supervisor: Supervisor,
@@ -151,6 +161,7 @@ struct Services {
     eraser: Arc<Eraser>,
     leases: Arc<Leases>,
     splitter: Arc<Splitter>,
+    recoverer: Arc<Recoverer>,
 }
 
 impl Opening {
@@ -162,6 +173,7 @@ impl Opening {
             tier,
             restore,
             mut splits,
+            settings,
         } = setup;
         if options.storage != StorageKind::Redb {
             splits.automatic = None;
@@ -175,8 +187,10 @@ impl Opening {
         }
         let mut data_dir = DataDirectory::open(&options)?;
         let description = describe_node(&options, splits.chooses_groups, &data_dir.identity)?;
-        let force_state = force_new_cluster::force_state(&data_dir, is_force_requested)?;
-        let forces_new_cluster = force_state == force_new_cluster::ForceState::Due;
+        let mut force_marker = None;
+        if force_new_cluster::is_due(&data_dir, is_force_requested)? {
+            force_marker = ForceMarker::of(&data_dir);
+        }
         let was_member = data_dir.identity.member.is_some();
         let flush_requested = Arc::default();
         let stores = store_options(&options, &data_dir, memory, Arc::clone(&flush_requested));
@@ -186,8 +200,12 @@ impl Opening {
         let until_stopped = supervisor.until(stopped.clone());
         until_stopped.spawn("disk-reserve", Arc::clone(&space), DiskSpace::run);
 
-        let node_state = NodeState::of(&options);
+        let node_state = NodeState::of(&options, settings);
         let versions = &node_state.versions;
+        let standing = &node_state.standing;
+        if let Some(member) = &data_dir.identity.member {
+            standing.load(member.node.0, data_dir.standing_files(member));
+        }
         let endpoint = PeerEndpoint::of(
             hello(&options, &data_dir.identity),
             &data_dir.identity,
@@ -198,9 +216,12 @@ impl Opening {
         let member = data_dir
             .ensure_membership(&description, &options.platform.network, versions, restore)
             .await?;
+        if !was_member {
+            standing.load(member.node.0, data_dir.standing_files(&member));
+        }
         endpoint.set_member(&member);
         tracing::info!(cluster = %member.cluster, node = %member.node, "this node belongs to a cluster");
-        let peers = PeerLinks::with(&member, &options.platform.network, versions, memory);
+        let peers = PeerLinks::with(&member, &options.platform.network, &node_state, memory);
         Ok(Self {
             data_dir,
             description,
@@ -218,8 +239,7 @@ impl Opening {
             upgrade_after: options.upgrade_after,
             splits,
             was_member,
-            forces_new_cluster,
-            is_force_ignored: force_state == force_new_cluster::ForceState::Ignored,
+            force_marker,
             stop,
             supervisor,
         })
@@ -236,6 +256,10 @@ impl Opening {
         let member = &self.member;
         let peers = &self.peers;
         let machine = open_machine(&self.stores, data_dir, member).await?;
+        let standing = &self.node_state.standing;
+        let stored = Arc::clone(&machine.states().borrow());
+        standing.follow(&stored, self.node_state.settings.has_auth());
+        standing.enter(&stored);
         let listed = self.description.listed.iter().chain(&self.description.join);
         let discovery = Arc::new(Discovery {
             machine: Arc::clone(&machine),
@@ -263,24 +287,26 @@ impl Opening {
             &self.supervisor,
         );
         let (checked, journal) = tokio::join!(checked, journal);
+        if let (Err(DiskError::Removed(_)), Ok(journal)) = (&checked, &journal)
+            && let Some(verdict) = superseded_at_start(&discovery, journal).await
+        {
+            standing.log_verdict();
+            standing.isolate(verdict);
+            if let Some(marker) = ForceMarker::of(data_dir) {
+                marker.note(standing, &stored);
+            }
+            standing.save().await;
+        }
         checked?;
         let journal = journal?;
         data_dir.note_start(member)?;
-        if self.forces_new_cluster {
+        if self.force_marker.is_some() {
             discovery.check_alone().await?;
-            force_new_cluster::begin(data_dir, &journal, member, &machine).await?;
         }
-        let meta = Meta::open(&self.stores, &data_dir.dir, member, machine, &journal, &peers.peers).await?;
-        if self.forces_new_cluster {
-            force_new_cluster::reduce_to_this_node(
-                &meta.commands,
-                &meta.machine,
-                member.node,
-                &self.description.node,
-                &self.stores,
-            )
-            .await?;
-        }
+        standing.begin_run(self.node_state.process.id, &journal);
+        let until_stopped = self.supervisor.until(self.stop.subscribe());
+        until_stopped.spawn("standing-files", Arc::clone(standing), Standing::keep_saved);
+        let meta = Meta::open(&self.stores, &data_dir.dir, member, machine, &journal, peers).await?;
         self.node_state
             .versions
             .note_running(meta.machine.states().borrow().cluster_version());
@@ -314,6 +340,7 @@ impl Opening {
             time: Arc::clone(time),
             versions: Arc::clone(versions),
             peers: Arc::clone(&peers.peers),
+            standing: Arc::clone(&self.node_state.standing),
             routing: routing.clone(),
             journal: Arc::clone(journal),
             disk: Arc::clone(&self.space),
@@ -337,6 +364,7 @@ impl Opening {
         let repairs = Arc::new(Repairs::new(
             Arc::clone(&manager),
             Arc::clone(&meta.machine),
+            Arc::clone(&meta.replica),
             Arc::clone(&survey),
             Arc::clone(&tier),
         ));
@@ -347,9 +375,12 @@ impl Opening {
             Arc::clone(&repairs),
             Arc::clone(&leases),
         ));
-        if self.is_force_ignored {
-            force_new_cluster::suspend_tier(&self.data_dir, &tier);
-        }
+        let recoverer = Arc::new(Recoverer::new(
+            Arc::clone(&manager),
+            Arc::clone(&meta.replica),
+            Arc::clone(&recovered.discovery),
+            self.description.node.clone(),
+        ));
         let splitter = Splitter::new(
             Arc::clone(&manager),
             Arc::clone(&meta.commands),
@@ -371,6 +402,7 @@ impl Opening {
             streams: Arc::clone(&streams),
             tier,
             splitter: Arc::clone(&splitter),
+            recoverer: Arc::clone(&recoverer),
             rejoining: tokio::sync::Mutex::default(),
         });
         Services {
@@ -381,6 +413,7 @@ impl Opening {
             eraser,
             leases,
             splitter,
+            recoverer,
         }
     }
 
@@ -413,19 +446,13 @@ impl Opening {
         manager.context().routing.replace(routing_table(&state));
         // Sets the clocks before anything depends on them.
         services.survey.round(in_use(&state)).await;
-        let opened = if self.forces_new_cluster {
-            Box::pin(services.splitter.open_forced(&state)).await
-        } else {
-            manager.follow(&state).await.map_err(BuildError::Host)
-        };
-        if let Err(error) = opened {
-            let is_damage = matches!(error, BuildError::Host(HostError::LogLost { .. }));
+        let standing = &self.node_state.standing;
+        standing.follow(&state, self.node_state.settings.has_auth());
+        if let Err(error) = manager.follow(&state).await {
+            let is_damage = matches!(error, HostError::LogLost { .. });
             return Err(Failure::new(error.to_string(), is_damage));
         }
-        if self.forces_new_cluster {
-            force_new_cluster::begin_lineage(manager, &state).await?;
-            force_new_cluster::note_end(&self.data_dir)?;
-        }
+        standing.enter(&state);
         Ok(states)
     }
 
@@ -434,13 +461,42 @@ impl Opening {
         self.stop.send_replace(true);
         services.manager.end().await;
         for group in services.manager.groups() {
-            if let Some(local) = group.local() {
+            if let Some(local) = group.hosted() {
                 group.set_local(None);
                 let _ = local.replica.close().await;
             }
         }
         let _ = recovered.meta.replica.close().await;
         let _ = blocking(move || recovered.journal.close()).await;
+    }
+
+    /// Starts the tasks that prepare the data directory for the next start.
+    fn watch_identity(&self, recovered: &Recovered, restart: &Restart) {
+        let Some(marker) = ForceMarker::of(&self.data_dir) else {
+            return;
+        };
+        let supervisor = self.until_stopped();
+        let standing = &self.node_state.standing;
+        let states = recovered.meta.machine.states();
+        let copy = (restart.clone(), self.member.cluster, states.clone());
+        supervisor.spawn("copy", copy, Restart::after_copy);
+        supervisor.spawn(
+            "force-marker",
+            (marker, Arc::clone(standing), states),
+            ForceMarker::keep_noted,
+        );
+        // Rejoining works on the operating system's files, which simulations do not have.
+        if has_threads() {
+            let rejoiner = Rejoiner {
+                discovery: Arc::clone(&recovered.discovery),
+                standing: Arc::clone(standing),
+                own: self.description.node.clone(),
+                disk: Arc::clone(&self.data_dir.disk),
+                dir: self.data_dir.dir.clone(),
+                restart: restart.clone(),
+            };
+            supervisor.spawn("rejoin", rejoiner, Rejoiner::run);
+        }
     }
 
     /// Starts the background tasks.
@@ -458,12 +514,15 @@ impl Opening {
             let files = NodeFiles::new(dir.clone(), Arc::clone(disk), identity.clone(), has_rejoined);
             services.repairs.include(files);
         }
+        let restart = Restart::new(self.supervisor.failed().clone());
+        self.watch_identity(&recovered, &restart);
         let Recovered { journal, meta, .. } = recovered;
         let Services { manager, streams, .. } = services;
         let subscriptions = Arc::new(Service::new(Arc::clone(&streams), meta.machine.states()));
         let supervisor = self.until_stopped();
         let tasks = Tasks {
             new_node: self.description.node,
+            cluster: self.member.cluster,
             node: self.member.node,
             node_state: self.node_state.clone(),
             states,
@@ -480,6 +539,7 @@ impl Opening {
             eraser: services.eraser,
             leases: services.leases,
             splitter: services.splitter,
+            recoverer: services.recoverer,
             streams: Arc::clone(&streams),
             subscriptions: Arc::clone(&subscriptions),
             upgrade_after: self.upgrade_after,
@@ -494,6 +554,7 @@ impl Opening {
             meta_machine: meta.machine,
             journal,
             failed: supervisor.failed().subscribe(),
+            restart,
             stop: self.stop,
         }
     }
@@ -525,10 +586,11 @@ fn store_options(
 struct PeerLinks {
     peers: Arc<Peers>,
     addresses: Arc<Addresses>,
+    guards: Arc<Guards>,
 }
 
 impl PeerLinks {
-    fn with(member: &Member, network: &Network, versions: &Arc<Compatibility>, memory: MemoryBudget) -> Self {
+    fn with(member: &Member, network: &Network, state: &NodeState, memory: MemoryBudget) -> Self {
         let addresses = Arc::new(Addresses::default());
         addresses.update(member.peers.clone());
         let cluster = member.cluster.to_string();
@@ -539,11 +601,13 @@ impl PeerLinks {
                     member.node.0,
                     Arc::clone(&addresses),
                     network.clone(),
-                    Arc::clone(versions),
+                    Arc::clone(&state.versions),
                 )
+                .with_screen(Arc::clone(&state.standing) as Arc<dyn Screen>)
                 .with_link_bytes(memory.peer_request_bytes()),
             ),
             addresses,
+            guards: Arc::clone(&state.standing.guards),
         }
     }
 }
@@ -583,8 +647,9 @@ impl Meta {
         member: &Member,
         machine: Arc<MetaGroupState>,
         journal: &Arc<Journal>,
-        peers: &Arc<Peers>,
+        links: &PeerLinks,
     ) -> Result<Self, Failure> {
+        let peers = &links.peers;
         let number = member.meta_replica.0;
         let replica = Replica::open(ReplicaOptions {
             group: 0,
@@ -594,6 +659,7 @@ impl Meta {
             machine: Arc::clone(&machine) as Arc<dyn weir_consensus::raft::ReplicatedState>,
             settings: stores.settings,
             keep_log_bytes: stores.keep_log_bytes,
+            guards: Arc::clone(&links.guards),
             // The first node starts the meta group as its only member, and then adds the others.
             initial_members: (!member.bootstrap.is_empty()).then(|| [(number, member.node.0)].into_iter().collect()),
         });

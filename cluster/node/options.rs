@@ -13,7 +13,7 @@ use weir_protocol::Clock;
 
 use super::Platform;
 use super::memory::MemoryBudget;
-use crate::control::{BootstrapError, DiskError, IdentityError, SplitOptions};
+use crate::control::{BootstrapError, DiskError, IdentityError, OwnSettings, SharedSettings, SplitOptions};
 use crate::replicas::StorageKind;
 use crate::tier::TierOptions;
 
@@ -71,6 +71,7 @@ impl NodeOptions {
             tier: None,
             restore: None,
             splits: SplitOptions::default(),
+            settings: OwnSettings::default(),
         }
     }
 }
@@ -82,6 +83,7 @@ pub struct NodeSetup {
     pub(super) tier: Option<TierOptions>,
     pub(super) restore: Option<RestoreHook>,
     pub(super) splits: SplitOptions,
+    pub(super) settings: OwnSettings,
 }
 
 /// Fills the data directory for the node with this UUID. It blocks.
@@ -98,6 +100,13 @@ impl NodeSetup {
     #[must_use]
     pub fn with_splits(self, splits: SplitOptions) -> Self {
         Self { splits, ..self }
+    }
+
+    /// Lets the node compare its settings with those of the others. `read` must not block.
+    #[must_use]
+    pub fn with_shared_settings(self, read: impl Fn() -> SharedSettings + Send + Sync + 'static) -> Self {
+        let settings = OwnSettings(Some(Arc::new(read)));
+        Self { settings, ..self }
     }
 
     /// Runs `restore` where the node would create an empty cluster. It must call [`crate::Restore::run`] with the UUID that it

@@ -12,7 +12,8 @@ use super::dispatch::{Dispatcher, Hello, MemberParts, SharedDispatcher};
 use super::memory::MemoryBudget;
 use super::options::NodeOptions;
 use crate::background::Supervisor;
-use crate::control::{Fitness, Identity, Member, Process};
+use crate::control::{Fitness, Identity, Member, OwnSettings, Process};
+use crate::history::Standing;
 use crate::time::ClusterTime;
 
 /// This node's description of itself, for its responses to `Hello`.
@@ -33,15 +34,19 @@ pub(super) struct NodeState {
     pub(super) time: Arc<ClusterTime>,
     pub(super) fitness: Arc<Fitness>,
     pub(super) process: Process,
+    pub(super) standing: Arc<Standing>,
+    pub(super) settings: OwnSettings,
 }
 
 impl NodeState {
-    pub(super) fn of(options: &NodeOptions) -> Self {
+    pub(super) fn of(options: &NodeOptions, settings: OwnSettings) -> Self {
         Self {
             versions: Arc::new(Compatibility::new(options.versions)),
             time: Arc::new(ClusterTime::new(Arc::clone(&options.clock))),
             fitness: Arc::default(),
             process: Process::default(),
+            standing: Arc::default(),
+            settings,
         }
     }
 }
@@ -64,6 +69,8 @@ impl PeerEndpoint {
                 versions: state.versions,
                 time: state.time,
                 fitness: state.fitness,
+                standing: state.standing,
+                settings: state.settings,
                 response_bytes: memory.peer_response_bytes(),
                 member: OnceLock::new(),
             }),
@@ -119,10 +126,12 @@ mod tests {
             time: Arc::new(ClusterTime::new(Arc::new(crate::time::SystemClock))),
             fitness: Arc::default(),
             process: Process::default(),
+            standing: Arc::default(),
+            settings: OwnSettings::default(),
         };
         let reported = |identity: &Identity| {
             let endpoint = PeerEndpoint::of(Hello::default(), identity, state.clone(), MemoryBudget::UNLIMITED);
-            endpoint.dispatcher.hello(0).cluster
+            endpoint.dispatcher.hello(0, false).cluster
         };
         assert_eq!(reported(&identity), "");
         let cluster = ClusterId(7);
@@ -132,6 +141,7 @@ mod tests {
             meta_replica: ReplicaId(2),
             bootstrap: Vec::new(),
             started: true,
+            journal_cluster: None,
             peers: [].into(),
         });
         assert_eq!(reported(&identity), cluster.to_string());

@@ -1,4 +1,5 @@
-//! Brings a node with a damaged journal, identity or meta state back as a new node. `readmit` is the cluster's side.
+//! Brings a node back as a new one if its journal, identity or meta state is damaged, or if it went back in time.
+//! `readmit` is the cluster's side.
 //!
 //! 1. The node asks the cluster until it agrees. Up to here, no file changes.
 //! 2. It records its [`Intent`]. From now on the old files are never opened, and a start continues with the next step.
@@ -8,7 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,18 +22,20 @@ use weir_consensus::blocking::blocking;
 use weir_consensus::peer::{CallError, Method, Peers, Status};
 use weir_consensus::raft::ADVICE;
 use weir_journal::Disk;
-use weir_meta::{ClusterId, MetaCommand, MetaState, NewNode, NodeUuid};
+use weir_meta::{ClusterId, MetaCommand, NewNode, NodeUuid};
 use weir_mutant::Mutant;
 use weir_proto::control::{self as pb, rejoin_reply::Verdict};
 
 use super::bootstrap::describe_node;
-use super::data_directory::DataDirectory;
+use super::data_directory::{DataDirectory, stored_state};
 use super::force_new_cluster;
 use super::options::{NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
+use super::restart::Restart;
 use crate::background::Supervisor;
-use crate::control::{Identity, Member, MetaGroupState, Reminder, StateFile, read, seal, unseal, write_atomically};
-use crate::disk::{JOURNAL_DIR, META_DIR};
+use crate::control::{Discovery, Identity, Member, Reminder};
+use crate::disk::{JOURNAL_DIR, read, seal, unseal, write_atomically};
+use crate::history::{Isolation, Standing};
 use crate::repair::OldFiles;
 use crate::replicas::addresses;
 
@@ -73,6 +76,10 @@ impl Intent {
         }))
     }
 
+    fn record(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        write_atomically(disk, dir, INTENT_FILE, &seal(self)?)
+    }
+
     /// Finds out from the intact files which node this was. `None` if that is uncertain, or if there is no other node to ask.
     pub(super) fn new(options: &NodeOptions, cause: &OpenError) -> Option<Self> {
         let disk = &options.platform.disk;
@@ -87,15 +94,20 @@ impl Intent {
             (ClusterId(cluster), NodeUuid(uuid))
         });
         let (cluster, uuid) = by_identity.or(by_journal)?;
-        if by_journal.is_some_and(|owner| owner != (cluster, uuid)) {
+        let journal_cluster = member.and_then(|member| member.journal_cluster).unwrap_or(cluster);
+        if by_journal.is_some_and(|owner| owner != (journal_cluster, uuid)) {
             return None;
         }
+        // The journal of a former copy names its original.
+        let state = stored_state(disk, dir);
+        let stored_cluster = state.as_ref().and_then(|state| state.cluster());
+        let cluster = stored_cluster.map_or(cluster, |stored| stored.id);
         let mut peers: BTreeSet<String> = options.nodes.iter().chain(&options.join).cloned().collect();
         if let Some(member) = member {
             let others = member.peers.iter().filter(|(node, _)| **node != member.node.0);
             peers.extend(others.map(|(_, address)| address.clone()));
         }
-        if let Some(state) = stored_state(disk, dir)
+        if let Some(state) = state
             && let Some((this_node, _)) = state.node_by_uuid(uuid)
         {
             let mut others = addresses(&state).filter(|(node, _)| *node != this_node.0).peekable();
@@ -119,23 +131,15 @@ impl Intent {
     }
 }
 
-/// The meta group's state, if it is intact.
-fn stored_state(disk: &Arc<dyn Disk>, dir: &Path) -> Option<Arc<MetaState>> {
-    let dir = dir.join(META_DIR);
-    let file = disk
-        .list(&dir)
-        .ok()?
-        .into_iter()
-        .find(|name| name.ends_with(".state"))?;
-    let disk = Arc::clone(disk);
-    let machine = MetaGroupState::open(Some(StateFile { disk, dir, file })).ok()?;
-    Some(Arc::clone(&machine.states().borrow()))
-}
-
 /// Leaves a data directory with the identity of a new member. Waits while the cluster lacks a majority. Returns `false` if
 /// only an operator can help.
 pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool) -> Result<bool, OpenError> {
-    let NodeSetup { options, memory, .. } = setup;
+    let NodeSetup {
+        options,
+        memory,
+        settings,
+        ..
+    } = setup;
     let mut data_dir = DataDirectory {
         dir: options.data_dir.clone(),
         disk: Arc::clone(&options.platform.disk),
@@ -147,8 +151,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         },
     };
     // By forcing a new cluster, the operator has declared this directory the last copy.
-    let force_state = force_new_cluster::force_state(&data_dir, is_forced);
-    if matches!(force_state, Ok(force_new_cluster::ForceState::Due) | Err(_)) {
+    if !matches!(force_new_cluster::is_due(&data_dir, is_forced), Ok(false)) {
         return Ok(false);
     }
     tracing::error!(
@@ -156,17 +159,17 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         "this node's files are damaged; it will rejoin as a new node if its groups have a healthy majority \
          without it"
     );
-    let node_state = NodeState::of(&options);
+    let node_state = NodeState::of(&options, settings);
     let versions = Arc::clone(&node_state.versions);
     let client = Client {
         successor: describe_node(&options, false, &data_dir.identity)?.node,
-        peers: Peers::new(
+        peers: Arc::new(Peers::new(
             intent.cluster.to_string(),
             0,
             Arc::default(),
             options.platform.network.clone(),
             versions,
-        ),
+        )),
     };
     // Other nodes learn that the old node is gone, and a node with an empty disk learns that there is a cluster.
     let (_stop, stopped) = signal::channel(false);
@@ -187,9 +190,9 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
         } else if client.ask_until_decided(&mut intent, false).await.is_none() {
             return Ok(false);
         }
-        let written =
-            seal(&intent).and_then(|bytes| write_atomically(&*data_dir.disk, &data_dir.dir, INTENT_FILE, &bytes));
-        written.map_err(file_error(&intent_path))?;
+        intent
+            .record(&*data_dir.disk, &data_dir.dir)
+            .map_err(file_error(&intent_path))?;
     }
     let Some(joined) = client.ask_until_decided(&mut intent, true).await else {
         return Ok(false);
@@ -213,11 +216,78 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     Ok(true)
 }
 
+/// Takes the first two steps for a running node that went back in time. It stays open meanwhile, so that a recovery can use it.
+#[derive(Clone)]
+pub(super) struct Rejoiner {
+    pub(super) discovery: Arc<Discovery>,
+    pub(super) standing: Arc<Standing>,
+    pub(super) own: NewNode,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
+    pub(super) restart: Restart,
+}
+
+impl Rejoiner {
+    pub(super) async fn run(self) {
+        let mut changes = self.standing.changes();
+        loop {
+            let verdict = self.standing.verdict();
+            let Some(verdict) = verdict.filter(|verdict| verdict.isolation == Isolation::RolledBack) else {
+                let _ = changes.changed().await;
+                continue;
+            };
+            let has_ended = async {
+                while self.standing.verdict().as_ref() == Some(&verdict) {
+                    let _ = changes.changed().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = has_ended => {}
+                () = self.ask(verdict.cause.clone()) => {}
+            }
+        }
+    }
+
+    /// Never returns.
+    async fn ask(&self, cause: String) {
+        let state = Arc::clone(&self.discovery.machine.states().borrow());
+        let mut peers = BTreeSet::from_iter(self.discovery.addresses.all());
+        peers.extend(self.discovery.listed.iter().cloned());
+        peers.remove(self.own.addresses.peer.as_str());
+        let successor = Identity::generate().uuid;
+        let client = Client {
+            successor: NewNode {
+                uuid: successor,
+                ..self.own.clone()
+            },
+            peers: Arc::clone(&self.discovery.peers),
+        };
+        let intent = state.cluster().map(|cluster| Intent {
+            cluster: cluster.id,
+            uuid: self.own.uuid,
+            successor,
+            cause,
+            peers,
+            is_recorded: false,
+        });
+        if let Some(mut intent) = intent
+            && client.ask_until_decided(&mut intent, false).await.is_some()
+        {
+            match intent.record(&*self.disk, &self.dir) {
+                Ok(()) => self.restart.request("it rejoins as a new node"),
+                Err(error) => tracing::error!(%error, "this node cannot record that it rejoins"),
+            }
+        }
+        std::future::pending().await
+    }
+}
+
 /// Calls the cluster on behalf of the new node.
 struct Client {
     successor: NewNode,
     /// Its calls carry the cluster's id, so the nodes of any other cluster refuse them.
-    peers: Peers,
+    peers: Arc<Peers>,
 }
 
 impl Client {
@@ -256,7 +326,7 @@ impl Client {
                 tracing::warn!(
                     cause = intent.cause,
                     asked = ?reasons,
-                    "this damaged node waits for a healthy majority of its groups; keep its files, as they may be the last copy"
+                    "this node waits for a healthy majority of its groups, to rejoin; keep its files, as they may be the last copy"
                 );
             }
             tokio::time::sleep(RETRY_PAUSE).await;

@@ -9,19 +9,21 @@ use weir_consensus::peer::{Addresses, Peers};
 use weir_consensus::raft::{Replica, rest};
 use weir_consensus::version::Compatibility;
 use weir_journal::Journal;
-use weir_meta::{MetaState, NewNode, NodeId};
+use weir_meta::{ClusterId, MetaState, NewNode, NodeId};
 
 use super::announce::Announcer;
-use crate::admin::Admin;
+use crate::admin::{Admin, AdminParts};
 use crate::background::{Duty, Supervisor};
 use crate::control::{
-    self, Commands, Fitness, MetaGroupState, NodeHealth, Reconciler, Survey, Upgrader, reconcile, watch_fitness,
+    self, AuthRecorder, Commands, Fitness, MetaGroupState, NodeHealth, Reconciler, Survey, Upgrader, reconcile,
+    watch_fitness,
 };
 use crate::erasure::Eraser;
 use crate::fork;
 use crate::group::Routing;
 use crate::lease::Leases;
 use crate::limits::HOUSEKEEPING_INTERVAL;
+use crate::recovery::{Recoverer, Settler};
 use crate::repair::Repairs;
 use crate::replicas::{ReplicaManager, addresses, routing_table};
 use crate::retention;
@@ -40,6 +42,7 @@ const IDLE_CHECKPOINT_EVERY: u64 = 25;
 pub(super) struct Tasks {
     /// This node's UUID, addresses and zone.
     pub(super) new_node: NewNode,
+    pub(super) cluster: ClusterId,
     pub(super) node: NodeId,
     pub(super) node_state: super::peer_endpoint::NodeState,
     /// The last state seen is the one that the node was opened with.
@@ -57,6 +60,7 @@ pub(super) struct Tasks {
     pub(super) eraser: Arc<Eraser>,
     pub(super) leases: Arc<Leases>,
     pub(super) splitter: Arc<crate::split::Splitter>,
+    pub(super) recoverer: Arc<Recoverer>,
     pub(super) streams: Arc<ClusterStreams>,
     pub(super) subscriptions: Arc<Service>,
     pub(super) upgrade_after: Duration,
@@ -65,7 +69,9 @@ pub(super) struct Tasks {
 impl Tasks {
     /// Starts all of them. Returns the admin interface, which uses some.
     pub(super) fn spawn(self, supervisor: &Supervisor) -> Admin {
+        let has_auth = self.node_state.settings.has_auth();
         let follower = Follower {
+            has_auth,
             states: self.states,
             addresses: self.addresses,
             routing: self.routing,
@@ -143,15 +149,37 @@ impl Tasks {
         retention::spawn_sweeps(&self.streams, supervisor);
         supervisor.spawn("policies", Arc::clone(&self.streams), retention::follow_policies);
         supervisor.spawn("quotas", Arc::clone(&self.streams), retention::follow_children);
-        let admin = Admin::new(
+        let auth = AuthRecorder {
+            commands: Arc::clone(&self.commands),
+            machine: Arc::clone(&self.machine),
+            survey: Arc::clone(&self.survey),
+            has_auth,
+        };
+        if self.node_state.settings.0.is_some() {
+            supervisor.spawn("auth", auth, AuthRecorder::run);
+        }
+        let settler = Settler {
+            states: self.machine.states(),
+            cluster: self.cluster,
+            commands: self.commands,
+            manager: Arc::clone(&self.manager),
+            splitter: Arc::clone(&self.splitter),
+            subscriptions: Arc::clone(&self.subscriptions),
+            tier: Arc::clone(&self.repairs.tier),
+        };
+        supervisor.spawn("recovery", settler, Settler::run);
+        self.recoverer.spawn(supervisor);
+        let admin = Admin::new(AdminParts {
             reconciler,
-            self.splitter,
-            self.manager,
+            splitter: self.splitter,
+            manager: self.manager,
             upgrader,
-            self.subscriptions,
-            self.repairs,
-            self.eraser,
-        );
+            subscriptions: self.subscriptions,
+            repairs: self.repairs,
+            eraser: self.eraser,
+            recoverer: self.recoverer,
+            settings: self.node_state.settings,
+        });
         let start = (admin.clone(), self.node_state.fitness);
         supervisor.spawn("readiness", start, |(admin, fitness)| watch_start(admin, fitness));
         admin
@@ -167,6 +195,7 @@ pub(super) struct Follower {
     pub(super) versions: Arc<Compatibility>,
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) failed: signal::Sender<Option<String>>,
+    pub(super) has_auth: bool,
 }
 
 impl Follower {
@@ -178,6 +207,8 @@ impl Follower {
                 () = self.manager.build_ended() => {}
             }
             let state = Arc::clone(&self.states.borrow_and_update());
+            let standing = &self.manager.context().standing;
+            standing.follow(&state, self.has_auth);
             self.versions.note_running(state.cluster_version());
             self.addresses.update(addresses(&state));
             // Requests for a new group wait until its replica here is open. It may be the only one.
@@ -190,6 +221,7 @@ impl Follower {
                 return;
             }
             self.routing.replace(routing_table(&state));
+            standing.enter(&state);
         }
     }
 }

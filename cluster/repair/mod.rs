@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `scrub` | verifies the stores, periodically and on request |
+//! | `compare` | compares a replica with the others of its group |
 //! | `scrub_bucket` | the cold tier's part of a requested scrub |
 //! | `node_files` | scrubs and repairs the journal, the identity and the meta state |
 //! | `old_files` | keeps a damaged node's files until its successor is rebuilt |
@@ -16,6 +17,7 @@
 //! - A repair replaces the store only. The replica keeps its id, and the journal its vote and its log.
 //! - A damaged store is kept until its replacement has been read back and verified.
 
+mod compare;
 mod node_files;
 mod old_files;
 mod patch;
@@ -35,6 +37,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thiserror::Error;
+use weir_consensus::raft::Replica;
 use weir_meta::plan::assuming_lost;
 use weir_meta::{MetaState, NodeId};
 use weir_proto::control::{self as pb, replica_problem::Kind};
@@ -43,6 +46,7 @@ use weir_storage::StorageError;
 use crate::background::{Requests, Supervisor};
 use crate::control::{MetaGroupState, NodeHealth, StillNeeded, Survey, check_majorities};
 use crate::group::HealthIssue;
+use crate::history::{Isolation, RECOVER};
 use crate::replicas::{ReplicaManager, StorageKind, store_file};
 use crate::tier::Tier;
 
@@ -93,6 +97,7 @@ enum RepairError {
 pub(crate) struct Repairs {
     manager: Arc<ReplicaManager>,
     meta: Arc<MetaGroupState>,
+    meta_replica: Arc<Replica>,
     survey: Arc<Survey>,
     pub(crate) tier: Arc<Tier>,
     /// Unset on a node that keeps everything in memory.
@@ -112,12 +117,14 @@ impl Repairs {
     pub(crate) fn new(
         manager: Arc<ReplicaManager>,
         meta: Arc<MetaGroupState>,
+        meta_replica: Arc<Replica>,
         survey: Arc<Survey>,
         tier: Arc<Tier>,
     ) -> Self {
         Self {
             manager,
             meta,
+            meta_replica,
             survey,
             tier,
             files: OnceLock::new(),
@@ -210,6 +217,9 @@ impl Repairs {
             let (replica, issue) = group.health_issue()?;
             let (kind, stream, cause) = match issue {
                 HealthIssue::Damaged(damage) => (Kind::Damaged, damage.stream, damage.cause),
+                HealthIssue::Diverged(cause) => {
+                    (Kind::Diverged, None, format!("{cause}. It keeps its files: {RECOVER}"))
+                }
                 HealthIssue::DiskFull => (
                     Kind::DiskFull,
                     None,
@@ -231,7 +241,28 @@ impl Repairs {
             })
         });
         let files = self.files.get().map(|files| files.problems());
-        files.into_iter().flatten().chain(problems).collect()
+        let own = self.isolation().into_iter().chain(files.into_iter().flatten());
+        own.chain(problems).collect()
+    }
+
+    /// Why this node takes no part in the cluster, if it does not.
+    fn isolation(&self) -> Option<pb::ReplicaProblem> {
+        let verdict = self.manager.context().standing.verdict()?;
+        let (kind, advice) = match verdict.isolation {
+            Isolation::RolledBack => (
+                Kind::RolledBack,
+                format!(". It rejoins once its groups have a healthy majority without it. If they cannot, {RECOVER}"),
+            ),
+            Isolation::Diverged => (Kind::Diverged, format!(". It keeps its files: {RECOVER}")),
+            Isolation::Superseded => (Kind::Superseded, String::new()),
+        };
+        let dir = self.manager.options().dir.parent();
+        Some(pb::ReplicaProblem {
+            kind: kind.into(),
+            file: dir.map(|dir| dir.display().to_string()).unwrap_or_default(),
+            cause: verdict.cause + &advice,
+            ..pb::ReplicaProblem::default()
+        })
     }
 
     /// The nodes that have been unreachable for `replace_after`.

@@ -1,4 +1,5 @@
-//! Verifies this node's stores, one at a time. A store records the damage that is found, and `supervise` reacts to it.
+//! Verifies this node's stores, one at a time, and compares each with the other replicas. A store records the damage that is
+//! found, and `supervise` reacts to it.
 
 use std::fs;
 use std::io;
@@ -7,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
 use weir_proto::control as pb;
 use weir_storage::{ScrubCursor, Scrubbed, StorageError};
@@ -83,6 +84,8 @@ impl Job for ScrubJob {
         for group in repairs.manager.groups() {
             if group.health_issue().is_none() && repairs.is_due(&group, interval).await {
                 repairs.scrub_and_stamp(&group, |_| {}).await;
+                repairs.compare(Some(&group), interval / 2).await;
+                repairs.compare(None, interval / 2).await;
             }
         }
         RunResult::Done
@@ -90,6 +93,7 @@ impl Job for ScrubJob {
 
     async fn run_all(&mut self) -> RunResult {
         let repairs = &self.repairs;
+        let began = Instant::now();
         let requests = &repairs.scrub_requests;
         let count_bytes = |bytes| requests.update(|progress| progress.bytes += bytes);
         let mut groups = repairs.manager.groups();
@@ -101,11 +105,13 @@ impl Job for ScrubJob {
             progress.stores_done = 0;
         });
         for group in groups {
-            if repairs.scrub_and_stamp(&group, |step| count_bytes(step.bytes)).await {
+            let is_scrubbed = repairs.scrub_and_stamp(&group, |step| count_bytes(step.bytes)).await;
+            if is_scrubbed && repairs.compare(Some(&group), began.elapsed()).await {
                 requests.update(|progress| progress.stores_done += 1);
             }
         }
-        let has_node_files = repairs.scrub_node_files(count_bytes).await;
+        let has_node_files =
+            repairs.scrub_node_files(count_bytes).await && repairs.compare(None, began.elapsed()).await;
         for group in with_objects {
             repairs.scrub_objects(group).await;
         }

@@ -70,6 +70,8 @@ impl Repairs {
                 tracing::error!(group = id, file = %file.display(), stream, cause = damage.cause, "replica is damaged");
                 self.remove_stamp(group).await;
             }
+            // `recovery/watch` reports it.
+            Some((_, HealthIssue::Diverged(_))) => {}
             Some((_, issue)) => {
                 let is_disk_full = *issue == HealthIssue::DiskFull;
                 tracing::warn!(
@@ -130,7 +132,7 @@ impl Repairs {
                 let current = self.check_health(&group).await;
                 if is_due
                     && let Some((replica, issue)) = current
-                    && issue != HealthIssue::Lagging
+                    && matches!(issue, HealthIssue::Damaged(_) | HealthIssue::DiskFull)
                 {
                     let result = self.repair(&group, replica, issue).await;
                     self.record_attempt(group.id(), result, began.elapsed());

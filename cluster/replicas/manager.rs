@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use parking_lot::RwLock;
 use thiserror::Error;
 use tokio::sync::oneshot;
 use weir_consensus::blocking::{has_threads, on_its_own_thread};
-use weir_consensus::raft::{ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, become_only_member};
+use weir_consensus::raft::{ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, has_diverged};
 use weir_consensus::version::Versions;
 use weir_journal::{Disk, ReplicaKey, SubmitError};
 use weir_meta::{GroupId, MetaState, NodeId};
@@ -22,6 +21,7 @@ use weir_storage::{
 };
 
 use super::first_election::first_election;
+use super::recovered::{KeptReplicas, awaits_parent, follow_recovery};
 use crate::disk::{JOURNAL_DIR, is_log_lost};
 use crate::group::{Group, HealthIssue, LocalReplica, NodeContext, Offline, RoutingTable, StoreKind, StreamsState};
 
@@ -81,6 +81,8 @@ pub(crate) enum HostError {
     Replica(#[from] OpenReplicaError),
     #[error("the journal in {path} lacks entries: {source}")]
     LogLost { path: PathBuf, source: OpenReplicaError },
+    #[error("group {group} cannot continue after the recovery: {source}")]
+    Recovery { group: u64, source: std::io::Error },
 }
 
 impl HostError {
@@ -93,7 +95,7 @@ impl HostError {
                 Some("the file is missing, or older than the log".to_owned())
             }
             Self::Replica(error) => error.log_damage().map(str::to_owned),
-            Self::Directory { .. } | Self::LogLost { .. } => None,
+            Self::Directory { .. } | Self::LogLost { .. } | Self::Recovery { .. } => None,
         }
     }
 }
@@ -120,9 +122,8 @@ pub(crate) struct ReplicaManager {
     groups: RwLock<BTreeMap<u64, Arc<Group>>>,
     /// Locked while replicas are opened or removed. True once the node shuts down, and no replica may change any more.
     is_ended: tokio::sync::Mutex<bool>,
-    /// Whether each replica becomes the only member of its group when it is opened.
-    becomes_only_member: AtomicBool,
     builds: Arc<Builds>,
+    pub(crate) kept: KeptReplicas,
 }
 
 /// The replicas whose first stores are being built.
@@ -172,10 +173,10 @@ impl ReplicaManager {
     pub(crate) fn new(context: Arc<NodeContext>, options: StoreOptions) -> Self {
         Self {
             context,
+            kept: KeptReplicas::new(Arc::clone(&options.disk)),
             options,
             groups: RwLock::default(),
             is_ended: tokio::sync::Mutex::default(),
-            becomes_only_member: AtomicBool::new(false),
             builds: Arc::default(),
         }
     }
@@ -210,11 +211,11 @@ impl ReplicaManager {
             let mut replicas = info.replicas.iter().copied().chain(info.incoming());
             let assigned = replicas.find(|replica| replica.node == NodeId(self.context.node));
             let assigned = assigned.map(|replica| replica.id.0);
-            let hosted = group.local().map(|local| local.replica.id());
+            let hosted = group.hosted().map(|local| local.replica.id());
             if let Some(hosted) = hosted
                 && assigned != Some(hosted)
             {
-                self.remove_replica(&group, hosted).await;
+                self.remove_replica(&group, hosted, state).await;
             }
             let offline = group.offline().filter(|offline| assigned == Some(offline.replica));
             group.set_offline(offline);
@@ -222,7 +223,13 @@ impl ReplicaManager {
                 continue;
             };
             let is_building = self.builds.replicas.lock().contains(&replica);
-            if !is_building && group.local().is_none() && group.offline().is_none() {
+            if let Some(local) = group.hosted() {
+                let had_diverged = local.replica.has_diverged();
+                follow_recovery(&local.replica, state).await?;
+                if had_diverged && !local.replica.has_diverged() {
+                    group.set_local(Some(local));
+                }
+            } else if !is_building && !awaits_parent(state, *id) && group.offline().is_none() {
                 self.host_or_await_rebuild(&group, replica, state).await?;
             }
         }
@@ -248,14 +255,6 @@ impl ReplicaManager {
     /// Waits until a build has ended. Its replica may be opened then.
     pub(crate) async fn build_ended(&self) {
         self.builds.ended.notified().await;
-    }
-
-    /// Like [`Self::follow`], for a forced new cluster: each replica becomes the only member of its group.
-    pub(crate) async fn follow_as_only_node(&self, state: &MetaState) -> Result<(), HostError> {
-        self.becomes_only_member.store(true, Ordering::Relaxed);
-        let followed = self.follow(state).await;
-        self.becomes_only_member.store(false, Ordering::Relaxed);
-        followed
     }
 
     /// Waits for a change in progress, and prevents further ones. Otherwise, shutdown could close a replica whose files are
@@ -337,13 +336,6 @@ impl ReplicaManager {
             group: group.id(),
             replica,
         };
-        if self.becomes_only_member.load(Ordering::Relaxed) {
-            let result = become_only_member(&self.context.journal, key, self.context.node, &*machine).await;
-            result.map_err(|source| HostError::State {
-                path: dir.clone(),
-                source,
-            })?;
-        }
         let initial_members = initial_members(state, GroupId(group.id()), replica);
         let opening_replica = Replica::open(ReplicaOptions {
             group: group.id(),
@@ -354,6 +346,7 @@ impl ReplicaManager {
             settings: self.options.settings,
             keep_log_bytes: self.options.keep_log_bytes,
             initial_members: initial_members.clone(),
+            guards: Arc::clone(&self.context.standing.guards),
         });
         // Opening applies the log entries that the store lacks, so redb may panic here too.
         let unwound = AssertUnwindSafe(opening_replica).catch_unwind().await;
@@ -369,7 +362,11 @@ impl ReplicaManager {
             },
             None => error.into(),
         })?;
+        follow_recovery(&replica, state).await?;
         tracing::info!(group = group.id(), replica = replica.id(), "hosting a replica");
+        if replica.has_diverged() {
+            self.context.standing.guards.diverged.notify_one();
+        }
         group.set_local(Some(Arc::new(LocalReplica::new(Arc::clone(&replica), machine))));
         if let Some(initial_members) = initial_members {
             first_election(&replica, initial_members, false, Arc::clone(&self.context.peers));
@@ -383,8 +380,8 @@ impl ReplicaManager {
         Ok(())
     }
 
-    async fn remove_replica(&self, group: &Arc<Group>, replica: u64) {
-        let Some(local) = group.local() else {
+    async fn remove_replica(&self, group: &Arc<Group>, replica: u64, state: &MetaState) {
+        let Some(local) = group.hosted() else {
             return;
         };
         tracing::info!(group = group.id(), replica, "removing a replica");
@@ -396,12 +393,21 @@ impl ReplicaManager {
             group: group.id(),
             replica,
         };
-        self.remove(key, &self.replica_dir(group.id(), replica)).await;
+        self.remove(key, &self.replica_dir(group.id(), replica), state).await;
     }
 
     /// Removes a replica's log, and deletes its files once that is durable. The other order could leave a log without its
     /// state, which the next start would refuse. If this fails, the next sweep tries again.
-    async fn remove(&self, key: ReplicaKey, dir: &Path) {
+    ///
+    /// The files stay if they may have writes that the group lacks.
+    async fn remove(&self, key: ReplicaKey, dir: &Path, state: &MetaState) {
+        let kept_replicas = state.recovery().map(|recovery| recovery.kept_replicas.as_slice());
+        let is_kept =
+            kept_replicas.unwrap_or_default().contains(&key.replica) || has_diverged(&self.context.journal, key);
+        if is_kept && let Err(error) = self.kept.keep(dir) {
+            tracing::warn!(path = %dir.display(), %error, "marking a replica's files as kept failed");
+            return;
+        }
         let (sender, done) = oneshot::channel();
         let on_removed = Box::new(move |result| {
             let _ = sender.send(result);
@@ -416,6 +422,7 @@ impl ReplicaManager {
             }
         }
         match tokio::time::timeout(REMOVE_TIMEOUT, done).await {
+            Ok(Ok(Ok(()))) if is_kept => {}
             Ok(Ok(Ok(()))) => self.remove_dir(dir),
             _ => tracing::warn!(
                 group = key.group,
@@ -428,7 +435,9 @@ impl ReplicaManager {
     /// Removes replicas that this node lost while it was down.
     async fn sweep(&self, state: &MetaState) {
         for (key, dir) in self.former_replicas(state) {
-            self.remove(key, &dir).await;
+            if !self.kept.is_kept(&dir) {
+                self.remove(key, &dir, state).await;
+            }
         }
     }
 

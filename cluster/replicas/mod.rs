@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `manager` | opens and removes this node's replicas, as the meta group's state says |
 //! | `child` | the files of a replica that a split has built |
+//! | `recovered` | what the last recovery means for them |
 //! | `first_election` | the first election of a group that was bootstrapped with the cluster |
 //! | `router` | finds the group of a stream |
 //! | `write` | proposes a client's write with its precondition, and unpacks the outcome |
@@ -15,6 +16,7 @@ pub(crate) mod calls;
 mod child;
 mod first_election;
 mod manager;
+mod recovered;
 mod router;
 pub(crate) mod write;
 

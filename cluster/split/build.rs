@@ -51,9 +51,7 @@ pub(crate) enum BuildError {
     #[error(transparent)]
     Io(#[from] std::io::Error),
     #[error(transparent)]
-    Host(#[from] crate::replicas::HostError),
-    #[error(transparent)]
-    Meta(#[from] crate::control::CommandError),
+    Tier(#[from] crate::tier::TierError),
 }
 
 /// The members of a child, as replica and node ids.

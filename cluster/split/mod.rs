@@ -6,7 +6,7 @@
 //! | `build` | every node with a replica of the parent builds the child's store |
 //! | `drive` | the parent's leader takes the split through its phases |
 //! | `grow` | a leader asks for a split when its store is too large |
-//! | `force` | a forced new cluster ends a split, at whichever step the surviving node stopped |
+//! | `realign` | a recovery ends a split, at whichever step the surviving replicas stopped |
 //!
 //! Invariants:
 //! - The meta group decides between activating a child and aborting it. The parent drops or keeps its slots only afterwards.
@@ -17,8 +17,8 @@
 
 mod build;
 mod drive;
-mod force;
 mod grow;
+mod realign;
 
 use std::sync::Arc;
 
@@ -30,9 +30,7 @@ use weir_protocol::Fault;
 use weir_storage::split::{Command, SlotSet, Step};
 use weir_storage::{ExtendedOp, Outcome};
 
-pub(crate) use self::build::BuildError;
 pub(crate) use self::drive::{PER_COMMAND, failure};
-pub(crate) use self::force::keep_built_child;
 use crate::background::{Duty, Supervisor, Trigger};
 use crate::control::{Commands, SplitOptions};
 use crate::group::{Group, unexpected_outcome};

@@ -1,4 +1,4 @@
-//! Gives every stream a new incarnation after a restore or a forced new cluster.
+//! Gives every stream a new incarnation after a restore or a recovery, and refuses clients while the node may not serve.
 //!
 //! Both can lose acknowledged writes, so that an offset later refers to other bytes. Both choose a random epoch, and
 //! clients see each incarnation's id with the epoch added. Stores are not rewritten: forks and subscriptions keep
@@ -8,21 +8,27 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use futures_util::future::Either;
 use tokio::sync::watch;
 use weir_meta::{MetaCommand, MetaState};
 use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, HeadError,
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
     Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Read, ReadError, ReadFrom, ReadResult,
     StreamMetadata, StreamName, TailWatch, TrimError, Unmet, WriteError, WriteResult,
 };
 
 use super::ClusterStreams;
 
-/// The command that begins a new epoch. A counter would repeat when one backup is restored twice.
-pub(crate) fn new_epoch() -> MetaCommand {
+/// A new epoch. A counter would repeat when one backup is restored twice.
+pub(crate) fn random_epoch() -> u64 {
     let (_, epoch) = uuid::Uuid::new_v4().as_u64_pair();
-    MetaCommand::SetEpoch(epoch)
+    epoch
+}
+
+/// The command that begins a new epoch.
+pub(crate) fn new_epoch() -> MetaCommand {
+    MetaCommand::SetEpoch(random_epoch())
 }
 
 /// The cluster's streams, with the incarnations that clients see.
@@ -34,6 +40,11 @@ pub(crate) struct EpochStreams {
 impl EpochStreams {
     pub(crate) fn new(streams: Arc<ClusterStreams>, states: watch::Receiver<Arc<MetaState>>) -> Self {
         Self { streams, states }
+    }
+
+    /// Reads check this at their end too, as a recovery may have changed the epoch meanwhile.
+    fn require_serving(&self) -> Result<(), Fault> {
+        self.streams.router.context().standing.require_serving()
     }
 
     fn add_epoch(&self, incarnation: &mut Incarnation) {
@@ -64,6 +75,10 @@ impl EpochStreams {
     }
 }
 
+fn refused<E: From<Fault>>(fault: Fault) -> WriteError<E> {
+    E::from(fault).into()
+}
+
 impl StreamService for EpochStreams {
     async fn create(
         &self,
@@ -71,6 +86,7 @@ impl StreamService for EpochStreams {
         create: Create,
         options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
+        self.require_serving().map_err(refused)?;
         let options = self.with_stored_incarnation(options);
         let result = self.streams.create(name, create, options).await;
         self.with_public_incarnation(result)
@@ -83,31 +99,39 @@ impl StreamService for EpochStreams {
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
         let options = self.with_stored_incarnation(options);
-        self.streams
-            .append(name, append, options)
-            .map(|result| self.with_public_incarnation(result))
+        if let Err(fault) = self.require_serving() {
+            return Either::Left(std::future::ready(Err(refused(fault))));
+        }
+        let appended = self.streams.append(name, append, options);
+        Either::Right(appended.map(|result| self.with_public_incarnation(result)))
     }
 
     async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {
+        self.require_serving().map_err(refused)?;
         let options = self.with_stored_incarnation(options);
         let result = self.streams.delete(name, options).await;
         self.with_public_incarnation(result)
     }
 
     async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
+        self.require_serving().map_err(refused)?;
         let options = self.with_stored_incarnation(options);
         let result = self.streams.trim(name, before, options).await;
         self.with_public_incarnation(result)
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {
+        self.require_serving()?;
         let mut metadata = self.streams.head(name, consistency).await?;
+        self.require_serving()?;
         self.add_epoch(&mut metadata.incarnation);
         Ok(metadata)
     }
 
     async fn read(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
+        self.require_serving()?;
         let mut result = self.streams.read(name, read).await?;
+        self.require_serving()?;
         self.add_epoch(&mut result.incarnation);
         Ok(result)
     }
@@ -122,15 +146,17 @@ impl StreamService for EpochStreams {
         self.streams.local_boundary(name, incarnation, range).await
     }
 
-    async fn usage(&self, path: &str) -> Result<weir_protocol::usage::PrefixUsage, weir_protocol::Fault> {
+    async fn usage(&self, path: &str) -> Result<weir_protocol::usage::PrefixUsage, Fault> {
+        self.require_serving()?;
         self.streams.usage(path).await
     }
 
     fn is_cut_off(&self, name: &StreamName) -> bool {
-        self.streams.is_cut_off(name)
+        self.require_serving().is_err() || self.streams.is_cut_off(name)
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
+        self.require_serving()?;
         self.streams.watch(name).await
     }
 
@@ -140,7 +166,9 @@ impl StreamService for EpochStreams {
         filter: &ListFilter,
         consistency: Consistency,
     ) -> Result<ListPage, ListError> {
+        self.require_serving()?;
         let mut page = self.streams.list(request, filter, consistency).await?;
+        self.require_serving()?;
         for stream in &mut page.streams {
             self.add_epoch(&mut stream.metadata.incarnation);
         }

@@ -45,7 +45,7 @@ use crate::replicas::{Router, write};
 use crate::tier;
 
 pub(crate) use boundary::round_down;
-pub(crate) use epoch::{EpochStreams, new_epoch};
+pub(crate) use epoch::{EpochStreams, new_epoch, random_epoch};
 
 /// The streams of all groups.
 pub(crate) struct ClusterStreams {

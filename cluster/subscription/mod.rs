@@ -12,6 +12,7 @@
 //! | `answers` | the last responses of webhooks, from all nodes |
 //! | `watch`, `pattern` | watches and patterns in the groups of streams |
 //! | `forget` | removes what is left of deleted streams and subscriptions, for an erasure |
+//! | `restore` | updates subscriptions after a recovery |
 //! | `announce` | appends events to wake streams |
 //! | `positions`, `recheck` | fetches the positions of streams; updates them during a wake |
 //! | `base_url` | the address at which receivers reach the cluster |
@@ -48,6 +49,7 @@ mod pattern;
 mod positions;
 mod recheck;
 mod relay;
+mod restore;
 mod service;
 mod update;
 mod upkeep;

@@ -115,8 +115,9 @@ impl Service {
         self.router().context().has(feature)
     }
 
-    /// Refuses `what` unless the cluster version in force has the feature.
+    /// Refuses `what` unless the node serves clients, and the cluster version in force has the feature.
     pub(super) fn require(&self, feature: Feature, what: &str) -> Result<(), Refusal> {
+        self.router().context().standing.require_serving()?;
         if self.has(feature) {
             return Ok(());
         }

@@ -40,6 +40,7 @@ mod ports;
 #[cfg(test)]
 mod preconditions;
 #[cfg(test)]
+mod recovery;
 mod serving;
 #[cfg(test)]
 mod signing_keys;

@@ -82,6 +82,11 @@ impl Place {
         }
     }
 
+    /// The node is about to be lost.
+    pub(crate) fn expect_errors(&self) {
+        self.alarms.expect_errors();
+    }
+
     /// Keeps the address, with an empty disk.
     pub(crate) fn wipe(&mut self) {
         self.alarms.expect_errors();

@@ -16,6 +16,7 @@ use weir_proto::control as pb;
 use weir_storage::tier::{self, Block, Extent, Object, ObjectId};
 
 use super::cache::decoded_bytes;
+use super::plan::owner::{MARKER_BYTES, Stored};
 
 /// How long a request with its retries may make no progress.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -60,7 +61,6 @@ struct Health {
     outage: Option<String>,
     /// The key of an object that is missing or damaged, a description, and when it was needed.
     damage: Option<(String, String, Instant)>,
-    has_found_object: bool,
 }
 
 impl Client {
@@ -78,15 +78,6 @@ impl Client {
     /// Empty without a bucket.
     pub(crate) fn url(&self) -> String {
         self.bucket.as_ref().map(|bucket| bucket.url()).unwrap_or_default()
-    }
-
-    /// Whether this process has seen any object of the cluster in its bucket, which shows that the server is the right one.
-    pub(super) fn has_found_object(&self) -> bool {
-        self.health.lock().has_found_object
-    }
-
-    pub(super) fn note_found_object(&self) {
-        self.health.lock().has_found_object = true;
     }
 
     pub(super) fn traffic(&self) -> pb::TierTraffic {
@@ -141,7 +132,6 @@ impl Client {
 
     fn note_verified(&self, key: &str, is_intact: bool) {
         let mut health = self.health.lock();
-        health.has_found_object |= is_intact;
         if is_intact {
             health.damage.take_if(|(known, ..)| known == key);
         } else {
@@ -258,9 +248,7 @@ impl Client {
     /// Whether the bucket has an object of the index, intact or not.
     pub(super) async fn has_object(&self, group: u64, id: ObjectId) -> Result<bool, BucketError> {
         let read = self.get_range(&self.key(group, id), 0..1).await?;
-        let is_there = !matches!(read, Err(BucketError::Missing));
-        self.health.lock().has_found_object |= is_there;
-        Ok(is_there)
+        Ok(!matches!(read, Err(BucketError::Missing)))
     }
 
     /// Reads extents of one object, given in its order, with one request. A block that is missing or damaged is `None`.
@@ -297,6 +285,31 @@ impl Client {
 
     pub(super) async fn delete(&self, group: u64, id: ObjectId) -> Result<(), BucketError> {
         self.delete_key(&self.key(group, id)).await
+    }
+
+    fn marker_key(&self) -> String {
+        format!("{}/owner", folder(&self.cluster, 0))
+    }
+
+    /// `None` if there is none, or it is damaged. Neither counts as a failure.
+    pub(super) async fn get_marker(&self) -> Result<Option<Stored>, BucketError> {
+        let bucket = self.bucket()?;
+        self.health.lock().traffic.gets += 1;
+        let get = async {
+            match bucket.get(&self.marker_key(), 0..MARKER_BYTES).await {
+                Err(BucketError::Missing | BucketError::Truncated) => Ok(None),
+                result => result.map(|data| Stored::decode(&data)),
+            }
+        };
+        self.request("read from", get).await
+    }
+
+    pub(super) async fn put_marker(&self, stored: Stored) -> Result<(), BucketError> {
+        self.put_key(&self.marker_key(), stored.encode()).await
+    }
+
+    pub(super) async fn delete_marker(&self) -> Result<(), BucketError> {
+        self.delete_key(&self.marker_key()).await
     }
 
     /// Begins to list a group's objects.
@@ -378,7 +391,7 @@ impl Client {
         Ok(false)
     }
 
-    /// It lies in the folder of the meta group, which has no other objects.
+    /// Like the marker, it lies in the folder of the meta group, which has no objects.
     fn nonce_key(&self, node: u64) -> String {
         self.key(0, ObjectId { epoch: 0, random: node })
     }

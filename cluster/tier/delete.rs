@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use weir_protocol::Fault;
+use weir_protocol::{Fault, Feature};
 use weir_storage::tier::{self, Command, ObjectId};
 use weir_storage::{Storage, StorageError, split};
 
@@ -21,11 +21,14 @@ pub(super) const LAST_COPY: Fault = Fault::Unavailable("an object may have the l
 /// The facts that a store has. [`GroupFacts::missing`] stays empty.
 pub(super) fn read_facts(store: &dyn Storage, now_ms: u64) -> Result<GroupFacts, StorageError> {
     let state = tier::state(store)?;
+    let ownership = split::ownership(store);
     Ok(GroupFacts {
+        records_uploads: store.rules()?.has(Feature::BucketOwner),
+        is_child: ownership.parent != 0,
         now_ms,
         state,
         bucket: tier::bucket_state(store)?,
-        lease: Lease::in_store(&split::ownership(store), &state, now_ms),
+        lease: Lease::in_store(&ownership, &state, now_ms),
         missing: BTreeSet::new(),
     })
 }
@@ -78,10 +81,9 @@ impl GroupTier {
             if waiter.check(self.id(), &facts.lease).is_err() {
                 return Ok(());
             }
-            self.tier.require_lineage()?;
             // After a restart, the store may be from before the new lineage.
             let (mut facts, dead) = self.group.read_after_barrier(read).await?;
-            self.require_server().await?;
+            self.require_sole_owner().await?;
             facts.missing = self.missing_at_start().await?;
             if facts.bucket.lost_bytes > 0 {
                 self.restore_lost(Catalog::of(dead.clone())).await?;
@@ -110,15 +112,10 @@ impl GroupTier {
         }
     }
 
-    /// Fails if the objects may be on another server, where nobody would delete them once the index has forgotten them. Writes
-    /// nothing while the group's folder has any, as the bucket may be over its quota.
-    pub(super) async fn require_server(&self) -> Result<(), TierError> {
-        let client = &self.tier.client;
-        let has_objects = client.has_found_object() || client.list(self.id())?.next().await?.is_some();
-        if self.has_bucket_state() && (!has_objects || self.tier.has_wrong_server()) {
-            self.tier.confirm_server(self.group.context()).await?;
-        }
-        Ok(())
+    /// Fails if another cluster may need the objects. Also if they may be on another server, where nobody would delete them once
+    /// the index has forgotten them.
+    pub(super) async fn require_sole_owner(&self) -> Result<(), TierError> {
+        self.tier.require_sole_owner(self.group.context()).await
     }
 
     /// [`Self::missing`], until this process has once seen all of the group's objects. A listing per delete would cost too much.
@@ -133,8 +130,13 @@ impl GroupTier {
         Ok(missing)
     }
 
+    /// Every object is deleted here. The marker is read again for each batch.
     pub(super) async fn delete_all(&self, folder: u64, objects: Vec<ObjectId>) -> Result<(), TierError> {
-        let deletes = stream::iter(objects).map(|id| self.tier.client.delete(folder, id));
-        Ok(deletes.buffer_unordered(CONCURRENT_DELETES).try_collect().await?)
+        for batch in Vec::from_iter(objects.chunks(PER_COMMAND).map(<[_]>::to_vec)) {
+            self.require_sole_owner().await?;
+            let deletes = stream::iter(batch).map(|id| self.tier.client.delete(folder, id));
+            deletes.buffer_unordered(CONCURRENT_DELETES).try_collect::<()>().await?;
+        }
+        Ok(())
     }
 }

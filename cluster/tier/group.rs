@@ -8,13 +8,13 @@ use weir_bucket::BucketError;
 use weir_consensus::blocking::blocking;
 use weir_mutant::Mutant;
 use weir_proto::control::tier_report::Disk;
+use weir_proto::meta::Claim;
 use weir_protocol::{Fault, Feature};
 use weir_storage::tier::{self, BucketState, Command, Object, ObjectId, Pack, State, Update};
 use weir_storage::{Storage, StorageError};
 
 use super::{Cluster, Tier, TierError, TierOptions, propose_bucket, propose_tier};
 use crate::group::Group;
-use crate::replicas::NO_GROUP;
 
 /// How many extents one command drops or changes, and how many objects it forgets.
 pub(super) const PER_COMMAND: usize = 256;
@@ -50,7 +50,7 @@ impl GroupTier {
     }
 
     pub(super) fn cluster(&self) -> Result<&Cluster, Fault> {
-        self.tier.cluster.get().ok_or(NO_GROUP)
+        self.tier.cluster()
     }
 
     /// The index's totals, by the local replica.
@@ -91,8 +91,13 @@ impl GroupTier {
 
     /// Fails if another node with this `tier_url` uses another server.
     pub(crate) async fn require_one_server(&self) -> Result<(), TierError> {
-        let comparison = self.tier.compare_server(self.group.context()).await?;
-        comparison.require_one_server()
+        let readers = self.tier.compare_server(self.group.context()).await?;
+        readers.require_one_server()
+    }
+
+    /// See [`Tier::require_bucket`].
+    pub(super) async fn require_bucket(&self, claim: Claim) -> Result<(), TierError> {
+        self.tier.require_bucket(self.group.context(), claim).await
     }
 
     /// The fullest disk among the group's replicas. A node with a full disk does not lead, so the leader's own says too little.
@@ -127,14 +132,10 @@ impl GroupTier {
 
     /// Begins an object with room for about `payload_bytes`.
     pub(super) async fn new_pack(&self, payload_bytes: u64) -> Result<Pack, TierError> {
-        self.tier.require_lineage()?;
-        if self.has_bucket_state() {
-            self.tier.confirm_server(self.group.context()).await?;
-        }
+        self.require_bucket(Claim::NoClaim).await?;
         let id = ObjectId {
             epoch: self.state().await?.epoch,
-            // A UUID has fixed bits in both halves.
-            random: uuid::Uuid::new_v4().as_u64_pair().0 ^ uuid::Uuid::new_v4().as_u64_pair().1,
+            random: self.tier.next_upload(),
         };
         Ok(if self.has_bucket_state() {
             Pack::with_index(id, payload_bytes)
@@ -156,11 +157,15 @@ impl GroupTier {
             checksum: publish.checksum,
             ..Object::default()
         };
+        if self.group.rules().has(Feature::BucketOwner) {
+            self.update(|update| update.begin_upload = Some(id.random)).await?;
+        }
         let stored = self.put_and_verify(object, data).await;
         weir_mutant::instead(Mutant::DropBeforePublishing, stored, || Ok(()))?;
         if self.has_bucket_state() {
             // Nodes on another server may have taken over meanwhile.
-            self.tier.confirm_server(self.group.context()).await?;
+            self.require_bucket(Claim::NoClaim).await?;
+            self.tier.note_upload();
             self.update(|update| update.publish = Some(publish)).await?;
         } else {
             let command = Command {
@@ -177,7 +182,7 @@ impl GroupTier {
         Ok(published.bytes)
     }
 
-    async fn put_and_verify(&self, object: Object, data: Bytes) -> Result<(), TierError> {
+    pub(super) async fn put_and_verify(&self, object: Object, data: Bytes) -> Result<(), TierError> {
         let client = &self.tier.client;
         client.put(self.id(), object.id, data).await?;
         if client.get(self.id(), object).await?.is_some() {

@@ -8,7 +8,7 @@ use weir_proto::control::tier_report::Disk;
 use weir_protocol::{Consistency, Feature};
 
 use super::plan::upload::{LastScan, SCANS_PER_AGE, is_scan_due, next_age};
-use super::{Cluster, GroupTier, Tier, TierError, lineage, monitor};
+use super::{Cluster, GroupTier, Tier, TierError, monitor, owner};
 use crate::background::{Backoff, Duty, Supervisor};
 use crate::group::Group;
 use crate::lease::{Leases, Waiter, Work};
@@ -37,7 +37,6 @@ pub(crate) fn spawn(
     // A node starts its work once.
     let _ = tier.cluster.set(cluster);
     supervisor.spawn("tier-report", shared(), monitor::refresh_report);
-    supervisor.spawn("tier-lineage", shared(), lineage::resume);
     if tier.options.is_none() {
         return;
     }
@@ -45,6 +44,7 @@ pub(crate) fn spawn(
     supervisor.spawn("tier-nonce", shared(), |(tier, manager)| async move {
         tier.client.delete_unused_nonces(manager.context().node).await;
     });
+    supervisor.spawn("tier-marker", shared(), owner::watch_marker);
     supervisor.spawn("tier-pending", shared(), monitor::verify_pending);
 
     let duty = Duty::every(HOUSEKEEPING_INTERVAL, "tier");
@@ -142,7 +142,7 @@ impl Leader {
         if term != self.term {
             self.term = term;
             // Nodes on another server may have taken over while this one was paused or cut off.
-            self.tier.tier.unconfirm_server();
+            self.tier.tier.owner.withdraw();
         }
         self.tier.require_location().await?;
         // A bucket that refuses deletes, or an object that cannot be read, must not stop uploads.

@@ -75,9 +75,6 @@ impl GroupTier {
         // The index comes first: an object that is published during the listing may be missing from it.
         let mut inventory = self.group.read_store(read_inventory).await?;
         inventory.listed = self.list().await?;
-        if inventory.live.iter().any(|id| inventory.listed.contains(id)) {
-            self.tier.client.note_found_object();
-        }
         Ok(inventory)
     }
 
@@ -102,25 +99,20 @@ impl GroupTier {
         self.last_group() == Ok(self.id())
     }
 
-    /// The objects beyond the last group's folder whose lineage is wanted. This lists the whole tier.
-    pub(super) async fn list_unowned(&self, is_wanted: impl Fn(u32) -> bool) -> Result<Unowned, TierError> {
+    /// The objects beyond the last group's folder. This lists the whole tier, unless they can only be those of a split.
+    pub(super) async fn list_unowned(&self, lists_all: bool) -> Result<Unowned, TierError> {
         let last = self.last_group()?;
-        let mut listing = self.tier.client.list_all()?;
         let mut unowned = Unowned::new();
+        // Splits use only the next folder.
+        if !lists_all && self.list_folder(last + 1).await?.is_empty() {
+            return Ok(unowned);
+        }
+        let mut listing = self.tier.client.list_all()?;
         while let Some((folder, id)) = listing.next_with_folder().await? {
-            if folder > last && is_wanted(id.lineage()) {
+            if folder > last {
                 unowned.entry(folder).or_default().push(id);
             }
         }
         Ok(unowned)
-    }
-
-    /// The unowned objects of other lineages. The last group counts and prunes them, so for other groups there are none.
-    pub(super) async fn inherited_unowned(&self) -> Result<Unowned, TierError> {
-        let (state, bucket) = self.states().await?;
-        if !bucket.is_shared || !self.is_last() {
-            return Ok(Unowned::new());
-        }
-        self.list_unowned(|lineage| lineage != state.lineage()).await
     }
 }

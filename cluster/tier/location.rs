@@ -1,38 +1,23 @@
-//! Decides which bucket is the right one.
+//! The URL at which the groups have their objects. The marker decides whether a bucket is the right one; this names it.
 //!
 //! A group records the URL with its first object, and clears it with the last. While no group has one, the URL of most nodes
-//! counts. A node with another URL uploads and deletes nothing, so the objects are never split over two places.
+//! counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use tokio::sync::watch;
-use weir_meta::MetaState;
 use weir_proto::control as pb;
-use weir_protocol::Fault;
-use weir_storage::tier::{self, BucketState};
+use weir_proto::meta::Claim;
+use weir_storage::tier::{BucketState, State};
 
 use super::group::states;
-use super::server::ObjectKey;
-use super::{GroupTier, Tier, TierError};
-use crate::control::{Commands, Survey, in_use};
+use super::plan::owner::Evidence;
+use super::{Cluster, GroupTier, Tier, TierError};
+use crate::control::in_use;
 use crate::group::Group;
-use crate::lease::Leases;
-use crate::replicas::ReplicaManager;
 
-/// All nodes may have the same wrong endpoint, which looks like a bucket that has lost everything.
-pub(super) const NO_OBJECTS: &str =
-    "this node has found none of the cluster's objects, so uploads wait: check AWS_ENDPOINT_URL before you repair";
-
-/// Access to the other nodes' reports, and to this node's groups.
-pub(crate) struct Cluster {
-    pub(crate) survey: Arc<Survey>,
-    pub(crate) states: watch::Receiver<Arc<MetaState>>,
-    pub(crate) manager: Weak<ReplicaManager>,
-    pub(crate) commands: Weak<Commands>,
-    pub(crate) leases: Arc<Leases>,
-}
+pub(super) const RELOCATE: &str = "If that is gone for good, run `weir cluster tier relocate`";
 
 /// The right value of `tier_url`, by the nodes' reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -148,25 +133,34 @@ impl Tier {
             .collect()
     }
 
-    /// The objects that this node's replicas need and its bucket lacks, except for those with a recorded loss.
-    pub(super) async fn missing_objects(&self) -> Result<Vec<ObjectKey>, TierError> {
-        let mut missing = Vec::new();
+    /// Lists the folders of this node's replicas.
+    pub(super) async fn evidence(&self) -> Result<Evidence, TierError> {
+        let (reports, _) = self.reports();
+        let groups = crate::control::newest_tiers(reports.values());
+        let mut evidence = Evidence {
+            needs_any: groups.values().any(|group| group.payload_bytes > 0),
+            ..Evidence::default()
+        };
         for group in self.hosted_groups() {
-            missing.extend(group.missing().await?.into_iter().map(|id| (group.id(), id)));
-        }
-        Ok(missing)
-    }
-
-    /// Whether this node's replicas need objects, and its bucket has none of them.
-    async fn lacks_all_objects(&self) -> Result<bool, TierError> {
-        let mut needs_any = false;
-        for group in self.hosted_groups() {
-            if !self.client.has_found_object() && group.state().await?.payload_bytes > 0 {
-                group.missing().await?;
-                needs_any = true;
+            if group.state().await?.payload_bytes > 0 {
+                let inventory = group.inventory().await?;
+                evidence.needs_any = true;
+                evidence.has_some |= inventory.live.iter().any(|id| inventory.listed.contains(id));
+                evidence.lacks_some |= !inventory.missing().is_empty();
             }
         }
-        Ok(needs_any && !self.client.has_found_object())
+        Ok(evidence)
+    }
+
+    /// Fails unless most nodes have this node's URL, or have no common one while the objects are at this one. Otherwise two
+    /// buckets could take turns with the marker.
+    pub(super) async fn require_shared_url(&self) -> Result<(), TierError> {
+        let (reports, nodes) = self.current_reports().await;
+        let location = majority(&reports, nodes).map_or_else(|| Location::of(&reports, nodes), Location::Majority);
+        if location.allows(&self.client.url()) {
+            return Ok(());
+        }
+        Err(TierError::Location(location.to_string()))
     }
 
     /// The URL that most nodes have now.
@@ -186,108 +180,51 @@ impl Tier {
             .filter_map(|(_, node)| reports.get(&node));
         let serves = |report: &pb::TierReport| report.problem.is_empty() || report.stops_only_uploads;
         let lacks_bucket =
-            !is_right(&self.client.url()) || self.has_wrong_server() || self.verifications.problem().is_some();
+            !is_right(&self.client.url()) || self.has_wrong_bucket() || self.verifications.problem().is_some();
         lacks_bucket && others.any(|report| is_right(&report.url) && serves(report))
     }
 }
 
 impl GroupTier {
-    /// Fails unless this node's bucket is the one that has the group's objects, or the group has none. If that is not recorded,
-    /// but a listing shows it, records it.
+    /// Fails unless the group has its objects at this node's URL, or has none. Records the URL if they have been copied there.
     pub(super) async fn require_location(&self) -> Result<(), TierError> {
         let url = self.tier.client.url();
-        let id = self.id();
-        let (state, bucket) = self.states().await?;
-        let is_accepted = !self.has_bucket_state() && self.tier.accepted.lock().contains(&id);
-        let result = if state.objects == 0 || bucket.location == url || is_accepted {
-            Ok(())
-        } else {
-            self.accept_location().await
-        };
-        match &result {
-            Ok(()) => {
-                self.tier.rejected.lock().remove(&id);
-            }
-            Err(TierError::Location(reason)) => {
-                let previous = self.tier.rejected.lock().insert(id, reason.clone());
-                if previous.is_none() {
-                    // Only a warning: after a bucket was copied, this lasts until the groups have found their objects.
-                    tracing::warn!(group = id, cause = reason, "this node's tier_url is not accepted");
-                }
-            }
-            Err(_) => {}
-        }
-        result
-    }
-
-    async fn accept_location(&self) -> Result<(), TierError> {
-        let url = self.tier.client.url();
-        let read = |store: &dyn weir_storage::Storage| Ok((states(store)?, tier::live_objects(store, usize::MAX)?));
-        let ((state, BucketState { location, .. }), live) = self.group.read_after_barrier(read).await?;
-        if state.objects == 0 || location == url {
+        let is_recorded = |(state, bucket): &(State, BucketState)| state.objects == 0 || bucket.location == url;
+        if is_recorded(&self.states().await?) {
             return Ok(());
-        }
-        let (reports, nodes) = self.tier.current_reports().await;
-        let is_majority = majority(&reports, nodes).as_ref() == Some(&url);
-        if !location.is_empty() && !is_majority {
-            return Err(TierError::Location(wrong_url(&url, &location)));
-        }
-        let listed = self.list().await?;
-        let found = live.iter().filter(|id| listed.contains(id)).count();
-        let has_all_live = found == live.len();
-        let listed_count = listed.len();
-        let unknown = self.unknown_among(listed).await?;
-        let has_indexed = listed_count > unknown.len();
-        let is_used_by_other_groups =
-            matches!(Location::of(&reports, nodes), Location::Recorded(urls) if urls.contains(&url));
-        let has_objects = if location.is_empty() {
-            // A group of version 5 may have lost some of its objects.
-            (found > 0 && has_all_live) || (is_majority && (found > 0 || live.is_empty()))
-        } else {
-            has_all_live && (has_indexed || is_used_by_other_groups)
-        };
-        if !has_objects {
-            // During a slow listing, another leader may have replaced the objects.
-            let (_, live_now) = self.group.read_after_barrier(read).await?;
-            if live_now != live {
-                return Err(Fault::Unavailable("the group's objects changed while they were listed").into());
-            }
-            let advice = if location.is_empty() {
-                format!("none of the objects is at {url}: set tier_url to the bucket that has them")
-            } else {
-                wrong_url(&url, &location)
-            };
-            return Err(TierError::Location(format!(
-                "{advice}. If that is lost for good, run `weir cluster tier relocate`"
-            )));
         }
         if !self.has_bucket_state() {
-            self.tier.accepted.lock().insert(self.id());
+            return self.require_bucket(Claim::NoClaim).await;
+        }
+        let current = self.group.read_after_barrier(states).await?;
+        if is_recorded(&current) {
             return Ok(());
+        }
+        // Empty if the objects are from before locations were recorded.
+        let location = current.1.location;
+        let wrong = || TierError::Location(wrong_url(&url, &location));
+        if !location.is_empty() && self.tier.majority_url().await.as_ref() != Some(&url) {
+            return Err(wrong());
+        }
+        self.require_bucket(Claim::NoClaim).await?;
+        if !location.is_empty() && !self.inventory().await?.missing().is_empty() {
+            return Err(wrong());
         }
         tracing::info!(group = self.id(), url, "recording the cold tier's location");
         self.update(|update| update.relocate = true).await?;
-        Ok(self.group.read_after_barrier(|_| Ok(())).await?)
+        Ok(self.catch_up().await?)
     }
 
     /// Fails unless an upload to this node's bucket keeps all objects in one place. Needs [`Self::require_location`].
-    pub(super) async fn allow_upload(&self, is_urgent: bool) -> Result<(), TierError> {
-        let (state, _) = self.states().await?;
-        if state.objects == 0 {
+    pub(super) async fn allow_upload(&self, claim: Claim) -> Result<(), TierError> {
+        if self.state().await?.objects == 0 {
             let (reports, nodes) = self.tier.current_reports().await;
             let location = Location::of(&reports, nodes);
             if !location.allows(&self.tier.client.url()) {
                 return Err(TierError::Location(location.to_string()));
             }
         }
-        if !is_urgent && self.tier.lacks_all_objects().await? {
-            // The comparison reports whether another node has the objects.
-            if self.has_bucket_state() {
-                self.tier.confirm_server(self.group.context()).await?;
-            }
-            return Err(TierError::Location(NO_OBJECTS.to_owned()));
-        }
-        Ok(())
+        self.require_bucket(claim).await
     }
 }
 
@@ -296,7 +233,9 @@ pub(super) fn wrong_url(own: &str, location: &str) -> String {
     match (own, location) {
         (_, "") => "streams are in object storage, but this node has no tier_url".to_owned(),
         ("", _) => format!("streams are in object storage, but this node has no tier_url: set it to {location}"),
-        _ => format!("this node's tier_url is {own}, but the cold tier is at {location}: set tier_url to that"),
+        _ => format!(
+            "this node's tier_url is {own}, but the cold tier is at {location}: set tier_url to that. {RELOCATE}"
+        ),
     }
 }
 

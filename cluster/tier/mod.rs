@@ -12,22 +12,26 @@
 //! | `split` | copies objects for the child of a split |
 //! | `delete` | deletes dead objects |
 //! | `orphans` | deletes objects that no index has |
-//! | `lineage`, `prune` | keeps the objects of the cluster that this one was forced from, and deletes them on request |
+//! | `prune` | deletes the objects of other clusters on request |
+//! | `recovered` | what a recovery does about the objects |
 //! | `listing` | lists folders, and sets a listing beside the index |
 //! | `scrub` | compares the bucket with the index, and verifies checksums |
 //! | `verify_loss` | reads objects that may be missing or damaged, and records their loss |
 //! | `restore_blocks` | puts lost blocks back, from other objects and from backups |
 //! | `loss` | lost data, as operators see it |
-//! | `location`, `server` | whether this node's bucket is the right one, by its URL and by its server |
+//! | `owner` | the marker, which shows the right bucket and who owns its folder |
+//! | `readers` | asks the other nodes to read it |
+//! | `location` | the URL that the groups have recorded |
 //! | `client` | requests to the bucket: their keys, time limits and counters; whether it works |
 //! | `cache` | the blocks that reads need, with read-ahead |
+//! | `cluster` | what the tier needs of the meta group and the other nodes |
 //! | `ops`, `read` | commands and reads in one group; what the groups need of the tier |
 //! | `monitor` | this node's report, and a check of the bucket |
 //!
 //! Invariants:
 //! - No write, apply or snapshot waits for the bucket.
 //! - Each upload has a new key. An object is published after it was read back whole, and never changes.
-//! - An object is deleted only on a verdict of `plan/delete`.
+//! - An object is deleted only on a verdict of `plan/delete`, and only while the folder's marker is this cluster's.
 //! - A read gets verified bytes or fails.
 //! - Data counts as lost only if the current index needs it, the bucket works and is that of every other node, and no
 //!   unknown or dead object has it.
@@ -35,29 +39,31 @@
 
 mod cache;
 mod client;
+mod cluster;
 mod delete;
 mod group;
 mod lead;
-mod lineage;
 mod listing;
 mod location;
 mod loss;
 mod monitor;
 mod ops;
 mod orphans;
+mod owner;
 mod plan;
 mod prune;
 mod read;
+mod readers;
 mod recall;
+mod recovered;
 mod repack;
 mod restore_blocks;
 mod scrub;
-mod server;
 mod split;
 mod upload;
 mod verify_loss;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -67,20 +73,24 @@ use tokio::sync::Semaphore;
 use weir_bucket::{Bucket, BucketError};
 use weir_proto::control as pb;
 use weir_protocol::Fault;
+use weir_storage::tier::UPLOAD_BITS;
 
 use self::cache::Cache;
 pub(crate) use self::client::{Client, folder};
+pub(crate) use self::cluster::Cluster;
 pub(crate) use self::group::GroupTier;
 pub(crate) use self::lead::spawn;
-pub(crate) use self::lineage::begin_lineage;
-pub(crate) use self::location::{Cluster, Location};
+pub(crate) use self::location::Location;
 pub(crate) use self::loss::{LOSS_ADVICE, losses, lost_to_pb, scan_lost};
 pub use self::loss::{LostRange, LostStream};
 pub(crate) use self::ops::{local_boundary, propose_bucket, propose_tier, serve_local_boundary};
+pub(crate) use self::owner::CONTESTED;
+use self::owner::{Owner, Problem};
+pub(crate) use self::recovered::begin_lineage;
 pub(crate) use self::repack::OnUpload;
 use self::scrub::Throttle;
-use self::server::Server;
 use self::verify_loss::Verifications;
+use crate::replicas::NO_GROUP;
 
 /// Bounds of the default grace period.
 pub(crate) const MIN_GRACE: Duration = Duration::from_secs(10);
@@ -125,14 +135,11 @@ pub(crate) struct Tier {
     last_report: Mutex<pb::TierReport>,
     /// Set when the background work starts.
     cluster: OnceLock<Cluster>,
-    /// By group: why this node does not take its bucket for the one that has the group's objects.
-    rejected: Mutex<BTreeMap<u64, String>>,
-    /// The groups whose objects this node has found in its bucket, until cluster version 6 can record that.
-    accepted: Mutex<BTreeSet<u64>>,
-    server: Mutex<Server>,
+    owner: Owner,
+    /// The random part of the id of this process's last upload.
+    last_upload: Mutex<Option<u64>>,
     /// The groups of which this process has once listed all live objects.
     listed_groups: Mutex<BTreeSet<u64>>,
-    suspension: Mutex<Option<lineage::Suspension>>,
     verifications: Verifications,
     /// How often a leader scrubs its group's objects. Zero: only on request.
     pub(crate) scrub_interval: Mutex<Duration>,
@@ -156,11 +163,9 @@ impl Tier {
             memory: Semaphore::new(CONCURRENT_OBJECTS),
             last_report: Mutex::default(),
             cluster: OnceLock::new(),
-            rejected: Mutex::default(),
-            accepted: Mutex::default(),
-            server: Mutex::default(),
+            owner: Owner::default(),
+            last_upload: Mutex::default(),
             listed_groups: Mutex::default(),
-            suspension: Mutex::default(),
             verifications: Verifications::default(),
             scrub_interval: Mutex::new(scrub_interval),
             throttle: Throttle::default(),
@@ -172,34 +177,55 @@ impl Tier {
         let mut report = self.last_report.lock().clone();
         report.url = self.client.url();
         report.traffic = Some(self.client.traffic());
-        let server = self.server.lock().clone();
-        let read_problem = self.read_problem(&server, &report.problem);
+        let read_problem = self.read_problem(&report.problem);
         report.stops_only_uploads = read_problem.is_none();
-        report.problem = read_problem
-            .or_else(|| server.problem())
-            .or_else(|| self.suspension_problem())
-            .unwrap_or_default();
+        report.problem = read_problem.unwrap_or_default();
+        match self.owner.problem() {
+            Some(Problem::Contested) => report.is_contested = true,
+            Some(problem) if report.problem.is_empty() => report.problem = problem.text(),
+            _ => {}
+        }
         (self.options.is_some() || !report.problem.is_empty()).then_some(report)
     }
 
     /// Why this node cannot read objects. A wrong bucket comes first, as it explains whatever else fails.
-    fn read_problem(&self, server: &Server, monitored: &str) -> Option<String> {
-        if matches!(server, Server::Wrong(_)) {
-            return server.problem();
-        }
-        if let Some(reason) = self.rejected.lock().values().next() {
-            return Some(reason.clone());
-        }
+    fn read_problem(&self, monitored: &str) -> Option<String> {
         if !monitored.is_empty() {
             return Some(monitored.to_owned());
         }
-        self.client.problem().or_else(|| self.verifications.problem())
+        let problem = self.client.problem().or_else(|| self.verifications.problem());
+        if !self.has_wrong_bucket() || self.client.is_down() {
+            return problem;
+        }
+        let detail = problem.map(|problem| format!(". {problem}"));
+        Some(Problem::Wrong.text() + &detail.unwrap_or_default())
+    }
+
+    fn has_wrong_bucket(&self) -> bool {
+        self.owner.problem() == Some(Problem::Wrong)
+    }
+
+    fn cluster(&self) -> Result<&Cluster, Fault> {
+        self.cluster.get().ok_or(NO_GROUP)
+    }
+
+    /// The random part of the next upload's id: see [`UPLOAD_BITS`].
+    fn next_upload(&self) -> u64 {
+        let mut last = self.last_upload.lock();
+        let next = last.map(|last| last.wrapping_add(1));
+        let next = next.filter(|next| next.trailing_zeros() < UPLOAD_BITS);
+        *last.insert(next.unwrap_or_else(|| random() << UPLOAD_BITS))
     }
 
     /// Waits for the uploads that are in flight on this node.
     pub(crate) async fn wait_for_uploads(&self) {
         let _all = self.memory.acquire_many(CONCURRENT_OBJECTS as u32).await;
     }
+}
+
+fn random() -> u64 {
+    // A UUID has fixed bits in both halves.
+    uuid::Uuid::new_v4().as_u64_pair().0 ^ uuid::Uuid::new_v4().as_u64_pair().1
 }
 
 /// Why a step of the tier's work stopped. Repeating it is safe.

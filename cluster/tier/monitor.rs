@@ -11,12 +11,11 @@ use weir_proto::control::{self as pb, tier_report::Disk};
 use weir_storage::Storage;
 
 use super::group::states;
-use super::location::{NO_OBJECTS, wrong_url};
+use super::location::wrong_url;
 use super::plan::upload::disk_level;
-use super::{Tier, TierError, losses};
+use super::{Tier, losses};
 use crate::background::Backoff;
 use crate::disk::DiskSpace;
-use crate::group::NodeContext;
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::replicas::ReplicaManager;
 
@@ -32,26 +31,17 @@ const MAX_CHECK_PAUSE: Duration = Duration::from_secs(30);
 
 const PENDING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Checks the bucket at the start, and after a failure until it works again. A healthy node sends nothing.
+/// Checks the bucket at the start, and after a failure until it works again.
 pub(super) async fn check_bucket((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
     loop {
         let mut backoff = Backoff::new(HOUSEKEEPING_INTERVAL, MAX_CHECK_PAUSE);
-        while check(&tier, manager.context()).await.is_err() {
+        while tier.client.check(manager.context().node).await.is_err() {
             sleep(backoff.next_delay()).await;
         }
         tier.client.failed.notified().await;
         // A failure that passes at once stays visible for a moment.
         sleep(5 * HOUSEKEEPING_INTERVAL).await;
     }
-}
-
-async fn check(tier: &Tier, context: &NodeContext) -> Result<(), TierError> {
-    tier.client.check(context.node).await?;
-    if tier.server.lock().problem().is_some() {
-        // It may be the others that are corrected.
-        tier.confirm_server(context).await?;
-    }
-    Ok(())
 }
 
 /// Verifies again the objects whose loss waits for other nodes.
@@ -196,28 +186,8 @@ async fn add_losses(manager: &ReplicaManager, report: &mut pb::TierReport, scans
     }
 }
 
-fn has_lost_all(group: &pb::GroupTier) -> bool {
-    group
-        .losses
-        .as_ref()
-        .is_some_and(|losses| losses.bytes >= group.payload_bytes)
-}
-
 impl Tier {
-    fn set_report(&self, mut report: pb::TierReport) {
-        // A group that has found its bucket, or has no objects left, rejects nothing.
-        let url = self.client.url();
-        let elsewhere = report
-            .groups
-            .iter()
-            .filter(|group| group.objects > 0 && group.location != url);
-        let elsewhere = Vec::from_iter(elsewhere.map(|group| group.group));
-        self.rejected.lock().retain(|id, _| elsewhere.contains(id));
-
-        let leads_lost_group = report.groups.iter().any(|group| group.leads && has_lost_all(group));
-        if report.problem.is_empty() && leads_lost_group && !self.client.has_found_object() {
-            report.problem = NO_OBJECTS.to_owned();
-        }
+    fn set_report(&self, report: pb::TierReport) {
         let mut last_report = self.last_report.lock();
         if !report.problem.is_empty() && last_report.problem.is_empty() {
             // Not an error: it happens to the last node while a tier is turned on, and other replicas serve its reads.

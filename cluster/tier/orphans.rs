@@ -3,18 +3,20 @@
 //! Those in a group's folder are uploads that were never published. Those in a folder beyond the last group's are the copies of an
 //! aborted split, or belong to a group that this cluster does not know, as it was started from old disks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use weir_consensus::peer::{Method, Status};
-use weir_meta::{MetaState, SplitCommand};
+use weir_meta::MetaState;
 use weir_protocol::{Fault, Feature};
 use weir_storage::tier::{self, ObjectId};
 use weir_storage::{Storage, StorageError};
 
 use super::delete::{LAST_COPY, read_facts, select};
 use super::listing::{Unowned, count, unindexed};
+use super::owner::UNANNOUNCED;
 use super::plan::delete::{self as plan, ClusterFacts, GroupFacts, Reason, Verdict};
 use super::restore_blocks::Catalog;
 use super::{GroupTier, Tier, TierError};
@@ -22,13 +24,8 @@ use crate::group::{Group, plain_reply};
 use crate::lease::BEING_SPLIT;
 use crate::replicas::NO_GROUP;
 
-/// How long this node's copy of the meta group's state may take to catch up.
-const STATE_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// How long another group may take to list its folder.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
-
-const NO_META_LEADER: Fault = Fault::Unavailable("the meta group has no leader");
 
 /// The verdicts on those `listed` objects that the index lacks, and the facts behind them. Both are from one store, as a repair may
 /// put an older one in its place.
@@ -58,8 +55,19 @@ fn require_deletable(objects: &Unowned, facts: &ClusterFacts) -> Result<(), Faul
     Ok(())
 }
 
+fn is_foreign(folder: u64, id: ObjectId, facts: &ClusterFacts) -> bool {
+    plan::unowned(folder, id, facts) == Verdict::Keep(Reason::Foreign)
+}
+
+fn retain(objects: &mut Unowned, stays: impl Fn(u64, ObjectId) -> bool) {
+    objects.retain(|folder, ids| {
+        ids.retain(|id| stays(*folder, *id));
+        !ids.is_empty()
+    });
+}
+
 impl GroupTier {
-    /// Deletes all orphans now, as before a bucket is given up. Returns how many unknown objects of other lineages stay.
+    /// Deletes all orphans now, as before a bucket is given up. Returns how many objects of other clusters stay.
     pub(crate) async fn sweep_all(&self) -> Result<u64, TierError> {
         // Without objects, nothing else shows that this is the right bucket. A group may have orphans all the same, such as the
         // copies that its split did not need.
@@ -67,13 +75,29 @@ impl GroupTier {
             self.tier.require_cluster_url().await?;
             self.require_one_server().await?;
         }
+        let mut swept = self.sweep_both().await;
+        if matches!(swept, Err(TierError::Group(UNANNOUNCED))) {
+            self.await_sole_owner().await?;
+            swept = self.sweep_both().await;
+        }
+        if swept.is_ok() && self.state().await?.recalls {
+            self.tier.release_if_recalled().await?;
+        }
+        swept
+    }
+
+    async fn sweep_both(&self) -> Result<u64, TierError> {
         self.sweep_unowned().await?;
         self.sweep().await
     }
 
-    /// Deletes the orphans in the group's folder. Returns how many unknown objects of other lineages stay.
+    /// See [`Tier::await_sole_owner`].
+    pub(crate) async fn await_sole_owner(&self) -> Result<(), TierError> {
+        self.tier.await_sole_owner(self.group.context()).await
+    }
+
+    /// Deletes the orphans in the group's folder. Returns how many objects of other clusters stay.
     pub(super) async fn sweep(&self) -> Result<u64, TierError> {
-        self.tier.require_lineage()?;
         let listed = Vec::from_iter(self.list().await?);
         let (mut verdicts, mut facts) = self.judge(listed).await?;
         if !select(&verdicts, Verdict::Fence).is_empty() {
@@ -85,19 +109,51 @@ impl GroupTier {
         if !orphans.is_empty() && self.has_bucket_state() {
             self.add_losses(&mut facts).await?;
         }
-        for id in orphans {
-            // A node that may be a copy begins a new lineage at any time, and the rest is inherited then.
-            facts.state = self.state().await?;
-            match plan::unindexed(id, &facts) {
-                Verdict::Delete => {}
-                Verdict::Keep(Reason::LastCopy) => return Err(LAST_COPY.into()),
-                _ => continue,
+        for id in &orphans {
+            if plan::unindexed(*id, &facts) != Verdict::Delete {
+                return Err(LAST_COPY.into());
             }
-            tracing::info!(group = self.id(), object = %id, "deleting an object that was never published");
-            self.tier.client.delete(self.id(), id).await?;
         }
-        let inherited = select(&verdicts, Verdict::Keep(Reason::OtherLineage));
-        Ok(inherited.len() as u64 + count(&self.inherited_unowned().await?))
+        let deleted = orphans.len();
+        self.delete_all(self.id(), orphans).await?;
+        if deleted > 0 {
+            tracing::info!(group = self.id(), deleted, "deleted objects that were never published");
+        }
+        let foreign = select(&verdicts, Verdict::Keep(Reason::Foreign));
+        Ok(foreign.len() as u64 + count(&self.foreign_unowned().await?))
+    }
+
+    /// Those of the `listed` objects that the index lacks, and that this cluster's history cannot have left.
+    pub(super) async fn foreign_among(&self, listed: BTreeSet<ObjectId>) -> Result<Vec<ObjectId>, Fault> {
+        let (verdicts, _) = self.judge(Vec::from_iter(listed)).await?;
+        Ok(select(&verdicts, Verdict::Keep(Reason::Foreign)))
+    }
+
+    /// The objects of other clusters beyond the last group's folder. The last group counts and prunes them, so for other groups
+    /// there are none.
+    pub(super) async fn foreign_unowned(&self) -> Result<Unowned, TierError> {
+        if !self.is_last() {
+            return Ok(Unowned::new());
+        }
+        let mut unowned = self.list_unowned(self.bucket_state().await?.is_shared).await?;
+        if !unowned.is_empty() {
+            let (facts, _) = self.cluster_facts().await?;
+            retain(&mut unowned, |folder, id| is_foreign(folder, id, &facts));
+        }
+        Ok(unowned)
+    }
+
+    /// Must follow the listing that is judged.
+    async fn cluster_facts(&self) -> Result<(ClusterFacts, Arc<MetaState>), Fault> {
+        let state = self.cluster()?.current_state().await?;
+        let facts = ClusterFacts {
+            lineage: self.state().await?.lineage(),
+            groups: state.groups().len() as u64,
+            has_planned_split: state.reserved().next().is_some(),
+            aborted_child: state.has(Feature::BucketOwner).then(|| state.splits().aborted_child),
+            are_groups_intact: true,
+        };
+        Ok((facts, state))
     }
 
     async fn judge(&self, listed: Vec<ObjectId>) -> Result<(Vec<(ObjectId, Verdict)>, GroupFacts), Fault> {
@@ -109,7 +165,7 @@ impl GroupTier {
     /// Adds the objects that are missing or suspect now. If there are none, restores the recorded losses from any object that has
     /// their blocks, as the caller is about to delete such objects.
     async fn add_losses(&self, facts: &mut GroupFacts) -> Result<(), TierError> {
-        self.require_server().await?;
+        self.require_sole_owner().await?;
         facts.missing = self.missing().await?;
         facts.bucket.suspects = self.bucket_state().await?.suspects;
         if !facts.has_unverified_loss() {
@@ -123,23 +179,16 @@ impl GroupTier {
         if !self.cluster()?.states.borrow().has(Feature::Splits) {
             return Ok(());
         }
-        self.tier.require_lineage()?;
-        // Splits use only the next folder. For the others, the last group's listing of the whole tier is enough.
-        if !self.is_last() && self.list_folder(self.last_group()? + 1).await?.is_empty() {
-            return Ok(());
-        }
-        let lineage = self.state().await?.lineage();
-        let orphans = self.list_unowned(|other| other == lineage).await?;
+        // For the folders after the next one, the last group's listing is enough.
+        let mut orphans = self.list_unowned(self.is_last()).await?;
         if orphans.is_empty() {
             return Ok(());
         }
-        let state = self.current_meta_state().await?;
-        let mut facts = ClusterFacts {
-            lineage,
-            groups: state.groups().len() as u64,
-            has_planned_split: state.reserved().next().is_some(),
-            are_groups_intact: true,
-        };
+        let (mut facts, state) = self.cluster_facts().await?;
+        retain(&mut orphans, |folder, id| !is_foreign(folder, id, &facts));
+        if orphans.is_empty() {
+            return Ok(());
+        }
         require_deletable(&orphans, &facts)?;
         facts.are_groups_intact = self.are_groups_intact(&state).await?;
         require_deletable(&orphans, &facts)?;
@@ -163,21 +212,6 @@ impl GroupTier {
             }
         }
         Ok(true)
-    }
-
-    /// The meta group's state with all that was decided before the call.
-    async fn current_meta_state(&self) -> Result<Arc<MetaState>, Fault> {
-        let cluster = self.cluster()?;
-        let commands = cluster.commands.upgrade().ok_or(NO_GROUP)?;
-        // This changes nothing, as no split has the id 0.
-        let outcome = commands.run_extended(&SplitCommand::Finish(0).into()).await;
-        let version = outcome.map_err(|_| NO_META_LEADER)?.version;
-        let mut states = cluster.states.clone();
-        let current = states.wait_for(|state| state.version() >= version);
-        match tokio::time::timeout(STATE_TIMEOUT, current).await {
-            Ok(Ok(state)) => Ok(Arc::clone(&state)),
-            _ => Err(NO_META_LEADER),
-        }
     }
 }
 

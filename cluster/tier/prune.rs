@@ -1,4 +1,4 @@
-//! `weir cluster tier prune`: deletes the objects of the cluster that this one was forced from.
+//! `weir cluster tier prune`: deletes the objects that another cluster with this id has left, as before a recovery.
 //!
 //! Any group may find lost blocks in the folders that belong to no group. So the last group deletes those, after all others are
 //! pruned. No group is split until then, so they stay beyond the last group's folder.
@@ -20,20 +20,19 @@ const DATA_IS_LOST: &str = "data is lost, and the unknown objects may have its l
                             `weir cluster tier lost` lists first";
 
 impl GroupTier {
-    /// Deletes the unknown objects of other lineages, after restoring from them what the group has lost, and lets the leader
+    /// Deletes the objects of other clusters, after restoring from them what the group has lost, and lets the leader
     /// delete inherited objects when they die. Returns how many it has deleted. Fails if anything stays lost.
     pub(crate) async fn prune(&self) -> Result<u64, TierError> {
-        self.tier.require_lineage()?;
-        self.tier.confirm_server(self.group.context()).await?;
+        self.await_sole_owner().await?;
         // An object that appears after this listing is not deleted, and so cannot have been missed by the check.
         let listed = self.list().await?;
-        let unowned = self.inherited_unowned().await?;
+        let unowned = self.foreign_unowned().await?;
         self.check().await?;
-        let lineage = self.state().await?.lineage();
-        let unknown = self.unknown_among(listed).await?;
-        let decide = |lost_bytes| {
-            prunable(&unknown, lineage, lost_bytes).map_err(|_| TierError::Damaged(DATA_IS_LOST.to_owned()))
-        };
+        // The log remembers only the latest uploaders. An upload of an earlier one must not be published after this verdict.
+        self.fence().await?;
+        let foreign = self.foreign_among(listed).await?;
+        let decide =
+            |lost_bytes| prunable(&foreign, lost_bytes).map_err(|_| TierError::Damaged(DATA_IS_LOST.to_owned()));
         self.verify_overlapped(decide(0)?).await?;
         let inherited = decide(losses(&self.group).await?.bytes)?;
         let deleted = inherited.len() as u64 + count(&unowned);
@@ -47,7 +46,7 @@ impl GroupTier {
         self.update(|update| update.unshare = true).await?;
         self.delete_all(self.id(), inherited).await?;
         self.compare().await?;
-        tracing::info!(group = self.id(), deleted, "pruned the objects of other lineages");
+        tracing::info!(group = self.id(), deleted, "pruned the objects of other clusters");
         Ok(deleted)
     }
 

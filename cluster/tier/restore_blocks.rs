@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use weir_consensus::blocking::blocking;
+use weir_proto::meta::Claim;
 use weir_protocol::Fault;
 use weir_storage::tier::{self, Block, Extent, MAX_BLOCK_BYTES, OBJECT_BYTES, ObjectId, Salvage};
 
@@ -197,6 +198,8 @@ impl GroupTier {
     /// Stores objects while at least `min_bytes` of found blocks are left.
     async fn store_found(&self, salvage: &mut Salvage, min_bytes: u64) -> Result<(), TierError> {
         while salvage.found_bytes() >= min_bytes {
+            // A bucket that has lost objects may have lost the marker too.
+            self.require_bucket(Claim::Any).await?;
             let _memory = self.tier.memory.acquire().await;
             let mut pack = self.new_pack(salvage.found_bytes()).await?;
             salvage.pack(&mut pack);
@@ -274,10 +277,8 @@ impl GroupTier {
         if catalog.unowned.is_none() {
             let mut sources = Vec::new();
             let (state, bucket) = self.states().await?;
-            for (folder, objects) in self
-                .list_unowned(|lineage| bucket.is_shared || lineage == state.lineage())
-                .await?
-            {
+            for (folder, mut objects) in self.list_unowned(true).await? {
+                objects.retain(|id| bucket.is_shared || id.lineage() == state.lineage());
                 sources.push((folder, self.read_indexes(folder, objects).await?));
             }
             catalog.unowned = Some(sources);

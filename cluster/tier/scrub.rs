@@ -82,7 +82,7 @@ impl GroupTier {
         suspects.extend(self.bucket_state().await?.suspects);
         let damage = damage_of(self.verify_loss(suspects.into_iter().collect()).await)?;
         if self.has_bucket_state() {
-            self.count_inherited(inventory.listed).await?;
+            self.count_foreign(inventory.listed).await?;
         }
         match damage {
             Some(damage) => Err(damage),
@@ -90,14 +90,11 @@ impl GroupTier {
         }
     }
 
-    /// Records how many unknown objects of other lineages there are. A group without any object no longer shares its folder.
-    async fn count_inherited(&self, mut listed: BTreeSet<ObjectId>) -> Result<(), TierError> {
+    /// Records how many objects of other clusters there are. A group without any object no longer shares its folder.
+    async fn count_foreign(&self, listed: BTreeSet<ObjectId>) -> Result<(), TierError> {
         let (state, bucket) = self.states().await?;
-        listed.retain(|id| id.lineage() != state.lineage());
-        let unowned = count(&self.inherited_unowned().await?);
-        let is_empty = listed.is_empty() && state.objects == 0 && unowned == 0;
-        let unshare = bucket.is_shared && is_empty;
-        let unknown = self.unknown_among(listed).await?.len() as u64 + unowned;
+        let unknown = self.foreign_among(listed).await?.len() as u64 + count(&self.foreign_unowned().await?);
+        let unshare = bucket.is_shared && unknown == 0 && state.objects == 0;
         if unshare || unknown != bucket.unknown_objects {
             self.update(|update| {
                 update.unshare = unshare;
@@ -131,9 +128,9 @@ impl GroupTier {
         }
         // A bucket that refuses the nonce is reported, and is no less intact.
         if self.has_bucket_state()
-            && let Ok(comparison) = self.tier.compare_server(self.group.context()).await
+            && let Ok(readers) = self.tier.compare_server(self.group.context()).await
         {
-            comparison.require_one_server()?;
+            readers.require_one_server()?;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::stream::{self, StreamExt as _};
+use weir_proto::meta::Claim;
 use weir_protocol::Fault;
 use weir_storage::tier::{self, Object, ObjectId};
 
@@ -18,7 +19,7 @@ impl GroupTier {
         on_progress: &(dyn Fn(usize) + Sync),
     ) -> Result<(), TierError> {
         self.require_location().await?;
-        self.tier.confirm_server(self.group.context()).await?;
+        self.require_bucket(Claim::NoClaim).await?;
         let bucket = self.bucket_state().await?;
         if bucket.lost_bytes > 0 || !bucket.suspects.is_empty() {
             return Err(TierError::Damaged(
@@ -28,8 +29,8 @@ impl GroupTier {
         self.copy_objects(split_id, child, copied, on_progress).await
     }
 
-    /// As [`Self::copy_to_child`], without checking the bucket first.
-    pub(crate) async fn copy_objects(
+    /// As [`Self::copy_to_child`], without checking the bucket first. An object that cannot be read fails it at the end.
+    pub(super) async fn copy_objects(
         &self,
         split_id: u64,
         child: u64,
@@ -51,14 +52,17 @@ impl GroupTier {
         let copy = |id| self.copy_object(id, child, copy_of(id), listed.contains(&copy_of(id)));
         let copies = Vec::from_iter(wanted.into_iter().map(copy));
         let mut copies = stream::iter(copies).buffer_unordered(CONCURRENT_OBJECTS);
+        let mut result = Ok(());
         while let Some(copy) = copies.next().await {
-            if let Some(id) = copy? {
-                copied.insert(id);
+            match copy {
+                Ok(id) => copied.extend(id),
+                Err(damage @ TierError::Damaged(_)) => result = Err(damage),
+                Err(error) => return Err(error),
             }
             left -= 1;
             on_progress(left);
         }
-        Ok(())
+        result
     }
 
     async fn leaving_objects(&self) -> Result<BTreeSet<ObjectId>, Fault> {

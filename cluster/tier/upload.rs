@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use weir_proto::control::tier_report::Disk;
+use weir_proto::meta::Claim;
 use weir_protocol::{Fault, StreamName};
 use weir_storage::Storage;
 use weir_storage::tier::{self, Object, Pack, ScanPage};
@@ -76,8 +77,13 @@ impl Leader {
         if tier.state().await?.recalls || !tier.group.leads() {
             return Err(Fault::Unavailable("the group has stopped uploading").into());
         }
-        let is_urgent = tier.disk() != Disk::Ample;
-        tier.allow_upload(is_urgent).await?;
+        // A full disk would be worse than objects in two places.
+        let claim = if tier.disk() == Disk::Ample {
+            Claim::NoClaim
+        } else {
+            Claim::Any
+        };
+        tier.allow_upload(claim).await?;
         let memory = tier.tier.memory.acquire().await;
         let repacked_bytes: u64 = queued.iter().map(|object| object.live_bytes).sum();
         let pack = tier.new_pack(due.bytes() + repacked_bytes).await?;

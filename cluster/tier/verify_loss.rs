@@ -15,7 +15,6 @@ use super::client::CONFIRMATIONS;
 use super::group::PER_COMMAND;
 use super::plan::loss::{self as plan, Corrections, Facts, Read, Suspect, SuspectChanges, Verdict};
 use super::restore_blocks::Catalog;
-use super::server::join;
 use super::{CONCURRENT_OBJECTS, GroupTier, TierError};
 
 /// How many objects are verified with one check of the bucket.
@@ -121,7 +120,7 @@ impl GroupTier {
         let (lost, unexplained) = self.group.read_store(|store| partition_lost(store, unreadable)).await?;
         let location = self.bucket_state().await?.location;
         let has_other_url = !location.is_empty() && location != self.tier.client.url();
-        if has_other_url || self.tier.has_wrong_server() {
+        if has_other_url || (self.tier.has_wrong_bucket() && self.tier.is_served_by_others(&self.group)) {
             return Err(TIERED.into());
         }
         let objects: BTreeSet<ObjectId> = unexplained.iter().map(|extent| extent.object).collect();
@@ -174,7 +173,7 @@ impl GroupTier {
         if suspects.iter().any(Suspect::has_new_damage) {
             // First, as all that follows may fail, for example in a full bucket.
             self.record_suspects(&[], &suspects).await?;
-            unconfirmed_nodes = self.confirm_bucket(&suspects).await?;
+            unconfirmed_nodes = self.confirm_bucket().await?;
             for _ in 0..CONFIRMATIONS {
                 suspects = self.read_all(suspects, Suspect::has_new_damage).await;
             }
@@ -227,19 +226,13 @@ impl GroupTier {
     }
 
     /// Checks the bucket, and returns the nodes that are not known to have the same one. They may have the suspects intact.
-    async fn confirm_bucket(&self, suspects: &[Suspect]) -> Result<Vec<u64>, TierError> {
+    async fn confirm_bucket(&self) -> Result<Vec<u64>, TierError> {
         if !self.has_bucket_state() {
             self.require_working_bucket().await?;
             return Ok(Vec::new());
         }
-        let context = self.group.context();
-        let comparison = self.tier.compare_server(context).await?;
-        let damaged = suspects
-            .iter()
-            .filter(|suspect| suspect.has_new_damage() && suspect.refusal.is_none());
-        let damaged = Vec::from_iter(damaged.map(|suspect| (self.id(), suspect.object.id)));
-        self.tier.search_other_servers(context, &comparison, &damaged).await?;
-        Ok(comparison.unconfirmed_nodes())
+        let readers = self.tier.compare_server(self.group.context()).await?;
+        Ok(readers.unconfirmed_nodes())
     }
 
     async fn record(&self, corrections: Corrections, catalog: &mut Catalog) -> Result<(), TierError> {
@@ -302,7 +295,7 @@ impl GroupTier {
                 "{}/{} is missing or damaged, and counts as lost once node {} is up with the same bucket, or removed",
                 client.url(),
                 client.key(self.id(), *first),
-                join(unconfirmed_nodes)
+                Vec::from_iter(unconfirmed_nodes.iter().map(u64::to_string)).join(", ")
             );
             self.tier.verifications.report(self.id(), unconfirmed, &text);
             return Ok(Some(text));

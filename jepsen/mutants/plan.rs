@@ -46,6 +46,7 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         | Mutant::FoundChild
         | Mutant::RerouteUnknown
         | Mutant::ReassignSlots => return None,
+        Mutant::IgnoreDivergence | Mutant::IgnoreRollback | Mutant::IgnoreMarker => return None,
         // A power loss of all nodes loses writes that were acknowledged but not synced.
         Mutant::AnswerBeforeFsync => (Workload::Queue, &[Kind::PowerAll], 30),
         // An isolated leader continues to acknowledge writes until it notices.
@@ -115,6 +116,9 @@ mod tests {
                     "found-child",
                     "reroute-unknown",
                     "reassign-slots",
+                    "ignore-divergence",
+                    "ignore-rollback",
+                    "ignore-marker",
                 ];
                 assert!(simulated.contains(&name), "no run looks for {name}");
                 continue;

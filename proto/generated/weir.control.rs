@@ -20,6 +20,12 @@ pub mod meta_reply {
         Error(::prost::bytes::Bytes),
     }
 }
+/// Older programs send and expect an empty one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HelloRequest {
+    #[prost(bool, tag = "1")]
+    pub wants_settings: bool,
+}
 /// A node's identity and state.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HelloReply {
@@ -86,6 +92,35 @@ pub struct HelloReply {
     /// The node's work that waits for a group's lease. Only members of the cluster are told.
     #[prost(message, repeated, tag = "24")]
     pub waits: ::prost::alloc::vec::Vec<LeaseWait>,
+    /// See weir.peer.Sender.
+    #[prost(fixed64, optional, tag = "25")]
+    pub history: ::core::option::Option<u64>,
+    #[prost(bool, tag = "26")]
+    pub is_isolated: bool,
+    /// Only members of the cluster are told, and only on request.
+    #[prost(message, optional, tag = "27")]
+    pub settings: ::core::option::Option<SharedSettings>,
+    /// The replicas that have left this node, and whose files it keeps. Only members of the cluster are told.
+    #[prost(string, repeated, tag = "28")]
+    pub kept_replicas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A node's values of the settings that all nodes should have in common.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SharedSettings {
+    #[prost(message, repeated, tag = "1")]
+    pub settings: ::prost::alloc::vec::Vec<Setting>,
+    #[prost(bool, tag = "2")]
+    pub has_auth: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Setting {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// A salted digest if it is a secret.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_secret: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseWait {
@@ -126,6 +161,9 @@ pub struct TierReport {
     /// Whether the problem affects no reads.
     #[prost(bool, tag = "6")]
     pub stops_only_uploads: bool,
+    /// Whether another cluster uses this cluster's folder, or has used it.
+    #[prost(bool, tag = "7")]
+    pub is_contested: bool,
 }
 /// Nested message and enum types in `TierReport`.
 pub mod tier_report {
@@ -356,6 +394,10 @@ pub mod replica_problem {
         Lagging = 0,
         DiskFull = 1,
         Damaged = 2,
+        Diverged = 3,
+        /// These two concern the whole node, and are reported for group 0.
+        RolledBack = 4,
+        Superseded = 5,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -367,6 +409,9 @@ pub mod replica_problem {
                 Self::Lagging => "LAGGING",
                 Self::DiskFull => "DISK_FULL",
                 Self::Damaged => "DAMAGED",
+                Self::Diverged => "DIVERGED",
+                Self::RolledBack => "ROLLED_BACK",
+                Self::Superseded => "SUPERSEDED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -375,6 +420,9 @@ pub mod replica_problem {
                 "LAGGING" => Some(Self::Lagging),
                 "DISK_FULL" => Some(Self::DiskFull),
                 "DAMAGED" => Some(Self::Damaged),
+                "DIVERGED" => Some(Self::Diverged),
+                "ROLLED_BACK" => Some(Self::RolledBack),
+                "SUPERSEDED" => Some(Self::Superseded),
                 _ => None,
             }
         }
@@ -593,4 +641,91 @@ pub struct SplitReply {
     /// How many objects of the cold tier it has yet to copy, as the parent's leader.
     #[prost(uint64, tag = "9")]
     pub objects_left: u64,
+}
+/// A step of `weir cluster recover`. From cluster version 7 on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverRequest {
+    /// Identifies the attempt.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(oneof = "recover_request::Request", tags = "2, 3, 4, 5")]
+    pub request: ::core::option::Option<recover_request::Request>,
+}
+/// Nested message and enum types in `RecoverRequest`.
+pub mod recover_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Request {
+        /// Asks for a Survivor. If true, the node also takes no part in the cluster until this attempt ends.
+        #[prost(bool, tag = "2")]
+        Survey(bool),
+        /// Ends the attempt without a change.
+        #[prost(bool, tag = "3")]
+        Cancel(bool),
+        /// Ends it with this state of the meta group.
+        #[prost(bytes, tag = "4")]
+        Install(::prost::bytes::Bytes),
+        /// Asks for the meta group's state.
+        #[prost(bool, tag = "5")]
+        Fetch(bool),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoverReply {
+    #[prost(message, optional, tag = "1")]
+    pub survivor: ::core::option::Option<Survivor>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub state: ::prost::bytes::Bytes,
+    /// Why the node has done nothing. Empty if it has not refused.
+    #[prost(string, tag = "3")]
+    pub refused: ::prost::alloc::string::String,
+}
+/// What a node has to continue from.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Survivor {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    #[prost(message, optional, tag = "2")]
+    pub description: ::core::option::Option<super::meta::NewNode>,
+    #[prost(uint32, tag = "3")]
+    pub newest_version: u32,
+    #[prost(fixed64, optional, tag = "4")]
+    pub history: ::core::option::Option<u64>,
+    /// The history for which it was left out of the cluster, or 0.
+    #[prost(fixed64, tag = "5")]
+    pub superseded_by: u64,
+    #[prost(bool, tag = "6")]
+    pub is_rolled_back: bool,
+    /// The nodes that respond to it.
+    #[prost(uint64, repeated, tag = "7")]
+    pub responding: ::prost::alloc::vec::Vec<u64>,
+    /// The meta group's state with all entries of the log. Empty if it has none.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub state: ::prost::bytes::Bytes,
+    /// The meta group's comes first.
+    #[prost(message, repeated, tag = "9")]
+    pub replicas: ::prost::alloc::vec::Vec<SurvivingReplica>,
+    /// The highest id among the nodes whose registration is known to be committed.
+    #[prost(uint64, tag = "10")]
+    pub last_admitted: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SurvivingReplica {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub replica: u64,
+    /// Absent if the replica is not open.
+    #[prost(message, optional, tag = "3")]
+    pub log: ::core::option::Option<super::raft::LogReport>,
+    /// Whether a split has built its store, and it has not been opened since.
+    #[prost(bool, tag = "4")]
+    pub is_built: bool,
+    #[prost(bool, tag = "5")]
+    pub is_healthy: bool,
+    /// The time of its last write, in milliseconds since 1970. 0 if the log no longer has one.
+    #[prost(uint64, tag = "6")]
+    pub written_at: u64,
+    /// One bit for each slot whose streams a split has removed from it. Empty if there is none.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub dropped_slots: ::prost::bytes::Bytes,
 }

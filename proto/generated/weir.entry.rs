@@ -50,7 +50,7 @@ pub struct Proposal {
     pub inherited_snapshot: ::core::option::Option<u64>,
     #[prost(
         oneof = "proposal::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27"
     )]
     pub op: ::core::option::Option<proposal::Op>,
 }
@@ -101,7 +101,23 @@ pub mod proposal {
         /// From cluster version 6 on.
         #[prost(message, tag = "26")]
         Install(super::Install),
+        /// From cluster version 7 on.
+        #[prost(message, tag = "27")]
+        Relink(super::Relink),
     }
+}
+/// Joins a fork and its source again after a recovery, or parts them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Relink {
+    #[prost(message, optional, tag = "1")]
+    pub reference: ::core::option::Option<Reference>,
+    /// The range that the fork inherits.
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+    #[prost(uint64, tag = "3")]
+    pub until: u64,
+    #[prost(bool, tag = "4")]
+    pub detaches: bool,
 }
 /// Installs policies that have options.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

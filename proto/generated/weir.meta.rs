@@ -26,6 +26,181 @@ pub struct State {
     /// From cluster version 6 on.
     #[prost(message, optional, tag = "22")]
     pub splits: ::core::option::Option<Splits>,
+    /// From cluster version 7 on.
+    #[prost(message, optional, tag = "23")]
+    pub recovery: ::core::option::Option<Recovery>,
+    #[prost(message, optional, tag = "24")]
+    pub markers: ::core::option::Option<Markers>,
+    #[prost(enumeration = "Auth", tag = "25")]
+    pub auth: i32,
+}
+/// The cluster's last recovery.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Recovery {
+    /// The number of recoveries in the upper half, and a random number in the lower one.
+    #[prost(fixed64, tag = "1")]
+    pub history: u64,
+    /// Seconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub at: u64,
+    #[prost(uint64, repeated, tag = "3")]
+    pub lost_nodes: ::prost::alloc::vec::Vec<u64>,
+    /// In the order of their ids.
+    #[prost(message, repeated, tag = "4")]
+    pub groups: ::prost::alloc::vec::Vec<RecoveredGroup>,
+    /// Whether the setting force_new_cluster has asked for it.
+    #[prost(bool, tag = "5")]
+    pub is_forced: bool,
+    /// The id of the cluster that this one is a copy of. Empty if it is none.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub copied_from: ::prost::bytes::Bytes,
+    /// These two include those of earlier recoveries.
+    #[prost(uint64, repeated, tag = "7")]
+    pub kept_replicas: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "8")]
+    pub dropped: ::prost::alloc::vec::Vec<DroppedGroup>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveredGroup {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The replica that continues. Its node takes the steps.
+    #[prost(message, optional, tag = "2")]
+    pub replica: ::core::option::Option<Replica>,
+    #[prost(enumeration = "recovered_group::Source", tag = "3")]
+    pub source: i32,
+    /// The end of that replica's log. Absent for other sources.
+    #[prost(message, optional, tag = "4")]
+    pub last: ::core::option::Option<super::raft::LogId>,
+    /// The first term of the new history, and its voters.
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
+    #[prost(uint64, repeated, tag = "6")]
+    pub voters: ::prost::alloc::vec::Vec<u64>,
+    #[prost(enumeration = "recovered_group::Step", tag = "7")]
+    pub step: i32,
+    /// The id of the split that has made the group, if that had not ended. Its objects are named by it.
+    #[prost(uint64, tag = "8")]
+    pub split: u64,
+}
+/// Nested message and enum types in `RecoveredGroup`.
+pub mod recovered_group {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Source {
+        Replica = 0,
+        /// The store that a split has built.
+        Built = 1,
+        /// The group's parent, which is split again.
+        Parent = 2,
+        None = 3,
+    }
+    impl Source {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Replica => "REPLICA",
+                Self::Built => "BUILT",
+                Self::Parent => "PARENT",
+                Self::None => "NONE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "REPLICA" => Some(Self::Replica),
+                "BUILT" => Some(Self::Built),
+                "PARENT" => Some(Self::Parent),
+                "NONE" => Some(Self::None),
+                _ => None,
+            }
+        }
+    }
+    /// The steps before a recovered cluster serves. All groups take one before any takes the next.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Step {
+        Slots = 0,
+        Forks = 1,
+        Subscriptions = 2,
+        Done = 3,
+    }
+    impl Step {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Slots => "SLOTS",
+                Self::Forks => "FORKS",
+                Self::Subscriptions => "SUBSCRIPTIONS",
+                Self::Done => "DONE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SLOTS" => Some(Self::Slots),
+                "FORKS" => Some(Self::Forks),
+                "SUBSCRIPTIONS" => Some(Self::Subscriptions),
+                "DONE" => Some(Self::Done),
+                _ => None,
+            }
+        }
+    }
+}
+/// A group that has lost all its streams, or those of some slots.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DroppedGroup {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// Seconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub at: u64,
+}
+/// The markers that the cluster may have written to its bucket: see `cluster/tier/owner.rs`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Markers {
+    /// The last one that most nodes have read.
+    #[prost(message, optional, tag = "1")]
+    pub confirmed: ::core::option::Option<Marker>,
+    /// The latest ones, the oldest first.
+    #[prost(message, repeated, tag = "2")]
+    pub reserved: ::prost::alloc::vec::Vec<Marker>,
+    /// It ends with the next confirmed marker.
+    #[prost(enumeration = "Claim", tag = "3")]
+    pub claim: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Marker {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(fixed64, tag = "2")]
+    pub token: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Splits {
@@ -44,6 +219,9 @@ pub struct Splits {
     pub failure: ::prost::alloc::string::String,
     #[prost(bool, optional, tag = "7")]
     pub setting: ::core::option::Option<bool>,
+    /// From cluster version 7 on: the child of the last split that was aborted.
+    #[prost(uint64, tag = "8")]
+    pub aborted_child: u64,
 }
 /// It is aborted if it has neither replicas nor a version.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -145,7 +323,7 @@ pub struct Token {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -187,7 +365,36 @@ pub mod command {
         RecordBackup(u64),
         #[prost(message, tag = "22")]
         Split(super::SplitCommand),
+        /// From cluster version 7 on.
+        #[prost(message, tag = "23")]
+        FinishStep(super::FinishStep),
+        #[prost(message, tag = "24")]
+        ReserveMarker(super::Marker),
+        #[prost(message, tag = "25")]
+        ConfirmMarker(super::Marker),
+        #[prost(enumeration = "super::Claim", tag = "26")]
+        Claim(i32),
+        #[prost(message, tag = "27")]
+        SetAuth(super::SetAuth),
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishStep {
+    #[prost(fixed64, tag = "1")]
+    pub history: u64,
+    #[prost(uint64, tag = "2")]
+    pub group: u64,
+    #[prost(enumeration = "recovered_group::Step", tag = "3")]
+    pub step: i32,
+    #[prost(bool, tag = "4")]
+    pub has_lost_slots: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAuth {
+    #[prost(enumeration = "Auth", tag = "1")]
+    pub from: i32,
+    #[prost(enumeration = "Auth", tag = "2")]
+    pub to: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SplitCommand {
@@ -381,4 +588,67 @@ pub struct Reason {
     pub group: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "3")]
     pub replica: ::core::option::Option<u64>,
+}
+/// Whether the cluster needs its nodes to have authentication.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Auth {
+    Optional = 0,
+    Required = 1,
+    /// An operator has ended the requirement, and all nodes still have authentication.
+    Ending = 2,
+}
+impl Auth {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Optional => "OPTIONAL",
+            Self::Required => "REQUIRED",
+            Self::Ending => "ENDING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OPTIONAL" => Some(Self::Optional),
+            "REQUIRED" => Some(Self::Required),
+            "ENDING" => Some(Self::Ending),
+            _ => None,
+        }
+    }
+}
+/// Which buckets the cluster may take for its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Claim {
+    NoClaim = 0,
+    /// One that another cluster has marked.
+    Marked = 1,
+    /// Also one that lacks the marker, or objects.
+    Any = 2,
+}
+impl Claim {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::NoClaim => "NO_CLAIM",
+            Self::Marked => "MARKED",
+            Self::Any => "ANY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NO_CLAIM" => Some(Self::NoClaim),
+            "MARKED" => Some(Self::Marked),
+            "ANY" => Some(Self::Any),
+            _ => None,
+        }
+    }
 }

@@ -4,6 +4,47 @@
 pub struct Frames {
     #[prost(message, repeated, tag = "1")]
     pub frames: ::prost::alloc::vec::Vec<Frame>,
+    /// Absent from older programs, and from a node that has not opened its journal.
+    #[prost(message, optional, tag = "2")]
+    pub sender: ::core::option::Option<Sender>,
+}
+/// What a node says about itself with every message: see `cluster/history`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Sender {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// The history that it belongs to. Absent until it has the meta group's state.
+    #[prost(fixed64, optional, tag = "2")]
+    pub history: ::core::option::Option<u64>,
+    /// Whether it takes no part in the cluster.
+    #[prost(bool, tag = "3")]
+    pub is_isolated: bool,
+    #[prost(message, optional, tag = "4")]
+    pub position: ::core::option::Option<JournalPosition>,
+    /// How far it has seen the receiver.
+    #[prost(message, optional, tag = "5")]
+    pub seen: ::core::option::Option<JournalPosition>,
+    /// The last `seen` that it has got from the receiver, and has checked.
+    #[prost(message, optional, tag = "6")]
+    pub checked: ::core::option::Option<JournalPosition>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JournalPosition {
+    /// The random id of a run of the node's process.
+    #[prost(fixed64, tag = "1")]
+    pub run: u64,
+    /// The last frame of its journal that was synced.
+    #[prost(uint64, tag = "2")]
+    pub frame: u64,
+    /// The history that it belonged to then.
+    #[prost(fixed64, tag = "3")]
+    pub history: u64,
+}
+/// The content of a node's file `seen`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SeenPositions {
+    #[prost(map = "uint64, message", tag = "1")]
+    pub nodes: ::std::collections::HashMap<u64, JournalPosition>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Frame {

@@ -13,6 +13,20 @@ pub struct Vote {
     #[prost(bool, tag = "2")]
     pub committed: bool,
 }
+/// A Vote as the journal has it. Older programs read it as that.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredVote {
+    #[prost(message, optional, tag = "1")]
+    pub leader: ::core::option::Option<LeaderId>,
+    #[prost(bool, tag = "2")]
+    pub committed: bool,
+    /// The first and the last entry of the latest terms that were purged from the log.
+    #[prost(message, repeated, tag = "3")]
+    pub term_bounds: ::prost::alloc::vec::Vec<LogId>,
+    /// Why the replica has left its group's history. Empty if it has not.
+    #[prost(string, tag = "4")]
+    pub divergence: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogId {
     #[prost(message, optional, tag = "1")]
@@ -176,6 +190,9 @@ pub struct SnapshotChunk {
     pub crc32c: u32,
     #[prost(bool, tag = "7")]
     pub last: bool,
+    /// The first and the last entry of the sender's latest terms. Absent from older programs.
+    #[prost(message, repeated, tag = "8")]
+    pub term_bounds: ::prost::alloc::vec::Vec<LogId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotReply {
@@ -186,6 +203,101 @@ pub struct SnapshotReply {
     pub received: u64,
     #[prost(bool, tag = "3")]
     pub installed: bool,
+}
+/// From cluster version 7 on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareRequest {
+    #[prost(oneof = "compare_request::Request", tags = "1, 2")]
+    pub request: ::core::option::Option<compare_request::Request>,
+}
+/// Nested message and enum types in `CompareRequest`.
+pub mod compare_request {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Request {
+        /// Asks the leader for a comparison that is at most this many milliseconds old. It begins one if necessary.
+        #[prost(uint64, tag = "1")]
+        MaxAgeMs(u64),
+        /// Asks for the hash of the state at the comparison with this index.
+        #[prost(uint64, tag = "2")]
+        Index(u64),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareReply {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(enumeration = "compare_reply::Progress", tag = "2")]
+    pub progress: i32,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub hash: ::prost::bytes::Bytes,
+}
+/// Nested message and enum types in `CompareReply`.
+pub mod compare_reply {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Progress {
+        /// The replica has no hash for that index, and will not get one.
+        Absent = 0,
+        Behind = 1,
+        Hashing = 2,
+        Hashed = 3,
+    }
+    impl Progress {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Absent => "ABSENT",
+                Self::Behind => "BEHIND",
+                Self::Hashing => "HASHING",
+                Self::Hashed => "HASHED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ABSENT" => Some(Self::Absent),
+                "BEHIND" => Some(Self::Behind),
+                "HASHING" => Some(Self::Hashing),
+                "HASHED" => Some(Self::Hashed),
+                _ => None,
+            }
+        }
+    }
+}
+/// A replica's log, as a recovery needs to know it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogReport {
+    /// Absent if the log is empty.
+    #[prost(message, optional, tag = "1")]
+    pub last: ::core::option::Option<LogId>,
+    #[prost(message, optional, tag = "2")]
+    pub committed: ::core::option::Option<LogId>,
+    #[prost(uint64, tag = "3")]
+    pub purged: u64,
+    /// The first and the last entry of its latest terms.
+    #[prost(message, repeated, tag = "4")]
+    pub term_bounds: ::prost::alloc::vec::Vec<LogId>,
+    /// The term of its vote.
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
+    #[prost(message, optional, tag = "6")]
+    pub membership: ::core::option::Option<Membership>,
+    /// See StoredVote.
+    #[prost(string, tag = "7")]
+    pub divergence: ::prost::alloc::string::String,
 }
 /// What the streams' state machine stores besides the streams.
 #[derive(Clone, PartialEq, ::prost::Message)]

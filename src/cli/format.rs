@@ -50,6 +50,16 @@ impl<'a, const N: usize> Table<'a, N> {
     }
 }
 
+/// Quotes the text, if necessary, so that a shell takes it as one argument.
+pub(crate) fn shell_quote(text: &str) -> String {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_=.,:/[]".contains(&byte);
+    if text.bytes().all(plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

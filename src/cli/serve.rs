@@ -1,11 +1,15 @@
 //! `weir serve`: a node of a cluster.
 
-use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+use std::{env, io};
 
 use clap::Args;
 use weir_server::config::{Config, ConfigArgs, Mode};
 use weir_server::run::{self, RunError};
 use weir_server::signals::Parent;
+
+use crate::client::print_stderr;
 
 /// The configuration, and whether the node stops with its parent process.
 #[derive(Debug, Args)]
@@ -33,5 +37,18 @@ impl ServeArgs {
             let _ = run::announce(&mut io::stdout().lock(), config, bound);
         })
         .await
+        .map_err(restart_if_wanted)
     }
+}
+
+/// Replaces this process by a new one with the same arguments, if the server has stopped for that. The process keeps its id, so
+/// whatever has started it notices nothing. Otherwise, and if that fails, returns the error.
+pub(crate) fn restart_if_wanted(error: RunError) -> RunError {
+    if error.wants_restart()
+        && let Ok(program) = env::current_exe()
+    {
+        let cause = Command::new(program).args(env::args_os().skip(1)).exec();
+        print_stderr(format_args!("weir: the process cannot restart itself: {cause}"));
+    }
+    error
 }

@@ -83,10 +83,16 @@ pub enum Mutant {
     RerouteUnknown,
     /// A split assigns all slots anew, as if the cluster had begun with one more group.
     ReassignSlots,
+    /// A replica follows a leader whose log conflicts with the entries that it has applied.
+    IgnoreDivergence,
+    /// A node takes part although another one has seen its journal further on.
+    IgnoreRollback,
+    /// A cluster takes any marker in its bucket for its own.
+    IgnoreMarker,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 28] = [
+pub const MUTANTS: [(Mutant, &str); 31] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -115,6 +121,9 @@ pub const MUTANTS: [(Mutant, &str); 28] = [
     (Mutant::FoundChild, "found-child"),
     (Mutant::RerouteUnknown, "reroute-unknown"),
     (Mutant::ReassignSlots, "reassign-slots"),
+    (Mutant::IgnoreDivergence, "ignore-divergence"),
+    (Mutant::IgnoreRollback, "ignore-rollback"),
+    (Mutant::IgnoreMarker, "ignore-marker"),
 ];
 
 impl Mutant {

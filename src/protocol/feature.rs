@@ -124,6 +124,15 @@ features! {
         ExpiryByLife,
         /// A store keeps nothing of a deleted stream or subscription, and any node can ask a group what it has yet to drop.
         NameErasure,
+        /// `weir cluster recover`. The forks of a split are converted alike whenever it is repeated, and can be joined to their
+        /// sources again.
+        Recovery = "a recovery needs",
+        /// Replicas compare their states at an entry of their log.
+        Comparisons,
+        /// A marker shows which cluster owns a bucket's folder, and a group records each upload before it begins.
+        BucketOwner = "a claim of the bucket needs",
+        /// The meta group records that all nodes have authentication.
+        RequiredAuth = "a record of authentication needs",
     }
 }
 

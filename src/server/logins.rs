@@ -74,6 +74,8 @@ pub(crate) struct Logins {
     files: SecretFiles,
     /// What was read from `files` at the start.
     contents: Contents,
+    /// The hashes of the secrets in use, for the comparison with other nodes.
+    secret_hashes: Mutex<BTreeMap<String, Vec<u8>>>,
     /// Whether an attempt to read the JWKS has ended. Also true if no JWKS is configured.
     jwks_attempted: watch::Sender<bool>,
 }
@@ -131,6 +133,7 @@ impl Logins {
             lease: (!config.auth_token_staleness.is_zero())
                 .then(|| (TokenLease::lapsed(), config.auth_token_staleness)),
             files,
+            secret_hashes: Mutex::new(contents.hashes()),
             contents,
             jwks_attempted: watch::Sender::new(config.key_set().is_none()),
         }))
@@ -139,6 +142,10 @@ impl Logins {
     /// The current policy.
     pub(crate) fn policies(&self) -> Policies {
         self.policy.subscribe()
+    }
+
+    pub(crate) fn secret_hashes(&self) -> BTreeMap<String, Vec<u8>> {
+        self.secret_hashes.lock().clone()
     }
 
     /// The lease on the policy's simple tokens.
@@ -228,6 +235,7 @@ impl Logins {
                 Ok(secrets) => {
                     self.change_keys(|all| all.secret = secrets.jwt);
                     self.change(|policy| policy.operator = secrets.operator);
+                    *self.secret_hashes.lock() = changed.iter().flat_map(Contents::hashes).collect();
                     tracing::info!("reloaded the files with secrets");
                 }
                 Err(error) => tracing::error!(error, "changed secrets cannot be used; keeping the previous ones"),

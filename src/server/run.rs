@@ -14,7 +14,8 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tower::util::BoxCloneService;
 use weir_auth::Limits;
 use weir_cluster::{
-    Node, NodeOptions, OpenError, PeerListener, Platform, StorageKind, Supervisor, SystemClock, Versions,
+    Node, NodeOptions, OpenError, PeerListener, Platform, SharedSettings, StorageKind, Supervisor, SystemClock,
+    Versions,
 };
 use weir_http::{ConnectionLimits, Drain, FrontEnd, Observer, STALL_TIMEOUT, ShutdownSignal, Trigger};
 use weir_tls::{ClientsTls, ServerFiles, TlsError};
@@ -116,7 +117,14 @@ fn listen_advice(cause: &io::Error) -> String {
     }
 }
 
+const RESTART: &str = "this node's identity has changed: start it again";
+
 impl RunError {
+    /// Whether the server has only stopped to be started again in a new process, with the same arguments.
+    pub fn wants_restart(&self) -> bool {
+        matches!(self, Self::Cluster(cause) if cause == RESTART)
+    }
+
     /// The code to exit with.
     pub fn exit(&self) -> Exit {
         match self {
@@ -195,7 +203,7 @@ async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Send
     tokio::select! {
         // Without a majority, the node does not become ready.
         _ = timeout(READY_TIMEOUT, wait_until_ready(&node, process.logins.as_deref())) => {}
-        cause = node.failed() => return Err(storage_failed(cause)),
+        cause = node.failed() => return Err(stop_for(&node, cause).await),
         (signal, _) = signals.next() => {
             tracing::info!(signal, "shutdown requested before requests were served");
             signals.end_at_once_on_the_next();
@@ -352,11 +360,24 @@ impl<'a> Process<'a> {
         let mut options = node_options(config, mode, peer_listener, advertised);
         options.platform.network = network;
         let options = options.with_memory(config.announce_memory());
+        let options = options.with_shared_settings(self.shared_settings());
         let options = self.object_storage.set_up(options.with_splits(config.splits()), config);
         Ok(match config.force_new_cluster {
             Wanted::Yes => Node::open_as_new_cluster(options).await?,
             Wanted::No => Node::open(options).await?,
         })
+    }
+
+    fn shared_settings(&self) -> impl Fn() -> SharedSettings + use<> {
+        let values = self.config.compared_values();
+        let logins = self.logins.clone();
+        move || {
+            let mut settings = SharedSettings::default();
+            settings.has_auth = logins.is_some();
+            settings.values.clone_from(&values);
+            settings.secrets = logins.as_deref().map(Logins::secret_hashes).unwrap_or_default();
+            settings
+        }
     }
 
     /// Configures the open node, and makes it available to the admin port and to authentication.
@@ -444,7 +465,7 @@ impl<'a> Process<'a> {
     async fn run(&self, node: Node, mut clients: Clients, mut signals: Signals) -> Result<(), RunError> {
         let signal = tokio::select! {
             (signal, _) = signals.next() => signal,
-            cause = node.failed() => return Err(storage_failed(cause)),
+            cause = node.failed() => return Err(stop_for(&node, cause).await),
             ended = &mut clients.server => {
                 server_result(ended)?;
                 return Err(RunError::Serve("it stopped unexpectedly".to_owned()));
@@ -459,7 +480,7 @@ impl<'a> Process<'a> {
         let shutdown = async {
             tokio::select! {
                 ended = clients.server => server_result(ended)?,
-                cause = node.failed() => return Err(storage_failed(cause)),
+                cause = node.failed(), if !node.wants_restart() => return Err(storage_failed(cause)),
             }
             if let Some(dir) = &self.data_dir {
                 dir.verify();
@@ -576,6 +597,16 @@ pub fn announce(out: &mut impl Write, config: &Config, bound: &Bound) -> io::Res
     writeln!(out, "weir: listening on {scheme}://{}", bound.client)?;
     writeln!(out, "weir: admin on {scheme}://{}", bound.admin)?;
     out.flush()
+}
+
+/// Why the process stops after [`Node::failed`]. A node that only has to restart is closed first.
+async fn stop_for(node: &Node, cause: String) -> RunError {
+    if !node.wants_restart() {
+        return storage_failed(cause);
+    }
+    // Everything that was acknowledged is durable anyway.
+    let _ = timeout(CLOSE_TIMEOUT, node.close()).await;
+    RunError::Cluster(RESTART.to_owned())
 }
 
 /// The process must stop, as its responses might differ from what is stored.

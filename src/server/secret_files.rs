@@ -1,6 +1,6 @@
 //! The files with the operator's token and with the secret that signs JWTs. They are read again while the server runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use tokio::task::spawn_blocking;
@@ -78,6 +78,19 @@ impl SecretFiles {
 }
 
 impl Contents {
+    /// A hash of each secret, by its key. White space at its ends does not count.
+    pub(crate) fn hashes(&self) -> BTreeMap<String, Vec<u8>> {
+        let mut hashes = BTreeMap::new();
+        for (key, file) in [("auth_token_file", &self.operator), ("auth_jwt_secret_file", &self.jwt)] {
+            if let Some(file) = file {
+                let bytes = file.expose();
+                let text = decode_text(bytes).map_or_else(|| format!("{bytes:?}"), |text| text.trim().to_owned());
+                hashes.insert(key.to_owned(), SecretHash::of(&text).as_bytes().to_vec());
+            }
+        }
+        hashes
+    }
+
     /// Parses the files' contents.
     ///
     /// # Errors

@@ -30,6 +30,12 @@ pub enum ExtendedOp {
     Snapshot(Option<weir_protocol::Offset>, Box<Op>),
     /// As [`crate::retention::Command`] with `install` and `scan`, for policies with options. Their totals are ignored.
     Install(Box<crate::retention::GroupPolicies>, u32),
+    /// After a recovery, in the source's group: keeps the source for a fork that exists. The outcome is
+    /// [`crate::Outcome::Probe`], which says whether the source has what the fork inherits.
+    Attach(Box<crate::Inheritance>),
+    /// After a recovery, in the fork's group: the fork begins at its boundary, as its source is lost. The outcome is
+    /// [`crate::Outcome::Acknowledge`].
+    Detach(Box<crate::Reference>),
 }
 
 impl ExtendedOp {
@@ -39,7 +45,13 @@ impl ExtendedOp {
         match self {
             Self::Basic(op) => Some(*op),
             Self::If(precondition, op) => Some(Op::If(precondition, op)),
-            Self::Bucket(_) | Self::Retain(..) | Self::Split(_) | Self::Snapshot(..) | Self::Install(..) => None,
+            Self::Bucket(_)
+            | Self::Retain(..)
+            | Self::Split(_)
+            | Self::Snapshot(..)
+            | Self::Install(..)
+            | Self::Attach(_)
+            | Self::Detach(_) => None,
         }
     }
 }

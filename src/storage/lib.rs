@@ -93,8 +93,8 @@ pub use redb::{
     ChildProgress, ChildStore, ExportVerifier, RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles,
 };
 pub use reference::{
-    Boundary, Fetched, ForkOf, Probed, RETAINED_FOR_MS, Reference, ReferenceCursor, ReferencePage, RemoteRange,
-    ResolvedOrigin, Retained,
+    Boundary, Fetched, ForkOf, Inheritance, InheritancePage, Probed, RETAINED_FOR_MS, Reference, ReferenceCursor,
+    ReferencePage, RemoteRange, ResolvedOrigin, Retained,
 };
 pub use replica::{Export, Import, Inherited, PendingCheckpoint, ProducerTable};
 pub use version::RulesVersion;

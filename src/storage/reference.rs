@@ -4,6 +4,8 @@
 //! as it has any. The fork's record holds the same reference. When the fork is removed, the same transaction puts a release
 //! of the reference into the outbox of the fork's group.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut};
 use weir_protocol::{ContentType, Lifetime, Offset, Run, StreamName, Timestamp};
 
@@ -28,11 +30,48 @@ pub struct Reference {
     pub fork: StreamName,
 }
 
+/// The source id of a fork whose source a recovery has lost. No stream has it.
+pub(crate) const LOST_SOURCE: u64 = 0;
+
 impl Reference {
+    /// Whether a recovery has lost the source. The fork then has only its own bytes.
+    #[must_use]
+    pub fn is_detached(&self) -> bool {
+        self.source_id == LOST_SOURCE
+    }
+
     /// Whether the fork can no longer be created at `at`, by the clock of the fork's group.
     pub(crate) fn is_decided(&self, at: Timestamp) -> bool {
         at.as_millis() > self.retained_at.as_millis().saturating_add(RETAINED_FOR_MS)
     }
+}
+
+/// What a fork needs of its source in another group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Inheritance {
+    /// The reference that keeps the source.
+    pub reference: Reference,
+    /// The positions that the fork can read there.
+    pub range: Range<u64>,
+}
+
+impl Inheritance {
+    /// An inheritance from its parts.
+    #[must_use]
+    pub fn new(reference: Reference, range: Range<u64>) -> Self {
+        Self { reference, range }
+    }
+}
+
+/// A page of the forks whose sources are in other groups.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct InheritancePage {
+    /// In the order of the forks' names.
+    pub forks: Vec<Inheritance>,
+    /// The name after which the next page begins; `None` after the last.
+    pub next: Option<StreamName>,
 }
 
 /// A stream that is a fork, whether or not clients see it.

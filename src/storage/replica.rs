@@ -55,6 +55,11 @@ pub trait ReplicaStore: Send + Sync {
     /// References to streams of this store from forks in other groups, after `after`. Examines about `limit` entries.
     fn references(&self, after: Option<&ReferenceCursor>, limit: usize) -> Result<ReferencePage, StorageError>;
 
+    /// A page of the forks whose sources are in other groups.
+    fn scan_inheritances(&self, _after: Option<&StreamName>) -> Result<crate::InheritancePage, StorageError> {
+        Ok(crate::InheritancePage::default())
+    }
+
     /// How many forks lie between a stream and the root of its chain, itself included. Works on tombstones. `u32::MAX` if the
     /// store has not counted them.
     fn fork_depth(&self, _name: &StreamName) -> Result<Option<u32>, StorageError> {

@@ -7,7 +7,8 @@
 //! | `lives` | Streams that are created, closed and deleted meanwhile |
 //! | `faults` | SIGKILL of one node, of a leader, of all; SIGSTOP of a leader for longer than an election |
 //! | `damage` | Starts on a data directory with damaged or missing files |
-//! | `old_copy` | A follower whose directory is replaced by an older copy |
+//! | `history` | Volumes that go back in time, and old nodes that outlive a recovery |
+//! | `settings` | Settings that differ between nodes; a node without its cluster's authentication |
 //! | `repair` | Damaged stores in a cluster: failover, scrubs, rebuilds |
 //! | `rejoin` | A damaged journal, identity or meta state in a cluster |
 //! | `displaced` | Files and folders that are replaced, deleted or linked under a running node |
@@ -17,6 +18,7 @@
 //! | `bucket_backup`, `tier` | Backups and the cold tier in an S3 server that fails |
 //! | `bad_network` | Backups and restores through proxies that fail, and backups that race |
 //! | `tier_loss`, `tier_location` | Objects that are lost, damaged or stalled; a wrong `tier_url`, and a forced new cluster |
+//! | `tier_owner` | A copy of a cluster in its original's folder |
 //! | `erasure`, `erasure_fields` | Deleted data leaves all files, objects and new backups, whatever field it was in |
 //! | `readers` | Every kind of read gets each message once, while replicas lag, move and split |
 //! | `splits` | Splits with a tier, backups, kills and a forced new cluster |
@@ -43,17 +45,19 @@ mod erasure_fields;
 mod faults;
 mod full_disk;
 mod full_follower;
+mod history;
 mod lives;
 mod load;
 mod moved;
-mod old_copy;
 mod operator;
 mod quorum;
 mod readers;
 mod rejoin;
 mod repair;
 mod retention;
+mod settings;
 mod splits;
 mod tier;
 mod tier_location;
 mod tier_loss;
+mod tier_owner;

@@ -15,11 +15,11 @@ use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
 
 /// The keys of the groups' objects, without those of the nodes' checks.
-fn objects(s3: &S3, path: &str) -> BTreeSet<String> {
+pub(super) fn objects(s3: &S3, path: &str) -> BTreeSet<String> {
     s3.keys(path).into_iter().filter(|key| !key.contains("/0/")).collect()
 }
 
-fn wait_for_warning(cluster: &Cluster, node: usize, text: &str) {
+pub(super) fn wait_for_warning(cluster: &Cluster, node: usize, text: &str) {
     eventually(text, || {
         status(cluster, node)["tier_warnings"].to_string().contains(text)
     });
@@ -247,43 +247,29 @@ fn forced_survivor_reads_rest_of_block_after_missed_trim() {
     s3.bucket().objects.extend(originals);
     command(&cluster, 0, &["scrub"]).unwrap();
     assert_holds(&url, "<trimmed><rest>");
-
-    // A copy of this node has the marker that makes it ignore the flag. It must still leave the original's objects alone.
-    cluster.stop(0);
-    assert_an_ignored_order_keeps_objects(&mut cluster, &s3);
 }
 
-fn assert_an_ignored_order_keeps_objects(cluster: &mut Cluster, s3: &S3) {
-    let before = objects(s3, "tier");
-    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
-    delete(&stream(cluster, 0, "a"));
-    let said = command(cluster, 0, &["erase", "--wait"]).unwrap_err();
-    assert!(said.contains("tier prune"), "{said}");
-    assert!(objects(s3, "tier").is_superset(&before));
-}
-
-/// The forced cluster has grown again.
+/// An empty node waits at the address of a lost one.
 #[test]
-fn copy_of_forced_cluster_keeps_objects_of_original() {
-    declare(Injected::Fault);
+fn waiting_node_is_not_said_to_lack_the_url() {
     let s3 = S3::start();
-    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
-    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
-    create(&stream(&cluster, 0, "a"), "a");
-    wait_until_tiered(&cluster);
-    cluster.stop_all();
-    fs::write(cluster.data_dir(0).join("forced-new-cluster"), "done\n").unwrap();
-    // The order is ignored, so the node finds no majority. The operator removes it, and starts all nodes.
-    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
-    cluster.stop(0);
-    let before = objects(&s3, "tier");
-    cluster.start_all();
-    let marker = cluster.data_dir(0).join("forced-new-cluster");
-    eventually("a new lineage has begun", || fs::read(&marker).unwrap() == b"done\n");
-    delete(&stream(&cluster, 0, "a"));
-    let said = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
-    assert!(said.contains("tier prune"), "{said}");
-    assert!(objects(&s3, "tier").is_superset(&before));
+    let mut cluster = Cluster::start_with_variables(&["--groups", "1", "--tier-url", &s3.url("tier")], s3.variables());
+    for node in [1, 2] {
+        cluster.kill(node);
+    }
+    for node in [1, 2] {
+        fs::remove_dir_all(cluster.data_dir(node)).unwrap();
+        cluster.spawn(node);
+    }
+    eventually("the plan names both", || {
+        let plan = command(&cluster, 0, &["recover", "--dry-run"]).unwrap_or_default();
+        plan.matches("has an empty data directory").count() == 2
+    });
+    assert_eq!(status(&cluster, 0)["tier_warnings"], serde_json::json!([]));
+
+    command(&cluster, 0, &["recover", "--yes"]).unwrap();
+    [1, 2].into_iter().for_each(|node| cluster.wait_until_serving(node));
+    cluster.wait_until_settled();
 }
 
 /// It also uploads nothing.

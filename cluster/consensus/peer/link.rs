@@ -15,7 +15,8 @@ use weir_proto::peer::peer_client::PeerClient;
 use weir_proto::peer::{Frame, Frames};
 
 use super::custom_connection::Connector;
-use super::method::{CallError, Status, TrafficClass};
+use super::method::{CallError, Method, Status, TrafficClass};
+use super::screen::{self, Screen};
 use crate::limits::{
     CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_FRAMES_IN_FLIGHT,
     MAX_MESSAGE_BYTES, RECONNECT_PAUSE,
@@ -43,6 +44,7 @@ pub(super) struct Introduction {
     pub(super) network: Network,
     /// Notified when a connection breaks.
     pub(super) broken: Arc<Notify>,
+    pub(super) screen: Arc<dyn Screen>,
 }
 
 /// A request in the queue, with its share of the queue's bytes.
@@ -139,14 +141,15 @@ async fn exchange(
     let (frames, sent) = mpsc::channel::<Frames>(4);
     let opened = tokio::time::timeout(CONNECT_TIMEOUT, open(uri, class, introduction, sent)).await;
     let opened = opened.unwrap_or_else(|_| Err(CallError::Unreachable("connecting timed out".to_owned())));
-    let responses = match opened {
-        Ok(responses) => responses,
+    let (responses, node) = match opened {
+        Ok(opened) => opened,
         Err(error) => {
             refuse(first, error.clone());
             return Err(error);
         }
     };
-    let ended = exchange_frames(frames, responses, first, outgoing).await;
+    let waiting = PendingCalls::new(Arc::clone(&introduction.screen), node);
+    let ended = exchange_frames(frames, responses, waiting, first, outgoing).await;
     if ended.is_err() {
         introduction.broken.notify_one();
     }
@@ -157,10 +160,10 @@ async fn exchange(
 async fn exchange_frames(
     frames: mpsc::Sender<Frames>,
     mut responses: Responses,
+    mut waiting: PendingCalls,
     first: Outgoing,
     outgoing: &mut mpsc::Receiver<Outgoing>,
 ) -> Result<(), String> {
-    let mut waiting = PendingCalls::default();
     let mut next = Some(first);
     let mut was_shared = false;
     loop {
@@ -191,12 +194,13 @@ async fn exchange_frames(
 
 type Responses = tonic::Streaming<Frames>;
 
+/// Opens a stream. Also returns the id of the node at its other end, or 0 if that has not named itself.
 async fn open(
     uri: &str,
     class: TrafficClass,
     introduction: &Introduction,
     sent: mpsc::Receiver<Frames>,
-) -> Result<Responses, CallError> {
+) -> Result<(Responses, u64), CallError> {
     let endpoint = Endpoint::from_shared(uri.to_owned()).map_err(|error| connect_error(&error))?;
     let endpoint = endpoint
         .connect_timeout(CONNECT_TIMEOUT)
@@ -237,19 +241,40 @@ async fn open(
         CallError::Unreachable(reason)
     })?;
     introduction.versions.note_admission();
-    Ok(response.into_inner())
+    // The first request must not leave a node that this one has seen further on.
+    let sender = screen::read_header(response.metadata());
+    introduction.screen.admits(sender.as_ref());
+    Ok((response.into_inner(), sender.map_or(0, |sender| sender.node)))
 }
 
 /// Requests that were sent and have no response yet. Dropping this fails all of them as broken.
-#[derive(Default)]
 struct PendingCalls {
-    calls: HashMap<u64, (oneshot::Sender<Result<Bytes, CallError>>, OwnedSemaphorePermit)>,
+    calls: HashMap<u64, PendingCall>,
     last_id: u64,
     /// Number of calls that still had a waiting caller at the last cleanup.
     live_calls: usize,
+    screen: Arc<dyn Screen>,
+    /// The node at the other end, or 0.
+    node: u64,
+}
+
+struct PendingCall {
+    response: oneshot::Sender<Result<Bytes, CallError>>,
+    passes_screens: bool,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl PendingCalls {
+    fn new(screen: Arc<dyn Screen>, node: u64) -> Self {
+        Self {
+            calls: HashMap::new(),
+            last_id: 0,
+            live_calls: 0,
+            screen,
+            node,
+        }
+    }
+
     /// Packs `first` and the requests queued behind it into one message.
     fn pack(&mut self, first: Outgoing, outgoing: &mut mpsc::Receiver<Outgoing>) -> Frames {
         let mut frames = Vec::new();
@@ -263,10 +288,11 @@ impl PendingCalls {
         // Calls that timed out leave their entry here. The cleanup runs when the number of entries has doubled since
         // the last one, so its cost per entry is constant.
         if self.calls.len() > MAX_FRAMES_IN_FLIGHT.max(2 * self.live_calls) {
-            self.calls.retain(|_, (response, _)| !response.is_closed());
+            self.calls.retain(|_, call| !call.response.is_closed());
             self.live_calls = self.calls.len();
         }
-        Frames { frames }
+        let sender = self.screen.describe(self.node);
+        Frames { frames, sender }
     }
 
     fn add(&mut self, outgoing: Outgoing, frames: &mut Vec<Frame>) -> usize {
@@ -279,10 +305,20 @@ impl PendingCalls {
             // The caller timed out while the request was queued, so it is not sent.
             return 0;
         }
+        let passes_screens = Method::from_number(frame.method).is_some_and(Method::passes_screens);
+        if !passes_screens && self.screen.is_isolated() {
+            let _ = response.send(Err(CallError::Unreachable("this node is isolated".to_owned())));
+            return 0;
+        }
         self.last_id += 1;
         frame.id = self.last_id;
         let bytes = frame.body.len();
-        self.calls.insert(frame.id, (response, permit));
+        let call = PendingCall {
+            response,
+            passes_screens,
+            _permit: permit,
+        };
+        self.calls.insert(frame.id, call);
         frames.push(frame);
         bytes
     }
@@ -291,18 +327,23 @@ impl PendingCalls {
     fn complete_calls(&mut self, message: Result<Option<Frames>, tonic::Status>) -> Result<(), String> {
         let message = message.map_err(|status| status.message().to_owned())?;
         let message = message.ok_or_else(|| "the other side ended the stream".to_owned())?;
+        let is_admitted = self.screen.admits(message.sender.as_ref());
+        if let Some(sender) = message.sender {
+            self.node = sender.node;
+        }
         for frame in message.frames {
-            let Some((response, _permit)) = self.calls.remove(&frame.id) else {
+            let Some(call) = self.calls.remove(&frame.id) else {
                 continue;
             };
             let result = match Status::from_number(frame.status) {
-                Status::Done => Ok(frame.body),
+                Status::Done if is_admitted || call.passes_screens => Ok(frame.body),
+                Status::Done => Err(CallError::Broken),
                 status => Err(CallError::Refused {
                     status,
                     body: frame.body,
                 }),
             };
-            let _ = response.send(result);
+            let _ = call.response.send(result);
         }
         Ok(())
     }

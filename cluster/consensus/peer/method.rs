@@ -75,6 +75,10 @@ pub enum Method {
     ConfirmIntact = 43,
     /// Get a group's pending cleanup of streams that are gone. Needs cluster version 7.
     PendingDrops = 44,
+    /// Raft: compare the replicas' states. Needs cluster version 7.
+    Compare = 45,
+    /// A step of a recovery.
+    Recover = 46,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -120,6 +124,8 @@ impl Method {
             42 => Self::Recent,
             43 => Self::ConfirmIntact,
             44 => Self::PendingDrops,
+            45 => Self::Compare,
+            46 => Self::Recover,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,
@@ -146,6 +152,11 @@ impl Method {
                 | Self::Ownership
                 | Self::PendingDrops
         )
+    }
+
+    /// Whether this works between nodes that do not [work together](super::Screen).
+    pub fn passes_screens(self) -> bool {
+        matches!(self, Self::Hello | Self::Recover | Self::Rejoin)
     }
 
     /// Whether a node may call this before it belongs to a cluster.

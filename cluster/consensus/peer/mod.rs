@@ -6,6 +6,7 @@
 //! | `peers` | the client: links to all other nodes |
 //! | `link` | one stream to one node: packing frames, matching responses, reconnecting |
 //! | `server` | the server: admission control, and sending the responses |
+//! | `screen` | whether two nodes may work together |
 //! | `memory_permit` | memory limits for responses |
 //! | `addresses` | peer addresses |
 //! | `reachability` | which nodes respond |
@@ -26,6 +27,7 @@ mod method;
 mod network;
 mod peers;
 mod reachability;
+mod screen;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -36,4 +38,5 @@ pub use method::{CallError, Method, Status, TrafficClass};
 pub use network::{Connect, Connection, Network, PeerListener};
 pub use peers::{Address, Peers};
 pub use reachability::{Health, Reachability};
+pub use screen::Screen;
 pub use server::{ClusterName, Dispatch, Incoming, Reply, serve};

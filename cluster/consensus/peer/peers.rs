@@ -13,6 +13,7 @@ use super::addresses::Addresses;
 use super::link::{Introduction, Link};
 use super::method::{CallError, Method, TrafficClass};
 use super::reachability::Reachability;
+use super::screen::{Screen, no_screen};
 use crate::limits::MAX_WAITING_FRAME_BYTES;
 use crate::peer::Network;
 use crate::version::Compatibility;
@@ -68,6 +69,7 @@ impl Peers {
                 versions,
                 network,
                 broken: reachability.broken(),
+                screen: no_screen(),
             },
             addresses,
             links: Mutex::default(),
@@ -79,6 +81,12 @@ impl Peers {
     /// Limits the bytes of unanswered requests on each link.
     pub fn with_link_bytes(self, link_bytes: usize) -> Self {
         Self { link_bytes, ..self }
+    }
+
+    /// Sends every message through `screen`.
+    pub fn with_screen(mut self, screen: Arc<dyn Screen>) -> Self {
+        self.introduction.screen = screen;
+        self
     }
 
     /// Which nodes respond.

@@ -13,12 +13,13 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Streaming};
 use weir_proto::peer::peer_server::{Peer, PeerServer};
-use weir_proto::peer::{Frame, Frames};
+use weir_proto::peer::{Frame, Frames, Sender};
 
 use super::custom_connection::CustomConnection;
 use super::link::{CLUSTER_HEADER, NODE_HEADER, RUNNING_HEADER, TRAFFIC_CLASS_HEADER, VERSIONS_HEADER};
 use super::memory_permit::{Budgets, MemoryPermit};
 use super::method::{Method, Status, TrafficClass};
+use super::screen::{self, Screen, no_screen};
 use crate::limits::{
     KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES,
     MAX_WAITING_REFUSALS,
@@ -34,6 +35,11 @@ pub trait Dispatch: Send + Sync + 'static {
     /// The size of each of a stream's memory budgets for responses.
     fn response_bytes(&self) -> u32 {
         MAX_RESPONSE_BYTES
+    }
+
+    /// Judges every message of a member.
+    fn screen(&self) -> Arc<dyn Screen> {
+        no_screen()
     }
 }
 
@@ -195,8 +201,12 @@ impl<D: Dispatch> Peer for Service<D> {
         let (admission, ready) = Admission::new(class.slots(), self.dispatch.response_bytes());
         let caller = Caller {
             cluster: theirs,
+            node,
             ours: Arc::clone(&self.cluster),
+            screen: self.dispatch.screen(),
         };
+        let introduction = caller.describe();
+        let receiver = caller.clone();
         let mut stopped = self.stopped.clone();
         tokio::spawn(async move {
             tokio::select! {
@@ -206,22 +216,40 @@ impl<D: Dispatch> Peer for Service<D> {
             }
         });
         // The transport takes messages here, one at a time, as fast as it can send them.
-        let messages = stream::unfold(ready, |mut ready| async {
-            let message = pack(&mut ready).await?;
-            Some((Ok(message), ready))
+        let messages = stream::unfold((ready, receiver), |(mut ready, receiver)| async {
+            let frames = pack(&mut ready).await?;
+            // Described last, so that the journal's position covers the entries that these responses acknowledge.
+            let sender = receiver.describe();
+            Some((Ok(Frames { frames, sender }), (ready, receiver)))
         });
-        Ok(Response::new(Box::pin(messages.fuse())))
+        let mut response = Response::new(messages.fuse().boxed());
+        if let Some(sender) = introduction {
+            screen::write_header(response.metadata_mut(), &sender);
+        }
+        Ok(response)
     }
 }
 
 /// The node at the other end of a stream.
+#[derive(Clone)]
 struct Caller {
     /// The cluster that it named. Empty if it belongs to none.
     cluster: String,
+    node: u64,
     ours: ClusterName,
+    screen: Arc<dyn Screen>,
 }
 
 impl Caller {
+    /// What this node sends with a message to the caller.
+    fn describe(&self) -> Option<Sender> {
+        if self.is_member() {
+            self.screen.describe(self.node)
+        } else {
+            None
+        }
+    }
+
     /// Whether the caller belongs to this node's cluster. Checked for each message, as this node may join a cluster
     /// meanwhile.
     fn is_member(&self) -> bool {
@@ -283,11 +311,15 @@ async fn receive(
 ) {
     while let Ok(Some(message)) = requests.message().await {
         let is_member = caller.is_member();
+        let is_screened = is_member && !caller.screen.admits(message.sender.as_ref());
         for frame in message.frames {
             let Some(reply) = admission.admit(&frame).await else {
                 continue;
             };
             match Method::from_number(frame.method) {
+                Some(method) if is_screened && !method.passes_screens() => {
+                    reply.send(Status::WrongReplica, Bytes::new()).await;
+                }
                 Some(method) if is_member || method.is_for_non_members() => incoming.take(method, frame, reply),
                 Some(_) => reply.send(Status::Unavailable, Bytes::new()).await,
                 None => reply.send(Status::Malformed, Bytes::new()).await,
@@ -297,7 +329,7 @@ async fn receive(
 }
 
 /// Packs responses that are ready at the same time into one message, and releases their slots and memory permits.
-async fn pack(ready: &mut mpsc::Receiver<QueuedReply>) -> Option<Frames> {
+async fn pack(ready: &mut mpsc::Receiver<QueuedReply>) -> Option<Vec<Frame>> {
     let first = ready.recv().await?;
     // Each unanswered request holds a sender, as does `Admission`. Yielding lets those that are nearly done join in.
     if ready.sender_strong_count() > 1 {
@@ -311,5 +343,5 @@ async fn pack(ready: &mut mpsc::Receiver<QueuedReply>) -> Option<Frames> {
         bytes += next.frame.body.len();
         frames.push(next.frame);
     }
-    Some(Frames { frames })
+    Some(frames)
 }

@@ -1,8 +1,8 @@
 //! Encoding of messages and log records. It is independent of openraft, so that a new version of openraft changes
 //! neither the wire format nor the disk format.
 //!
-//! The first byte of a log entry's payload is its kind: 0 blank, 1 a command, 2 a membership. A command gets this byte
-//! when it is proposed, so that it is never copied to be stored or sent.
+//! The first byte of a log entry's payload is its kind: 0 blank, 1 a command, 2 a membership, 3 a comparison of the
+//! states. A command gets this byte when it is proposed, so that it is never copied to be stored or sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +19,7 @@ const BLANK: u8 = 0;
 /// First byte of a command.
 pub(super) const NORMAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
+const COMPARISON: u8 = 3;
 
 /// A message that cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -40,6 +41,16 @@ impl From<Malformed> for std::io::Error {
 /// A command as it is stored: the message behind its first byte.
 pub(super) async fn command<M: prost::Message + Clone + 'static>(message: &M) -> std::io::Result<Command> {
     encoded(&[NORMAL], message).await.map(Command)
+}
+
+/// The entry at which replicas compare their states. To openraft, it is a command.
+pub(super) fn comparison() -> Command {
+    Command(Bytes::from_static(&[COMPARISON]))
+}
+
+/// The message behind a command's first byte. `None` for a [`comparison`].
+pub(super) fn body_of(command: &Command) -> Option<Bytes> {
+    (command.0.first() == Some(&NORMAL)).then(|| command.0.slice(1..))
 }
 
 pub(super) fn leader_to_pb(leader: &LeaderId) -> pb::LeaderId {
@@ -147,7 +158,7 @@ pub(super) fn payload_to_bytes(payload: EntryPayload<Command, u64, Member>) -> B
 pub(super) fn payload_from_bytes(bytes: Bytes) -> Result<EntryPayload<Command, u64, Member>, Malformed> {
     match bytes.first() {
         Some(&BLANK) if bytes.len() == 1 => Ok(EntryPayload::Blank),
-        Some(&NORMAL) => Ok(EntryPayload::Normal(Command(bytes))),
+        Some(&(NORMAL | COMPARISON)) => Ok(EntryPayload::Normal(Command(bytes))),
         Some(&MEMBERSHIP) => {
             let message = pb::Membership::decode(bytes.slice(1..))?;
             Ok(EntryPayload::Membership(membership_from_pb(&message)?))
@@ -173,7 +184,7 @@ pub(super) fn entry_from_pb(entry: pb::Entry) -> Result<Entry, Malformed> {
 /// The command of an entry, unless it is one of Raft's own.
 pub fn command_of(entry: &pb::Entry) -> Option<Bytes> {
     match payload_from_bytes(entry.payload.clone()) {
-        Ok(EntryPayload::Normal(command)) => Some(command.0.slice(1..)),
+        Ok(EntryPayload::Normal(command)) => body_of(&command),
         _ => None,
     }
 }

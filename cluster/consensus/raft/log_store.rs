@@ -1,6 +1,6 @@
 //! openraft's log storage: a replica's log, in the node's journal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
@@ -22,9 +22,9 @@ use weir_proto::raft as pb;
 
 use super::backlog::Backlog;
 use super::encode;
+use super::history::{self, History};
 use super::log_damage::LogDamage;
 use super::read_index::VoteAndCommit;
-use super::replicated_state::ReplicatedState;
 use super::types::{Entry, LeaderId, LogId, Member, Membership, TypeConfig, Vote};
 use crate::blocking::blocking;
 
@@ -49,11 +49,13 @@ pub(super) struct LogStore {
     vote_and_commit: Arc<VoteAndCommit>,
     backlog: Arc<Backlog>,
     damage: Arc<LogDamage>,
+    history: Arc<History>,
 }
 
 impl LogStore {
     pub(super) fn new(journal: Arc<Journal>, key: ReplicaKey) -> Self {
         Self {
+            history: Arc::new(History::open(Arc::clone(&journal), key)),
             journal,
             key,
             omits_commands: Arc::default(),
@@ -74,6 +76,14 @@ impl LogStore {
 
     pub(super) fn damage(&self) -> &LogDamage {
         &self.damage
+    }
+
+    pub(super) fn history(&self) -> &Arc<History> {
+        &self.history
+    }
+
+    pub(super) fn last_entry(&self) -> Option<pb::LogId> {
+        history::last_entry(&self.journal, self.key)
     }
 
     /// While this is set, `try_get_log_entries` returns uncommitted commands as blank entries. On opening, openraft searches
@@ -210,63 +220,12 @@ impl LogStore {
         self.barrier().await
     }
 
-    /// Appends an entry that makes this replica, on `node`, the only member of its group. `applied` is the position of
-    /// its state, which may be ahead of the log if it came from a snapshot.
-    ///
-    /// No other replica agrees to this entry. Entries that a majority committed without this replica are lost, and
-    /// uncommitted entries in this log take effect. The entry has a new term, so no other log has the same entry.
-    async fn become_only_member(&self, node: u64, applied: Option<LogId>) -> Result<(), io::Error> {
-        let state = self.journal.state(self.key);
-        let last = state.last.max(state.last_purged).map(|id| self.log_id(id));
-        if applied > last
-            && let Some(applied) = &applied
-        {
-            // openraft does the same when it opens such a replica.
-            let purged = self.journal.purge(self.key, journal_id(applied), ignore_result());
-            purged.map_err(submit_error)?;
-        }
-        let Some(last) = last.max(applied) else {
-            return self
-                .write_first_entry(&BTreeMap::from([(self.key.replica, node)]))
-                .await;
-        };
-        let mut store = self.clone();
-        let voted_term = store.read_vote().await?.map_or(0, |vote| vote.leader_id.term());
-        let term = voted_term.max(last.leader_id.term()) + 1;
-        let vote = Vote {
-            leader_id: LeaderId::new(term, self.key.replica),
-            committed: false,
-        };
-        store.save_vote(&vote).await?;
-        let nodes = BTreeMap::from([(self.key.replica, Member { node })]);
-        let membership = Membership::new(vec![BTreeSet::from([self.key.replica])], nodes);
-        let membership = membership.map_err(io::Error::other)?;
-        let entry = weir_journal::Entry {
-            id: weir_journal::LogId::new(term, self.key.replica, last.index + 1),
-            payload: encode::payload_to_bytes(EntryPayload::Membership(membership)),
-        };
-        self.submit(vec![entry], &Flushed::default()).await?;
-        self.barrier().await
-    }
-
     /// Waits until everything submitted so far is durable.
     pub(super) async fn barrier(&self) -> Result<(), io::Error> {
         let (done, durable) = callback();
         self.journal.barrier(self.key, done).map_err(submit_error)?;
         durable.await
     }
-}
-
-/// Makes a replica that is not open the only member of its group. See [`LogStore::become_only_member`].
-pub async fn become_only_member(
-    journal: &Arc<Journal>,
-    key: ReplicaKey,
-    node: u64,
-    machine: &dyn ReplicatedState,
-) -> Result<(), io::Error> {
-    let applied = encode::maybe_log_id(machine.position()?.log_id.as_ref())?;
-    let log = LogStore::new(Arc::clone(journal), key);
-    log.become_only_member(node, applied).await
 }
 
 fn journal_id(log_id: &LogId) -> weir_journal::LogId {
@@ -384,16 +343,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.vote_and_commit.note_vote(vote.leader_id);
-        let bytes = encode::vote_to_pb(vote).encode_to_vec();
         let (done, durable) = callback();
-        self.journal
-            .save_vote(self.key, bytes.into(), done)
+        self.history
+            .save_vote(encode::vote_to_pb(vote), done)
             .map_err(submit_error)?;
         durable.await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.vote_and_commit.note_committed(committed);
+        self.history
+            .note_committed(committed.as_ref().map(encode::log_id_to_pb));
         let committed = committed.as_ref().map(journal_id);
         self.journal.save_committed(self.key, committed).map_err(submit_error)
     }
@@ -438,6 +398,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
+        self.history.note_purge(journal_id(&log_id));
         self.journal
             .purge(self.key, journal_id(&log_id), ignore_result())
             .map_err(submit_error)

@@ -8,6 +8,9 @@
 //! | `backlog` | piggybacking commit indexes on the next entries |
 //! | `read_index` | confirming that a leader still leads, for linearizable reads |
 //! | `members` | membership changes |
+//! | `history` | notices a leader whose log conflicts with what the replica has applied |
+//! | `compare` | compares the states of a group's replicas |
+//! | `recover` | continuing without a majority |
 //! | `replicated_state` | the trait for what a replica replicates |
 //! | `state_machine` | openraft's adapter: feeds committed entries to a [`ReplicatedState`] |
 //! | `log_damage` | entries of the log that cannot be read |
@@ -29,8 +32,10 @@
 
 mod backlog;
 mod checkpoint;
+mod compare;
 mod encode;
 mod gate;
+mod history;
 mod log_damage;
 mod log_store;
 mod mark;
@@ -38,6 +43,7 @@ mod members;
 mod network;
 mod pipeline;
 mod read_index;
+mod recover;
 mod replica;
 mod replicated_state;
 mod rounds;
@@ -53,15 +59,16 @@ mod tests;
 mod types;
 
 pub use encode::command_of;
-pub use log_store::become_only_member;
+pub use history::{Guards, has_diverged, last_entry};
 pub use mark::SnapshotMark;
 pub use members::ExpectedMembership;
+pub use recover::RECOVERY_LEADER;
 pub use replica::{
     ADVICE, LeaderHint, OpenReplicaError, Replica, ReplicaOptions, ReplicaStatus, ReplicaView, WriteError, WriteOutcome,
 };
 pub use replicated_state::{
-    ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotSink, SnapshotSource, Staged,
-    StateHash,
+    ApplyResult, LogEntry, PendingCheckpoint, PendingHash, Position, ReplicatedState, SnapshotSink, SnapshotSource,
+    Staged, StateHash,
 };
 pub use rounds::Rounds;
 pub use runtime::{next_round, rest};

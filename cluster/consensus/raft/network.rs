@@ -112,6 +112,21 @@ fn rpc_error(peers: &Peers, node: u64, error: &CallError) -> RPCError<TypeConfig
 }
 
 impl Connection {
+    /// Sends a request at once, unless the replica has diverged. The returned future waits for the response.
+    fn start(
+        &self,
+        method: Method,
+        class: TrafficClass,
+        body: Bytes,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
+        if self.log.history().has_diverged() {
+            let error = CallError::Unreachable("this replica has diverged".to_owned());
+            return Either::Left(std::future::ready(Err(error)));
+        }
+        Either::Right(self.peers.start(self.address, class, method, body, timeout))
+    }
+
     async fn call<R: Message + Default>(
         &self,
         method: Method,
@@ -120,7 +135,7 @@ impl Connection {
         timeout: Duration,
     ) -> Rpc<R> {
         let body = Bytes::from(request.encode_to_vec());
-        let call = self.peers.call(self.address, class, method, body, timeout);
+        let call = self.start(method, class, body, timeout);
         let response = call
             .await
             .map_err(|error| rpc_error(&self.peers, self.address.node, &error))?;
@@ -137,9 +152,7 @@ impl Connection {
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let assumes_success = weir_mutant::is(Mutant::AnswerBeforeQuorum) && !request.entries.is_empty();
         let body = Bytes::from(self.append_to_pb(request).encode_to_vec());
-        let response = self
-            .peers
-            .start(self.address, self.class, Method::Append, body, timeout);
+        let response = self.start(Method::Append, self.class, body, timeout);
         let peers = Arc::clone(&self.peers);
         let node = self.address.node;
         async move {
@@ -279,7 +292,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             let error = std::io::Error::other("a received snapshot cannot be sent on");
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         };
-        let mut sender = snapshot::SnapshotSender::new(&vote, &snapshot.meta, source);
+        let term_bounds = self.log.history().term_bounds();
+        let mut sender = snapshot::SnapshotSender::new(&vote, &snapshot.meta, term_bounds, source);
         let send = async {
             loop {
                 let chunk = sender.chunk().await.map_err(|error| unreachable(&error))?;

@@ -19,8 +19,10 @@ use thiserror::Error;
 use weir_journal::{Journal, Leader, ReplicaKey};
 
 use super::checkpoint::RetainedLog;
+use super::compare::{self, Comparisons};
 use super::encode;
 use super::gate::Gate;
+use super::history::Guards;
 use super::log_store::LogStore;
 use super::network::Network;
 use super::replicated_state::{ApplyResult, ReplicatedState};
@@ -29,7 +31,7 @@ use super::runtime;
 use super::settings::RaftSettings;
 use super::snapshot::SnapshotReceiver;
 use super::state_machine::{Checkpoint, StateMachine, is_full};
-use super::types::{LeaderId, TypeConfig};
+use super::types::{Command, LeaderId, TypeConfig};
 use crate::blocking::blocking;
 use crate::limits::CAUGHT_UP_ENTRIES;
 use crate::peer::Peers;
@@ -62,6 +64,8 @@ pub struct ReplicaOptions {
     pub keep_log_bytes: u64,
     /// The group's first members, as replica and node ids, if this replica is one of them.
     pub initial_members: Option<BTreeMap<u64, u64>>,
+    /// Shared by the node's replicas.
+    pub guards: Arc<Guards>,
 }
 
 /// A replica could not be opened.
@@ -170,6 +174,8 @@ pub struct Replica {
     was_initialized: bool,
     /// The log is not purged while there are other references to this.
     pub(super) log_hold: Arc<()>,
+    pub(super) comparisons: Arc<Comparisons>,
+    guards: Arc<Guards>,
 }
 
 impl Replica {
@@ -228,6 +234,7 @@ impl Replica {
             .map_err(|error| failed(error.to_string()))?;
         runtime::set_tick_interval(options.settings.heartbeat);
         let opening = state.opening();
+        let comparisons = Arc::clone(&state.comparisons);
         log.omit_commands(true);
         let created = gate
             .pass(Raft::new(replica, Arc::new(config), network, log.clone(), state))
@@ -243,7 +250,7 @@ impl Replica {
                 .await
                 .map_err(|error| failed(error.to_string()))?;
         }
-        Ok(Arc::new(Self {
+        let opened = Arc::new(Self {
             group,
             id: replica,
             server_metrics: raft.server_metrics(),
@@ -259,7 +266,11 @@ impl Replica {
             settings: options.settings,
             was_initialized,
             log_hold: Arc::default(),
-        }))
+            comparisons: Arc::clone(&comparisons),
+            guards: Arc::clone(&options.guards),
+        });
+        tokio::spawn(compare::run(Arc::downgrade(&opened), comparisons, options.guards));
+        Ok(opened)
     }
 
     /// The group; 0 is the meta group.
@@ -415,6 +426,15 @@ impl Replica {
     ) -> Result<impl Future<Output = WriteOutcome> + Send + use<M>, WriteError> {
         let command = encode::command(command).await;
         let command = command.map_err(|error| WriteError::Refused(error.to_string()))?;
+        self.propose_encoded(leader, command, rounds).await
+    }
+
+    pub(super) async fn propose_encoded(
+        &self,
+        leader: Option<Leader>,
+        command: Command,
+        rounds: Option<&Rounds>,
+    ) -> Result<impl Future<Output = WriteOutcome> + Send + use<>, WriteError> {
         let (responder, committed, applied) = openraft::impls::ProgressResponder::new();
         let proposal = Proposal {
             leader: leader.map(|leader| LeaderId::new(leader.term, leader.node)),
@@ -565,6 +585,23 @@ impl Replica {
         self.log.damage().cause()
     }
 
+    /// Whether the replica has left its group's history. It then neither sends nor takes Raft's messages, also after a restart.
+    pub fn has_diverged(&self) -> bool {
+        self.log.history().has_diverged()
+    }
+
+    /// Why it [has diverged](Self::has_diverged).
+    pub fn divergence(&self) -> Option<String> {
+        self.has_diverged().then(|| self.log.history().divergence())
+    }
+
+    pub(super) fn diverge(&self, cause: String) {
+        if !self.has_diverged() {
+            self.log.history().set_divergence(cause);
+            self.guards.diverged.notify_one();
+        }
+    }
+
     /// Whether [`Self::close`] has begun.
     pub fn is_closed(&self) -> bool {
         self.gate.is_closed()
@@ -574,6 +611,7 @@ impl Replica {
     pub async fn close(&self) -> Result<(), WriteError> {
         self.gate.close().await;
         let _ = self.raft.shutdown().await;
+        self.comparisons.close();
         self.log.is_closed.store(true, std::sync::atomic::Ordering::Release);
         // The last checkpoint comes after the last entry: what was applied since a checkpoint may lack the replicated state
         // that belongs to it. The log must be durable before a checkpoint.
@@ -595,6 +633,7 @@ impl Replica {
 impl Drop for Replica {
     fn drop(&mut self) {
         self.gate.begin_close();
+        self.comparisons.close();
     }
 }
 

@@ -95,6 +95,12 @@ pub trait ReplicatedState: Send + Sync + 'static {
     /// A hash of the state, with its position. Reads the whole state, while further entries can be applied.
     fn state_hash(&self) -> io::Result<StateHash>;
 
+    /// Takes a view of the state. The returned function hashes it as [`Self::state_hash`] would have now.
+    fn begin_hash(&self) -> io::Result<PendingHash> {
+        let hash = self.state_hash()?;
+        Ok(Box::new(move || Ok(hash)))
+    }
+
     /// Starts receiving a snapshot.
     fn receive(&self) -> io::Result<Box<dyn SnapshotSink>>;
 
@@ -104,6 +110,9 @@ pub trait ReplicatedState: Send + Sync + 'static {
 
 /// The second part of a checkpoint. It blocks.
 pub type PendingCheckpoint = Box<dyn FnOnce() -> io::Result<()> + Send>;
+
+/// The second part of hashing a state. It blocks.
+pub type PendingHash = Box<dyn FnOnce() -> io::Result<StateHash> + Send>;
 
 /// Equal on all replicas that have applied the same entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

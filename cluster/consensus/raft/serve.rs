@@ -84,6 +84,14 @@ impl Appends {
             tokio::spawn(reply.send(Status::Malformed, Bytes::new()));
             return;
         };
+        let entries = request.entries.iter().map(|entry| &entry.log_id);
+        let known = [&request.prev_log_id, &request.leader_commit]
+            .into_iter()
+            .chain(entries);
+        if !replica.may_follow(request.vote.as_ref(), known.flatten()) {
+            tokio::spawn(reply.send(Status::WrongReplica, Bytes::new()));
+            return;
+        }
         if !request.entries.is_empty() && !has_space(&request) {
             tokio::spawn(reply.send(Status::StorageFull, Bytes::new()));
             return;
@@ -245,10 +253,35 @@ fn append_reply(result: StreamAppendResult<TypeConfig>) -> Bytes {
     pb::AppendReply { reply: Some(reply) }.encode_to_vec().into()
 }
 
+/// The response of a replica that takes no part in the sender's history.
+const OTHER_HISTORY: Response = (Status::WrongReplica, Bytes::new());
+
 impl Replica {
+    /// Checks a leader's request, which shows these entries of its log. If they conflict with a committed one, this replica has
+    /// diverged.
+    fn may_follow<'a>(&self, vote: Option<&pb::Vote>, entries: impl Iterator<Item = &'a pb::LogId>) -> bool {
+        let history = self.log().history();
+        let Some(vote) = vote else {
+            // It is refused as malformed.
+            return true;
+        };
+        if history.is_obsolete(vote.leader.unwrap_or_default().term) {
+            return false;
+        }
+        if let Some(cause) = history.find_conflict(vote, entries) {
+            self.diverge(cause);
+        }
+        !self.has_diverged()
+    }
+
     /// Responds to any of Raft's messages but append requests.
     pub async fn handle(&self, method: Method, body: Bytes) -> (Status, Bytes) {
+        let history = self.log().history();
+        let (term, _) = history.voted_for();
         let response = match method {
+            _ if history.has_diverged() => Ok(OTHER_HISTORY),
+            Method::CurrentVote if history.is_obsolete(term) => Ok(OTHER_HISTORY),
+            Method::Compare => self.respond_to_compare(body).await,
             Method::Vote => self.respond_to_vote(body, false).await,
             Method::PreVote => self.respond_to_vote(body, true).await,
             Method::CurrentVote => Ok((Status::Done, self.current_vote().encode_to_vec().into())),
@@ -261,6 +294,10 @@ impl Replica {
 
     async fn respond_to_vote(&self, body: Bytes, is_pre_vote: bool) -> Result<Response, Malformed> {
         let request = pb::VoteRequest::decode(body)?;
+        let (last_term, _) = request.last_log_id.unwrap_or_default().leader_rank();
+        if self.log().history().is_obsolete(last_term) {
+            return Ok(OTHER_HISTORY);
+        }
         let request = VoteRequest {
             vote: encode::vote_from_pb(request.vote.as_ref())?,
             last_log_id: encode::maybe_log_id(request.last_log_id.as_ref())?,
@@ -297,7 +334,12 @@ impl Replica {
     }
 
     async fn respond_to_snapshot(&self, body: Bytes) -> Result<Response, Malformed> {
-        let chunk = pb::SnapshotChunk::decode(body)?;
+        let mut chunk = pb::SnapshotChunk::decode(body)?;
+        let term_bounds = std::mem::take(&mut chunk.term_bounds);
+        if !self.may_follow(chunk.vote.as_ref(), term_bounds.iter().chain(&chunk.last_log_id)) {
+            return Ok(OTHER_HISTORY);
+        }
+        let last_index = chunk.last_log_id.map_or(0, |id| id.index);
         let vote: Vote = encode::vote_from_pb(chunk.vote.as_ref())?;
         let meta = SnapshotMeta {
             last_log_id: encode::maybe_log_id(chunk.last_log_id.as_ref())?,
@@ -323,6 +365,8 @@ impl Replica {
                 let installed = self.gate.pass(self.raft().install_full_snapshot(vote, snapshot)).await;
                 match installed.flatten() {
                     Ok(SnapshotResponse { vote }) => {
+                        // The sender has committed these entries, even if it no longer leads.
+                        self.log().history().note_snapshot(term_bounds, last_index);
                         // openraft responds at once when the replica has all these entries, also those that are not on its
                         // disk yet; the leader then counts them as stored here.
                         if let Err(error) = self.log().barrier().await {

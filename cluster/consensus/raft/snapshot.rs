@@ -60,13 +60,19 @@ pub(super) struct SnapshotSender {
 }
 
 impl SnapshotSender {
-    pub(super) fn new(vote: &Vote, meta: &SnapshotMeta, source: Arc<dyn SnapshotSource>) -> Self {
+    pub(super) fn new(
+        vote: &Vote,
+        meta: &SnapshotMeta,
+        term_bounds: Vec<pb::LogId>,
+        source: Arc<dyn SnapshotSource>,
+    ) -> Self {
         Self {
             source,
             head: pb::SnapshotChunk {
                 vote: Some(encode::vote_to_pb(vote)),
                 last_log_id: meta.last_log_id.as_ref().map(encode::log_id_to_pb),
                 membership: Some(encode::stored_to_pb(&meta.last_membership)),
+                term_bounds,
                 ..pb::SnapshotChunk::default()
             },
             current: None,

@@ -13,6 +13,7 @@ use openraft::vote::RaftLeaderId as _;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 
+use super::compare::Comparisons;
 use super::encode;
 use super::log_store::{LogStore, MAX_READ_BYTES};
 use super::replica::journal_leader;
@@ -53,6 +54,7 @@ pub(super) struct StateMachine {
     bytes_since_checkpoint: u64,
     /// State of the opening phase.
     opening: Opening,
+    pub(super) comparisons: Arc<Comparisons>,
 }
 
 /// The phase in which a replica is being opened. openraft applies the entries known to be committed, and requests the
@@ -104,7 +106,7 @@ fn to_log_entry(position: &mut Position, entry: Entry) -> LogEntry {
     position.log_id = Some(encode::log_id_to_pb(&entry.log_id));
     let command = match entry.payload {
         EntryPayload::Blank => None,
-        EntryPayload::Normal(command) => Some(command.0.slice(1..)),
+        EntryPayload::Normal(command) => encode::body_of(&command),
         EntryPayload::Membership(membership) => {
             let stored = StoredMembership::new(Some(entry.log_id), membership);
             position.membership = encode::stored_to_pb(&stored);
@@ -132,7 +134,9 @@ pub fn advance(position: &mut Position, id: weir_journal::LogId, payload: bytes:
 impl StateMachine {
     pub(super) fn open(machine: Arc<dyn ReplicatedState>, log: LogStore) -> io::Result<Self> {
         let position = machine.position()?;
+        log.history().note_committed(position.log_id);
         Ok(Self {
+            comparisons: Arc::default(),
             machine,
             log,
             checkpoint_index: position.index(),
@@ -239,6 +243,21 @@ impl StateMachine {
         Ok(())
     }
 
+    /// Applies a chunk up to a comparison's entry, which it must not have yet, and takes a view of the state there.
+    async fn compare(&mut self, mut chunk: Chunk, entry: Entry, responder: Option<Responder>) -> io::Result<()> {
+        let log_id = entry.log_id;
+        self.add(&mut chunk, entry, None);
+        self.apply_chunk(chunk).await?;
+        let machine = Arc::clone(&self.machine);
+        let view = blocking(move || machine.begin_hash()).await.flatten();
+        self.comparisons
+            .begin(log_id.index, *log_id.leader_id.node_id(), view.ok());
+        if let Some(responder) = responder {
+            responder.send(ApplyResult::nothing());
+        }
+        Ok(())
+    }
+
     /// Starts a checkpoint, if there are new entries with at least `min_bytes` of payload. The returned function
     /// completes it, and blocks.
     ///
@@ -340,6 +359,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut chunk = Chunk::default();
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            if matches!(&entry.payload, EntryPayload::Normal(command) if *command == encode::comparison()) {
+                self.compare(std::mem::take(&mut chunk), entry, responder).await?;
+                continue;
+            }
             self.add(&mut chunk, entry, responder);
             if chunk.bytes >= MAX_CHUNK_BYTES || chunk.entries.len() >= MAX_CHUNK_ENTRIES {
                 self.apply_chunk(std::mem::take(&mut chunk)).await?;

@@ -120,6 +120,7 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
         cold_tier: Tier::new(None, String::new(), 0, Duration::ZERO),
         time: Arc::new(ClusterTime::new(Arc::new(SystemClock))),
         versions: Arc::default(),
+        standing: Arc::default(),
         peers: Arc::new(Peers::new(
             CLUSTER.to_owned(),
             1,

@@ -29,6 +29,7 @@ async fn open_replica(journal: Arc<Journal>) -> LocalReplica {
     let machine = Arc::new(machine);
     let peers = Peers::new(CLUSTER.to_owned(), 1, Arc::default(), Network::Tcp, Arc::default());
     let opened = Replica::open(ReplicaOptions {
+        guards: Default::default(),
         group: 1,
         replica: 1,
         journal,

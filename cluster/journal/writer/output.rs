@@ -101,6 +101,8 @@ impl Writer {
     /// Moves past the written frame.
     pub(super) fn advance(&mut self, began: Instant) {
         self.last_write_time = began.elapsed();
+        let counters = &self.context.counters;
+        counters.synced_frame.store(self.next_frame, Ordering::Release);
         self.next_frame += 1;
         self.offset = self.next_offset();
         self.current.synced_bytes.store(self.offset, Ordering::Release);

@@ -37,6 +37,7 @@ impl MetaState {
                 next.bootstrap(bootstrap)?
             }
             ExtendedCommand::Split(command) => next.split(command)?,
+            ExtendedCommand::History(command) => next.apply_history(command)?,
         };
         if next != *self {
             next.version = self.next_version();

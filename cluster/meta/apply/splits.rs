@@ -103,11 +103,15 @@ impl MetaState {
 
     /// Aborts the planned split, if there is one. With `parent`, only a split of that group is aborted.
     pub(super) fn abort_split(&mut self, parent: Option<GroupId>, reason: &str) {
+        let records_child = self.has(Feature::BucketOwner);
         if let Some(split) = &mut self.splits.current
             && matches!(split.stage, SplitStage::Planned(_))
             && parent.is_none_or(|parent| parent == split.parent)
         {
             split.stage = SplitStage::Aborted;
+            if records_child {
+                self.splits.aborted_child = split.child.0;
+            }
             self.splits.failure = reason.chars().take(MAX_FAILURE_CHARS).collect();
         }
     }

@@ -113,7 +113,12 @@ impl TryFrom<pb::Command> for MetaCommand {
             Kind::RevokeToken(name) => Self::RevokeToken(name),
             Kind::SetEpoch(epoch) => Self::SetEpoch(epoch),
             Kind::RecordBackup(at) => Self::RecordBackup(at),
-            Kind::Split(_) => return Err(DecodeError::Impossible("command")),
+            Kind::Split(_)
+            | Kind::FinishStep(_)
+            | Kind::ReserveMarker(_)
+            | Kind::ConfirmMarker(_)
+            | Kind::Claim(_)
+            | Kind::SetAuth(_) => return Err(DecodeError::Impossible("command")),
         })
     }
 }

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `state` | The state, for snapshots |
 //! | `command` | Commands, for log entries |
-//! | `split` | Splits and their commands |
+//! | `split` | Splits, and the commands from cluster version 6 on |
 //! | `outcome` | Results of commands |
 //! | `error` | Refusals of commands |
 

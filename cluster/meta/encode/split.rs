@@ -5,6 +5,7 @@ use weir_proto::meta::command::Kind;
 use weir_proto::meta::split_command::Kind as SplitKind;
 
 use super::{DecodeError, group_id, required, set};
+use crate::history::HistoryCommand;
 use crate::ids::GroupId;
 use crate::slots::SlotTable;
 use crate::split::{ExtendedCommand, Split, SplitCommand, SplitStage, Splits};
@@ -26,6 +27,9 @@ impl From<&ExtendedCommand> for pb::Command {
                     kind: Some(command.into()),
                 })),
             },
+            ExtendedCommand::History(command) => Self {
+                kind: Some(history_kind(*command)),
+            },
         }
     }
 }
@@ -36,6 +40,11 @@ impl TryFrom<pb::Command> for ExtendedCommand {
     fn try_from(message: pb::Command) -> Result<Self, DecodeError> {
         match message.kind {
             Some(Kind::Split(command)) => required(command.kind, "command")?.try_into().map(Self::Split),
+            Some(Kind::FinishStep(step)) => Ok(HistoryCommand::FinishStep(step).into()),
+            Some(Kind::ReserveMarker(marker)) => Ok(HistoryCommand::ReserveMarker(marker).into()),
+            Some(Kind::ConfirmMarker(marker)) => Ok(HistoryCommand::ConfirmMarker(marker).into()),
+            Some(Kind::Claim(claim)) => Ok(HistoryCommand::Claim(claim.try_into().unwrap_or_default()).into()),
+            Some(Kind::SetAuth(auth)) => Ok(HistoryCommand::SetAuth(auth.from(), auth.to()).into()),
             kind => {
                 let is_automatic = matches!(&kind, Some(Kind::Bootstrap(bootstrap)) if bootstrap.is_automatic);
                 Ok(match (pb::Command { kind }).try_into()? {
@@ -44,6 +53,19 @@ impl TryFrom<pb::Command> for ExtendedCommand {
                 })
             }
         }
+    }
+}
+
+fn history_kind(command: HistoryCommand) -> Kind {
+    match command {
+        HistoryCommand::FinishStep(step) => Kind::FinishStep(step),
+        HistoryCommand::ReserveMarker(marker) => Kind::ReserveMarker(marker),
+        HistoryCommand::ConfirmMarker(marker) => Kind::ConfirmMarker(marker),
+        HistoryCommand::Claim(claim) => Kind::Claim(claim.into()),
+        HistoryCommand::SetAuth(from, to) => Kind::SetAuth(pb::SetAuth {
+            from: from.into(),
+            to: to.into(),
+        }),
     }
 }
 
@@ -107,6 +129,7 @@ pub(super) fn splits_message(splits: &Splits) -> Option<pb::Splits> {
         is_automatic: splits.is_automatic,
         setting: splits.setting,
         failure: splits.failure.clone(),
+        aborted_child: splits.aborted_child,
     })
 }
 
@@ -137,6 +160,7 @@ pub(super) fn splits(message: pb::Splits, groups: usize) -> Result<Splits, Decod
         is_automatic: message.is_automatic,
         setting: message.setting,
         failure: message.failure,
+        aborted_child: message.aborted_child,
     })
 }
 

@@ -30,6 +30,9 @@ impl From<&MetaState> for pb::State {
             epoch: state.epoch,
             backed_up_at: state.backed_up_at,
             splits: super::split::splits_message(&state.splits),
+            recovery: state.recovery.clone(),
+            markers: (state.markers != pb::Markers::default()).then(|| state.markers.clone()),
+            auth: state.auth.into(),
             tokens: state
                 .tokens
                 .iter()
@@ -52,6 +55,9 @@ impl TryFrom<pb::State> for MetaState {
         let nodes = message.nodes.len();
         let tokens = message.tokens.len();
         let state = Self {
+            auth: message.auth(),
+            recovery: message.recovery,
+            markers: message.markers.unwrap_or_default(),
             version: message.version,
             cluster: message.cluster.map(Cluster::try_from).transpose()?,
             groups: message

@@ -7,8 +7,10 @@ mod exchange;
 mod leaders;
 mod moves;
 mod rebalance;
+mod recovery;
 mod remove;
 mod splits;
+mod survivors;
 mod voters;
 
 pub use alone::leave_others;
@@ -17,6 +19,7 @@ pub use exchange::leader_exchange;
 pub use leaders::leader_balance;
 pub use moves::{is_stranded, next_moves};
 pub use rebalance::rebalance_moves;
+pub use recovery::{GroupPlan, Loss, PlanError, RecoveryOptions, RecoveryPlan, ReplicaSummary, recovery};
 pub use remove::may_remove;
 pub use splits::next_splits;
 pub use voters::meta_voters;

@@ -37,8 +37,8 @@ pub(crate) enum Reason {
     Split,
     /// It may have the last copy of blocks whose present object is missing or damaged.
     LastCopy,
-    /// It is from a cluster that this one was forced from, so this log says nothing about it.
-    OtherLineage,
+    /// This cluster's history cannot have left it. It is from before a recovery, or from a copy of the cluster.
+    Foreign,
 }
 
 /// What a group's store says at one moment, and what a listing of its folder has shown.
@@ -49,11 +49,22 @@ pub(crate) struct GroupFacts {
     pub(crate) state: State,
     pub(crate) bucket: BucketState,
     pub(crate) lease: Lease,
+    /// Whether the group's rules record each upload before it begins.
+    pub(crate) records_uploads: bool,
+    /// Whether a split has made the group.
+    pub(crate) is_child: bool,
     /// The live objects that the listing lacks, unless their loss is recorded.
     pub(crate) missing: BTreeSet<ObjectId>,
 }
 
 impl GroupFacts {
+    /// Whether this group's history can have put an object into its folder.
+    fn can_have_left(&self, id: ObjectId) -> bool {
+        let is_split_copy = self.is_child && id.epoch == u64::from(id.lineage()) << u32::BITS;
+        let is_recorded = self.bucket.has_begun(id) || id.epoch < self.bucket.unrecorded_before;
+        id.lineage() == self.state.lineage() && (is_recorded || is_split_copy || !self.records_uploads)
+    }
+
     /// Whether a live object cannot be read, and nobody has searched for its blocks yet. Recorded losses do not count: callers
     /// restore their blocks from the objects that they are about to delete.
     pub(crate) fn has_unverified_loss(&self) -> bool {
@@ -85,8 +96,8 @@ pub(crate) fn indexed(object: &Object, successors: &[ObjectId], grace_ms: u64, f
 /// Decides about an object in the group's folder that the index lacks. The caller reads `facts.state` first, and then looks the
 /// object up in the same store. In the other order, it could be published and its epoch end in between.
 pub(crate) fn unindexed(id: ObjectId, facts: &GroupFacts) -> Verdict {
-    if id.lineage() != facts.state.lineage() {
-        weir_mutant::instead(Mutant::ForcedClusterSweeps, Verdict::Keep(Reason::OtherLineage), || {
+    if !facts.can_have_left(id) {
+        weir_mutant::instead(Mutant::ForcedClusterSweeps, Verdict::Keep(Reason::Foreign), || {
             Verdict::Delete
         })
     } else if id.epoch >= facts.state.epoch {
@@ -107,6 +118,8 @@ pub(crate) struct ClusterFacts {
     pub(crate) groups: u64,
     /// Whether a split has been planned, and is neither active nor aborted.
     pub(crate) has_planned_split: bool,
+    /// The child of the last aborted split, or 0. `None` while the cluster does not record it.
+    pub(crate) aborted_child: Option<u64>,
     /// Whether every group has confirmed that none of its objects is lost, missing or suspect.
     pub(crate) are_groups_intact: bool,
 }
@@ -114,9 +127,11 @@ pub(crate) struct ClusterFacts {
 /// Decides about an object in a folder that belonged to no group when it was listed.
 pub(crate) fn unowned(folder: u64, id: ObjectId, facts: &ClusterFacts) -> Verdict {
     if id.lineage() != facts.lineage {
-        Verdict::Keep(Reason::OtherLineage)
+        Verdict::Keep(Reason::Foreign)
     } else if facts.has_planned_split || folder <= facts.groups {
         Verdict::Keep(Reason::Split)
+    } else if facts.aborted_child.is_some_and(|child| child != folder) {
+        Verdict::Keep(Reason::Foreign)
     } else if !facts.are_groups_intact {
         // It may be a copy from any group.
         Verdict::Keep(Reason::LastCopy)
@@ -125,20 +140,20 @@ pub(crate) fn unowned(folder: u64, id: ObjectId, facts: &ClusterFacts) -> Verdic
     }
 }
 
-/// Which of the objects that no index has are deleted by `weir cluster tier prune`: those of other lineages. With that command,
-/// the operator says that the old cluster is gone. `lost_bytes` is what the group still lacks after a search of these objects.
-pub(crate) fn prunable(unindexed: &[ObjectId], lineage: u32, lost_bytes: u64) -> Result<Vec<ObjectId>, Reason> {
+/// Which of the [foreign](Reason::Foreign) objects are deleted by `weir cluster tier prune`: all, as the operator says with it that
+/// the other cluster is gone. `lost_bytes` is what the group still lacks after a search of these objects.
+pub(crate) fn prunable(foreign: &[ObjectId], lost_bytes: u64) -> Result<Vec<ObjectId>, Reason> {
     if lost_bytes > 0 {
         return Err(Reason::LastCopy);
     }
-    Ok(unindexed.iter().copied().filter(|id| id.lineage() != lineage).collect())
+    Ok(foreign.to_vec())
 }
 
 #[cfg(test)]
 mod tests {
     use weir_storage::split::Ownership;
 
-    use super::Reason::{Backup, Grace, LastCopy, Live, OtherLineage, Split};
+    use super::Reason::{Backup, Foreign, Grace, LastCopy, Live, Split};
     use super::Verdict::{Delete, Fence, Forget, Keep};
     use super::*;
 
@@ -249,8 +264,8 @@ mod tests {
             ("earlier epoch", past, healthy, Delete),
             ("present epoch", id(LINEAGE, EPOCH), healthy, Fence),
             ("later epoch", id(LINEAGE, EPOCH + 1), healthy, Fence),
-            ("smaller lineage", id(1, 1), healthy, Keep(OtherLineage)),
-            ("greater lineage", id(3, 1), healthy, Keep(OtherLineage)),
+            ("smaller lineage", id(1, 1), healthy, Keep(Foreign)),
+            ("greater lineage", id(3, 1), healthy, Keep(Foreign)),
             ("an object is missing", past, unrelated_missing, Keep(LastCopy)),
             ("an object is suspect", past, successor_suspect, Keep(LastCopy)),
             ("during a backup", past, backup, Delete),
@@ -267,23 +282,54 @@ mod tests {
             ("during a split", LINEAGE, 3, true, true, Keep(Split)),
             ("the child has become active", LINEAGE, 4, false, true, Keep(Split)),
             ("a group lacks something", LINEAGE, 3, false, false, Keep(LastCopy)),
-            ("group of an old cluster", 1, 3, false, true, Keep(OtherLineage)),
+            ("group of an old cluster", 1, 3, false, true, Keep(Foreign)),
         ] {
             let facts = ClusterFacts {
                 lineage: LINEAGE,
                 groups,
                 has_planned_split,
+                aborted_child: Some(4),
                 are_groups_intact,
             };
             assert_eq!(unowned(4, id(lineage, 0), &facts), expected, "{case}");
+            if expected == Delete {
+                assert_eq!(unowned(5, id(lineage, 0), &facts), Keep(Foreign), "a split of a copy");
+            }
         }
     }
 
     #[test]
-    fn prune_takes_other_lineages_unless_data_is_lost() {
-        let objects = [id(1, 9), id(LINEAGE, 0), id(3, 0)];
-        assert_eq!(prunable(&objects, LINEAGE, 0), Ok(vec![id(1, 9), id(3, 0)]));
-        assert_eq!(prunable(&objects, LINEAGE, 1), Err(LastCopy));
-        assert_eq!(prunable(&[], LINEAGE, 1), Err(LastCopy));
+    fn unindexed_object_is_deleted_only_if_own_history_can_have_left_it() {
+        const UPLOAD: u64 = 7 << weir_storage::tier::UPLOAD_BITS | 3;
+        let mut facts = facts(|facts| {
+            facts.records_uploads = true;
+            facts.bucket.uploads.push(UPLOAD);
+            facts.bucket.unrecorded_before = id(LINEAGE, 2).epoch;
+        });
+        for (case, epoch, random, expected) in [
+            ("the last upload", 3, UPLOAD, Delete),
+            ("an earlier one of its process", 3, UPLOAD - 1, Delete),
+            ("the original has gone on", 3, UPLOAD + 1, Keep(Foreign)),
+            ("a process of a copy", 3, UPLOAD * 2, Keep(Foreign)),
+            ("from before uploads were recorded", 1, UPLOAD * 2, Delete),
+        ] {
+            let id = ObjectId {
+                random,
+                ..id(LINEAGE, epoch)
+            };
+            assert_eq!(unindexed(id, &facts), expected, "{case}");
+        }
+        facts.bucket.unrecorded_before = 0;
+        assert_eq!(unindexed(id(LINEAGE, 0), &facts), Keep(Foreign));
+        facts.is_child = true;
+        assert_eq!(unindexed(id(LINEAGE, 0), &facts), Delete);
+    }
+
+    #[test]
+    fn prune_takes_foreign_objects_unless_data_is_lost() {
+        let objects = [id(1, 9), id(3, 0)];
+        assert_eq!(prunable(&objects, 0), Ok(objects.to_vec()));
+        assert_eq!(prunable(&objects, 1), Err(LastCopy));
+        assert_eq!(prunable(&[], 1), Err(LastCopy));
     }
 }

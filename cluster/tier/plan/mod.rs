@@ -5,6 +5,7 @@
 //! | `upload` | when to scan for old payload, and whether enough is due for an object |
 //! | `repack` | which objects move into a new one |
 //! | `delete` | whether an object may be deleted |
+//! | `owner` | whether a bucket is the right one, and this cluster's alone |
 //! | `loss` | whether an object that cannot be read is recorded as lost |
 //! | `scrub` | when to compare the bucket with the index, and when to verify checksums |
 //!
@@ -12,6 +13,7 @@
 
 pub(super) mod delete;
 pub(super) mod loss;
+pub(super) mod owner;
 pub(super) mod repack;
 pub(super) mod scrub;
 #[cfg(test)]

@@ -58,6 +58,7 @@ struct World {
     bucket: BTreeMap<Key, Bytes>,
     /// Stored, and not yet proposed.
     uploads: Vec<Publish>,
+    last_upload: u64,
     /// Listings of the whole tier that wait for their verdicts, each with the number of groups then.
     listings: Vec<(Vec<Key>, u64)>,
     /// Verdicts that wait to be carried out.
@@ -65,6 +66,7 @@ struct World {
     backups: Vec<Backup>,
     split: Option<Split>,
     splits: u64,
+    aborted_child: u64,
     /// What the active children need. Their folders follow the parent's.
     children: Vec<BTreeSet<ObjectId>>,
 }
@@ -85,11 +87,13 @@ impl World {
             now_ms: 1_000_000,
             bucket: BTreeMap::new(),
             uploads: Vec::new(),
+            last_upload: 0,
             listings: Vec::new(),
             deletes: Vec::new(),
             backups: Vec::new(),
             split: None,
             splits: 0,
+            aborted_child: 0,
             children: Vec::new(),
         };
         world.apply(Op::Upgrade(RulesVersion::NEWEST));
@@ -155,10 +159,14 @@ impl World {
 
     /// Stores an object with all new payload, and with the blocks of up to two live objects.
     fn upload(&mut self) {
+        self.last_upload += 1;
         let id = ObjectId {
             epoch: tier::state(&self.store).unwrap().epoch,
-            random: self.random.u64(..),
+            random: self.last_upload,
         };
+        let mut update = Update::default();
+        update.begin_upload = Some(id.random);
+        self.apply(ExtendedOp::Bucket(Box::new(update)));
         let mut pack = Pack::with_index(id, 0);
         let replica = self.store.replica().unwrap();
         for mut stream in replica.scan_tier(None, Duration::ZERO, self.now()).unwrap().candidates {
@@ -226,7 +234,7 @@ impl World {
         }
         match self.random.u32(..4) {
             0 => self.children.push(split.copies),
-            1 => {}
+            1 => self.aborted_child = self.groups() + 1,
             _ => self.split = Some(split),
         }
     }
@@ -270,6 +278,7 @@ impl World {
             lineage: 0,
             groups: self.groups(),
             has_planned_split: self.split.is_some(),
+            aborted_child: Some(self.aborted_child),
             are_groups_intact: true,
         };
         match self.withheld {
@@ -334,6 +343,7 @@ impl World {
     fn settle(&mut self) {
         self.backups.clear();
         self.split = None;
+        self.aborted_child = self.groups() + 1;
         self.listings.clear();
         self.now_ms += GRACE_MS + 1;
         // The first round may only fence.

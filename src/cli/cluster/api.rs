@@ -44,6 +44,7 @@ pub(super) struct Status {
     /// When the last backup was completed, in seconds since 1970.
     pub(super) backed_up_at: Option<u64>,
     pub(super) splits: Option<super::split::Splits>,
+    pub(super) recovery: Option<super::recover::Recovery>,
 }
 
 impl Status {
@@ -95,11 +96,23 @@ impl Problem {
     pub(super) fn is_damage(&self) -> bool {
         self.kind == "damaged"
     }
+
+    /// Whether the replica, or its whole node, takes no part in the cluster's history.
+    pub(super) fn has_left_history(&self) -> bool {
+        matches!(self.kind.as_str(), "diverged" | "rolled-back" | "superseded")
+    }
 }
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "group {} on node {}: ", self.group, self.node)?;
+        if self.group == 0 && !self.is_damage() {
+            write!(f, "node {}: ", self.node)?;
+        } else {
+            write!(f, "group {} on node {}: ", self.group, self.node)?;
+        }
+        if self.has_left_history() && self.group != 0 {
+            f.write_str("the replica has diverged: ")?;
+        }
         if self.is_damage() {
             write!(f, "{} is damaged: ", self.file)?;
         }

@@ -69,6 +69,25 @@ pub(super) struct ReplaceArgs {
     wait: bool,
 }
 
+/// The arguments of `auth`.
+#[derive(Debug, Args)]
+pub(super) struct AuthArgs {
+    /// Whether a node without authentication may serve in this cluster
+    #[arg(value_parser = ["optional", "required"])]
+    mode: String,
+}
+
+pub(super) async fn auth(client: &Client, args: &AuthArgs, json: bool) -> Result<(), ClientError> {
+    let required = args.mode == "required";
+    let response = api::post(client, "/v1/cluster/auth", &json!({ "required": required })).await?;
+    let text = if required {
+        "authentication is required as soon as all nodes have it"
+    } else {
+        "nodes may serve without authentication: restart them one at a time with auth = \"off\""
+    };
+    report(json, &response, text)
+}
+
 /// Raises the cluster version.
 pub(super) async fn upgrade(client: &Client, json: bool) -> Result<(), ClientError> {
     let response = api::post(client, "/v1/cluster/upgrade", &json!({})).await?;

@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `admin_url`, `api` | the address of the admin API, its requests and responses |
 //! | `show` | `status`, `nodes`, `groups`, and how to add a node |
-//! | `changes` | `upgrade`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
+//! | `changes` | `upgrade`, `auth`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
+//! | `recover` | continuing with the surviving nodes |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
 //! | `backups` | listing backups, and choosing the latest |
 //! | `download` | receiving a group's file from a node |
 //! | `tier` | the cold tier's figures; recalling its data |
-//! | `tier_repair` | `tier lost`, `repair`, `prune` and `relocate` |
+//! | `tier_repair` | `tier lost`, `repair`, `prune`, `claim` and `relocate` |
 //! | `sources` | trying one node after the other |
 //! | `hash` | `groups --hash`: comparing replicas |
 //! | `split` | splitting groups |
@@ -28,6 +29,7 @@ mod download;
 mod erase;
 mod hash;
 mod job;
+mod recover;
 mod report;
 mod restore;
 mod scrub;
@@ -90,6 +92,10 @@ enum Operation {
     Remove(NodeArgs),
     /// Move a node's replicas to another node, so that it can be removed
     Replace(ReplaceArgs),
+    /// Continue with the nodes that respond, after the loss of a majority or a restore from snapshots
+    Recover(recover::RecoverArgs),
+    /// Let nodes without authentication serve, so that it can be turned off; or require it again
+    Auth(changes::AuthArgs),
     /// Verify all stored data now, and wait until damaged replicas are repaired
     Scrub,
     /// Split a group in two, or groups until there are enough
@@ -129,6 +135,8 @@ impl ClusterArgs {
             Operation::Activate(args) => changes::activate(client, args, json).await,
             Operation::Remove(args) => changes::remove(client, args, json).await,
             Operation::Replace(args) => changes::replace(client, args, json).await,
+            Operation::Recover(args) => recover::recover(client, args, json).await,
+            Operation::Auth(args) => changes::auth(client, args, json).await,
             Operation::Backup(args) => backup::backup(client, args, json).await,
             Operation::Backups(args) => backups::backups(args, json),
             Operation::Scrub => scrub::scrub(client, json).await,

@@ -74,6 +74,12 @@ impl Scrub {
     /// The damage that is left, and the nodes that are not verified. `started` is the response to the request.
     fn failures(&self, started: &Self) -> Vec<String> {
         let mut failures = Vec::from_iter(self.damage().map(Problem::to_string));
+        let problems = self.nodes.iter().flat_map(|node| &node.problems);
+        failures.extend(
+            problems
+                .filter(|problem| problem.has_left_history())
+                .map(Problem::to_string),
+        );
         // A node that missed the request may report an earlier scrub.
         let mut unverified = BTreeSet::from_iter(started.nodes_in("unreachable"));
         unverified.extend(self.nodes_in("unreachable"));

@@ -1,17 +1,20 @@
 //! Shows the state of a cluster: `status`, `nodes`, `groups`, and how to add a node.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use serde_json::json;
+use weir_server::exit::Exit;
 
+use super::recover::Recovery;
 use crate::client::{Client, ClientError, report};
 
 use super::api::{self, Group, Node, Status};
 use super::split::Splits;
 use super::wait;
-use crate::format::{count, size, table};
+use crate::format::{count, shell_quote, size, table};
 
 /// Show an overview of the cluster.
 #[derive(Debug, Args)]
@@ -74,6 +77,7 @@ fn optional_lines(status: &Status) -> String {
         let at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at));
         lines.push(format!("last backup   {at}\n"));
     }
+    lines.extend(status.recovery.as_ref().map(Recovery::lines));
     for wait in &status.waits {
         lines.push(format!("waiting       {wait}\n"));
     }
@@ -269,27 +273,51 @@ pub(super) async fn add(client: &Client, json: bool) -> Result<(), ClientError> 
     let active = nodes.iter().filter(|node| node.state == "active");
     let peers: Vec<&str> = active.map(|node| node.peer_address.as_str()).collect();
     let join = peers.join(",");
+    let shared = shared_settings(client).await?;
+    let flag = |(key, value): (&String, &String)| format!(" --{} {}", key.replace('_', "-"), shell_quote(value));
+    let flags: String = shared.iter().map(flag).collect();
+    let mut advice =
+        "It needs the settings that all nodes have in common, as above; `weir cluster status` names any that differ."
+            .to_owned();
+    if shared.keys().any(|key| key == "tier_url") {
+        advice += " Give it the same AWS_* variables.";
+    }
+    if !shared.is_empty() {
+        advice += " Files that they name must exist there too.";
+    }
+    let value = json!({ "join": peers, "settings": shared });
     if peers.iter().all(|peer| is_loopback(peer)) {
         let text = format!(
             "A node adds itself when it is started. The nodes of this cluster can be reached on their own machine only, so the new
 one has to run there, with an empty data directory and free ports:
 
-  weir serve --join {join} --data-dir DIR --listen 127.0.0.1:PORT --admin-listen 127.0.0.1:PORT
+  weir serve --join {join} --data-dir DIR --listen 127.0.0.1:PORT --admin-listen 127.0.0.1:PORT{flags}
 
+{advice}
 The port before that of --listen is taken, too. To add other machines, first restart the nodes one by one with
 --peer-listen 0.0.0.0:4436 --peer-advertise HOST:4436, where HOST is the name or address under which others reach them."
         );
-        return report(json, &json!({ "join": peers }), &text);
+        return report(json, &value, &text);
     }
     let text = format!(
         "A node adds itself when it is started. On the new machine, with an empty data directory:
 
-  weir serve --join {join} --data-dir DIR --listen 0.0.0.0:4437 --peer-advertise HOST:4436
+  weir serve --join {join} --data-dir DIR --listen 0.0.0.0:4437 --peer-advertise HOST:4436{flags}
 
+{advice}
 HOST is the name or address under which the other nodes reach the new one. It takes its share of the replicas by itself;
 see `weir cluster status --wait`."
     );
-    report(json, &json!({ "join": peers }), &text)
+    report(json, &value, &text)
+}
+
+/// The settings that a new node needs. An older server names none.
+async fn shared_settings(client: &Client) -> Result<BTreeMap<String, String>, ClientError> {
+    match api::get::<serde_json::Value>(client, "/v1/node").await {
+        Ok((mut node, _)) => Ok(serde_json::from_value(node["shared_settings"].take()).unwrap_or_default()),
+        Err(error) if error.exit() == Exit::NotFound => Ok(BTreeMap::new()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Whether a connection from another machine to this address would reach that machine itself.
@@ -300,7 +328,7 @@ fn is_loopback(address: &str) -> bool {
     host == "localhost" || ip.is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
-fn numbers(ids: &[u64]) -> String {
+pub(super) fn numbers(ids: &[u64]) -> String {
     let texts: Vec<String> = ids.iter().map(ToString::to_string).collect();
     texts.join(", ")
 }

@@ -41,8 +41,14 @@ enum Operation {
         #[arg(long, value_name = "BACKUP")]
         from: PathBuf,
     },
-    /// Delete the objects that a forced new cluster does not know, once the old cluster is gone for good
+    /// Delete the objects of another cluster with the same id, such as a copy or the one before a recovery, once that is gone for good
     Prune {
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Take back the cluster's folder in the bucket, once a copy of the cluster that has used it is gone
+    Claim {
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
@@ -66,6 +72,8 @@ pub(super) struct Tier {
     objects: u64,
     object_bytes: u64,
     requests_per_gib: Option<u64>,
+    #[serde(default)]
+    pub(super) is_contested: bool,
 }
 
 impl Tier {
@@ -98,6 +106,7 @@ pub(super) async fn tier(client: &Client, args: &TierArgs, json: bool) -> Result
         Some(Operation::Lost) => return tier_repair::lost(client, json).await,
         Some(Operation::Repair { from }) => return tier_repair::repair(client, from, json).await,
         Some(Operation::Prune { yes }) => return tier_repair::prune(client, *yes, json).await,
+        Some(Operation::Claim { yes }) => return tier_repair::claim(client, *yes, json).await,
         Some(Operation::Relocate { yes }) => return tier_repair::relocate(client, *yes, json).await,
         Some(Operation::Resume) => return post(client, "resume", "uploads of old data have resumed", json).await,
         Some(Operation::Recall { wait: false }) => {

@@ -1,20 +1,26 @@
-//! `tier lost`, `repair`, `prune` and `relocate`: a bucket that differs from the cluster's index.
+//! `tier lost`, `repair`, `prune`, `claim` and `relocate`: a bucket that differs from the cluster's index.
 
 use std::collections::VecDeque;
 use std::path::Path;
+use std::time::Duration;
 
 use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 use weir_cluster::{BlockSearch, LostBlock, Manifest, Series};
 
 use super::api::{self, Group, Status};
 use super::backup::folder;
 use super::sources::Sources;
+use super::wait;
 use crate::client::{Client, ClientError, report};
 use crate::confirm::confirm;
 use crate::format::{count, size, table};
+
+/// Each node reads the marker within 30 s.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// What a comparison of the bucket with the index has left unresolved.
 #[derive(Default, Deserialize)]
@@ -253,8 +259,8 @@ pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), 
         let check = replicas.check(&groups).await?;
         replicas.sources.progress = crate::progress::Progress::new();
         confirm(&format!(
-            "Delete {} that this cluster does not know? If another cluster with the same id still runs, such as the \
-             other side of a forced new cluster, that one loses its data.",
+            "Delete {} that this cluster does not know? If another cluster with the same id still runs, such as a \
+             copy or the old side of a recovery, that one loses its data.",
             count(check.unknown_objects, "object")
         ))?;
     }
@@ -279,4 +285,28 @@ pub(super) async fn relocate(client: &Client, yes: bool, json: bool) -> Result<(
     let url = response["url"].as_str().unwrap_or_default();
     let text = format!("the cold tier is at {url} now; `weir cluster tier lost` lists what is not there");
     report(json, &response, &text)
+}
+
+pub(super) async fn claim(client: &Client, yes: bool, json: bool) -> Result<(), ClientError> {
+    let get_status = || api::get::<Status>(client, "/v1/cluster");
+    let is_contested = |status: &Status| status.tier.as_ref().is_some_and(|tier| tier.is_contested);
+    let (_, status) = get_status().await?;
+    if !is_contested(&status) {
+        return report(json, &json!({}), "no other cluster contests the folder");
+    }
+    if !yes {
+        confirm(
+            "Delete objects again? If this cluster is the copy, and the original is only stopped, that loses its data.",
+        )?;
+    }
+    let response = api::post(client, "/v1/cluster/tier/claim", &json!({})).await?;
+    let pending = |(_, status): &(Value, Status)| is_contested(status).then(|| "waiting for a new marker".to_owned());
+    let text = "the folder is still contested: the other cluster is running, or the bucket takes no marker";
+    let claimed = timeout(CLAIM_TIMEOUT, wait::until(get_status, pending)).await;
+    claimed.map_err(|_| ClientError::Unhealthy(text.to_owned()))??;
+    report(
+        json,
+        &response,
+        "the folder is this cluster's, unless the other one runs and contests it again",
+    )
 }

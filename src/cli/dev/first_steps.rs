@@ -4,7 +4,7 @@ use std::path::Path;
 
 use weir_server::config::{Config, Switch};
 
-use super::plan::shell_quote;
+use crate::format::shell_quote;
 
 /// The token and the CA that commands need for a server with authentication or TLS.
 #[derive(Debug, Default)]

@@ -15,6 +15,7 @@ pub(crate) async fn run(config: &Config) -> Result<(), RunError> {
         let _ = announce(&mut io::stdout().lock(), config, bound);
     })
     .await
+    .map_err(crate::serve::restart_if_wanted)
 }
 
 /// Programs parse the first two lines; the rest is for people.

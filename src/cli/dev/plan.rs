@@ -5,6 +5,7 @@ use weir_server::config::{Config, ConfigArgs, Mode};
 use weir_server::data_dir;
 use weir_subscription::Networks;
 
+use crate::format::shell_quote;
 use crate::serve::END_WITH_STDIN;
 
 use super::many::ManyError;
@@ -45,16 +46,6 @@ impl NodePlan {
     pub(super) fn command(&self) -> String {
         let args: Vec<String> = self.args.iter().map(|arg| shell_quote(&redact(arg))).collect();
         format!("weir {}", args.join(" "))
-    }
-}
-
-/// Quotes the text, if necessary, so that a shell takes it as one argument.
-pub(super) fn shell_quote(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_=.,:/[]".contains(&byte);
-    if text.bytes().all(plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }
 

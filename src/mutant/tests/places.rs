@@ -42,6 +42,9 @@ const PLACES: [(&str, &str, usize); 34] = [
     ("FoundChild", "cluster/meta/state.rs", 1),
     ("RerouteUnknown", "cluster/group/attempt.rs", 1),
     ("ReassignSlots", "cluster/meta/apply/splits.rs", 1),
+    ("IgnoreDivergence", "cluster/consensus/raft/history.rs", 1),
+    ("IgnoreRollback", "cluster/history/screen.rs", 1),
+    ("IgnoreMarker", "cluster/tier/plan/owner.rs", 1),
     // The CLI names no mutant.
     ("", "src/cli/main.rs", 0),
 ];

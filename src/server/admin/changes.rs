@@ -30,6 +30,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn routes() -> Router<Admin> {
     Router::new()
         .route("/v1/cluster/upgrade", post(upgrade))
+        .route("/v1/cluster/auth", post(set_auth))
         .route("/v1/cluster/scrub", post(scrub))
         .route("/v1/cluster/erase", post(erase))
         .route("/v1/cluster/split", post(split_to))
@@ -131,6 +132,19 @@ async fn upgrade(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> 
     let NoArguments {} = parse(&headers, body).await?;
     let version = node(&admin)?.upgrade().await?;
     Ok(response(StatusCode::OK, &json!({ "cluster_version": version })))
+}
+
+/// Whether a node without authentication must refuse to serve.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SetAuth {
+    required: bool,
+}
+
+async fn set_auth(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
+    let SetAuth { required } = parse(&headers, body).await?;
+    node(&admin)?.set_auth_optional(!required).await?;
+    Ok(response(StatusCode::OK, &json!({ "required": required })))
 }
 
 async fn scrub(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {

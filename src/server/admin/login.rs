@@ -11,7 +11,7 @@ use weir_auth::{Credentials, Login};
 use weir_http::{Challenge, bearer_token, note_login};
 
 use super::problem::{Code, Problem};
-use super::{console, streams};
+use super::{Readiness, console, streams};
 use crate::logins::Logins;
 
 /// Paths without authentication: probes and API browsers cannot always send a token, and these reveal nothing.
@@ -26,6 +26,18 @@ const WHOAMI: &str = "/v1/whoami";
 /// Marks a request with the administer permission. `/metrics` is open to other tokens as well.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Administrator;
+
+/// Refuses all but the probes on a node that lacks its cluster's authentication.
+pub(super) async fn require_cluster_auth(
+    State(readiness): State<Readiness>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    match readiness.node().and_then(weir_cluster::Admin::auth_refusal) {
+        Some(reason) if !PUBLIC_PATHS.contains(&request.uri().path()) => Err(Problem::new(Code::Unavailable, reason)),
+        _ => Ok(next.run(request).await),
+    }
+}
 
 /// Passes a request on if its credentials allow it. With `None`, authentication is off.
 pub(super) async fn check(

@@ -39,6 +39,7 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
         let state = node.states().borrow().clone();
         lines.object_storage(node.own_tier().as_ref(), state.backed_up_at());
         lines.splits(&state, node.is_splitting(&state));
+        lines.history(&state, node.differing_settings().keys());
     }
     (headers, lines.0).into_response()
 }
@@ -86,7 +87,7 @@ impl Lines {
         self.header(
             "weir_replica_problem",
             "gauge",
-            "1 for each replica that is damaged, out of space or far behind.",
+            "1 for each replica that is damaged, diverged, out of space or far behind; group 0 stands for the node.",
         );
         let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         // At most one series per replica, so a stream's name is a bounded label here.
@@ -97,6 +98,23 @@ impl Lines {
                 r#"weir_replica_problem{{group="{}",kind="{}",file="{file}",stream="{stream}"}} 1"#,
                 problem.group, problem.kind
             ));
+        }
+    }
+
+    fn history<'a>(&mut self, state: &weir_cluster::meta::MetaState, differing: impl Iterator<Item = &'a String>) {
+        let help = "Recoveries that the cluster has had.";
+        self.counter(
+            "weir_recoveries_total",
+            help,
+            weir_cluster::meta::recoveries(state.history()),
+        );
+        let help = "1 while a recovery has not finished, and no client is served.";
+        self.gauge("weir_recovering", help, state.recovery_step().is_some());
+        let help = "1 for each setting that should be the same on all nodes, and is not.";
+        self.header("weir_setting_differs", "gauge", help);
+        // Other nodes choose the keys, so only those that need no escaping are taken.
+        for key in differing.filter(|key| key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')) {
+            self.line(format_args!(r#"weir_setting_differs{{key="{key}"}} 1"#));
         }
     }
 
@@ -131,6 +149,8 @@ impl Lines {
             help,
             !tier.problems.is_empty() || tier.lost_bytes > 0,
         );
+        let help = "1 while another cluster with this id uses the bucket's folder, or has used it.";
+        self.gauge("weir_tier_contested", help, tier.is_contested);
         for (name, what, value) in [
             ("weir_tier_local_bytes", "Disk space of one replica", tier.local_bytes),
             ("weir_tier_tiered_bytes", "Payload in the bucket", tier.tiered_bytes),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `cluster` | reading the state of the cluster |
 //! | `changes` | changing the cluster |
+//! | `recovery` | continuing with the surviving nodes |
 //! | `audit` | a line in the log for every change |
 //! | `history` | the last hour of the cluster's load |
 //! | `credentials` | warnings about unusable certificates and keys |
@@ -37,6 +38,7 @@ mod node;
 mod object_storage;
 mod policies;
 mod problem;
+mod recovery;
 mod streams;
 mod subscriptions;
 mod tokens;
@@ -176,6 +178,7 @@ pub(crate) fn router(
         .merge(node::routes())
         .merge(downloads::routes())
         .merge(changes::routes())
+        .merge(recovery::routes())
         .merge(object_storage::routes())
         .merge(subscriptions::routes())
         .merge(keys::routes())
@@ -194,6 +197,7 @@ pub(crate) fn router(
         .route_layer(from_fn_with_state(audit::Erasures::default(), audit::record))
         .layer(from_fn_with_state(admin.clone(), streams::divert))
         .layer(from_fn_with_state(logins, login::check))
+        .layer(from_fn_with_state(admin.readiness.clone(), login::require_cluster_auth))
         .layer(from_fn_with_state(hosts, browser::guard))
         .with_state(admin)
 }

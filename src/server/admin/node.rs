@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::Admin;
 use super::cluster::response;
+use crate::config::shared;
 
 pub(super) fn routes() -> Router<Admin> {
     Router::new().route("/v1/node", get(node))
@@ -21,6 +22,7 @@ async fn node(State(admin): State<Admin>) -> Response {
         "arch": std::env::consts::ARCH,
         "cpus": std::thread::available_parallelism().map_or(1, usize::from),
         "settings": &*admin.settings,
+        "shared_settings": shared::for_new_node(&admin.settings),
     });
     response(StatusCode::OK, &body)
 }

@@ -30,6 +30,7 @@ pub(super) fn routes() -> Router<Admin> {
     Router::new()
         .route("/v1/cluster/tier/recall", set(true))
         .route("/v1/cluster/tier/resume", set(false))
+        .route("/v1/cluster/tier/claim", post(claim))
         .route("/v1/cluster/tier/relocate", post(relocate))
         .route("/v1/cluster/groups/{group}/tier/check", post(check))
         .route("/v1/cluster/groups/{group}/tier/sweep", post(sweep))
@@ -63,6 +64,12 @@ async fn relocate(State(admin): State<Admin>, headers: HeaderMap, body: Body) ->
     let NoArguments {} = parse(&headers, body).await?;
     let url = node(&admin)?.relocate_tier().await?;
     Ok(response(StatusCode::OK, &json!({ "url": url })))
+}
+
+async fn claim(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
+    let NoArguments {} = parse(&headers, body).await?;
+    node(&admin)?.claim_tier().await?;
+    Ok(response(StatusCode::ACCEPTED, &json!({})))
 }
 
 async fn check(

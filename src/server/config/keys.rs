@@ -12,12 +12,21 @@ use crate::config::kind::Kind;
 pub(crate) struct Key {
     /// Its name in the configuration file.
     pub(crate) name: &'static str,
+    pub(crate) scope: Scope,
     /// The kind of its value.
     pub(crate) kind: Kind,
     /// Its default, as text.
     pub(crate) default: &'static str,
     /// Its description in `--help`.
     pub(crate) help: &'static str,
+}
+
+/// Whether nodes may differ in a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Node,
+    /// All nodes should have the same value, and compare it.
+    Cluster,
 }
 
 impl Key {
@@ -68,66 +77,77 @@ const NON_ZERO_DURATION: Kind = Kind::Duration {
 pub(crate) const KEYS: &[Key] = &[
     Key {
         name: "listen",
+        scope: Scope::Node,
         kind: Kind::Address,
         default: "127.0.0.1:4437",
         help: "Where clients connect",
     },
     Key {
         name: "admin_listen",
+        scope: Scope::Node,
         kind: Kind::Address,
         default: "127.0.0.1:4439",
         help: "Where the console, health, metrics and the admin API are served",
     },
     Key {
         name: "peer_listen",
+        scope: Scope::Node,
         kind: Kind::OptionalAddress,
         default: "",
         help: "Where other nodes connect; by default the port before that of listen, on the same IP address",
     },
     Key {
         name: "peer_advertise",
+        scope: Scope::Node,
         kind: Kind::HostPort,
         default: "",
         help: "Where other nodes reach this one; by default the bound address of peer_listen",
     },
     Key {
         name: "client_advertise",
+        scope: Scope::Node,
         kind: Kind::HostPort,
         default: "",
         help: "Where clients reach this node; by default the bound address of listen",
     },
     Key {
         name: "admin_advertise",
+        scope: Scope::Node,
         kind: Kind::HostPort,
         default: "",
         help: "Where operators reach this node; by default the bound address of admin_listen",
     },
     Key {
         name: "admin_hosts",
+        scope: Scope::Node,
         kind: Kind::DnsNames,
         default: "",
         help: "The host names under which browsers may open the console while auth is off, besides IP addresses, localhost and the host of admin_advertise",
     },
     Key {
         name: "tls_cert",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "The certificate of this server, with its intermediates, in PEM; with it, clients and operators connect by HTTPS only",
     },
     Key {
         name: "tls_key",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "The private key of tls_cert, in PEM",
     },
     Key {
         name: "tls_client_ca",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "The CAs of clients and operators, in PEM; with it, they need a certificate",
     },
     Key {
         name: "peer_tls",
+        scope: Scope::Cluster,
         kind: Kind::OneOf(&["off", "accept", "use", "require"]),
         default: "off",
         help: "Whether traffic between nodes is encrypted. Move a running cluster from off to require one step at a \
@@ -136,48 +156,56 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "peer_tls_cert",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "The certificate that authenticates this node to the others, in PEM; for servers and clients",
     },
     Key {
         name: "peer_tls_key",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "The private key of peer_tls_cert, in PEM",
     },
     Key {
         name: "peer_tls_ca",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "The CAs of all nodes' certificates, in PEM; several while the cluster moves from one to the next",
     },
     Key {
         name: "peer_tls_name",
+        scope: Scope::Cluster,
         kind: Kind::DnsName,
         default: "weir-node",
         help: "The name that the certificates of this cluster's nodes have, and no other certificates of the same CAs",
     },
     Key {
         name: "nodes",
+        scope: Scope::Node,
         kind: Kind::HostPorts,
         default: "",
         help: "The peer addresses of the nodes that form a new cluster, the same list on each; a node that is not in it joins them",
     },
     Key {
         name: "join",
+        scope: Scope::Node,
         kind: Kind::HostPorts,
         default: "",
         help: "Peer addresses of a cluster to join; a node that has this never forms a new one",
     },
     Key {
         name: "force_new_cluster",
+        scope: Scope::Node,
         kind: Kind::OneOf(&["no", "yes"]),
         default: "no",
-        help: "Recover from permanent quorum loss as a single-node cluster, once. Writes that this node had not received are lost, and the other nodes cannot rejoin",
+        help: "Continue with this node alone, once, and drop whatever it lacks. `weir cluster recover` uses all survivors, and shows a plan first",
     },
     Key {
         name: "zone",
+        scope: Scope::Node,
         kind: Kind::Zone,
         default: "",
         help: "The failure domain of this node, such as a rack or a data centre; replicas of a group are placed in \
@@ -185,6 +213,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "groups",
+        scope: Scope::Node,
         kind: Kind::Integer {
             min: 0,
             max: MAX_GROUPS,
@@ -194,12 +223,14 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "auto_split",
+        scope: Scope::Cluster,
         kind: Kind::OneOf(&["auto", "no", "yes"]),
         default: "auto",
         help: "Whether groups are split as nodes join and stores grow; auto means yes, unless groups is set or an older Weir created the cluster",
     },
     Key {
         name: "replication_factor",
+        scope: Scope::Node,
         kind: Kind::Integer {
             min: 1,
             max: MAX_REPLICATION_FACTOR as u64,
@@ -209,6 +240,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "heartbeat_interval",
+        scope: Scope::Node,
         kind: Kind::Duration {
             min: Duration::from_millis(10),
             max: Duration::from_secs(60),
@@ -218,6 +250,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "election_timeout",
+        scope: Scope::Node,
         kind: Kind::Duration {
             min: Duration::from_millis(30),
             max: Duration::from_secs(600),
@@ -227,6 +260,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "scrub_interval",
+        scope: Scope::Node,
         kind: Kind::Duration {
             min: Duration::ZERO,
             max: Duration::from_secs(30 * 24 * 3600),
@@ -236,6 +270,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "erase_within",
+        scope: Scope::Cluster,
         kind: Kind::Duration {
             min: Duration::ZERO,
             max: Duration::from_secs(30 * 24 * 3600),
@@ -245,6 +280,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "replace_after",
+        scope: Scope::Cluster,
         kind: Kind::Duration {
             min: Duration::ZERO,
             max: Duration::from_secs(30 * 24 * 3600),
@@ -254,6 +290,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "upgrade_after",
+        scope: Scope::Cluster,
         kind: Kind::Duration {
             min: Duration::ZERO,
             max: Duration::from_secs(30 * 24 * 3600),
@@ -263,18 +300,21 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "data_dir",
+        scope: Scope::Node,
         kind: Kind::Directory,
         default: "./weir-data",
         help: "Where streams are kept; relative to the working directory",
     },
     Key {
         name: "storage",
+        scope: Scope::Node,
         kind: Kind::OneOf(&["memory", "file", "redb"]),
         default: "redb",
         help: "How streams are kept; memory forgets them when the process ends",
     },
     Key {
         name: "memory_bytes",
+        scope: Scope::Node,
         kind: Kind::Bytes {
             min: 0,
             max: 1024 * GIB,
@@ -284,6 +324,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "cache_bytes",
+        scope: Scope::Node,
         kind: Kind::Bytes {
             min: MIB,
             max: 1024 * GIB,
@@ -293,6 +334,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "keep_log_bytes",
+        scope: Scope::Node,
         kind: Kind::Bytes {
             min: 4096,
             max: 1024 * GIB,
@@ -304,12 +346,14 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "tier_url",
+        scope: Scope::Cluster,
         kind: Kind::Bucket,
         default: "",
         help: "Where old data moves, the same on all nodes; the AWS_* variables give the server and the keys",
     },
     Key {
         name: "tier_after",
+        scope: Scope::Cluster,
         kind: Kind::Duration {
             min: Duration::from_secs(1),
             max: Duration::from_secs(10 * 31_557_600),
@@ -319,12 +363,14 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "restore_from",
+        scope: Scope::Node,
         kind: Kind::DirectoryOrBucket,
         default: "",
         help: "The backup that a new cluster begins with; ignored by a node that belongs to a cluster or finds one",
     },
     Key {
         name: "max_connections",
+        scope: Scope::Node,
         kind: Kind::Integer { min: 0, max: 1 << 32 },
         default: "0",
         help: "The maximum number of client connections, beyond which clients get 503; 0 means as many as the open \
@@ -332,12 +378,14 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "max_body_bytes",
+        scope: Scope::Node,
         kind: Kind::Bytes { min: 1, max: GIB },
         default: "16777216",
         help: "The largest request body, in bytes",
     },
     Key {
         name: "max_inflight_body_bytes",
+        scope: Scope::Node,
         kind: Kind::Bytes {
             min: 1,
             max: 1024 * GIB,
@@ -347,6 +395,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "max_inflight_answer_bytes",
+        scope: Scope::Node,
         kind: Kind::Bytes {
             min: 1,
             max: 1024 * GIB,
@@ -356,42 +405,49 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "max_read_bytes",
+        scope: Scope::Node,
         kind: Kind::Bytes { min: 0, max: 64 * MIB },
         default: "0",
         help: "The most stored bytes in one catch-up response. 0 means 64 MiB, with at most 100,000 JSON messages beyond 4 MiB, or no limit with compat",
     },
     Key {
         name: "compat",
+        scope: Scope::Cluster,
         kind: Kind::OneOf(&["off", "reference"]),
         default: "off",
         help: "Imitates the reference server: headers.offset in state events, whole histories in one response, and bodies of 32 MiB",
     },
     Key {
         name: "long_poll_timeout",
+        scope: Scope::Node,
         kind: NON_ZERO_DURATION,
         default: "20s",
         help: "How long a long-poll waits for new messages",
     },
     Key {
         name: "sse_max_duration",
+        scope: Scope::Node,
         kind: NON_ZERO_DURATION,
         default: "60s",
         help: "How long an SSE response lasts at most",
     },
     Key {
         name: "sse_keep_alive",
+        scope: Scope::Node,
         kind: NON_ZERO_DURATION,
         default: "15s",
         help: "The interval of keep-alive comments in an idle SSE response",
     },
     Key {
         name: "request_timeout",
+        scope: Scope::Node,
         kind: NON_ZERO_DURATION,
         default: "30s",
         help: "How long a request's body may stall",
     },
     Key {
         name: "header_timeout",
+        scope: Scope::Node,
         kind: NON_ZERO_DURATION,
         // More than the 60 s after which proxies usually close an idle connection. If the server closed it first, the proxy
         // might send a request into a closing connection.
@@ -400,6 +456,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "drain_timeout",
+        scope: Scope::Node,
         kind: Kind::Duration {
             min: Duration::ZERO,
             max: Duration::from_secs(3600),
@@ -409,18 +466,21 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "auth",
+        scope: Scope::Cluster,
         kind: Kind::OneOf(&["off", "on"]),
         default: "off",
         help: "Whether clients and operators must authenticate; if off, anyone who reaches the ports may do everything",
     },
     Key {
         name: "auth_token_file",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "A file with the operator's token, which allows everything; the same on all nodes",
     },
     Key {
         name: "auth_token_staleness",
+        scope: Scope::Cluster,
         kind: Kind::Duration {
             min: Duration::ZERO,
             max: Duration::from_secs(3600),
@@ -430,48 +490,56 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "auth_anonymous",
+        scope: Scope::Cluster,
         kind: Kind::Grants,
         default: "",
         help: "The permissions of requests without credentials",
     },
     Key {
         name: "auth_jwt_secret_file",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "A file with the secret that signs JWTs (HS256, HS384 or HS512)",
     },
     Key {
         name: "auth_jwks",
+        scope: Scope::Cluster,
         kind: Kind::FileOrUrl,
         default: "",
         help: "A JWKS with the public keys that sign JWTs; read again every minute, and when a JWT names an unknown key",
     },
     Key {
         name: "auth_jwks_ca",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "The CAs of the server at auth_jwks, in PEM; by default those that this system trusts",
     },
     Key {
         name: "auth_jwt_audience",
+        scope: Scope::Cluster,
         kind: Kind::Text,
         default: "",
         help: "The audience (aud) that a JWT must have; without it, JWTs that have one are refused",
     },
     Key {
         name: "auth_jwt_issuer",
+        scope: Scope::Cluster,
         kind: Kind::Text,
         default: "",
         help: "The issuer (iss) that a JWT must have; without it, any is accepted",
     },
     Key {
         name: "auth_jwt_grants",
+        scope: Scope::Cluster,
         kind: Kind::GrantTemplates,
         default: "",
         help: "What JWTs without the claim weir may do; a name in braces stands for the value of that claim",
     },
     Key {
         name: "auth_jwt_leeway",
+        scope: Scope::Cluster,
         kind: Kind::Duration {
             min: Duration::ZERO,
             max: Duration::from_secs(3600),
@@ -481,66 +549,77 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "client_max_requests",
+        scope: Scope::Node,
         kind: Kind::Integer { min: 0, max: 1_000_000 },
         default: "0",
         help: "How many requests per second a token may send to this node, or an address without one; 0 means no limit",
     },
     Key {
         name: "client_max_bytes",
+        scope: Scope::Node,
         kind: Kind::Bytes { min: 0, max: 64 * GIB },
         default: "0",
         help: "How many bytes per second a token or an address may append to and read from this node; 0 means no limit",
     },
     Key {
         name: "client_max_live_reads",
+        scope: Scope::Node,
         kind: Kind::Integer { min: 0, max: 1_000_000 },
         default: "0",
         help: "How many live reads a token or an address may have on this node at a time; 0 means no limit",
     },
     Key {
         name: "client_max_creates",
+        scope: Scope::Node,
         kind: Kind::Integer { min: 0, max: 1_000_000 },
         default: "0",
         help: "How many streams and subscriptions per minute a token or an address may create through this node; 0 means no limit",
     },
     Key {
         name: "cors_allow_origin",
+        scope: Scope::Node,
         kind: Kind::Origins,
         default: "*",
         help: "The origins whose pages may read responses (CORS); named origins may send credentials",
     },
     Key {
         name: "cache_control",
+        scope: Scope::Node,
         kind: Kind::OneOf(&["public", "private", "max-age"]),
         default: "public",
         help: "Who may cache responses: every cache, or only the reader's own; with max-age, every cache, for a while without revalidation",
     },
     Key {
         name: "public_url",
+        scope: Scope::Node,
         kind: Kind::PublicUrl,
         default: "",
         help: "The URL that clients use, if the server is behind a proxy",
     },
     Key {
         name: "stream_roots",
+        scope: Scope::Cluster,
         kind: Kind::Roots,
         default: "",
         help: "Paths that have a __ds of their own, for tenants; a star stands for any one segment",
     },
     Key {
         name: "webhook_networks",
+        scope: Scope::Cluster,
         kind: Kind::OneOf(&["auto", "public", "loopback", "private"]),
         default: "auto",
         help: "Where webhooks may go: by HTTPS to the internet (public), to this machine by plain HTTP as well (loopback), or to any network (private); auto means public, or loopback with weir dev",
     },
     Key {
         name: "webhook_ca_file",
+        scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
         help: "CAs that webhooks trust besides those of this system, in PEM",
     },
     Key {
         name: "log_filter",
+        scope: Scope::Node,
         kind: Kind::LogFilter,
         // At info, openraft logs its internal events, several lines for every election.
         default: "info,openraft=error",
@@ -548,12 +627,14 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "log_format",
+        scope: Scope::Node,
         kind: Kind::OneOf(&["text", "json"]),
         default: "text",
         help: "How log lines are written",
     },
     Key {
         name: "access_log",
+        scope: Scope::Node,
         kind: Kind::OneOf(&["off", "on"]),
         default: "off",
         help: "Whether each request is logged, with its id, stream, token name, status and duration",

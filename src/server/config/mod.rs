@@ -10,6 +10,7 @@
 //! | `flags` | command-line flags, generated from the keys |
 //! | `advertise` | the addresses that a node advertises |
 //! | `memory`, `memory_limit` | the memory budget; the limit of the container or machine |
+//! | `shared` | the settings that all nodes should have in common |
 //! | `print` | `weir config` |
 
 mod advertise;
@@ -23,6 +24,7 @@ mod memory;
 mod memory_limit;
 mod mistakes;
 mod print;
+pub(crate) mod shared;
 #[cfg(test)]
 mod tests;
 mod units;

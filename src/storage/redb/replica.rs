@@ -87,6 +87,10 @@ impl ReplicaStore for RedbStorage {
         Ok(page)
     }
 
+    fn scan_inheritances(&self, after: Option<&StreamName>) -> Result<crate::InheritancePage, StorageError> {
+        self.with_view(|view| crate::rules::scan_inheritances(view, after))
+    }
+
     fn scan_lost(&self, after: Option<&StreamName>) -> Result<LostPage, StorageError> {
         self.with_view(|view| tier::lost::scan(view, after))
     }

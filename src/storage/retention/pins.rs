@@ -89,6 +89,14 @@ pub(crate) fn unpin(
     Ok(())
 }
 
+/// Whether a fork has a pin in its source.
+pub(crate) fn is_pinned(overlay: &Overlay<'_, impl Rows>, source: u64, fork: ForkId) -> Result<bool, StorageError> {
+    let from: u64 = overlay.entry(&Key::PinStart { source, fork }.encode())?.unwrap_or(0);
+    Ok(overlay
+        .entry::<Pin>(&Key::Pin { source, from, fork }.encode())?
+        .is_some())
+}
+
 /// Moves a fork's pin, if it has one, from the fork's old id to its new one.
 pub(crate) fn transfer(
     overlay: &mut Overlay<'_, impl Rows>,

@@ -10,6 +10,7 @@
 //! | `fork` | where a fork leaves its source |
 //! | `chain` | a fork's bytes together with those that it inherited |
 //! | `remote` | forks whose source is in another group |
+//! | `relink` | those forks after a recovery |
 //!
 //! The rules of subscriptions are in `crate::subscriptions`, those of limits and policies in `crate::retention`, and those of the
 //! cold tier in `crate::tier`.
@@ -25,6 +26,7 @@ mod list;
 mod precondition;
 mod producers;
 mod read;
+mod relink;
 mod remote;
 mod snapshot;
 mod touch;
@@ -37,6 +39,7 @@ use crate::error::StorageError;
 use crate::extended::{ExtendedBatch, ExtendedOp};
 use crate::moment::Moment;
 use crate::overlay::Overlay;
+use crate::reference::Probed;
 use crate::retention;
 use crate::rows::{Mutations, Rows};
 use crate::split::{self, Ownership};
@@ -51,6 +54,7 @@ pub(crate) use head::head;
 pub(crate) use list::{fork_names, list};
 pub(crate) use producers::unmarked;
 pub(crate) use read::{SHARED_FROM_BYTES, fetch, inherited, read, read_if_short};
+pub(crate) use relink::scan_inheritances;
 
 /// Why an operation stopped: the rules refuse it, or the store failed.
 pub(crate) enum Stop<E> {
@@ -110,7 +114,17 @@ pub(crate) fn run<R: Rows>(
             ExtendedOp::Install(policies, scan) if overlay.rules().has(Feature::PolicyOptions) => Outcome::Retention {
                 installed: retention::install(&mut overlay, *policies, scan, at)?,
             },
+            ExtendedOp::Attach(fork) if overlay.rules().has(Feature::Recovery) => Outcome::Probe(Probed {
+                exists: relink::attach(&mut overlay, *fork)?,
+                decided: true,
+            }),
+            ExtendedOp::Detach(reference) if overlay.rules().has(Feature::Recovery) => {
+                relink::detach(&mut overlay, &reference)?;
+                Outcome::Acknowledge
+            }
             ExtendedOp::If(..)
+            | ExtendedOp::Attach(_)
+            | ExtendedOp::Detach(_)
             | ExtendedOp::Bucket(_)
             | ExtendedOp::Split(_)
             | ExtendedOp::Snapshot(..)
@@ -198,6 +212,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
         Op::Probe(reference) => Outcome::Probe(remote::probe(overlay, &reference, at)?),
         Op::Subscription(command) => Outcome::Subscription(subscriptions::apply(overlay, command, at)?),
         Op::Upgrade(rules) => {
+            tier::upgrade(overlay, rules, at)?;
             subscriptions::upgrade(overlay, rules)?;
             Outcome::Upgrade
         }

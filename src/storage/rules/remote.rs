@@ -1,6 +1,6 @@
 //! Forks whose source is in another group: the commands of both groups.
 
-use weir_protocol::{CreateError, Fault, Lifetime, Offset, Timestamp};
+use weir_protocol::{CreateError, Fault, Feature, Lifetime, Offset, Timestamp};
 
 use crate::command::Retain;
 use crate::error::StorageError;
@@ -72,7 +72,13 @@ pub(crate) fn probe<R: Rows>(
     at: Moment,
 ) -> Result<Probed, StorageError> {
     let record = overlay.load(&reference.fork)?;
-    let stored_reference = record.and_then(|record| record.reference(&reference.fork));
+    let mut stored_reference = record.and_then(|record| record.reference(&reference.fork));
+    // Earlier rules date a fork anew each time that a split converts it.
+    if let Some(stored) = &mut stored_reference
+        && overlay.rules().has(Feature::Recovery)
+    {
+        stored.retained_at = reference.retained_at;
+    }
     Ok(Probed {
         exists: stored_reference.as_ref() == Some(reference),
         decided: reference.is_decided(at.steady),

@@ -14,6 +14,8 @@ impl Ownership {
         match op {
             ExtendedOp::Basic(op) | ExtendedOp::If(_, op) | ExtendedOp::Snapshot(_, op) => self.admits_basic(op),
             ExtendedOp::Retain(retain, _) => self.owns(retain.request.source.as_str()),
+            ExtendedOp::Attach(fork) => self.owns(fork.reference.source.as_str()),
+            ExtendedOp::Detach(reference) => self.owns(reference.fork.as_str()),
             ExtendedOp::Bucket(_) => self.admits_tier(),
             ExtendedOp::Install(..) => self.admits_group_command(),
             ExtendedOp::Split(_) => true,

@@ -1,7 +1,7 @@
 //! Converts the forks that a split separates from their sources into references, as if they had been created between groups.
 
 use weir_mutant::Mutant;
-use weir_protocol::StreamName;
+use weir_protocol::{Feature, StreamName};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Phase, Split};
@@ -65,7 +65,12 @@ fn convert(
     // An incarnation is converted at most once. The id is not used as a seed, as XXH3 only XORs a seed with a short input.
     let incarnation = format!("{} {} {name}", record.id, record.created_at.as_millis());
     let fork_id = xxh3_64(incarnation.as_bytes());
-    let retained_at = at.steady.as_millis();
+    // A recovery may split a parent again whose child has survived. Both sides must then have the same reference.
+    let retained_at = if overlay.rules().has(Feature::Recovery) {
+        0
+    } else {
+        at.steady.as_millis()
+    };
     if let Some(fork) = &mut record.fork {
         fork.remote = Some(RemoteFork { fork_id, retained_at });
     }

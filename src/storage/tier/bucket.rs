@@ -1,5 +1,7 @@
 //! The state that a group records about its bucket, from version 6 of the rules on, and the command that changes it.
 
+use weir_protocol::Feature;
+
 use super::index::get;
 use super::{Extent, Key, ObjectId, Publish, change};
 use crate::contract::Storage;
@@ -7,9 +9,20 @@ use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::rows::Rows;
+use crate::version::RulesVersion;
 
 /// The limit of [`BucketState::suspects`]. It is low because every command of the tier reads the list.
 const MAX_SUSPECTS: usize = 256;
+
+/// The limit of [`BucketState::uploads`].
+const MAX_UPLOADERS: usize = 64;
+
+/// From version 7 on, this many low bits of an id's random part count the uploads of a process. The others are drawn once.
+pub const UPLOAD_BITS: u32 = 24;
+
+fn is_same_uploader(one: u64, other: u64) -> bool {
+    one >> UPLOAD_BITS == other >> UPLOAD_BITS
+}
 
 /// The state that a group records about its bucket.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -43,9 +56,31 @@ pub struct BucketState {
     /// The lineages of the clusters that this one was forced from, the oldest first.
     #[prost(uint32, repeated, tag = "9")]
     pub ancestors: Vec<u32>,
+    /// The last upload that each recent uploader has begun, as the random part of its id. From version 7 on.
+    #[prost(fixed64, repeated, tag = "10")]
+    pub uploads: Vec<u64>,
+    /// The uploads of earlier epochs began before the group recorded them.
+    #[prost(uint64, tag = "11")]
+    pub unrecorded_before: u64,
 }
 
 impl BucketState {
+    /// Whether this group's log has begun the upload of an object. A copy of the cluster has other uploaders, and knows of no
+    /// upload after the moment at which it was made.
+    #[must_use]
+    pub fn has_begun(&self, id: ObjectId) -> bool {
+        let mut uploads = self.uploads.iter();
+        uploads.any(|last| is_same_uploader(*last, id.random) && id.random <= *last)
+    }
+
+    fn begin_upload(&mut self, upload: u64) {
+        let earlier = self.uploads.iter().filter(|last| is_same_uploader(**last, upload));
+        let last = earlier.copied().fold(upload, u64::max);
+        self.uploads.retain(|other| !is_same_uploader(*other, upload));
+        self.uploads.push(last);
+        self.uploads.drain(..self.uploads.len().saturating_sub(MAX_UPLOADERS));
+    }
+
     /// Whether an ancestor that had the `inherited` object's blocks has written the `other` one. Then they have the same bytes
     /// at the same position of a stream.
     #[must_use]
@@ -83,6 +118,9 @@ pub struct Update {
     /// Begins this [lineage](ObjectId::lineage), and sets [`BucketState::is_shared`].
     #[prost(uint32, optional, tag = "2")]
     pub begin_lineage: Option<u32>,
+    /// Adds to [`BucketState::uploads`], before that object is stored.
+    #[prost(fixed64, optional, tag = "16")]
+    pub begin_upload: Option<u64>,
     /// Clears [`BucketState::is_shared`].
     #[prost(bool, tag = "3")]
     pub unshare: bool,
@@ -124,14 +162,38 @@ pub struct Update {
     pub suspected: Vec<ObjectId>,
 }
 
+/// Ends the epoch of the uploads that were not recorded, when a group switches to rules that record them. Must precede that.
+pub(crate) fn upgrade(overlay: &mut Overlay<'_, impl Rows>, to: RulesVersion, at: Moment) -> Result<(), StorageError> {
+    let from = overlay.rules();
+    if !from.has(Feature::ColdTier) || from.has(Feature::BucketOwner) || !to.has(Feature::BucketOwner) {
+        return Ok(());
+    }
+    change(overlay, at, |index| {
+        index.state.epoch += 1;
+        index.bucket.unrecorded_before = index.state.epoch;
+        Ok(())
+    })
+}
+
 pub(crate) fn update(overlay: &mut Overlay<'_, impl Rows>, update: Update, at: Moment) -> Result<(), StorageError> {
+    let records_uploads = overlay.rules().has(Feature::BucketOwner);
     change(overlay, at, |index| {
         let state = &mut index.state;
         let bucket = &mut index.bucket;
         if let Some(lineage) = update.begin_lineage.filter(|lineage| *lineage != state.lineage()) {
             bucket.ancestors.push(state.lineage());
             state.epoch = u64::from(lineage) << u32::BITS;
+            if records_uploads {
+                // A lineage's first epoch is for the copies that splits make.
+                state.epoch += 1;
+                bucket.unrecorded_before = 0;
+            }
             bucket.is_shared = true;
+        }
+        if let Some(upload) = update.begin_upload
+            && records_uploads
+        {
+            bucket.begin_upload(upload);
         }
         if update.unshare {
             bucket.is_shared = false;

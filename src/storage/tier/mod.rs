@@ -45,8 +45,8 @@ pub(crate) mod split;
 
 pub use self::block::Block;
 pub use self::boundary::{BoundaryQuery, LocalBoundary};
-pub(crate) use self::bucket::update;
-pub use self::bucket::{BucketState, Update, bucket_state};
+pub use self::bucket::{BucketState, UPLOAD_BITS, Update, bucket_state};
+pub(crate) use self::bucket::{update, upgrade};
 pub use self::collect::{dead_objects, has_dead_ranges};
 pub(crate) use self::collect::{freed, removed};
 pub use self::cut::{Cut, CutPage, origins};

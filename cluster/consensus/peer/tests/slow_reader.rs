@@ -84,6 +84,7 @@ async fn unread_responses_are_bounded() {
         ..Frame::default()
     };
     let all = Frames {
+        sender: None,
         frames: (1..=count).map(read).collect(),
     };
     frames.send(all).await.unwrap();

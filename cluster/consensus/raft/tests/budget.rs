@@ -20,6 +20,7 @@ async fn idle_journal_purges_log_up_to_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let (journal, machine) = (open_journal(&dir), Arc::new(Counter::default()));
     let opened = Replica::open(ReplicaOptions {
+        guards: Default::default(),
         group: KEY.group,
         replica: KEY.replica,
         journal: Arc::clone(&journal),

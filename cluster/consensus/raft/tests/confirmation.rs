@@ -168,6 +168,7 @@ pub(super) async fn open_calm(journal: Arc<Journal>, addresses: Addresses) -> Ar
 /// As [`open_calm`], for any of the three.
 pub(super) async fn open_calm_as(replica: u64, journal: Arc<Journal>, addresses: Addresses) -> Arc<Replica> {
     let opened = Replica::open(ReplicaOptions {
+        guards: Default::default(),
         group: KEY.group,
         replica,
         journal,

@@ -100,6 +100,7 @@ impl ReplicatedState for Counter {
 /// Opens the only replica of a group, and waits until it leads.
 pub(crate) async fn open_alone(dir: &TempDir, machine: Counter) -> Arc<Replica> {
     let opened = Replica::open(ReplicaOptions {
+        guards: Default::default(),
         group: KEY.group,
         replica: KEY.replica,
         journal: open_journal(dir),

@@ -30,6 +30,7 @@ pub(crate) fn open_journal(dir: &TempDir) -> Arc<Journal> {
 /// Opens the second of three initial members, or a replica that is not one.
 pub(crate) async fn open(journal: &Arc<Journal>, is_first: bool) -> Arc<Replica> {
     let opened = Replica::open(ReplicaOptions {
+        guards: Default::default(),
         group: KEY.group,
         replica: KEY.replica,
         journal: Arc::clone(journal),

@@ -27,6 +27,7 @@ async fn open(dir: &TempDir, came_by_snapshot: bool, change: impl FnOnce(&Journa
     let mut machine = Counter::at(5);
     machine.came_by_snapshot = came_by_snapshot;
     let opened = Replica::open(ReplicaOptions {
+        guards: Default::default(),
         group: KEY.group,
         replica: KEY.replica,
         journal: Arc::new(journal),

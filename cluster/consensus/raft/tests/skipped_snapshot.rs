@@ -52,6 +52,7 @@ async fn skipped_snapshot_is_acknowledged_only_when_durable() {
     let is_stalled = Arc::new(Mutex::new(false));
     let journal = write_unless(&is_stalled, journal, stepper);
     let replica = Replica::open(ReplicaOptions {
+        guards: Default::default(),
         group: KEY.group,
         replica: KEY.replica,
         journal,
@@ -115,7 +116,7 @@ async fn skipped_snapshot_is_acknowledged_only_when_durable() {
     };
     let receiver = Arc::clone(&replica);
     let mut sent = tokio::spawn(async move {
-        let mut sending = SnapshotSender::new(&vote, &meta, Arc::new(OneChunk));
+        let mut sending = SnapshotSender::new(&vote, &meta, Vec::new(), Arc::new(OneChunk));
         loop {
             let chunk = sending.chunk().await.unwrap();
             let (status, reply) = receiver.handle(Method::Snapshot, chunk.encode_to_vec().into()).await;

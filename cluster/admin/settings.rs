@@ -1,0 +1,56 @@
+//! The settings that differ between nodes, and whether nodes need authentication.
+
+use std::collections::BTreeMap;
+
+use weir_meta::HistoryCommand;
+use weir_proto::meta::Auth;
+use weir_protocol::Feature;
+
+use super::{Admin, AdminError};
+use crate::control::differences;
+
+impl Admin {
+    /// The settings that should be the same on all nodes and are not, each with its values, by the latest responses.
+    #[must_use]
+    pub fn differing_settings(&self) -> BTreeMap<String, String> {
+        let cluster = self.state().cluster().map(|cluster| cluster.id.to_string());
+        let own = self.settings.report(&cluster.unwrap_or_default());
+        let others = self.upgrader.survey.latest().into_iter();
+        let others = others.filter_map(|(node, surveyed)| Some((node, surveyed.settings?)));
+        differences(&others.chain(own.map(|own| (self.node.0, own))).collect())
+    }
+
+    /// Whether the cluster has recorded that its nodes need authentication.
+    #[must_use]
+    pub fn requires_auth(&self) -> bool {
+        self.state().auth() == Auth::Required
+    }
+
+    /// Why this node must serve no admin request, if it must not: it lacks the cluster's authentication.
+    #[must_use]
+    pub fn auth_refusal(&self) -> Option<&'static str> {
+        let lacks_auth = self.manager.context().standing.lacks_auth();
+        lacks_auth.then_some(crate::history::LACKS_AUTH)
+    }
+
+    /// Lets nodes without authentication serve, or takes that back. The cluster requires it again by itself once some node has
+    /// been without it, and all have it again.
+    ///
+    /// # Errors
+    /// [`AdminError`]; also before cluster version 7, in which no node needs it.
+    pub async fn set_auth_optional(&self, is_optional: bool) -> Result<(), AdminError> {
+        self.require(Feature::RequiredAuth)?;
+        let changes = if is_optional {
+            // The record may be about to be made.
+            vec![(Auth::Optional, Auth::Ending), (Auth::Required, Auth::Ending)]
+        } else {
+            vec![(Auth::Ending, Auth::Optional)]
+        };
+        for (from, to) in changes {
+            self.commands
+                .run_extended(&HistoryCommand::SetAuth(from, to).into())
+                .await?;
+        }
+        Ok(())
+    }
+}

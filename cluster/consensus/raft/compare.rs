@@ -1,0 +1,291 @@
+//! Compares the states of a group's replicas.
+//!
+//! The leader appends an entry that changes nothing. Each replica takes a view of its state when it applies that entry, hashes
+//! it in the background, asks the others for their hashes, and judges itself.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use prost::Message as _;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
+use weir_proto::raft::{self as pb, compare_reply::Progress, compare_request::Request};
+
+use super::encode::{self, Malformed};
+use super::history::Guards;
+use super::replica::{Replica, WriteError};
+use super::replicated_state::PendingHash;
+use crate::blocking::blocking;
+use crate::peer::{Address, Method, Status, TrafficClass};
+
+/// How many hashes a replica keeps for others that are late.
+const KEPT_HASHES: usize = 4;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a replica is waited for that has not applied the entry. It judges itself when it does.
+const LAG_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Bounds of the pause between two requests for a hash.
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+/// The latest comparisons of one replica.
+#[derive(Default)]
+pub(super) struct Comparisons {
+    latest: Mutex<VecDeque<Comparison>>,
+    begun: Notify,
+    /// The index of the last one in which the replica has judged itself, or has given up.
+    ended: watch::Sender<u64>,
+    /// Held by a leader while it begins one.
+    beginning: tokio::sync::Mutex<()>,
+}
+
+struct Comparison {
+    index: u64,
+    /// The replica that has begun it.
+    leader: u64,
+    applied_at: Instant,
+    /// Keeps the store from reusing its space, so only the latest comparison has one.
+    view: Option<PendingHash>,
+    progress: Progress,
+    hash: Bytes,
+}
+
+impl Comparisons {
+    /// Records that the replica has applied a comparison's entry. `view` is `None` if its state cannot be read.
+    pub(super) fn begin(&self, index: u64, leader: u64, view: Option<PendingHash>) {
+        let mut latest = self.latest.lock();
+        if let Some(previous) = latest.back_mut()
+            && previous.view.take().is_some()
+        {
+            previous.progress = Progress::Absent;
+        }
+        if latest.len() == KEPT_HASHES {
+            latest.pop_front();
+        }
+        latest.push_back(Comparison {
+            index,
+            leader,
+            applied_at: Instant::now(),
+            view,
+            progress: Progress::Hashing,
+            hash: Bytes::new(),
+        });
+        self.begun.notify_one();
+    }
+
+    /// Releases the view, and ends the task.
+    pub(super) fn close(&self) {
+        self.latest.lock().clear();
+        self.begun.notify_one();
+    }
+
+    /// Hashes the latest comparison's view. Returns its index, its leader, and the hash unless that failed.
+    async fn hash_latest(&self, guards: &Guards) -> Option<(u64, u64, Option<Bytes>)> {
+        let _permit = guards.hashing.acquire().await;
+        let (index, leader, view) = {
+            let mut latest = self.latest.lock();
+            let comparison = latest.back_mut().filter(|last| last.progress == Progress::Hashing)?;
+            (comparison.index, comparison.leader, comparison.view.take())
+        };
+        // A store that cannot be read has recorded its damage.
+        let hashed = match view {
+            Some(view) => blocking(view).await.flatten().ok(),
+            None => None,
+        };
+        let hash = hashed.map(|state| Bytes::copy_from_slice(&state.hash.to_be_bytes()));
+        if let Some(comparison) = self.latest.lock().iter_mut().find(|kept| kept.index == index) {
+            comparison.progress = hash.as_ref().map_or(Progress::Absent, |_| Progress::Hashed);
+            comparison.hash = hash.clone().unwrap_or_default();
+        }
+        Some((index, leader, hash))
+    }
+}
+
+/// Takes part in a replica's comparisons until it is closed.
+pub(super) async fn run(replica: Weak<Replica>, comparisons: Arc<Comparisons>, guards: Arc<Guards>) {
+    loop {
+        comparisons.begun.notified().await;
+        if replica.upgrade().is_none_or(|replica| replica.is_closed()) {
+            return;
+        }
+        let Some((index, leader, hash)) = comparisons.hash_latest(&guards).await else {
+            continue;
+        };
+        if let Some(hash) = hash {
+            let others = other_hashes(&replica, index).await;
+            if let Some(replica) = replica.upgrade()
+                && is_outvoted(&hash, &others, replica.id(), leader)
+            {
+                replica.diverge(format!(
+                    "its state at entry {index} differs from that of the other replicas"
+                ));
+            }
+        }
+        comparisons.ended.send_replace(index);
+    }
+}
+
+/// Whether replica `id` is the one that is wrong. The most common hash counts, and among equally common ones the leader's, and
+/// then that of the lowest id. So all replicas that see the same hashes agree, and one of them stays.
+fn is_outvoted(own: &Bytes, others: &BTreeMap<u64, Bytes>, id: u64, leader: u64) -> bool {
+    let all = || others.iter().chain([(&id, own)]);
+    let rank = |(replica, hash): &(&u64, &Bytes)| {
+        let count = all().filter(|(_, other)| other == hash).count();
+        (count, **replica == leader, std::cmp::Reverse(**replica))
+    };
+    all().max_by_key(rank).is_some_and(|(_, hash)| hash != own)
+}
+
+/// The hashes of the other members, by replica id. Waits for those that are working on theirs.
+async fn other_hashes(replica: &Weak<Replica>, index: u64) -> BTreeMap<u64, Bytes> {
+    let began = Instant::now();
+    let mut hashes = BTreeMap::new();
+    while let Some(replica) = replica.upgrade().filter(|replica| !replica.is_closed()) {
+        let mut missing = replica.status().members;
+        missing.retain(|id, _| *id != replica.id() && !hashes.contains_key(id));
+        let calls = missing
+            .iter()
+            .map(|(id, node)| replica.call(*id, *node, Request::Index(index)));
+        let calls = Vec::from_iter(calls);
+        // The replica's files must not stay open for these calls.
+        drop(replica);
+        let mut is_complete = true;
+        for (id, reply) in missing.keys().zip(join_all(calls).await) {
+            let reply = reply.unwrap_or_default();
+            match reply.progress() {
+                Progress::Hashed => {
+                    hashes.insert(*id, reply.hash);
+                }
+                Progress::Hashing => is_complete = false,
+                Progress::Behind if began.elapsed() < LAG_TIMEOUT => is_complete = false,
+                Progress::Behind | Progress::Absent => {}
+            }
+        }
+        if is_complete {
+            break;
+        }
+        sleep((began.elapsed() / 2).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+    }
+    hashes
+}
+
+impl Replica {
+    /// Has the group compare its states, unless it has done so within `max_age`, and waits until this replica has judged itself.
+    /// All nodes must understand the entry.
+    ///
+    /// # Errors
+    /// If the group has no leader, or this replica did not take part.
+    pub async fn compare(&self, max_age: Duration) -> Result<(), WriteError> {
+        let failed = |reason: &str| WriteError::Refused(reason.to_owned());
+        let (leader, node) = self.leader().leader.ok_or_else(|| failed("the group has no leader"))?;
+        let max_age_ms = u64::try_from(max_age.as_millis()).unwrap_or(u64::MAX);
+        let reply = self.call(leader, node, Request::MaxAgeMs(max_age_ms)).await;
+        let index = reply.ok_or_else(|| failed("the group's leader did not respond"))?.index;
+        let applied = tokio::time::timeout(LAG_TIMEOUT, self.applied(index)).await;
+        applied.map_err(|_| failed("the replica is behind its leader"))??;
+        let mut ended = self.comparisons.ended.subscribe();
+        while *ended.borrow_and_update() < index {
+            let is_begun = self.comparisons.latest.lock().iter().any(|kept| kept.index >= index);
+            if !is_begun {
+                return Err(failed("the replica has missed the comparison"));
+            }
+            let _ = tokio::time::timeout(MAX_PAUSE, ended.changed()).await;
+        }
+        Ok(())
+    }
+
+    fn call(&self, to: u64, node: u64, request: Request) -> impl Future<Output = Option<pb::CompareReply>> + use<> {
+        let address = Address {
+            node,
+            group: self.group(),
+            from: self.id(),
+            to,
+        };
+        let request = pb::CompareRequest { request: Some(request) };
+        let body = request.encode_to_vec().into();
+        let response = self
+            .peers
+            .start(address, TrafficClass::Control, Method::Compare, body, CALL_TIMEOUT);
+        async move { pb::CompareReply::decode(response.await.ok()?).ok() }
+    }
+
+    pub(super) async fn respond_to_compare(&self, body: Bytes) -> Result<(Status, Bytes), Malformed> {
+        let reply = match pb::CompareRequest::decode(body)?.request.ok_or(Malformed)? {
+            Request::Index(index) => self.hash_at(index),
+            Request::MaxAgeMs(max_age_ms) => match self.begin_comparison(Duration::from_millis(max_age_ms)).await {
+                Some(index) => pb::CompareReply {
+                    index,
+                    ..pb::CompareReply::default()
+                },
+                None => return Ok((Status::Unavailable, Bytes::new())),
+            },
+        };
+        Ok((Status::Done, reply.encode_to_vec().into()))
+    }
+
+    fn hash_at(&self, index: u64) -> pb::CompareReply {
+        // Read first: a comparison is recorded before its entry counts as applied.
+        let has_applied = self.has_applied(index);
+        let latest = self.comparisons.latest.lock();
+        let (progress, hash) = match latest.iter().find(|kept| kept.index == index) {
+            Some(comparison) => (comparison.progress, comparison.hash.clone()),
+            None if has_applied => (Progress::Absent, Bytes::new()),
+            None => (Progress::Behind, Bytes::new()),
+        };
+        pb::CompareReply {
+            index,
+            progress: progress.into(),
+            hash,
+        }
+    }
+
+    /// Returns the index of a comparison that is at most `max_age` old.
+    async fn begin_comparison(&self, max_age: Duration) -> Option<u64> {
+        let oldest = Instant::now().checked_sub(max_age);
+        let _beginning = self.comparisons.beginning.lock().await;
+        let recent = || {
+            let latest = self.comparisons.latest.lock();
+            let last = latest.back().filter(|last| Some(last.applied_at) >= oldest)?;
+            Some(last.index)
+        };
+        if recent().is_none() {
+            let written = async { self.propose_encoded(None, encode::comparison(), None).await?.await };
+            tokio::time::timeout(CALL_TIMEOUT, written).await.ok()?.ok()?;
+        }
+        recent()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Replicas 1, 2 and so on have the letters as their hashes. Returns those that find themselves wrong.
+    fn outvoted(hashes: &'static str, leader: u64) -> Vec<u64> {
+        let all = BTreeMap::from_iter((1..).zip(hashes.as_bytes().chunks(1).map(Bytes::from_static)));
+        let is_wrong = |id: &u64| {
+            let mut others = all.clone();
+            let own = others.remove(id).unwrap();
+            is_outvoted(&own, &others, *id, leader)
+        };
+        all.keys().copied().filter(is_wrong).collect()
+    }
+
+    #[test]
+    fn most_common_hash_counts_then_the_leaders() {
+        assert_eq!(outvoted("aaa", 1), [0; 0]);
+        assert_eq!(outvoted("aab", 1), [3]);
+        assert_eq!(outvoted("baa", 1), [1]);
+        assert_eq!(outvoted("abc", 2), [1, 3]);
+        assert_eq!(outvoted("ab", 2), [1]);
+        assert_eq!(outvoted("ab", 3), [2]);
+        assert_eq!(outvoted("aabbc", 4), [1, 2, 5]);
+        assert_eq!(outvoted("a", 2), [0; 0]);
+    }
+}

@@ -1,0 +1,152 @@
+//! A replica's part in a recovery: reporting its log, and continuing without its group's consent.
+//!
+//! Both ways to continue pose as a leader that was never elected. Its term is beyond those of all survivors, so no log has
+//! conflicting entries, and the running replica takes its request like any other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use bytes::Bytes;
+use openraft::EntryPayload;
+use openraft::raft::AppendEntriesRequest;
+use openraft::vote::RaftLeaderId as _;
+use weir_proto::raft as pb;
+
+use super::encode;
+use super::log_store::MAX_READ_BYTES;
+use super::replica::Replica;
+use super::replicated_state::{Position, Staged};
+use super::state_machine::SnapshotData;
+use super::types::{Entry, LeaderId, LogId, Member, Membership, SnapshotMeta, Vote};
+
+/// The id of the leader that a recovery poses as. No replica has it.
+pub const RECOVERY_LEADER: u64 = 0;
+
+impl Replica {
+    /// The replica's log and membership.
+    pub fn log_report(&self) -> pb::LogReport {
+        let history = self.log().history();
+        let status = self.status();
+        let voters = |replicas: BTreeSet<u64>| pb::Voters {
+            replicas: replicas.into_iter().collect(),
+        };
+        let member = |(replica, node)| pb::Member { replica, node };
+        let (purged, _) = self.log().bounds();
+        let (term, _) = history.voted_for();
+        pb::LogReport {
+            committed: history.committed(),
+            last: self.log().last_entry(),
+            purged,
+            term_bounds: history.term_bounds(),
+            term,
+            membership: Some(pb::Membership {
+                configs: status.voters.into_iter().map(voters).collect(),
+                members: status.members.into_iter().map(member).collect(),
+            }),
+            divergence: history.divergence(),
+        }
+    }
+
+    /// Calls `visit` with each command in the log after the index `after`, committed or not.
+    ///
+    /// # Errors
+    /// When the log cannot be read, or `visit` fails.
+    pub async fn visit_commands(&self, after: u64, mut visit: impl FnMut(Bytes) -> io::Result<()>) -> io::Result<()> {
+        let (begin, end) = self.log().bounds();
+        let mut next = after.max(begin) + 1;
+        while next <= end {
+            let entries = self.log().read(next..end + 1, MAX_READ_BYTES).await?;
+            let Some(last) = entries.last() else { break };
+            next = last.log_id.index + 1;
+            for entry in entries {
+                if let EntryPayload::Normal(command) = entry.payload
+                    && let Some(command) = encode::body_of(&command)
+                {
+                    visit(command)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// From now on, follows only leaders of `term` or later, and votes only for a replica that has an entry of such a term.
+    /// Otherwise the other survivors could continue the old history among themselves.
+    pub fn begin_at_term(&self, term: u64) {
+        self.log().history().begin_at_term(term);
+    }
+
+    /// Commits the whole log, and an entry of `term` that sets the members, given with their nodes. Does nothing if the log has
+    /// reached that term. Entries that a majority has committed without this replica are lost.
+    ///
+    /// # Errors
+    /// When the replica has stopped, or has voted in a later term.
+    pub async fn continue_with(&self, term: u64, voters: BTreeSet<u64>, members: BTreeMap<u64, u64>) -> io::Result<()> {
+        let members = BTreeMap::from_iter(members.into_iter().map(|(replica, node)| (replica, Member { node })));
+        let membership = Membership::new(vec![voters], members).map_err(io::Error::other)?;
+        loop {
+            let last = self.gate.pass(self.raft().with_raft_state(last_log_id)).await;
+            let last = last.flatten().map_err(io::Error::other)?;
+            if last.is_some_and(|last| last.leader_id.term() >= term) {
+                return Ok(());
+            }
+            let leader_id = LeaderId::new(term, RECOVERY_LEADER);
+            let vote = Vote {
+                leader_id,
+                committed: true,
+            };
+            let log_id = LogId::new(leader_id, last.map_or(0, |last| last.index + 1));
+            // The first request only deposes this replica. As a leader, it may have appended more since its log was read.
+            let is_deposed = self.log().history().voted_for() >= (term, RECOVERY_LEADER);
+            let mut request = AppendEntriesRequest {
+                vote,
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: None,
+            };
+            if is_deposed {
+                self.log().history().set_divergence(String::new());
+                let payload = EntryPayload::Membership(membership.clone());
+                request.prev_log_id = last;
+                request.entries.push(Entry { log_id, payload });
+                request.leader_commit = Some(log_id);
+            }
+            let response = self.gate.pass(self.raft().append_entries(request)).await;
+            let response = response.map_err(io::Error::other)?.map_err(io::Error::other)?;
+            if !response.is_success() {
+                return Err(io::Error::other(format!("the replica refuses term {term}: {response}")));
+            }
+        }
+    }
+
+    /// Replaces the state, whatever the replica has applied. `position` must be beyond its log, in a later term.
+    ///
+    /// # Errors
+    /// When the replica has stopped, or has gone beyond `position`.
+    pub async fn replace_state(&self, staged: Staged, position: &Position) -> io::Result<()> {
+        let last = encode::maybe_log_id(position.log_id.as_ref())?.ok_or(encode::Malformed)?;
+        let (_, log_end) = self.log().bounds();
+        let (term, _) = self.log().history().voted_for();
+        if log_end >= last.index || term > last.leader_id.term() {
+            return Err(io::Error::other("the replica has gone on beyond the recovered state"));
+        }
+        let snapshot = openraft::storage::Snapshot {
+            meta: SnapshotMeta {
+                last_log_id: Some(last),
+                last_membership: encode::stored_from_pb(&position.membership)?,
+            },
+            snapshot: SnapshotData::Incoming(staged),
+        };
+        let vote = Vote {
+            leader_id: last.leader_id,
+            committed: true,
+        };
+        let installed = self.gate.pass(self.raft().install_full_snapshot(vote, snapshot)).await;
+        installed.flatten().map_err(io::Error::other)?;
+        self.log().history().forget();
+        self.log().barrier().await
+    }
+}
+
+fn last_log_id(state: &openraft::RaftState<super::types::TypeConfig>) -> Option<LogId> {
+    state.log_ids.last().copied()
+}

@@ -1,0 +1,51 @@
+//! Joins forks and their sources again after a recovery, in which each group may have gone back to another moment.
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use weir_protocol::Fault;
+use weir_storage::{ExtendedOp, Inheritance, Outcome, Storage};
+
+use super::Forks;
+use crate::group::{Group, unexpected_outcome};
+use crate::limits::RELEASES_PER_ROUND;
+
+impl Forks {
+    /// Has the source of each fork in a group keep what the fork inherits. A fork whose source lacks that keeps its own bytes.
+    /// Needs a local replica, and no client may write meanwhile.
+    pub(crate) async fn relink_all(&self, group: &Group) -> Result<(), Fault> {
+        let mut after = None;
+        loop {
+            let scan = move |store: &dyn Storage| match store.replica() {
+                Some(store) => store.scan_inheritances(after.as_ref()),
+                None => Ok(Default::default()),
+            };
+            let page = group.read_after_barrier(scan).await?;
+            let relinked = stream::iter(page.forks).map(|fork| self.relink(group, fork));
+            relinked
+                .buffer_unordered(RELEASES_PER_ROUND)
+                .try_collect::<()>()
+                .await?;
+            after = page.next;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn relink(&self, group: &Group, fork: Inheritance) -> Result<(), Fault> {
+        let reference = fork.reference.clone();
+        match self
+            .router
+            .propose(&reference.source, ExtendedOp::Attach(Box::new(fork)))
+            .await?
+        {
+            Outcome::Probe(source) if source.exists => return Ok(()),
+            Outcome::Probe(_) => {}
+            other => return Err(unexpected_outcome(&other)),
+        }
+        tracing::warn!(fork = %reference.fork, source = %reference.source, "a fork has lost its source, and now begins with its own messages");
+        match group.propose(ExtendedOp::Detach(Box::new(reference))).await? {
+            Outcome::Acknowledge => Ok(()),
+            other => Err(unexpected_outcome(&other)),
+        }
+    }
+}

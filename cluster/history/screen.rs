@@ -1,0 +1,100 @@
+//! What a node tells others with every message, and what it makes of theirs.
+
+use weir_consensus::peer::Screen;
+use weir_meta::recoveries;
+use weir_mutant::Mutant;
+use weir_proto::peer::{JournalPosition, Sender};
+
+use super::{Isolation, Standing, State, Verdict};
+
+impl State {
+    /// How far this node's journal is. `None` until its run has begun.
+    fn position(&self) -> Option<JournalPosition> {
+        Some(JournalPosition {
+            frame: self.journal.as_ref()?.upgrade()?.synced_frame(),
+            run: self.runs.current()?,
+            history: self.history.unwrap_or_default(),
+        })
+    }
+
+    /// Checks how far `node` has seen this one. Returns whether that has led to a verdict.
+    pub(super) fn check(&mut self, node: u64, seen: &JournalPosition) -> bool {
+        let Some(own) = self.position() else {
+            return false;
+        };
+        let kept = self.runs.kept_until(seen, own.frame);
+        if kept >= seen.frame || weir_mutant::is(Mutant::IgnoreRollback) {
+            return false;
+        }
+        self.convict(Verdict {
+            isolation: Isolation::RolledBack,
+            history: seen.history,
+            cause: format!(
+                "it went back in time, as from a snapshot of its volume: node {node} has seen frame {} of its journal, which \
+                 it no longer has",
+                seen.frame
+            ),
+        })
+    }
+}
+
+impl Screen for Standing {
+    fn describe(&self, node: u64) -> Option<Sender> {
+        let state = self.state.lock();
+        let position = state.position();
+        (state.node != 0).then(|| Sender {
+            node: state.node,
+            history: state.history,
+            is_isolated: state.is_isolated(),
+            position,
+            seen: state.seen.get(&node).copied(),
+            checked: position.and(state.told.get(&node).copied()),
+        })
+    }
+
+    fn admits(&self, sender: Option<&Sender>) -> bool {
+        let mut state = self.state.lock();
+        let Some(sender) = sender else {
+            return !state.is_isolated();
+        };
+        if let Some((own, theirs)) = state.history.zip(sender.history)
+            && own != theirs
+        {
+            if recoveries(theirs) > recoveries(own) {
+                self.met_later.notify_one();
+            }
+            return false;
+        }
+        if let Some(seen) = sender.seen
+            && state.told.insert(sender.node, seen) != Some(seen)
+            && state.check(sender.node, &seen)
+        {
+            self.publish(&state);
+        }
+        if sender.is_isolated {
+            return false;
+        }
+        if let Some(position) = sender.position
+            && sender.node != state.node
+        {
+            let last = state.seen.get(&sender.node).copied();
+            let is_new = match last {
+                Some(last) if (last.run, last.history) == (position.run, position.history) => {
+                    position.frame > last.frame
+                }
+                // It may have gone back, and has not been told yet.
+                Some(last) if last.run != position.run && sender.checked != Some(last) => return false,
+                _ => true,
+            };
+            if is_new {
+                state.seen.insert(sender.node, position);
+                self.unsaved.notify_one();
+            }
+        }
+        !state.is_isolated()
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.is_idle() && self.state.lock().is_isolated()
+    }
+}

@@ -1,0 +1,151 @@
+//! A node meets the state of a recovered cluster. It takes that state if it is part of it, and otherwise stops serving.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use weir_consensus::raft::{Staged, last_entry};
+use weir_journal::{Journal, ReplicaKey};
+use weir_meta::{MetaState, recoveries};
+use weir_proto::control::{self as pb, recover_request::Request};
+
+use super::{Recoverer, call};
+use crate::control::{Discovery, MetaGroupState};
+use crate::history::{Isolation, Verdict};
+use crate::repair::OldFiles;
+use crate::text;
+
+/// The pause between two searches for a later history.
+const SEARCH_PAUSE: Duration = Duration::from_millis(500);
+
+/// The latest history that any node reports, if it is later than `own`: its state, and that as it was received.
+async fn fetch_later(discovery: &Discovery, own: u64) -> Option<(MetaState, Bytes)> {
+    let responses = discovery.call_all().await.into_iter();
+    let histories = responses.filter_map(|(address, hello)| {
+        let hello = hello.ok().filter(|hello| hello.cluster == discovery.cluster)?;
+        Some((hello.history?, address))
+    });
+    let (_, address) = histories
+        .max()
+        .filter(|(history, _)| recoveries(*history) > recoveries(own))?;
+    let request = pb::RecoverRequest {
+        id: 0,
+        request: Some(Request::Fetch(true)),
+    };
+    let encoded = call(&discovery.peers, &address, request).await.ok()?.state;
+    let (_, state) = MetaGroupState::decode(&encoded).ok()?;
+    (recoveries(state.history()) > recoveries(own)).then_some((state, encoded))
+}
+
+/// The verdict on a node that the cluster has removed, if a recovery has done that.
+pub(crate) async fn superseded_at_start(discovery: &Discovery, journal: &Journal) -> Option<Verdict> {
+    let own = Arc::clone(&discovery.machine.states().borrow());
+    let (later, _) = fetch_later(discovery, own.history()).await?;
+    Some(superseded(discovery, journal, &later))
+}
+
+/// Tells the operator whether this node has anything that the recovered cluster lacks.
+fn superseded(discovery: &Discovery, journal: &Journal, later: &MetaState) -> Verdict {
+    let own = Arc::clone(&discovery.machine.states().borrow());
+    // Only the last recovery is recorded.
+    let is_next = recoveries(later.history()) == recoveries(own.history()) + 1;
+    let mut ahead = Vec::new();
+    for (group, info) in own.groups() {
+        let key = |replica: weir_meta::Replica| ReplicaKey {
+            group: group.0,
+            replica: replica.id.0,
+        };
+        let Some(last) = info
+            .replica_on(discovery.node)
+            .and_then(|replica| last_entry(journal, key(replica)))
+        else {
+            continue;
+        };
+        let continued = later.recovered_group(*group).and_then(|record| record.last);
+        let is_covered = continued.is_some_and(|theirs| last.index <= theirs.index && !last.conflicts_with(&theirs));
+        if !is_next || !is_covered {
+            ahead.push(group.0);
+        }
+    }
+    let is_forced = later.recovery().is_some_and(|recovery| recovery.is_forced);
+    let event = if is_forced {
+        "a new cluster was forced"
+    } else {
+        "the cluster was recovered"
+    };
+    let advice = if ahead.is_empty() {
+        "It has nothing that the new cluster lacks. With an empty data directory, it joins as a new node".to_owned()
+    } else {
+        format!(
+            "It has MORE than the new cluster: its logs of {} go further, and may have acknowledged writes. Keep its data \
+             directory. To get at them, start it where it cannot reach the new cluster, and run `weir cluster recover \
+             --as-copy` on it",
+            text::list("group", ahead)
+        )
+    };
+    Verdict {
+        isolation: Isolation::Superseded,
+        history: later.history(),
+        cause: format!("{event} without this node. {advice}"),
+    }
+}
+
+impl Recoverer {
+    /// Takes the state of a later history, unless the node has it already. The replicas follow it as any other state.
+    pub(super) async fn adopt(&self, encoded: Bytes) -> Result<(), String> {
+        let _adopting = self.adopting.lock().await;
+        let (position, later) = MetaGroupState::decode(&encoded).map_err(|error| error.to_string())?;
+        let own = self.state().history();
+        if later.history() == own {
+            return Ok(());
+        }
+        if recoveries(later.history()) <= recoveries(own) {
+            return Err("it has taken part in another recovery meanwhile".to_owned());
+        }
+        let info = later.node_by_uuid(self.discovery.uuid);
+        if !info.is_some_and(|(_, info)| info.state.in_use()) {
+            let journal = &self.manager.context().journal;
+            self.standing().isolate(superseded(&self.discovery, journal, &later));
+            return Err("it is not among the survivors".to_owned());
+        }
+        self.standing().hold();
+        let installed = async {
+            if let Some(data_dir) = self.manager.options().dir.parent() {
+                OldFiles::keep_all(data_dir)?;
+            }
+            self.meta.replace_state(Staged(Box::new(encoded)), &position).await
+        };
+        if let Err(error) = installed.await {
+            // It must not go on with the old history. The next message of the new one makes it try again.
+            let journal = &self.manager.context().journal;
+            let mut verdict = superseded(&self.discovery, journal, &later);
+            verdict.cause = format!("it cannot take the recovered state, as {error}. So {}", verdict.cause);
+            verdict.history = own;
+            self.standing().isolate(verdict);
+            self.standing().release();
+            return Err(error.to_string());
+        }
+        tracing::warn!("this node continues in the recovered cluster");
+        if !self.is_open.load(std::sync::atomic::Ordering::Acquire) {
+            // It has no replicas yet that would have to follow first.
+            self.standing().enter(&later);
+        }
+        Ok(())
+    }
+
+    /// Fetches the state of a later history whenever a node of one has been heard of.
+    pub(super) async fn follow_later_history(self: Arc<Self>) {
+        loop {
+            self.standing().met_later.notified().await;
+            let own = self.state().history();
+            let verdict = self.standing().verdict();
+            let superseded = verdict.filter(|verdict| verdict.isolation == Isolation::Superseded);
+            let known = superseded.map_or(own, |verdict| verdict.history);
+            if let Some((_, encoded)) = fetch_later(&self.discovery, known).await {
+                // It has recorded a verdict if that has failed.
+                let _ = self.adopt(encoded).await;
+            }
+            tokio::time::sleep(SEARCH_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Continues a cluster with the nodes that survive. `../README.md` explains the design; `weir_meta::plan` makes the plan.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `drive` | the node that the operator asks: surveys the others, and gives them the plan |
+//! | `roll_call` | which nodes respond, and what forbids a recovery |
+//! | `survivor` | a node's report, and its standstill |
+//! | `adopt` | a node takes the new state, or learns that the cluster has left it behind |
+//! | `settle` | the steps of each group before the cluster serves again |
+//! | `watch` | what a node does when a replica diverges, or it stops serving |
+//!
+//! Invariants:
+//! - Nothing changes before all survivors stand still. Then one state of the meta group decides everything.
+//! - A survivor that has missed that state fetches it. So a recovery is either not begun, or completes.
+//! - No file of a replica is deleted that may have a write which its group lacks.
+
+mod adopt;
+mod drive;
+mod roll_call;
+mod settle;
+mod survivor;
+mod watch;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use prost::Message as _;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use weir_consensus::peer::{Method, Peers};
+use weir_consensus::raft::Replica;
+use weir_meta::plan::{PlanError, RecoveryPlan};
+use weir_meta::{MetaState, NewNode};
+use weir_proto::control::{self as pb, recover_request::Request};
+
+pub(crate) use self::adopt::superseded_at_start;
+pub(crate) use self::settle::Settler;
+use crate::background::Supervisor;
+use crate::control::Discovery;
+use crate::history::Standing;
+use crate::replicas::ReplicaManager;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What an operator asks of a recovery.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RecoveryRequest {
+    /// Only makes the plan.
+    pub dry_run: bool,
+    /// The nodes that are lost. They must be exactly those that do not respond; a dry run may name none.
+    pub lost_nodes: Vec<u64>,
+    /// The groups that may lose whole streams.
+    pub drop_groups: Vec<u64>,
+    /// The node whose history counts where replicas conflict.
+    pub prefer: Option<u64>,
+    /// Makes a copy a cluster of its own, with a new id and a new folder in the bucket.
+    pub as_copy: bool,
+}
+
+/// The plan of a recovery, as it would be or was carried out.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct RecoveryReport {
+    /// Whether the survivors have taken the plan.
+    pub is_applied: bool,
+    /// How many recoveries the cluster has had with this one.
+    pub count: u64,
+    /// The plan.
+    #[serde(flatten)]
+    pub plan: RecoveryPlan,
+    /// The groups that need [`RecoveryRequest::drop_groups`].
+    pub dropped_groups: Vec<u64>,
+    /// What else the operator should know.
+    pub notes: Vec<String>,
+}
+
+/// Why a recovery was not carried out.
+#[derive(Debug, Error)]
+pub(crate) enum RecoveryError {
+    /// Repeating the request will not help.
+    #[error("{0}")]
+    Refused(String),
+    /// Repeating it may.
+    #[error("{0}")]
+    NotNow(String),
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+}
+
+/// A node's part in recoveries.
+pub(crate) struct Recoverer {
+    manager: Arc<ReplicaManager>,
+    meta: Arc<Replica>,
+    discovery: Arc<Discovery>,
+    description: NewNode,
+    /// Whether the node has opened the replicas that it had at its start.
+    is_open: AtomicBool,
+    /// Held while a state is adopted.
+    adopting: tokio::sync::Mutex<()>,
+}
+
+impl Recoverer {
+    pub(crate) fn new(
+        manager: Arc<ReplicaManager>,
+        meta: Arc<Replica>,
+        discovery: Arc<Discovery>,
+        description: NewNode,
+    ) -> Self {
+        Self {
+            manager,
+            meta,
+            discovery,
+            description,
+            is_open: AtomicBool::new(false),
+            adopting: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Starts the background work, once the node's replicas are open.
+    pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
+        self.is_open.store(true, Ordering::Release);
+        supervisor.spawn("later-history", Arc::clone(self), Self::follow_later_history);
+        supervisor.spawn("divergence", Arc::clone(self), Self::report_divergence);
+        supervisor.spawn("standing", Arc::clone(self), Self::end_live_reads);
+    }
+
+    fn standing(&self) -> &Arc<Standing> {
+        &self.manager.context().standing
+    }
+
+    fn state(&self) -> Arc<MetaState> {
+        Arc::clone(&self.discovery.machine.states().borrow())
+    }
+
+    /// Takes a step for the node that drives a recovery, which may be this one.
+    pub(crate) async fn serve(self: &Arc<Self>, request: pb::RecoverRequest) -> pb::RecoverReply {
+        let mut reply = pb::RecoverReply::default();
+        let result = match request.request {
+            Some(Request::Survey(freezes)) => {
+                let survivor = self.survey(freezes.then_some(request.id)).await;
+                survivor.map(|survivor| reply.survivor = Some(survivor))
+            }
+            Some(Request::Cancel(_)) => {
+                self.standing().thaw(request.id);
+                Ok(())
+            }
+            Some(Request::Install(state)) => self.adopt(state).await,
+            Some(Request::Fetch(_)) => {
+                reply.state = self.discovery.machine.encoded();
+                Ok(())
+            }
+            None => Err("it does not know this request".to_owned()),
+        };
+        reply.refused = result.err().unwrap_or_default();
+        reply
+    }
+}
+
+/// Has the node at `address` take a step.
+async fn call(peers: &Peers, address: &str, request: pb::RecoverRequest) -> Result<pb::RecoverReply, String> {
+    let response = peers.call_at(address, Method::Recover, request.encode_to_vec().into(), CALL_TIMEOUT);
+    let body = response.await.map_err(|error| error.to_string())?;
+    pb::RecoverReply::decode(body).map_err(|error| error.to_string())
+}

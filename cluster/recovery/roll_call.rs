@@ -1,0 +1,90 @@
+//! Which nodes take part in a recovery, and what forbids one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weir_meta::{MetaState, NodeState, recoveries};
+use weir_proto::control as pb;
+use weir_protocol::Feature;
+
+use super::{Recoverer, RecoveryError};
+use crate::control::HelloResult;
+
+/// Who responds at the known addresses.
+#[derive(Debug, Default)]
+pub(super) struct RollCall {
+    /// The other survivors' addresses, by node.
+    pub(super) others: BTreeMap<u64, String>,
+    pub(super) notes: BTreeSet<String>,
+}
+
+impl Recoverer {
+    /// Calls all known addresses, and those in `more`. A copy leaves out the nodes of its original that it can tell apart.
+    pub(super) async fn roll_call(&self, more: BTreeSet<String>, as_copy: bool) -> Result<RollCall, RecoveryError> {
+        let responses: BTreeMap<String, HelloResult> = self.discovery.call_all_and(more).await;
+        let state = self.state();
+        let mut call = RollCall::default();
+        for (address, hello) in &responses {
+            let Ok(hello) = hello else { continue };
+            match self.classify(hello, &state) {
+                Caller::Own | Caller::Stranger => {}
+                Caller::Survivor => {
+                    let known = call.others.entry(hello.node).or_insert_with(|| address.clone());
+                    // Another address may be that of a service, which leads to any node.
+                    if hello.peer_address == *address {
+                        known.clone_from(address);
+                    }
+                }
+                Caller::Absent(note) => {
+                    call.notes.insert(format!("the node at {} {note}", hello.peer_address));
+                }
+                Caller::Rival(_) if as_copy => {}
+                Caller::Rival(reason) | Caller::Unable(reason) => {
+                    return Err(RecoveryError::Refused(format!("the node at {address} {reason}")));
+                }
+            }
+        }
+        Ok(call)
+    }
+
+    fn classify(&self, hello: &pb::HelloReply, state: &MetaState) -> Caller {
+        let discovery = &self.discovery;
+        let info = hello.uuid.parse().ok().and_then(|uuid| state.node_by_uuid(uuid));
+        let is_removed = info.is_some_and(|(_, info)| info.state == NodeState::Removed);
+        let own = state.history();
+        let theirs = hello.history.unwrap_or(own);
+        if hello.cluster.is_empty() {
+            Caller::Absent("has an empty data directory, and joins after the recovery")
+        } else if hello.cluster != discovery.cluster {
+            Caller::Stranger
+        } else if hello.process == discovery.process.id {
+            Caller::Own
+        } else if hello.uuid == discovery.uuid.to_string() {
+            Caller::Rival("has the same identity as this one: one is a copy of the other")
+        } else if recoveries(theirs) > recoveries(own) {
+            Caller::Rival("has been recovered already. To continue from this node instead, stop that cluster first")
+        } else if is_removed {
+            Caller::Absent("was removed from the cluster earlier, and is left out")
+        } else if recoveries(theirs) == recoveries(own) && theirs != own {
+            Caller::Absent("was recovered separately, and is left out")
+        } else if !Feature::Recovery.is_in(hello.newest_version) {
+            Caller::Unable("runs a release of Weir that cannot recover: upgrade it first")
+        } else if hello.node == 0 {
+            Caller::Absent("has damaged files, and is left out. It keeps them, and needs an empty directory to join")
+        } else {
+            Caller::Survivor
+        }
+    }
+}
+
+/// What a node that responds is to a recovery.
+enum Caller {
+    Own,
+    /// It belongs to another cluster.
+    Stranger,
+    Survivor,
+    /// It has nothing that a recovery can use.
+    Absent(&'static str),
+    /// It would go on beside the recovered cluster.
+    Rival(&'static str),
+    Unable(&'static str),
+}

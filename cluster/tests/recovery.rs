@@ -1,0 +1,128 @@
+//! Recoveries of clusters in which each group has other nodes.
+
+use std::collections::BTreeSet;
+
+use weir_cluster::meta::plan::Loss;
+use weir_cluster::{AdminError, Node, RecoveryReport, RecoveryRequest};
+use weir_protocol::Consistency;
+
+use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, scattered, until};
+
+const STREAMS: usize = 30;
+
+async fn write_streams(node: &Node) {
+    for number in 0..STREAMS {
+        let stream = format!("s{number}");
+        node.streams().create(&name(&stream), create_text()).await.unwrap();
+        append(node, &stream, "kept").await;
+    }
+}
+
+/// Ends the nodes after the first `survivors`, and empties their disks.
+async fn lose(places: &mut [Place], nodes: &mut Vec<Node>, survivors: usize) {
+    places[survivors..].iter_mut().for_each(|place| place.expect_errors());
+    let lost = nodes.split_off(survivors);
+    futures_util::future::join_all(lost.iter().map(Node::close)).await;
+    drop(lost);
+    places[survivors..].iter_mut().for_each(Place::wipe);
+}
+
+async fn plan(node: &Node) -> RecoveryReport {
+    let mut request = RecoveryRequest::default();
+    request.dry_run = true;
+    node.admin().recover(request).await.unwrap()
+}
+
+async fn until_recovered(nodes: &[Node]) {
+    let has_recovered = |node: &Node| node.admin().recovery_status().is_some() && node.admin().refusal().is_none();
+    until("all serve", || async { nodes.iter().all(has_recovered) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_survivors_of_five_keep_every_group_that_either_has() {
+    let (mut places, addresses) = places(5).await;
+    let opened = places.iter_mut().map(|place| {
+        place.open(|options| {
+            options.nodes = addresses.clone();
+            options.groups = 5;
+        })
+    });
+    let nodes = futures_util::future::join_all(opened).await;
+    let nodes: Vec<Node> = nodes.into_iter().map(Result::unwrap).collect();
+    until("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    write_streams(&nodes[0]).await;
+    replicas_are_equal(&nodes).await;
+    // The second survivor has all groups that the first lacks.
+    let groups = nodes[0].admin().groups().await;
+    let hosts = |node: &Node| {
+        let replicas = node.admin().report().replicas;
+        BTreeSet::from_iter(replicas.iter().map(|replica| replica.group))
+    };
+    let pairs = (0..5).flat_map(|first| (first + 1..5).map(move |second| (first, second)));
+    let mut pairs =
+        pairs.filter(|(first, second)| (&hosts(&nodes[*first]) | &hosts(&nodes[*second])).len() == groups.len() + 1);
+    let (first, second) = pairs.next().unwrap();
+    let mut nodes = nodes;
+    for (from, to) in [(first, 0), (second, 1)] {
+        nodes.swap(from, to);
+        places.swap(from, to);
+    }
+    lose(&mut places, &mut nodes, 2).await;
+
+    let planned = plan(&nodes[1]).await;
+    assert_eq!((planned.plan.lost_nodes.len(), planned.dropped_groups.len()), (3, 0));
+    assert!(planned.plan.groups.iter().any(|group| group.loss == Loss::RecentWrites));
+    let mut request = RecoveryRequest::default();
+    let refused = nodes[1].admin().recover(request.clone()).await;
+    assert!(matches!(refused, Err(AdminError::Impossible(_))), "{refused:?}");
+    request.lost_nodes = planned.plan.lost_nodes;
+    nodes[1].admin().recover(request).await.unwrap();
+    until_recovered(&nodes).await;
+    for number in 0..STREAMS {
+        let stream = format!("s{number}");
+        append(&nodes[0], &stream, ", and more").await;
+        assert_eq!(
+            read_all(&nodes[1], &stream, Consistency::Linearizable).await,
+            "kept, and more"
+        );
+    }
+    until("it has settled again", || async {
+        nodes[0].admin().status().await.settled
+    })
+    .await;
+    replicas_are_equal(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_without_replica_is_dropped_only_with_consent() {
+    let (mut places, mut nodes) = scattered().await;
+    write_streams(&nodes[0]).await;
+    lose(&mut places, &mut nodes, 2).await;
+    let planned = plan(&nodes[0]).await;
+    assert_eq!(planned.dropped_groups.len(), 2);
+    let mut request = RecoveryRequest::default();
+    request.lost_nodes = planned.plan.lost_nodes;
+    let refusal = nodes[0].admin().recover(request.clone()).await.unwrap_err();
+    assert!(refusal.to_string().contains("no surviving replica"), "{refusal}");
+    assert_eq!(nodes[0].admin().refusal(), None);
+
+    request.drop_groups.clone_from(&planned.dropped_groups);
+    nodes[0].admin().recover(request).await.unwrap();
+    until_recovered(&nodes).await;
+    let mut created = 0;
+    for number in 0..STREAMS {
+        let stream = format!("s{number}");
+        nodes[1].streams().create(&name(&stream), create_text()).await.unwrap();
+        created += usize::from(read_all(&nodes[0], &stream, Consistency::Linearizable).await.is_empty());
+    }
+    assert!((1..STREAMS * 2 / 3).contains(&created), "{created}");
+
+    // A later recovery does not forget them.
+    nodes[1].admin().recover(RecoveryRequest::default()).await.unwrap();
+    until_recovered(&nodes).await;
+    let health = nodes[1].admin().health();
+    let status = health.recovery.unwrap();
+    let dropped = Vec::from_iter(status.dropped_groups.iter().map(|dropped| dropped.group));
+    assert_eq!((status.count, dropped), (2, planned.dropped_groups));
+    assert!(health.warnings.iter().any(|warning| warning.contains("has dropped")));
+}

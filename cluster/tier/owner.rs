@@ -1,0 +1,385 @@
+//! Whether this node's bucket is the right one, and whether its folder belongs to this cluster alone. `README.md` has the rules.
+//!
+//! The meta group *reserves* each marker before it is written, and *confirms* it once most nodes have read it. A process
+//! *accepts* its bucket when it finds there a confirmed marker that is newer than the process.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, sleep_until};
+use weir_bucket::WRITE_INTERVAL;
+use weir_consensus::raft::rest;
+use weir_meta::HistoryCommand;
+use weir_proto::meta::{Claim, Marker, Markers};
+use weir_protocol::{Fault, Feature};
+
+use super::location::RELOCATE;
+use super::plan::owner::{self as plan, Evidence, Finding, Flag, Stored, last_number};
+use super::readers::Readers;
+use super::{Tier, TierError};
+use crate::control::newest_tiers;
+use crate::group::NodeContext;
+use crate::replicas::ReplicaManager;
+
+/// Bounds of the interval at which a node reads the marker, which is a quarter of the grace period.
+const MIN_INTERVAL: Duration = Duration::from_millis(2500);
+const MAX_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How often a check begins again because another node has replaced the marker.
+const ATTEMPTS: usize = 4;
+
+pub(super) const MARKER_CHANGED: Fault = Fault::Unavailable("another node is replacing the bucket's marker");
+const UNDECIDED: Fault = Fault::Unavailable("too few other nodes can compare their bucket with this one's");
+pub(super) const UNANNOUNCED: Fault =
+    Fault::Unavailable("deletes wait until any copy of this cluster has had time to object");
+
+pub(crate) const CONTESTED: &str = "another cluster with this id uses its folder in the bucket, or has used it, so no \
+    object is deleted. On the copy, run `weir cluster recover --as-copy`. If it is gone, run `weir cluster tier claim`";
+
+/// What this process knows about its bucket.
+#[derive(Default)]
+pub(super) struct Owner {
+    /// Held during a check.
+    checking: tokio::sync::Mutex<()>,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The last marker's number when the process began. A copy of the bucket may have that one too.
+    started_at: Option<u64>,
+    /// The last marker's number at this node's last upload, until a later one is confirmed.
+    uploaded_at: Option<u64>,
+    /// Uploads may go on while the confirmed marker has this number.
+    accepted: Option<u64>,
+    /// Whether the process has ever accepted its bucket. It cannot have got another one since.
+    was_accepted: bool,
+    /// Since when a copy of the cluster can have noticed this process.
+    announced_at: Option<Instant>,
+    problem: Option<Problem>,
+}
+
+/// What is wrong with this node's bucket.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Problem {
+    /// It lacks both the marker and objects.
+    Wrong,
+    /// Other nodes have another one, which the text explains.
+    Mismatched(String),
+    Contested,
+}
+
+impl Problem {
+    pub(super) fn text(&self) -> String {
+        match self {
+            Self::Wrong => format!(
+                "this node's bucket lacks the cluster's marker and objects, so uploads wait: give it the same \
+                 AWS_ENDPOINT_URL and tier_url as before. {RELOCATE}"
+            ),
+            Self::Mismatched(text) => text.clone(),
+            Self::Contested => CONTESTED.to_owned(),
+        }
+    }
+}
+
+impl Owner {
+    pub(super) fn problem(&self) -> Option<Problem> {
+        self.known.lock().problem.clone()
+    }
+
+    /// Makes the next upload check the bucket again.
+    pub(super) fn withdraw(&self) {
+        self.known.lock().accepted = None;
+    }
+
+    fn accept(&self, confirmed: u64) {
+        let mut known = self.known.lock();
+        known.accepted = Some(confirmed);
+        known.was_accepted = true;
+        known.announced_at.get_or_insert_with(Instant::now);
+        known.uploaded_at.take_if(|number| *number < confirmed);
+        if known.problem.take().is_some() {
+            tracing::info!("the cold tier's bucket is this cluster's again");
+        }
+    }
+
+    /// Records a problem, and returns it as an error.
+    fn report(&self, problem: Problem) -> TierError {
+        let text = problem.text();
+        let mut known = self.known.lock();
+        if known.problem.as_ref() != Some(&problem) {
+            tracing::error!(cause = text, "this node cannot use the cold tier fully");
+        }
+        known.accepted = None;
+        known.announced_at = None;
+        known.problem = Some(problem);
+        TierError::Location(text)
+    }
+}
+
+fn confirmed_number(markers: &Markers) -> u64 {
+    markers.confirmed.map_or(0, |marker| marker.number)
+}
+
+/// Checks the marker periodically while the cluster has objects, and renews it after uploads. So a stale copy of the bucket has
+/// an earlier one, and a stale copy of the cluster finds a later one.
+pub(super) async fn watch_marker((tier, manager): (Arc<Tier>, Arc<ReplicaManager>)) {
+    let context = manager.context();
+    // A marker that other nodes write from now on spares this one a write.
+    let _ = tier.started_at().await;
+    loop {
+        rest(MIN_INTERVAL).await;
+        let (reports, _) = tier.reports();
+        let groups = newest_tiers(reports.values());
+        if context.standing.is_idle() || !context.has(Feature::BucketState) {
+            continue;
+        }
+        let has_objects = groups.values().any(|group| group.objects > 0);
+        if has_objects || tier.owner.problem().is_some() {
+            let uploaded_at = tier.owner.known.lock().uploaded_at;
+            // It has recorded what operators need to know.
+            let _ = tier.check_marker(context, Claim::NoClaim, uploaded_at).await;
+            rest(tier.marker_interval() - MIN_INTERVAL).await;
+        }
+    }
+}
+
+impl Tier {
+    fn marker_interval(&self) -> Duration {
+        let grace = self.options.as_ref().map(|options| options.grace).unwrap_or_default();
+        (grace / 4).clamp(MIN_INTERVAL, MAX_INTERVAL)
+    }
+
+    /// By this node's copy of the meta group's state.
+    fn markers(&self) -> Result<Markers, Fault> {
+        Ok(self.cluster()?.states.borrow().markers().clone())
+    }
+
+    async fn started_at(&self) -> Result<u64, Fault> {
+        if let Some(number) = self.owner.known.lock().started_at {
+            return Ok(number);
+        }
+        let number = last_number(self.cluster()?.current_state().await?.markers());
+        Ok(*self.owner.known.lock().started_at.get_or_insert(number))
+    }
+
+    pub(super) fn note_upload(&self) {
+        self.owner.known.lock().uploaded_at = self.markers().ok().as_ref().map(last_number);
+    }
+
+    /// Fails unless uploads may go to this node's bucket. They go on in a contested folder, where they harm nobody. With
+    /// [`Claim::Any`], the bucket may lack the marker and objects.
+    pub(super) async fn require_bucket(&self, context: &NodeContext, claim: Claim) -> Result<(), TierError> {
+        let is_contested = || self.owner.problem() == Some(Problem::Contested);
+        let confirmed = confirmed_number(&self.markers()?);
+        if self.owner.known.lock().accepted == Some(confirmed) || is_contested() {
+            return Ok(());
+        }
+        let checked = self.check_marker(context, claim, None).await;
+        if is_contested() { Ok(()) } else { checked }
+    }
+
+    /// Fails unless objects may be deleted now.
+    pub(super) async fn require_sole_owner(&self, context: &NodeContext) -> Result<(), TierError> {
+        let checked = self.check_marker(context, Claim::NoClaim, None).await;
+        let Some(allowed_at) = self.deletes_allowed_at(context) else {
+            return checked;
+        };
+        // A bucket that is over its quota takes no marker, and only deletes can help it.
+        if checked.is_err() && self.read_marker().await?.1.is_shared() {
+            return checked;
+        }
+        if Instant::now() < allowed_at {
+            return Err(UNANNOUNCED.into());
+        }
+        Ok(())
+    }
+
+    /// As [`Self::require_sole_owner`], but waits while a copy may have yet to object.
+    pub(super) async fn await_sole_owner(&self, context: &NodeContext) -> Result<(), TierError> {
+        match self.require_sole_owner(context).await {
+            Err(TierError::Group(UNANNOUNCED)) => {
+                sleep_until(self.deletes_allowed_at(context).unwrap_or_else(Instant::now)).await;
+                self.require_sole_owner(context).await
+            }
+            checked => checked,
+        }
+    }
+
+    /// A running copy reads the marker within one interval, and has objected after another.
+    fn deletes_allowed_at(&self, context: &NodeContext) -> Option<Instant> {
+        let announced_at = self.owner.known.lock().announced_at?;
+        let intervals = if context.has(Feature::BucketOwner) { 2 } else { 0 };
+        Some(announced_at + self.marker_interval() * intervals)
+    }
+
+    /// Which other nodes have this node's bucket. Fails unless that works.
+    pub(super) async fn compare_server(&self, context: &NodeContext) -> Result<Readers, TierError> {
+        if !context.has(Feature::BucketOwner) {
+            return self.nonce_readers(context).await;
+        }
+        self.client.with_nonce(context.node, |_| async {}).await?;
+        let mut attempt = 1;
+        loop {
+            // A copy of the bucket has the same marker until this process has written one.
+            if let Err(error @ (TierError::Bucket(_) | TierError::Group(MARKER_CHANGED))) =
+                self.require_bucket(context, Claim::NoClaim).await
+            {
+                return Err(error);
+            }
+            match self.marker_readers(context, self.client.get_marker().await?).await {
+                Err(TierError::Group(MARKER_CHANGED)) if attempt < ATTEMPTS => attempt += 1,
+                readers => return readers,
+            }
+        }
+    }
+
+    /// Deletes this cluster's marker if no group has objects, and all have stopped their uploads.
+    pub(super) async fn release_if_recalled(&self) -> Result<(), TierError> {
+        let (reports, _) = self.current_reports().await;
+        let groups = newest_tiers(reports.values());
+        let is_recalled = groups.values().all(|group| group.recalls && group.objects == 0);
+        let _checking = self.owner.checking.lock().await;
+        if is_recalled && matches!(self.read_marker().await?, (_, Finding::Current(_))) {
+            self.owner.withdraw();
+            self.client.delete_marker().await?;
+        }
+        Ok(())
+    }
+
+    async fn read_marker(&self) -> Result<(Option<Stored>, Finding), TierError> {
+        let cluster = self.cluster()?;
+        if !cluster.states.borrow().has(Feature::BucketOwner) {
+            return Ok((None, Finding::Unmarked));
+        }
+        let confirmed = self.markers()?.confirmed;
+        let stored = self.client.get_marker().await?;
+        let mut finding = plan::finding(stored, confirmed, &self.markers()?);
+        if finding == Finding::Foreign {
+            // This node's copy of the state may be behind.
+            finding = plan::finding(stored, confirmed, cluster.current_state().await?.markers());
+        }
+        Ok((stored, finding))
+    }
+
+    /// Reads the marker, and replaces it unless its number is above `newer_than` and newer than the process.
+    async fn check_marker(
+        &self,
+        context: &NodeContext,
+        claim: Claim,
+        newer_than: Option<u64>,
+    ) -> Result<(), TierError> {
+        let _checking = self.owner.checking.lock().await;
+        let newer_than = self.started_at().await?.max(newer_than.unwrap_or_default());
+        for _ in 1..ATTEMPTS {
+            match self.try_check_marker(context, claim, newer_than).await {
+                Err(TierError::Group(MARKER_CHANGED)) => sleep(WRITE_INTERVAL).await,
+                checked => return checked,
+            }
+        }
+        self.try_check_marker(context, claim, newer_than).await
+    }
+
+    async fn try_check_marker(&self, context: &NodeContext, claim: Claim, newer_than: u64) -> Result<(), TierError> {
+        let (stored, finding) = self.read_marker().await?;
+        let markers = self.markers()?;
+        let confirmed = confirmed_number(&markers);
+        let is_accepted = self.owner.known.lock().accepted == Some(confirmed);
+        match finding {
+            Finding::Unmarked if is_accepted && !context.has(Feature::BucketOwner) => return Ok(()),
+            Finding::Current(marker) if marker.number > newer_than && markers.claim() == Claim::NoClaim => {
+                if markers.confirmed == Some(marker) {
+                    self.owner.accept(confirmed);
+                } else if !is_accepted {
+                    self.confirm(context, stored).await?;
+                }
+                return Ok(());
+            }
+            _ if finding.is_shared() && markers.claim() == Claim::NoClaim => {
+                let error = self.owner.report(Problem::Contested);
+                if finding == Finding::Foreign {
+                    self.write_marker(stored, Flag::Contested).await?;
+                }
+                return Err(error);
+            }
+            _ => {}
+        }
+        self.require_shared_url().await?;
+        let was_accepted = self.owner.known.lock().was_accepted;
+        let claim = if was_accepted {
+            Claim::Any
+        } else {
+            claim.max(markers.claim())
+        };
+        if !plan::may_mark(
+            finding,
+            claim,
+            Evidence {
+                needs_any: true,
+                ..Evidence::default()
+            },
+        ) && !plan::may_mark(finding, claim, self.evidence().await?)
+        {
+            return Err(self.owner.report(Problem::Wrong));
+        }
+        if !context.has(Feature::BucketOwner) {
+            return self.confirm(context, None).await;
+        }
+        let written = self.write_marker(stored, Flag::Owned).await;
+        if matches!(written, Err(TierError::Bucket(_))) {
+            self.owner.known.lock().announced_at.get_or_insert_with(Instant::now);
+        }
+        self.confirm(context, Some(written?)).await
+    }
+
+    /// Replaces the marker that was read. Only the latest reservation is written, and only after a pause, so the nodes together
+    /// keep to one write per [`WRITE_INTERVAL`].
+    async fn write_marker(&self, read: Option<Stored>, flag: Flag) -> Result<Stored, TierError> {
+        let cluster = self.cluster()?;
+        let last = last_number(cluster.current_state().await?.markers());
+        let marker = Marker {
+            number: last.max(read.map_or(0, |read| read.marker.number)).saturating_add(1),
+            token: super::random(),
+        };
+        cluster.run(HistoryCommand::ReserveMarker(marker)).await?;
+        if last > 0 {
+            sleep(WRITE_INTERVAL).await;
+        }
+        let state = cluster.current_state().await?;
+        if state.markers().reserved.last() != Some(&marker) || self.client.get_marker().await? != read {
+            return Err(MARKER_CHANGED.into());
+        }
+        let stored = Stored { marker, flag };
+        self.client.put_marker(stored).await?;
+        Ok(stored)
+    }
+
+    /// Accepts the bucket if all nodes read its marker. Otherwise most must read it, it must have all objects, and the nodes on
+    /// another server must have stopped their uploads.
+    async fn confirm(&self, context: &NodeContext, stored: Option<Stored>) -> Result<(), TierError> {
+        let readers = match stored {
+            Some(_) => self.marker_readers(context, stored).await?,
+            None if context.has(Feature::BucketState) => self.nonce_readers(context).await?,
+            None => Readers::default(),
+        };
+        let has_all = async || self.evidence().await.map(|evidence| !evidence.lacks_some);
+        let mut is_right = readers.are_all() || (readers.are_most() && has_all().await?);
+        if is_right && !readers.mismatched.is_empty() {
+            // Those nodes may publish another object before they stop.
+            is_right = self.take_over_from(context, &readers.mismatched).await && has_all().await?;
+        }
+        if !is_right {
+            return Err(match readers.require_one_server() {
+                Err(error) => self.owner.report(Problem::Mismatched(error.to_string())),
+                Ok(()) => UNDECIDED.into(),
+            });
+        }
+        let marker = stored.map(|stored| stored.marker);
+        if let Some(marker) = marker {
+            self.cluster()?.run(HistoryCommand::ConfirmMarker(marker)).await?;
+        }
+        self.owner.accept(marker.map_or(0, |marker| marker.number));
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! What a recovery does about a group's objects.
+//!
+//! A recovered cluster keeps its folder. The old nodes may live on, and may have moved blocks to objects that the survivors do not
+//! know. So it begins a new lineage of object ids, and deletes no object of another one until an operator prunes them. A copy that
+//! becomes a cluster of its own gets a new folder, and takes its objects along.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use weir_meta::ClusterId;
+use weir_proto::meta::Marker;
+use weir_protocol::Fault;
+use weir_storage::Storage;
+use weir_storage::tier::{self, ObjectId, Update};
+
+use super::location::wrong_url;
+use super::plan::owner::{Flag, Stored};
+use super::{CONCURRENT_OBJECTS, Client, GroupTier, Tier, TierError, propose_bucket};
+use crate::group::Group;
+
+/// Begins the lineage of a recovered cluster in a group. `epoch` is the cluster's new one.
+pub(crate) async fn begin_lineage(group: &Group, epoch: u64, has_own_folder: bool) -> Result<(), Fault> {
+    let mut update = Update::default();
+    update.begin_lineage = Some(((epoch >> u32::BITS) as u32).max(1));
+    update.unshare = has_own_folder;
+    propose_bucket(group, update).await
+}
+
+impl Tier {
+    /// The tier of a group that has payload there. Fails if this node has no bucket for it.
+    async fn in_use_by(&self, group: &Arc<Group>) -> Result<Option<GroupTier>, TierError> {
+        let (state, bucket) = group.read_after_barrier(super::group::states).await?;
+        if state.payload_bytes == 0 {
+            return Ok(None);
+        }
+        let tier = self.of(Arc::clone(group));
+        tier.map(Some)
+            .ok_or_else(|| TierError::Location(wrong_url("", &bucket.location)))
+    }
+
+    /// Copies the objects for the child of a split that is repeated. The child reports those that cannot be read.
+    pub(crate) async fn copy_again(&self, group: &Arc<Group>, split_id: u64, child: u64) -> Result<(), TierError> {
+        let Some(tier) = self.in_use_by(group).await? else {
+            return Ok(());
+        };
+        match tier.copy_objects(split_id, child, &mut BTreeSet::new(), &|_| {}).await {
+            Err(TierError::Damaged(_)) => Ok(()),
+            copied => copied,
+        }
+    }
+
+    /// Copies a group's objects from the folder of the cluster that this one is a copy of.
+    pub(crate) async fn copy_from(&self, original: ClusterId, group: &Arc<Group>) -> Result<(), TierError> {
+        let Some(tier) = self.in_use_by(group).await? else {
+            return Ok(());
+        };
+        let source = Client::new(Some(Arc::clone(&tier.options.bucket)), original.to_string());
+        let copies = stream::iter(tier.inventory().await?.missing()).map(|id| tier.copy_original(&source, id));
+        copies.buffer_unordered(CONCURRENT_OBJECTS).try_collect().await
+    }
+
+    /// Tells the original that this copy no longer uses its folder.
+    pub(crate) async fn release_folder(&self, original: ClusterId) -> Result<(), TierError> {
+        let Some(options) = &self.options else {
+            return Ok(());
+        };
+        let source = Client::new(Some(Arc::clone(&options.bucket)), original.to_string());
+        if let Some(stored) = source.get_marker().await? {
+            let marker = Marker {
+                token: 0,
+                ..stored.marker
+            };
+            let flag = Flag::Released;
+            source.put_marker(Stored { marker, flag }).await?;
+        }
+        Ok(())
+    }
+}
+
+impl GroupTier {
+    /// An object that the original has deleted is left out, and is reported as lost later.
+    async fn copy_original(&self, source: &Client, id: ObjectId) -> Result<(), TierError> {
+        let _memory = self.tier.memory.acquire().await;
+        let read = move |store: &dyn Storage| tier::object(store, id);
+        if let Some(object) = self.group.read_store(read).await?
+            && let Some(data) = source.get(self.id(), object).await?
+        {
+            self.put_and_verify(object, data).await?;
+        }
+        Ok(())
+    }
+}

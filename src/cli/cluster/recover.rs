@@ -1,0 +1,217 @@
+//! `weir cluster recover`: continues with the nodes that respond.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use clap::Args;
+use reqwest::header::CONTENT_TYPE;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::show::numbers;
+use super::{api, wait};
+use crate::client::{Client, ClientError, print_stderr, report};
+use crate::confirm::confirm;
+use crate::format::table;
+
+const PATH: &str = "/v1/cluster/recover";
+
+/// Continue with the nodes that respond, after the loss of a majority or a restore from snapshots.
+#[derive(Debug, Args)]
+pub(super) struct RecoverArgs {
+    /// Only show the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short, conflicts_with = "dry_run")]
+    yes: bool,
+    /// Refuse unless exactly these nodes do not respond
+    #[arg(long, value_name = "NODES", value_delimiter = ',')]
+    lost: Vec<u64>,
+    /// Allow dropping the streams of which no replica has survived
+    #[arg(long)]
+    drop_lost_groups: bool,
+    /// Where replicas conflict, continue from this node's
+    #[arg(long, value_name = "NODE")]
+    prefer: Option<u64>,
+    /// Make a copy of a cluster a cluster of its own, with a new id and its own folder in the bucket
+    #[arg(long)]
+    as_copy: bool,
+}
+
+/// The response to a request for a recovery.
+#[derive(Debug, Deserialize)]
+pub(super) struct Plan {
+    count: u64,
+    survivors: Vec<u64>,
+    lost_nodes: Vec<u64>,
+    rolled_back_nodes: Vec<u64>,
+    switches_to_version: Option<u32>,
+    groups: Vec<GroupPlan>,
+    dropped_groups: Vec<u64>,
+    notes: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct GroupPlan {
+    group: u64,
+    loss: String,
+    continues: Option<Replica>,
+    from_parent: Option<u64>,
+    set_aside: Vec<Replica>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Replica {
+    node: u64,
+    last_index: u64,
+    written_at_ms: Option<u64>,
+}
+
+/// `recovery` in `/v1/cluster`.
+#[derive(Debug, Deserialize)]
+pub(super) struct Recovery {
+    count: u64,
+    at: u64,
+    is_finished: bool,
+    waiting_groups: Vec<u64>,
+    dropped_groups: Vec<DroppedGroup>,
+    copied_from: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct DroppedGroup {
+    group: u64,
+    at: u64,
+}
+
+#[derive(Deserialize)]
+struct Progress {
+    recovery: Option<Recovery>,
+    refusal: Option<String>,
+}
+
+fn time(seconds: u64) -> String {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
+}
+
+impl Recovery {
+    /// The lines of `weir cluster status`.
+    pub(super) fn lines(&self) -> String {
+        let origin = self
+            .copied_from
+            .as_ref()
+            .map(|cluster| format!(", as a copy of {cluster}"));
+        let mut lines = format!("recovered     {}{}\n", time(self.at), origin.unwrap_or_default());
+        for DroppedGroup { group, at } in &self.dropped_groups {
+            lines += &format!("dropped       streams of group {group}, {}\n", time(*at));
+        }
+        lines
+    }
+}
+
+impl GroupPlan {
+    fn row(&self) -> [String; 5] {
+        let none = || "-".to_owned();
+        let replica = self.continues.as_ref();
+        let source = match (replica, self.from_parent) {
+            (None, _) => none(),
+            (Some(replica), None) => format!("node {}", replica.node),
+            (Some(replica), Some(parent)) => format!("group {parent} on node {}", replica.node),
+        };
+        let mut loss = match self.loss.as_str() {
+            "recent-writes" => "later writes, if any".to_owned(),
+            "some-streams" => "SOME STREAMS, and later writes".to_owned(),
+            "all-streams" => "ALL STREAMS".to_owned(),
+            other => other.to_owned(),
+        };
+        for aside in &self.set_aside {
+            loss += &format!("; what only node {} has, up to entry {}", aside.node, aside.last_index);
+        }
+        let written_at_ms = replica.and_then(|replica| replica.written_at_ms);
+        [
+            if self.group == 0 {
+                "meta".to_owned()
+            } else {
+                self.group.to_string()
+            },
+            source,
+            replica.map_or_else(none, |replica| replica.last_index.to_string()),
+            written_at_ms.map_or_else(none, |at_ms| time(at_ms / 1000)),
+            loss,
+        ]
+    }
+}
+
+impl Plan {
+    fn describe(&self, as_copy: bool) -> String {
+        let mut lines = vec![format!("survivors     {}", numbers(&self.survivors))];
+        if !self.lost_nodes.is_empty() {
+            lines.push(format!(
+                "lost nodes    {}, which are removed",
+                numbers(&self.lost_nodes)
+            ));
+        }
+        if !self.rolled_back_nodes.is_empty() {
+            lines.push(format!("went back     {}", numbers(&self.rolled_back_nodes)));
+        }
+        if let Some(version) = self.switches_to_version {
+            lines.push(format!("version       switches to {version}"));
+        }
+        if as_copy {
+            lines.push("cluster       gets a new id, and copies its objects to a folder of its own".to_owned());
+        }
+        lines.push("streams       get new incarnations".to_owned());
+        lines.extend(self.notes.iter().map(|note| format!("note          {note}")));
+        let rows = Vec::from_iter(self.groups.iter().map(GroupPlan::row));
+        let heading = ["GROUP", "CONTINUES FROM", "LAST ENTRY", "LAST WRITE", "LOSES"];
+        format!("{}\n\n{}", lines.join("\n"), table(heading, &rows))
+    }
+}
+
+async fn post(client: &Client, request: &Value) -> Result<(Value, Plan), ClientError> {
+    let post = client.long_post(PATH).header(CONTENT_TYPE, "application/json");
+    let response = client.send(post.body(request.to_string())).await?;
+    api::parse_response(client, &response.body)
+}
+
+pub(super) async fn recover(client: &Client, args: &RecoverArgs, json: bool) -> Result<(), ClientError> {
+    let mut request = json!({
+        "dry_run": true,
+        "lost_nodes": args.lost,
+        "prefer": args.prefer,
+        "as_copy": args.as_copy,
+    });
+    let (value, plan) = post(client, &request).await?;
+    if args.dry_run {
+        return report(json, &value, &plan.describe(args.as_copy));
+    }
+    print_stderr(format_args!("{}\n", plan.describe(args.as_copy)));
+    if !plan.dropped_groups.is_empty() && !args.drop_lost_groups {
+        return Err(ClientError::Argument(format!(
+            "nothing was changed: streams of group {} have no surviving replica. Start a node that has one, or add \
+             --drop-lost-groups",
+            numbers(&plan.dropped_groups)
+        )));
+    }
+    if !args.yes {
+        confirm("Continue with these nodes? The lost ones can never return with their data.")?;
+    }
+    // The server refuses if more is lost by now than was shown.
+    request["dry_run"] = json!(false);
+    request["lost_nodes"] = json!(plan.lost_nodes);
+    request["drop_groups"] = json!(plan.dropped_groups);
+    let (value, applied) = post(client, &request).await?;
+    for note in applied.notes.iter().filter(|note| !plan.notes.contains(note)) {
+        print_stderr(format_args!("weir: {note}"));
+    }
+    let pending = |(_, progress): &(Value, Progress)| match &progress.recovery {
+        Some(recovery) if recovery.count >= applied.count && recovery.is_finished => progress.refusal.clone(),
+        Some(recovery) if recovery.count >= applied.count => {
+            Some(format!("waiting for group {}", numbers(&recovery.waiting_groups)))
+        }
+        _ => Some("this node has not taken the plan yet".to_owned()),
+    };
+    wait::until(|| api::get(client, PATH), pending).await?;
+    let text = "the cluster is recovered, and serves again. Nodes with empty data directories can join it";
+    report(json, &value, text)
+}

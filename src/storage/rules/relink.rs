@@ -1,0 +1,66 @@
+//! Forks between groups after a recovery, in which each group may have gone back to another moment.
+
+use weir_protocol::{Offset, StreamName};
+
+use crate::damage::continue_if;
+use crate::error::StorageError;
+use crate::overlay::Overlay;
+use crate::reference::{ForkKey, Inheritance, InheritancePage, LOST_SOURCE, Reference};
+use crate::retention::pins::{self, ForkId};
+use crate::rows::Rows;
+
+/// How many streams one page examines.
+const PAGE_STREAMS: usize = 1024;
+
+/// The forks with a source in another group among the streams after `after`, tombstones included.
+pub(crate) fn scan_inheritances(view: &impl Rows, after: Option<&StreamName>) -> Result<InheritancePage, StorageError> {
+    let mut page = InheritancePage::default();
+    let mut visited = 0;
+    view.streams("", after.map(StreamName::as_str), &mut |name, record| {
+        visited += 1;
+        if let Some(reference) = record.reference(&name).filter(|reference| !reference.is_detached()) {
+            let range = record.history.earliest..record.base.position();
+            page.forks.push(Inheritance { reference, range });
+        }
+        page.next = (visited == PAGE_STREAMS).then_some(name);
+        continue_if(page.next.is_none())
+    })?;
+    Ok(page)
+}
+
+/// In the source's group: keeps the source for a fork, whether or not it has done so before. Returns `false` if the source lacks
+/// what the fork inherits.
+pub(crate) fn attach(overlay: &mut Overlay<'_, impl Rows>, fork: Inheritance) -> Result<bool, StorageError> {
+    let Inheritance { reference, range } = fork;
+    let source = overlay.load(&reference.source)?;
+    let Some(source) = source.filter(|source| source.id == reference.source_id) else {
+        return Ok(false);
+    };
+    let mut freed = source.history.freed().into_iter();
+    let is_freed = !range.is_empty() && freed.any(|freed| freed.start < range.end && range.start < freed.end);
+    let Some(boundary) = Offset::new(range.end).filter(|boundary| *boundary <= source.tail && !is_freed) else {
+        return Ok(false);
+    };
+    let fork = ForkId::Remote(reference.fork_id);
+    if source.earliest() < boundary && !pins::is_pinned(overlay, source.id, fork)? {
+        pins::pin(overlay, &reference.source, fork, boundary)?;
+    }
+    overlay.set_fork(source.id, ForkKey::Remote(reference), true);
+    Ok(true)
+}
+
+/// In the fork's group: trims the fork to its own bytes. Its source may get other bytes at the inherited positions, so the fork
+/// no longer names it, not even for its own forks.
+pub(crate) fn detach(overlay: &mut Overlay<'_, impl Rows>, reference: &Reference) -> Result<(), StorageError> {
+    let name = &reference.fork;
+    let record = overlay.load(name)?;
+    let Some(mut record) = record.filter(|record| record.reference(name).as_ref() == Some(reference)) else {
+        return Ok(());
+    };
+    if let Some(fork) = &mut record.fork {
+        fork.source_id = LOST_SOURCE;
+    }
+    record.history.trim(record.base.position());
+    overlay.put_stream(name, record);
+    Ok(())
+}

@@ -1,0 +1,83 @@
+//! Two clusters with one id, and so with one folder in the bucket.
+
+use std::collections::BTreeSet;
+
+use super::history::copy_dir;
+use super::operator::{assert_holds, command, create, delete, metric, status, stream};
+use super::tier::wait_until_tiered;
+use super::tier_location::{objects, wait_for_warning};
+use super::tier_loss::content;
+use crate::harness::alarms::{Injected, declare};
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::eventually;
+use crate::harness::s3::S3;
+
+/// Large enough not to be merged.
+const BYTES: usize = 3_000_000;
+
+/// A cluster with a tiered stream, and a copy of all its volumes. Both run, and neither can reach the other.
+fn original_and_copy(s3: &S3) -> (Cluster, Cluster) {
+    declare(Injected::Fault);
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut original = Cluster::start_with_variables(&flags, s3.variables());
+    let mut copy = Cluster::start_with_variables(&flags, s3.variables());
+    create(&stream(&original, 0, "old"), &content("old", BYTES));
+    wait_until_tiered(&original);
+    original.stop_all();
+    copy.stop_all();
+    (0..NODES).for_each(|node| copy_dir(original.data_dir(node), copy.data_dir(node)));
+    copy.start_all();
+    copy.wait_until_settled();
+    original.start_all();
+    (original, copy)
+}
+
+fn is_contested(cluster: &Cluster) -> bool {
+    status(cluster, 0)["tier"]["is_contested"] == true
+}
+
+#[test]
+fn copy_and_original_stop_deleting_until_the_copy_leaves() {
+    let s3 = S3::start();
+    let (original, copy) = original_and_copy(&s3);
+    create(&stream(&original, 0, "new"), &content("new", BYTES));
+    wait_until_tiered(&original);
+    let folder = objects(&s3, "tier");
+    for cluster in [&original, &copy] {
+        wait_for_warning(cluster, 0, "--as-copy");
+        eventually("the alert fires", || metric(cluster, 0, "weir_tier_contested") == 1);
+    }
+    let refusal = command(&copy, 0, &["tier", "prune", "--yes"]).unwrap_err();
+    assert!(refusal.contains("another cluster"), "{refusal}");
+
+    command(&copy, 0, &["recover", "--as-copy", "--yes"]).unwrap();
+    copy.wait_until_settled();
+    assert_ne!(status(&copy, 0)["cluster"], status(&original, 0)["cluster"]);
+    eventually("the original has its folder back", || !is_contested(&original));
+    assert_holds(&stream(&copy, 1, "old"), &content("old", BYTES));
+    delete(&stream(&copy, 0, "old"));
+    command(&copy, 0, &["erase", "--wait"]).unwrap();
+    assert_eq!(objects(&s3, "tier"), folder);
+}
+
+#[test]
+fn original_claims_its_folder_and_prunes_what_the_copy_has_left() {
+    let s3 = S3::start();
+    let (original, mut copy) = original_and_copy(&s3);
+    let own = objects(&s3, "tier");
+    create(&stream(&copy, 0, "test"), &content("test", BYTES));
+    wait_until_tiered(&copy);
+    eventually("both have noticed", || is_contested(&original) && is_contested(&copy));
+    let foreign: BTreeSet<String> = &objects(&s3, "tier") - &own;
+    delete(&stream(&copy, 0, "old"));
+    let refusal = command(&copy, 0, &["erase", "--wait"]).unwrap_err();
+    assert!(refusal.contains("another cluster"), "{refusal}");
+    copy.stop_all();
+
+    command(&original, 0, &["tier", "claim", "--yes"]).unwrap();
+    let refusal = command(&original, 0, &["erase", "--wait"]).unwrap_err();
+    assert!(refusal.contains("tier prune"), "{refusal}");
+    assert_eq!(objects(&s3, "tier"), &own | &foreign);
+    command(&original, 0, &["tier", "prune", "--yes"]).unwrap();
+    assert_eq!(objects(&s3, "tier"), own);
+}
