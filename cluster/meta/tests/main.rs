@@ -9,6 +9,7 @@ mod history;
 mod ids;
 mod placement;
 mod plan;
+mod recovery;
 mod slots;
 mod splits;
 mod support;

@@ -298,6 +298,60 @@ fn separated_forks_keep_sources_and_drop_releases_none() {
     verify(&parent.store);
 }
 
+/// A parent with a source that stays, and a fork of it that leaves.
+fn parent_with_fork(seconds_later: u64) -> Tiered {
+    let mut parent = Tiered::new(RulesVersion::NEWEST);
+    create(&mut parent, &named("s", false), "one");
+    let forked = fork(&named("s", false), None, 0).with(message("two"));
+    parent.apply(Op::Create(name(&named("f", true)), forked));
+    parent.store.now = Timestamp::from_millis(parent.store.now.as_millis() + seconds_later * 1000);
+    parent
+}
+
+fn probed(outcome: Outcome) -> bool {
+    let Outcome::Probe(probed) = outcome else {
+        panic!("{outcome:?}")
+    };
+    probed.exists
+}
+
+/// As after a recovery in which the child has survived, and the parent is from before the split.
+#[test]
+fn parent_that_is_split_again_finds_the_forks_of_the_first_child() {
+    let mut child = split(&mut parent_with_fork(0));
+    let mut parent = parent_with_fork(90);
+    split(&mut parent);
+    let held = parent.store.replica().references(None, 10).unwrap().references;
+    assert!(probed(child.apply(Op::Probe(held[0].clone()))));
+}
+
+#[test]
+fn fork_is_attached_to_its_source_again_or_keeps_its_own_bytes() {
+    let mut parent = parent_with_fork(0);
+    let mut child = split(&mut parent);
+    let inheritances = |child: &Tiered| child.store.replica().scan_inheritances(None).unwrap().forks;
+    let [inherited] = &inheritances(&child)[..] else {
+        panic!()
+    };
+    let attach = || ExtendedOp::Attach(Box::new(inherited.clone()));
+    // The source's group is from before the fork.
+    parent.apply(Op::Release(inherited.reference.clone()));
+    assert!(probed(parent.apply(attach())) && probed(parent.apply(attach())));
+    let held = parent.store.replica().references(None, 10).unwrap().references;
+    assert_eq!(held, std::slice::from_ref(&inherited.reference));
+
+    // It is from before the inherited bytes, or has lost the source.
+    let mut shorter = Tiered::new(RulesVersion::NEWEST);
+    assert!(!probed(shorter.apply(attach())));
+    create(&mut shorter, &named("s", false), "o");
+    assert!(!probed(shorter.apply(attach())));
+    child.apply(ExtendedOp::Detach(Box::new(inherited.reference.clone())));
+    assert_eq!(inheritances(&child), []);
+    let own = child.read(&name(&named("f", true)), ReadFrom::Start, ALL).unwrap();
+    assert_eq!(texts(&own).concat(), "two");
+    verify(&child.store);
+}
+
 #[test]
 fn quota_counts_each_stream_once_from_drop_on() {
     let mut parent = Tiered::new(RulesVersion::NEWEST);
