@@ -18,8 +18,9 @@ export interface ClusterNode {
 
 export interface ReplicaProblem {
   node: number
+  /** 0 stands for the node itself. */
   group: number
-  kind: "damaged" | "disk-full" | "lagging"
+  kind: "damaged" | "disk-full" | "lagging" | "diverged" | "rolled-back" | "superseded"
   file: string
   stream: string | null
   cause: string
@@ -35,6 +36,7 @@ export interface Tier {
   objects: number
   object_bytes: number
   requests_per_gib: number | null
+  is_contested: boolean
 }
 
 export interface Splits {
@@ -65,6 +67,9 @@ export interface Cluster {
   warnings: string[]
   /** Those of `warnings` that concern the cold tier. */
   tier_warnings: string[]
+  /** By key, a description of the nodes' values. */
+  differing_settings: Record<string, string>
+  recovery: { is_finished: boolean } | null
   missing_nodes: number
   /** Present while a split is in progress or wanted. */
   splits?: Splits

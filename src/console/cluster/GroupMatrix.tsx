@@ -64,7 +64,7 @@ export function GroupMatrix({ cluster, groups, onTransfer, onSplit }: Props) {
               <th scope="row">Meta</th>
               {nodes.map((node) => (
                 <td key={node.id} class="node" data-title={`Node ${node.id}`}>
-                  <MetaReplica node={node} leads={node.id === cluster.meta_leader} />
+                  <MetaReplica node={node} leads={node.id === cluster.meta_leader} problem={problemOf(0, node.id)} />
                 </td>
               ))}
               <td colspan={6} class="state">

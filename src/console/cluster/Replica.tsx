@@ -3,7 +3,14 @@ import type { ClusterNode, Group, ReplicaProblem } from "../api/cluster"
 import { formatCount } from "../lib/format"
 import type { Transfer } from "./dialogs"
 
-const PROBLEMS = { damaged: "Damaged", "disk-full": "Disk full", lagging: "Lagging" }
+const PROBLEMS = {
+  damaged: "Damaged",
+  "disk-full": "Disk full",
+  lagging: "Lagging",
+  diverged: "Diverged",
+  "rolled-back": "Went back",
+  superseded: "Superseded",
+}
 
 interface Props {
   group: Group
@@ -41,7 +48,14 @@ export function Replica({ group, node, problem, onTransfer }: Props) {
   )
 }
 
-export function MetaReplica({ node, leads }: { node: ClusterNode; leads: boolean }) {
+export function MetaReplica({ node, leads, problem }: { node: ClusterNode; leads: boolean; problem?: ReplicaProblem }) {
+  if (problem)
+    return (
+      <span class="replica bad" title={problem.cause}>
+        {leads && <Crown />}
+        {PROBLEMS[problem.kind]}
+      </span>
+    )
   if (leads) return <Leader />
   if (!node.answers) return <span class="replica bad">Down</span>
   return <span class="replica neutral">{node.votes_in_meta_group ? "Voter" : "Learner"}</span>

@@ -31,6 +31,7 @@ export function diagnose(
   policies: PolicyState[] = [],
 ): Finding[] {
   const ofCluster = [
+    ...recoveryFindings(cluster),
     ...quorumFindings(cluster),
     ...cluster.nodes.flatMap((node) => [...nodeFindings(cluster, node)]),
     ...cluster.problems.map(replicaFinding),
@@ -57,6 +58,15 @@ export function summarize(cluster: Cluster, [worst]: Finding[]): { tone: "good" 
   return { tone: "good", text: `The cluster is healthy: ${nodes}, and every group has a leader.` }
 }
 
+function* recoveryFindings({ recovery }: Cluster): Iterable<Finding> {
+  if (!recovery || recovery.is_finished) return
+  yield {
+    tone: "bad",
+    title: "a recovery has not finished",
+    advice: "No client is served until then. If a survivor has failed, start it, or repeat `weir cluster recover`.",
+  }
+}
+
 function* quorumFindings({ groups, groups_without_leader: { length }, meta_leader }: Cluster): Iterable<Finding> {
   if (length > 0) {
     yield {
@@ -64,7 +74,7 @@ function* quorumFindings({ groups, groups_without_leader: { length }, meta_leade
       title: `${length} of ${plural(groups, "group")} ${length === 1 ? "has" : "have"} no leader`,
       advice:
         "Their streams take no writes. An election takes seconds; if this lasts, bring back a majority of the nodes. " +
-        "If their disks are lost, restore a backup.",
+        "If their disks are lost, run `weir cluster recover`.",
     }
   }
   if (meta_leader === null) {
@@ -124,6 +134,9 @@ const REPLICA_PROBLEMS = {
   damaged: ["is damaged", "Weir repairs it from another replica. Check the disk, then run `weir cluster scrub`."],
   "disk-full": ["is out of disk space", "Enlarge the disk, or trim or delete streams."],
   lagging: ["lags behind", "Other replicas serve its reads. Check the node’s disk, CPU and network."],
+  diverged: ["has diverged", "Keep the node’s files. `weir cluster recover --dry-run` shows what each side has."],
+  "rolled-back": ["went back in time", "Start the nodes that are down, so that it can rejoin."],
+  superseded: ["was left out of a recovery", "Unless it has more than the cluster, empty its data directory."],
 } as const
 
 function replicaFinding({ node, group, kind, file, stream, cause, repair_error }: ReplicaProblem): Finding {
@@ -135,9 +148,10 @@ function replicaFinding({ node, group, kind, file, stream, cause, repair_error }
     repair_error && `The repair failed: ${repair_error}`,
   ]
   const unrepaired = kind === "damaged" && repair_error
+  const isWholeNode = group === 0 && kind !== "damaged"
   return {
-    tone: unrepaired ? "bad" : "warning",
-    title: `the replica of group ${group} on node ${node} ${state}`,
+    tone: unrepaired || kind === "diverged" || kind === "superseded" ? "bad" : "warning",
+    title: isWholeNode ? `node ${node} ${state}` : `the replica of group ${group} on node ${node} ${state}`,
     detail: details.flatMap((text) => (text ? sentence(text) : [])).join(" "),
     advice: unrepaired
       ? "Bring back a node with an intact replica. Without one, delete the stream or restore a backup."
@@ -160,12 +174,23 @@ function* layoutFindings(cluster: Cluster, explained: boolean): Iterable<Finding
       advice: "Let it finish before you stop a node: `weir cluster status --wait` returns then.",
     }
   }
-  for (const warning of cluster.warnings.filter((warning) => !cluster.tier_warnings.includes(warning))) {
+  const differing = Object.entries(cluster.differing_settings)
+  for (const [key, values] of differing) {
+    yield {
+      tone: "warning",
+      title: `the nodes differ in the setting ${key}`,
+      detail: `It is ${values}.`,
+      advice: "Give all nodes the same value, and restart them one at a time.",
+    }
+  }
+  const isShown = (warning: string) =>
+    cluster.tier_warnings.includes(warning) || differing.some(([, values]) => warning.endsWith(values))
+  for (const warning of cluster.warnings.filter((warning) => !isShown(warning))) {
     yield {
       tone: "info",
-      title: "the layout has a risk",
+      title: "the status has a warning",
       detail: sentence(warning),
-      advice: "Aim for three or more zones, a spare node, and no more nodes than groups.",
+      advice: "`weir cluster status` shows it for as long as it applies.",
     }
   }
   if (cluster.nodes.every((node) => (node.cluster_versions?.newest ?? 0) > cluster.cluster_version)) {
@@ -177,13 +202,15 @@ function* layoutFindings(cluster: Cluster, explained: boolean): Iterable<Finding
   }
 }
 
-function* tierFindings({ tier_warnings }: Cluster): Iterable<Finding> {
+function* tierFindings({ tier, tier_warnings }: Cluster): Iterable<Finding> {
   if (tier_warnings.length === 0) return
   yield {
     tone: "warning",
     title: "the cold tier has a problem",
     detail: formatReasons(tier_warnings),
-    advice: "Reads of old data may get 503, and disks fill. Check `tier_url`, the `AWS_*` variables and the bucket.",
+    advice: tier?.is_contested
+      ? "Find out which cluster is the copy. Reads and uploads go on meanwhile."
+      : "Reads of old data may get 503, and disks fill. Check `tier_url`, the `AWS_*` variables and the bucket.",
   }
 }
 
