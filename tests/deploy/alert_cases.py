@@ -54,6 +54,9 @@ HEALTHY: dict[str, Value] = {
     "weir_split_failed": 0,
     "weir_tier_problem": 0,
     "weir_tier_lost_bytes": 0,
+    "weir_tier_contested": 0,
+    "weir_recovering": 0,
+    "weir_recoveries_total": 0,
 }
 UNAVAILABLE = 'weir_http_requests_total{operation="append",status="503"}'
 ABANDONED = 'weir_http_requests_total{operation="append",status="499"}'
@@ -112,15 +115,23 @@ class Case:
         return self
 
 
+def problem(kind: str, group: int = 0) -> str:
+    return f'weir_replica_problem{{group="{group}",kind="{kind}",file="data",stream=""}}'
+
+
 def ordinary_events() -> Iterator[Case]:
     yield Case("a healthy cluster", 3 * HOUR)
     yield Case("daily backups", 28 * HOUR, {"up": 1, BACKED_UP: lambda minute: minute // DAY * 86400 + 1})
 
     case = Case("three rolling restarts, as for turning on TLS", 90)
     case.set('weir_group_term{group="1"}', lambda minute: 2 + min(minute - 10, 18) // 2)
+    case.set('weir_setting_differs{key="peer_tls"}', 1, end=27)
     for step, node in enumerate(NODES * 3):
         case.restart(node, 10 + 2 * step)
     yield case
+
+    case = Case("a recovery").set("weir_recovering", 1, start=20, end=22).set("weir_recoveries_total", 1, start=20)
+    yield case.set('weir_group_term{group="1"}', 1002, start=20)
 
     left = 'weir_http_requests_total{operation="long-poll",status="499"}'
     yield Case("readers that leave their long-polls").set(left, counter(500), start=0)
@@ -221,6 +232,35 @@ def groups() -> Iterator[Case]:
     yield case.fires("WeirSplitFails", 40, "a split of a group keeps failing")
 
 
+def histories() -> Iterator[Case]:
+    no_leader = 'weir_group_has_leader{group="1"}'
+    for group in (0, 1):
+        case = Case(f"a replica of group {group} diverges").set(problem("diverged", group), 1, "weir-1", end=20)
+        if group == 0:
+            case.set(no_leader, 0, "weir-1", end=20)
+        summary = f"the replica of group {group} on weir-1 has diverged: acknowledged writes may be missing"
+        yield case.fires("WeirReplicaDiverged", 10, summary, end=20, instance="weir-1", group=str(group))
+
+    case = Case("a node goes back, and cannot rejoin").set(problem("rolled-back"), 1, "weir-1")
+    summary = "weir-1 went back in time, as by a snapshot of its volume, and cannot rejoin"
+    yield case.set(no_leader, 0, "weir-1").fires("WeirNodeWentBack", 12, summary, instance="weir-1")
+
+    case = Case("two old nodes meet the recovered cluster")
+    for node in NODES[1:]:
+        case.set(problem("superseded"), 1, node).set(no_leader, 0, node)
+        summary = f"the cluster was recovered without {node}, which no longer serves"
+        case.fires("WeirNodeSuperseded", 10, summary, instance=node)
+    yield case
+
+    case = Case("a recovery does not finish").set("weir_recovering", 1, end=20)
+    summary = "a recovery of {job} has not finished, so no client is served"
+    yield case.fires("WeirRecoveryUnfinished", 15, summary, end=20)
+
+    case = Case("one node keeps another setting").set('weir_setting_differs{key="stream_roots"}', 1)
+    summary = "the nodes of {job} differ in the setting stream_roots"
+    yield case.fires("WeirSettingDiffers", 40, summary, key="stream_roots")
+
+
 def disks() -> Iterator[Case]:
     damage = 'weir_replica_problem{group="1",kind="damaged",file="1.redb",stream="chat"}'
     case = Case("damage is not repaired").set(damage, 1, "weir-1")
@@ -235,7 +275,7 @@ def disks() -> Iterator[Case]:
     case = Case("damage is repaired at every start", 90).restart("weir-1").set("weir_repairs_total", 1, "weir-1", 0)
     yield case.down("weir-1", end=11).fires("WeirReplicaRepaired", 11, summary, end=71, instance="weir-1")
 
-    summary = "weir-1 found its journal, identity or meta state damaged, and has rejoined as a new node"
+    summary = "weir-1 found its files damaged or outdated, and has rejoined as a new node"
     case = Case("a node rejoins", 90).restart("weir-1").set("weir_rejoins_total", 1, "weir-1", 11)
     yield case.fires("WeirNodeRejoined", 11, summary, end=71, instance="weir-1")
     case = Case("a node rejoins after a long wait", 160).set("weir_rejoins_total", 1, "weir-1", 80)
@@ -281,6 +321,10 @@ def buckets() -> Iterator[Case]:
     summary = "the bucket has lost 1MiB of streams: reads of them get 500, and backups fail"
     yield case.fires("WeirColdTierLostData", 10, summary)
 
+    case = Case("a copy of the cluster uses the folder").set("weir_tier_contested", 1)
+    summary = "another cluster with the id of {job} uses its folder in the bucket, so no object is deleted"
+    yield case.fires("WeirColdTierContested", 15, summary)
+
 
 def clients() -> Iterator[Case]:
     summary = "more than one request in 100 gets a 5xx, or is abandoned by its client"
@@ -319,4 +363,4 @@ def clients() -> Iterator[Case]:
     yield case.fires("WeirLoginKeysRefused", 20, summary, instance="weir-1", source="jwks")
 
 
-CASES = [*ordinary_events(), *nodes(), *groups(), *disks(), *buckets(), *clients()]
+CASES = [*ordinary_events(), *nodes(), *groups(), *histories(), *disks(), *buckets(), *clients()]

@@ -60,9 +60,12 @@ groups:
           action: "GET /readyz says what is missing. Restart no other node until it is ready."
           runbook_url: src/docs/runbook.md#weirnotready
 
-      # A leader to which no other node can connect still counts itself.
+      # A leader to which no other node can connect still counts itself. Nodes that a recovery has left out have no say.
       - alert: WeirGroupWithoutLeader
-        expr: avg by (namespace, job, group) (weir_group_has_leader) <= 0.5
+        expr: |
+          avg by (namespace, job, group) (
+            weir_group_has_leader unless on (namespace, job, instance) weir_replica_problem{kind="superseded"}
+          ) <= 0.5
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -83,9 +86,12 @@ groups:
           action: "weir cluster groups names their nodes. Start them with their data directories."
           runbook_url: src/docs/runbook.md#weirgroupmissing
 
-      # Such a node stays ready, and may still be scraped.
+      # Such a node stays ready, and may still be scraped. One that has isolated itself has an alert of its own.
       - alert: WeirNodeCutOff
-        expr: max by (namespace, job, instance) (weir_group_has_leader) == 0 and on (namespace, job) max by (namespace, job) (weir_group_has_leader) == 1
+        expr: |
+          max by (namespace, job, instance) (weir_group_has_leader) == 0
+            and on (namespace, job) max by (namespace, job) (weir_group_has_leader) == 1
+            unless on (namespace, job, instance) weir_replica_problem{group="0", kind=~"diverged|rolled-back|superseded"}
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -101,6 +107,51 @@ groups:
           summary: "group {{ $labels.group }} on {{ $labels.instance }} is damaged: file {{ $labels.file }}, stream '{{ $labels.stream }}'"
           action: "weir cluster status says why it is not repaired yet. Keep the node's files: they may have the last intact copy of other data."
           runbook_url: src/docs/runbook.md#weirreplicadamaged
+
+      - alert: WeirReplicaDiverged
+        expr: max by (namespace, job, instance, group) (weir_replica_problem{kind="diverged"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "the replica of group {{ $labels.group }} on {{ $labels.instance }} has diverged: acknowledged writes may be missing"
+          action: "Keep the node's files. weir cluster recover --dry-run shows what each side has, and weir cluster recover [--prefer NODE] chooses one."
+          runbook_url: src/docs/runbook.md#weirreplicadiverged
+
+      # Beside a healthy majority, it rejoins within seconds.
+      - alert: WeirNodeWentBack
+        expr: max by (namespace, job, instance) (weir_replica_problem{kind="rolled-back"}) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} went back in time, as by a snapshot of its volume, and cannot rejoin"
+          action: "Start the nodes that are down. If its groups cannot have a healthy majority without it, run weir cluster recover."
+          runbook_url: src/docs/runbook.md#weirnodewentback
+
+      - alert: WeirNodeSuperseded
+        expr: max by (namespace, job, instance) (weir_replica_problem{kind="superseded"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "the cluster was recovered without {{ $labels.instance }}, which no longer serves"
+          action: "Its log says whether it has writes that the cluster lacks. If not, empty its data directory, and let it join."
+          runbook_url: src/docs/runbook.md#weirnodesuperseded
+
+      - alert: WeirRecoveryUnfinished
+        expr: max by (namespace, job) (weir_recovering) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "a recovery of {{ $labels.job }} has not finished, so no client is served"
+          action: "weir cluster status names the groups that it waits for. If a survivor has failed, start it or repeat weir cluster recover."
+          runbook_url: src/docs/runbook.md#weirrecoveryunfinished
+
+      # A rolling restart with a new value passes within the delay.
+      - alert: WeirSettingDiffers
+        expr: max by (namespace, job, key) (weir_setting_differs) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "the nodes of {{ $labels.job }} differ in the setting {{ $labels.key }}"
+          action: "weir cluster status has each node's value. Correct it, and restart those nodes one at a time."
+          runbook_url: src/docs/runbook.md#weirsettingdiffers
 
       # increase() misses what a process counts before its first scrape.
       - alert: WeirReplicaRepaired
@@ -122,8 +173,8 @@ groups:
           )
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} found its journal, identity or meta state damaged, and has rejoined as a new node"
-          action: "Its log names the file. Wait for weir cluster status --wait before you restart another node, and check the disk."
+          summary: "{{ $labels.instance }} found its files damaged or outdated, and has rejoined as a new node"
+          action: "Its log has the cause. Wait for weir cluster status --wait before you restart another node, and check the disk."
           runbook_url: src/docs/runbook.md#weirnoderejoined
 
       - alert: WeirNoRoom
@@ -193,11 +244,12 @@ groups:
           action: "weir cluster groups says which. Until it has caught up, the group tolerates one failure fewer."
           runbook_url: src/docs/runbook.md#weirreplicalags
 
-      # A restart transfers leaderships away and back, and each transfer begins a term.
+      # A restart transfers leaderships away and back, and each transfer begins a term. A recovery skips many terms.
       - alert: WeirLeadersChange
         expr: |
           max by (namespace, job, group) (weir_group_term) - max by (namespace, job, group) (weir_group_term offset 15m) > 5
             unless on (namespace, job) time() - process_start_time_seconds < 900
+            unless on (namespace, job) weir_recoveries_total > weir_recoveries_total offset 15m
         labels: { severity: warning }
         annotations:
           summary: "group {{ $labels.group }} keeps electing new leaders"
@@ -287,6 +339,16 @@ groups:
           summary: "{{ $labels.instance }} cannot use its bucket: reads of old data get 503, and its disk fills"
           action: "weir cluster tier gives the cause. Writes and reads of recent data go on."
           runbook_url: src/docs/runbook.md#weircoldtierfails
+
+      # A copy that leaves for a folder of its own contests this one until then.
+      - alert: WeirColdTierContested
+        expr: max by (namespace, job) (weir_tier_contested) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "another cluster with the id of {{ $labels.job }} uses its folder in the bucket, so no object is deleted"
+          action: "On the copy, run weir cluster recover --as-copy. If it is gone, run weir cluster tier claim on the original."
+          runbook_url: src/docs/runbook.md#weircoldtiercontested
 
       - alert: WeirTaskPanicked
         expr: |

@@ -78,7 +78,7 @@ impl Lines {
             report.scrubbed_bytes,
         );
         self.counter("weir_repairs_total", "Replicas that were repaired.", report.repaired);
-        let help = "1 if this process found its files damaged, and rejoined as a new node.";
+        let help = "1 if this process found its files damaged or outdated, and rejoined as a new node.";
         self.counter("weir_rejoins_total", help, report.rejoins);
         let help = "Bytes that were copied or uploaded again to erase deleted data.";
         self.counter("weir_erasure_rewritten_bytes_total", help, report.erasure_bytes);
@@ -356,12 +356,18 @@ mod tests {
         let mut tier = TierStatus::default();
         tier.requests.insert("get", 4);
         lines.object_storage(Some(&tier), 1_798_000_000);
+        let differing = ["stream_roots".to_owned(), "a\"b".to_owned()];
+        lines.history(&Default::default(), differing.iter());
         let text = lines.0;
         for line in [
             "weir_refuses_writes 0",
             "weir_backup_completed_timestamp_seconds 1798000000",
             "weir_tier_requests_total{kind=\"get\"} 4",
             "weir_cluster_nodes{state=\"active\"} 3",
+            "weir_tier_contested 0",
+            "weir_recovering 0",
+            "weir_recoveries_total 0",
+            "weir_setting_differs{key=\"stream_roots\"} 1",
             "weir_cluster_version 2",
             "weir_clock_offset_seconds -1.500000",
             "weir_subscriptions{condition=\"failing\"} 2",
@@ -389,6 +395,7 @@ mod tests {
         }
         assert!(!text.contains("weir_group_worst_lag{group=\"0\"}"), "it does not lead");
         assert!(!text.contains("weir_disk_free_bytes"), "it has no disk");
+        assert!(!text.contains("a\"b"), "that key would need escaping");
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.rsplit_once(' ').unwrap();
             assert!(name.starts_with("weir_") && value.parse::<f64>().is_ok(), "{line}");
