@@ -692,7 +692,11 @@ fn reference_lists_exactly_these_keys() {
             (Kind::Bytes { .. }, Ok(bytes @ 1..)) => super::units::format_bytes(bytes).into(),
             _ => key.kind.to_toml(key.default),
         };
-        let row = format!("| `{}` | `{default}` | {allowed} | {} |", key.name, key.help);
+        let mark = match key.scope {
+            super::keys::Scope::Node => "",
+            super::keys::Scope::Cluster => " (shared)",
+        };
+        let row = format!("| `{}`{mark} | `{default}` | {allowed} | {} |", key.name, key.help);
         assert!(rows.contains(&row.as_str()), "configuration.md should have:\n{row}");
     }
     assert_eq!(rows.len(), KEYS.len(), "configuration.md has rows of unknown keys");

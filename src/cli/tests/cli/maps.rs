@@ -1,4 +1,4 @@
-//! The pages and module headers name only existing files, and the tables of files are complete.
+//! The pages and module headers name only existing files and headings, and the tables of files are complete.
 
 use std::path::{Path, PathBuf};
 
@@ -67,6 +67,39 @@ fn pages_name_existing_files() {
         }
     }
     assert!(links > 40 && names > 40, "{links} links, {names} names");
+}
+
+/// The fragments that lead to the headings of a page.
+fn anchors(page: &Path) -> Vec<String> {
+    let text = std::fs::read_to_string(page).unwrap();
+    let prose = text.split("```").step_by(2).flat_map(str::lines);
+    let titles = prose.filter_map(|line| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' '));
+    let is_dropped = |letter: char| !letter.is_alphanumeric() && !" -_".contains(letter);
+    titles
+        .map(|title| title.to_lowercase().replace(is_dropped, "").replace(' ', "-"))
+        .collect()
+}
+
+#[test]
+fn links_lead_to_existing_headings() {
+    let mut links = 0;
+    for page in repository() {
+        if page.extension().is_none_or(|end| end != "md") {
+            continue;
+        }
+        let text = std::fs::read_to_string(&page).unwrap();
+        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+            let (target, fragment) = match link.split_once('#') {
+                Some(("", fragment)) => (page.clone(), fragment),
+                Some((file, fragment)) if !file.contains(':') => (page.with_file_name(file), fragment),
+                _ => continue,
+            };
+            links += 1;
+            let is_there = anchors(&target).iter().any(|anchor| anchor == fragment);
+            assert!(is_there, "{} links to {link}", page.display());
+        }
+    }
+    assert!(links > 100, "{links}");
 }
 
 /// The tables at the top of `lib.rs`, `mod.rs` and `main.rs`.
