@@ -219,6 +219,14 @@ fn admin_port_matches_openapi() {
     api.check_routes(admin_routes().into_iter().collect());
     api.call("post", "/v1/policies/delete", &json!({"prefix": "a", "dry_run": true}));
     api.call("post", "/v1/cluster/groups/{group}/transfer", &json!({"node": 1}));
+    api.call("post", "/v1/cluster/auth", &json!({"required": true}));
+    api.call("post", "/v1/cluster/recover", &json!({"dry_run": true}));
+    api.call("post", "/v1/cluster/recover", &json!({"lost_nodes": [], "prefer": 1}));
+    eventually("the recovery has finished", || {
+        api.send("get", "/readyz", &Value::Null).status() == 200
+    });
+    api.call("get", "/v1/cluster/recover", &Value::Null);
+    api.call("get", "/v1/cluster", &Value::Null);
     api.call("post", "/v1/cluster/split", &json!({"groups": 3}));
     for path in [
         "/v1/tokens/{name}/revoke",
@@ -226,6 +234,7 @@ fn admin_port_matches_openapi() {
         "/v1/cluster/upgrade",
         "/v1/cluster/scrub",
         "/v1/cluster/erase",
+        "/v1/cluster/tier/claim",
         "/v1/cluster/groups/{group}/split",
         "/v1/cluster/split/cancel",
         "/v1/cluster/nodes/{node}/decommission",
