@@ -4,13 +4,18 @@
 //! cluster, once every other node of the list has responded that it belongs to none. So a node that lost its disk cannot
 //! found a second cluster while another node still belongs to the first. All other nodes join, and so does the first one if
 //! it finds a cluster.
+//!
+//! A cluster outgrows its list, and all listed nodes may lose their disks at once. So they also ask the nodes that they
+//! [discover](NodeDescription::discover).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use prost::Message as _;
 use thiserror::Error;
+use tokio::net::lookup_host;
 use weir_consensus::peer::{CallError, Method, Peers, Status};
 use weir_meta::{Bootstrap, ClusterId, MetaCommand, NewNode, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control as pb;
@@ -32,6 +37,9 @@ pub(crate) struct NodeDescription {
     pub(crate) listed: Vec<String>,
     /// Peer addresses of an existing cluster. If there are any, the node never bootstraps a cluster.
     pub(crate) join: Vec<String>,
+    /// Names with a port, each of which resolves to any number of nodes. A listed node bootstraps no cluster until all of those
+    /// have responded that they belong to none.
+    pub(crate) discover: Vec<String>,
     /// Number of groups in a new cluster.
     pub(crate) groups: u64,
     /// Whether a new cluster begins with one group per node instead, provided that its version supports splits.
@@ -87,12 +95,13 @@ pub(crate) async fn bootstrap(description: &NodeDescription, peers: &Arc<Peers>)
     let mut has_logged = false;
     let mut reminder = Reminder::new();
     loop {
-        let reasons = match query_listed_nodes(&others, &description.node, peers).await {
-            ListedNodes::InCluster => match try_join(description, peers, &others).await? {
-                JoinOutcome::Admitted(member) => return Ok(member),
-                JoinOutcome::NotAdmitted(reasons) => reasons,
-            },
-            ListedNodes::AllNew(others, version) if is_first => {
+        let listed = query_listed_nodes(&others, &description.node, peers).await;
+        let Discovered { mut members, missing } = discover(&description.discover, peers).await;
+        if matches!(listed, ListedNodes::InCluster) {
+            members.extend_from_slice(&others);
+        }
+        let reasons = match listed {
+            ListedNodes::AllNew(others, version) if is_first && members.is_empty() && missing.is_empty() => {
                 // In the order of the list, so that a repeated bootstrap numbers the nodes the same way.
                 let nodes = std::iter::once(description.node.clone()).chain(others).collect();
                 return Ok(first_member(
@@ -101,17 +110,27 @@ pub(crate) async fn bootstrap(description: &NodeDescription, peers: &Arc<Peers>)
                     version.min(description.newest_version),
                 ));
             }
-            ListedNodes::AllNew(..) => vec![format!(
+            ListedNodes::AllNew(..) if missing.is_empty() => vec![format!(
                 "{first}: the first node in the list has not formed the cluster yet"
             )],
             ListedNodes::Missing(reasons) => reasons,
+            ListedNodes::AllNew(..) | ListedNodes::InCluster => missing,
         };
         if !has_logged {
             tracing::info!(nodes = ?description.listed, "waiting for the other nodes to form a cluster");
             has_logged = true;
         }
-        if reminder.is_due() {
-            tracing::warn!(asked = ?reasons, "the cluster is not formed yet; retrying");
+        match try_join(description, peers, &members).await? {
+            JoinOutcome::Admitted(member) => return Ok(member),
+            JoinOutcome::NotAdmitted(_) if !reminder.is_due() => {}
+            JoinOutcome::NotAdmitted(_) if members.is_empty() => {
+                tracing::warn!(asked = ?reasons, "the cluster is not formed yet; retrying");
+            }
+            JoinOutcome::NotAdmitted(reasons) => tracing::warn!(
+                asked = ?reasons,
+                "a cluster exists, but has not admitted this node yet; retrying. If it has lost its majority for good, \
+                 run `weir cluster recover` on a node that has its data"
+            ),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -153,15 +172,10 @@ async fn query_listed_nodes(others: &[String], this_node: &NewNode, peers: &Arc<
     let mut missing = Vec::new();
     let mut version = u32::MAX;
     for address in others {
-        let response = peers.call_at(address, Method::Hello, Bytes::new(), CALL_TIMEOUT).await;
-        let hello = match response.map(pb::HelloReply::decode) {
-            Ok(Ok(hello)) => hello,
-            Ok(Err(error)) => {
-                missing.push(format!("{address}: {error}"));
-                continue;
-            }
-            Err(error) => {
-                missing.push(format!("{address}: {}", reason(&error)));
+        let hello = match hello(address, peers).await {
+            Ok(hello) => hello,
+            Err(reason) => {
+                missing.push(reason);
                 continue;
             }
         };
@@ -189,6 +203,42 @@ async fn query_listed_nodes(others: &[String], this_node: &NewNode, peers: &Arc<
     } else {
         ListedNodes::Missing(missing)
     }
+}
+
+/// What is known of the nodes that some names resolve to.
+#[derive(Default)]
+struct Discovered {
+    /// The addresses of those that belong to a cluster.
+    members: Vec<String>,
+    /// The names that were not resolved and the addresses that did not respond, each with the reason.
+    missing: Vec<String>,
+}
+
+async fn discover(names: &[String], peers: &Peers) -> Discovered {
+    let mut discovered = Discovered::default();
+    let mut addresses = Vec::new();
+    for name in names {
+        match lookup_host(name.as_str()).await {
+            Ok(resolved) => addresses.extend(resolved.map(|address| address.to_string())),
+            Err(error) => discovered.missing.push(format!("{name}: {error}")),
+        }
+    }
+    let responses = join_all(addresses.iter().map(|address| hello(address, peers))).await;
+    for (address, response) in addresses.into_iter().zip(responses) {
+        match response {
+            Ok(hello) if hello.cluster.is_empty() => {}
+            Ok(_) => discovered.members.push(address),
+            Err(reason) => discovered.missing.push(reason),
+        }
+    }
+    discovered
+}
+
+/// Asks a node who it is. The error has the address and the reason.
+async fn hello(address: &str, peers: &Peers) -> Result<pb::HelloReply, String> {
+    let response = peers.call_at(address, Method::Hello, Bytes::new(), CALL_TIMEOUT).await;
+    let body = response.map_err(|error| format!("{address}: {}", reason(&error)))?;
+    pb::HelloReply::decode(body).map_err(|error| format!("{address}: {error}"))
 }
 
 /// Why a node did not respond as expected, for the log.

@@ -71,6 +71,7 @@ impl Attempts {
             tier: self.setup.tier.clone(),
             restore: self.setup.restore.take(),
             settings: self.setup.settings.clone(),
+            discover: self.setup.discover.clone(),
             ..self.setup
         })
     }

@@ -34,6 +34,7 @@ pub(super) fn describe_node(
         },
         listed: options.nodes.clone(),
         join: options.join.clone(),
+        discover: Vec::new(),
         // Forks between groups need redb. On a single node, several groups would gain nothing anyway.
         groups: if options.storage == StorageKind::Redb {
             options.groups

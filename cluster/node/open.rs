@@ -174,6 +174,7 @@ impl Opening {
             restore,
             mut splits,
             settings,
+            discover,
         } = setup;
         if options.storage != StorageKind::Redb {
             splits.automatic = None;
@@ -186,7 +187,10 @@ impl Opening {
             stay_on_this_thread();
         }
         let mut data_dir = DataDirectory::open(&options)?;
-        let description = describe_node(&options, splits.chooses_groups, &data_dir.identity)?;
+        let description = NodeDescription {
+            discover,
+            ..describe_node(&options, splits.chooses_groups, &data_dir.identity)?
+        };
         let mut force_marker = None;
         if force_new_cluster::is_due(&data_dir, is_force_requested)? {
             force_marker = ForceMarker::of(&data_dir);

@@ -72,6 +72,7 @@ impl NodeOptions {
             restore: None,
             splits: SplitOptions::default(),
             settings: OwnSettings::default(),
+            discover: Vec::new(),
         }
     }
 }
@@ -84,6 +85,7 @@ pub struct NodeSetup {
     pub(super) restore: Option<RestoreHook>,
     pub(super) splits: SplitOptions,
     pub(super) settings: OwnSettings,
+    pub(super) discover: Vec<String>,
 }
 
 /// Fills the data directory for the node with this UUID. It blocks.
@@ -107,6 +109,13 @@ impl NodeSetup {
     pub fn with_shared_settings(self, read: impl Fn() -> SharedSettings + Send + Sync + 'static) -> Self {
         let settings = OwnSettings(Some(Arc::new(read)));
         Self { settings, ..self }
+    }
+
+    /// Makes the [listed nodes](NodeOptions::nodes) ask every address of these names, each as `host:port`, before they form a
+    /// cluster. They wait until all have responded, and join a cluster that they find there.
+    #[must_use]
+    pub fn with_discover(self, discover: Vec<String>) -> Self {
+        Self { discover, ..self }
     }
 
     /// Runs `restore` where the node would create an empty cluster. It must call [`crate::Restore::run`] with the UUID that it

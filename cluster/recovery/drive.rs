@@ -275,8 +275,11 @@ impl<'a> Attempt<'a> {
                     .to_owned(),
             );
         }
+        let address = |node: &u64| Some((*node, plan.state.node(NodeId(*node))?.addresses.peer.to_string()));
+        let nodes = plan.survivors.iter().chain(&plan.lost_nodes);
         RecoveryReport {
             is_applied,
+            peer_addresses: nodes.filter_map(address).collect(),
             count: weir_meta::recoveries(plan.state.history()),
             dropped_groups: plan.dropped_groups(),
             plan,

@@ -21,6 +21,7 @@ mod settle;
 mod survivor;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -71,6 +72,8 @@ pub struct RecoveryReport {
     /// The plan.
     #[serde(flatten)]
     pub plan: RecoveryPlan,
+    /// The peer addresses of the survivors and the lost nodes, by node.
+    pub peer_addresses: BTreeMap<u64, String>,
     /// The groups that need [`RecoveryRequest::drop_groups`].
     pub dropped_groups: Vec<u64>,
     /// What else the operator should know.

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use weir_cluster::{Node, NodeOptions, OpenError, Versions};
+use futures_util::future::join_all;
+use weir_cluster::{Node, NodeOptions, OpenError, RecoveryRequest, Versions};
 
 use crate::alarms::Alarms;
-use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led};
+use crate::support::{
+    PATIENCE, Place, append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led,
+};
 
 /// One of the nodes starts late.
 #[tokio::test(flavor = "multi_thread")]
@@ -17,7 +20,7 @@ async fn bootstrap_in_any_order_forms_one_cluster() {
         let addresses = addresses.clone();
         place.open(move |options| options.nodes = addresses)
     });
-    let started = futures_util::future::join_all(started);
+    let started = join_all(started);
     let late = async {
         tokio::time::sleep(Duration::from_millis(1500)).await;
         let addresses = addresses.clone();
@@ -89,6 +92,65 @@ async fn node_with_empty_disk_joins_as_new_node() {
     .await;
     nodes.push(node);
     replicas_are_equal(&nodes).await;
+}
+
+/// As in a StatefulSet of five, whose pods all list the first three.
+#[tokio::test(flavor = "multi_thread")]
+async fn listed_nodes_with_empty_disks_join_discovered_survivors() {
+    let (mut places, all) = places(5).await;
+    let listed = &all[..3];
+    let mut nodes = join_all(places.iter_mut().map(|place| place.open_discovering(listed, &all))).await;
+    until("it has settled", || async {
+        let status = nodes[4].admin().status().await;
+        status.settled && status.nodes.len() == 5
+    })
+    .await;
+    let cluster = nodes[4].admin().status().await.cluster;
+    let survivors = nodes.split_off(3);
+    let lost = &mut places[..3];
+    lost.iter().for_each(Place::expect_errors);
+    join_all(nodes.iter().map(Node::close)).await;
+    drop(nodes);
+    lost.iter_mut().for_each(Place::wipe);
+
+    let recover = async {
+        let mut request = RecoveryRequest::default();
+        request.dry_run = true;
+        let admin = survivors[0].admin();
+        until("the three wait with empty disks", || async {
+            let notes = admin.recover(request.clone()).await.unwrap().notes;
+            notes.iter().filter(|note| note.contains("empty")).count() == 3
+        })
+        .await;
+        let planned = admin.recover(request.clone()).await.unwrap();
+        let lost_addresses = planned.plan.lost_nodes.iter().map(|node| &planned.peer_addresses[node]);
+        assert_eq!(Vec::from_iter(lost_addresses.cloned()), listed);
+        request.dry_run = false;
+        request.lost_nodes = planned.plan.lost_nodes;
+        request.drop_groups = planned.dropped_groups;
+        admin.recover(request).await.unwrap();
+    };
+    let opened = join_all(lost.iter_mut().map(|place| place.open_discovering(listed, &all)));
+    let (opened, ()) = tokio::join!(tokio::time::timeout(PATIENCE, opened), recover);
+    for node in opened.unwrap() {
+        assert_eq!(node.admin().status().await.cluster, cluster);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bootstrap_waits_for_silent_discovered_node() {
+    let (mut places, all) = places(2).await;
+    let [first, survivor] = &mut places[..] else {
+        unreachable!()
+    };
+    survivor.open(|_| {}).await.unwrap().close().await.unwrap();
+    let mut opening = Box::pin(first.open_discovering(&all[..1], &all));
+    let early = tokio::time::timeout(Duration::from_secs(1), &mut opening).await;
+    assert!(early.is_err(), "it has formed a cluster");
+    let survivor = survivor.open(|_| {}).await.unwrap();
+    let first = opening.await;
+    let cluster = survivor.admin().status().await.cluster;
+    assert_eq!(first.admin().status().await.cluster, cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,7 +235,7 @@ async fn rejoin_is_refused_without_majority_or_version() {
             options.nodes.clone_from(&addresses);
             (options.replication_factor, options.versions.newest) = (replication_factor, newest);
         };
-        let opened = futures_util::future::join_all(places.iter_mut().map(|place| place.open(wish))).await;
+        let opened = join_all(places.iter_mut().map(|place| place.open(wish))).await;
         let mut nodes: Vec<Node> = opened.into_iter().map(Result::unwrap).collect();
         nodes.pop().unwrap().close().await.unwrap();
         let place = places.last_mut().unwrap();

@@ -128,6 +128,16 @@ impl Place {
         Node::open(setup.with_splits(splits)).await.unwrap()
     }
 
+    /// Opens a node that has these lists as `nodes` and `discover`. One that is not in `nodes` joins them, as in a server.
+    pub(crate) async fn open_discovering(&mut self, nodes: &[String], discover: &[String]) -> Node {
+        let mut options = self.options(|options| options.nodes = nodes.to_vec()).await;
+        if !nodes.contains(&self.address) {
+            options.join = nodes.to_vec();
+        }
+        let setup = weir_cluster::NodeSetup::from(options);
+        Node::open(setup.with_discover(discover.to_vec())).await.unwrap()
+    }
+
     /// Opens the node as a new cluster of its own.
     pub(crate) async fn open_as_new_cluster(
         &mut self,

@@ -1,4 +1,4 @@
-# Gives each node its name in DNS: weir-0.weir-peers, weir-1.weir-peers, ...
+# Gives each node its name in DNS: weir-0.weir-peers, weir-1.weir-peers, ... Its own name resolves to all pods.
 apiVersion: v1
 kind: Service
 metadata:

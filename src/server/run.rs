@@ -361,6 +361,7 @@ impl<'a> Process<'a> {
         options.platform.network = network;
         let options = options.with_memory(config.announce_memory());
         let options = options.with_shared_settings(self.shared_settings());
+        let options = options.with_discover(config.discover.clone());
         let options = self.object_storage.set_up(options.with_splits(config.splits()), config);
         Ok(match config.force_new_cluster {
             Wanted::Yes => Node::open_as_new_cluster(options).await?,

@@ -59,6 +59,11 @@ MANIFESTS = [
         "everything_is_in_one_namespace",
         lambda w: w.objects.append({"kind": "Namespace", "metadata": {"name": "weir"}}),
     ),
+    (
+        "discovery of ready pods only",
+        "empty_nodes_find_all_pods",
+        lambda w: put(config(w), "WEIR_DISCOVER", "weir:4436"),
+    ),
     ("anti-affinity to others", "nodes_are_apart", lambda w: put(anti_affinity_labels(w), APP, "wier")),
     (
         "the admin port offered to clients",

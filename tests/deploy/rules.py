@@ -53,6 +53,15 @@ def clients_have_a_service(world):
 
 
 @rule
+def empty_nodes_find_all_pods(world: World) -> Iterator[str]:
+    """Otherwise the pods in WEIR_NODES form a second cluster if all of them lose their volumes."""
+    name = world.workload["spec"]["serviceName"]
+    discover = world.environment(0).get("WEIR_DISCOVER")
+    if world.replicas > 1 and discover != f"{name}:{world.ports['peers']}":
+        yield f"WEIR_DISCOVER is {discover}, and should be the headless service {name} with the peers' port"
+
+
+@rule
 def only_nodes_reach_the_inner_ports(world):
     policies = world.all("NetworkPolicy")
     if len(policies) != 1:

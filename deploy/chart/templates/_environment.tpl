@@ -36,7 +36,11 @@ then keeps the settings that worked.
 {{- range eq (int .Values.replicas) 1 | ternary 1 3 | until }}
   {{- $nodes = append $nodes (printf "%s-%d.%s-peers:4436" $name . $name) }}
 {{- end }}
-{{- range $key, $value := merge (.Values.config | default dict | deepCopy) (dict "nodes" $nodes) }}
+{{- $defaults := dict "nodes" $nodes }}
+{{- if gt (len $nodes) 1 }}
+  {{- $_ := set $defaults "discover" (printf "%s-peers:4436" $name) }}
+{{- end }}
+{{- range $key, $value := merge (.Values.config | default dict | deepCopy) $defaults }}
 {{- if not (kindIs "invalid" $value) }}
 - {name: WEIR_{{ upper $key }}, value: {{ include "weir.setting" $value | quote }}}
 {{- end }}

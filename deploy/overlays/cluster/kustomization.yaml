@@ -10,6 +10,8 @@ configMapGenerator:
     literals:
       # The nodes that found the cluster. Leave it as it is when nodes are added later.
       - WEIR_NODES=weir-0.weir-peers:4436,weir-1.weir-peers:4436,weir-2.weir-peers:4436
+      # If those three all lose their volumes, they find the later pods here, and do not found a second cluster.
+      - WEIR_DISCOVER=weir-peers:4436
 replicas:
   - name: weir
     count: 3

@@ -1,5 +1,6 @@
 //! `weir cluster recover`: continues with the nodes that respond.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
@@ -45,6 +46,7 @@ pub(super) struct Plan {
     survivors: Vec<u64>,
     lost_nodes: Vec<u64>,
     rolled_back_nodes: Vec<u64>,
+    peer_addresses: BTreeMap<u64, String>,
     switches_to_version: Option<u32>,
     groups: Vec<GroupPlan>,
     dropped_groups: Vec<u64>,
@@ -153,6 +155,14 @@ impl Plan {
         }
         if !self.rolled_back_nodes.is_empty() {
             lines.push(format!("went back     {}", numbers(&self.rolled_back_nodes)));
+        }
+        for (node, address) in &self.peer_addresses {
+            let fate = if self.lost_nodes.contains(node) {
+                "is lost"
+            } else {
+                "continues"
+            };
+            lines.push(format!("node {node:<8} {address} {fate}"));
         }
         if let Some(version) = self.switches_to_version {
             lines.push(format!("version       switches to {version}"));

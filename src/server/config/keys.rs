@@ -197,6 +197,13 @@ pub(crate) const KEYS: &[Key] = &[
         help: "Peer addresses of a cluster to join; a node that has this never forms a new one",
     },
     Key {
+        name: "discover",
+        scope: Scope::Node,
+        kind: Kind::HostPorts,
+        default: "",
+        help: "With nodes: a name that resolves to all nodes, such as a headless Service. A new cluster is formed only once all of them have responded, and none belongs to one",
+    },
+    Key {
         name: "force_new_cluster",
         scope: Scope::Node,
         kind: Kind::OneOf(&["no", "yes"]),

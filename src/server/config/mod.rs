@@ -183,6 +183,8 @@ pub struct Config {
     pub(crate) nodes: Vec<String>,
     #[serde(deserialize_with = "list")]
     pub(crate) join: Vec<String>,
+    #[serde(deserialize_with = "list")]
+    pub(crate) discover: Vec<String>,
     pub(crate) force_new_cluster: Wanted,
     pub(crate) zone: String,
     groups: u64,
