@@ -240,6 +240,7 @@ mod tests {
         let machine = StreamsState::open(Arc::new(MemoryStorage::new()), StoreKind::Fixed, Arc::default()).unwrap();
         let machine = Arc::new(machine);
         let opened = Replica::open(ReplicaOptions {
+            guards: Default::default(),
             group: group.id,
             replica: 1,
             journal: Arc::clone(&group.context.journal),
