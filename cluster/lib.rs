@@ -75,8 +75,8 @@ pub use admin::{
 pub use background::Supervisor;
 pub use backup::{
     BackupError, BackupState, BlockSearch, GroupFile, Latest as LatestBackup, ListedBackup, LostBlock, Manifest,
-    Restore, Restored, Series, Target as BackupTarget, Token as BackupToken, group_file, is_unfinished_part, restore,
-    verify_group,
+    Restore, Restored, Series, SurvivorGroup, SurvivorSource, SurvivorsPlan, Target as BackupTarget,
+    Token as BackupToken, group_file, is_unfinished_part, restore, verify_group,
 };
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, SharedSettings, SplitOptions, UpgradeError};
 pub use node::{

@@ -10,6 +10,7 @@
 //! | `job` | collecting the progress of a job from all nodes |
 //! | `scrub`, `erase` | requesting these two jobs |
 //! | `recovery` | continuing with the surviving nodes |
+//! | `survivors` | backing them up without a majority |
 //! | `settings` | the settings that differ between nodes; whether they need authentication |
 //! | `split` | splitting groups |
 //! | `retention` | policies and usage |
@@ -34,6 +35,7 @@ mod shutdown;
 mod sizes;
 mod split;
 mod status;
+mod survivors;
 mod tier;
 mod tier_repair;
 
@@ -164,6 +166,7 @@ impl Admin {
             recoverer,
             settings,
         } = parts;
+        backup::remove_scratch(&manager.options().dir);
         let crate::control::Reconciler {
             commands,
             machine,
@@ -369,7 +372,8 @@ impl Admin {
             prepared.await
         }
         .boxed();
-        let prepare_timeout = if hosted.rules().has(Feature::CompressedBackups) {
+        let compresses = hosted.rules().has(Feature::CompressedBackups);
+        let prepare_timeout = if compresses {
             BACKUP_PREPARE_TIMEOUT
         } else {
             Duration::MAX
@@ -378,14 +382,19 @@ impl Admin {
             Ok(export) => future::ok(export?).boxed(),
             Err(_) => export.map_err(io::Error::other).boxed(),
         };
-        let state = self.state();
-        let cluster = state.cluster().map(|cluster| cluster.id.to_string());
-        Ok(backup::stream(
-            &cluster.unwrap_or_default(),
-            hosted,
-            export,
-            Arc::clone(&self.tier),
-        ))
+        let origin = backup::Origin {
+            folder: group,
+            group: Some(hosted),
+            compresses,
+            disk: Arc::clone(&self.manager.context().disk),
+        };
+        let tier = Arc::clone(&self.tier);
+        Ok(backup::stream(&self.cluster_id(), group, origin, export, tier))
+    }
+
+    fn cluster_id(&self) -> String {
+        let cluster = self.state().cluster().map(|cluster| cluster.id.to_string());
+        cluster.unwrap_or_default()
     }
 
     /// Records that a backup was completed now, so that monitoring can detect when backups stop.

@@ -6,6 +6,8 @@
 //! | `manifest` | the file that is written last: without it a backup is incomplete |
 //! | `stream` | a node streams a group's file to the client |
 //! | `objects` | the cold tier's objects in a group's file |
+//! | `survivors` | the plan of a backup without a majority: which replica each group's file is made of |
+//! | `fit` | making such a replica own exactly its group's slots |
 //! | `target` | the folder that a backup is being written to |
 //! | `series` | a folder of backups: their order and states, and removing old ones |
 //! | `latest` | the latest backup of a series, and its age |
@@ -21,11 +23,12 @@
 //!
 //! Invariants:
 //! - A group's file contains every write that was acknowledged before the file was requested: it is a view of the store, taken
-//!   after a read index.
+//!   after a read index. A backup of survivors has only what their replicas have applied.
 //! - Groups are copied one after the other, so a fork and its source in another group may be copied at different times. A fork
 //!   that then lacks its source was created or deleted after the backup began, and is left out entirely.
 //! - A new cluster has a new identity, and its logs begin after the copied state. So every node that joins receives that state.
 
+mod fit;
 mod forks;
 mod frames;
 mod latest;
@@ -37,6 +40,7 @@ mod series;
 mod slots;
 mod stream;
 mod subscriptions;
+mod survivors;
 mod target;
 mod tier_copy;
 mod verify;
@@ -47,12 +51,14 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 use weir_storage::StorageError;
 
+pub(crate) use fit::{FitError, Fitter, remove_scratch};
 pub use latest::Latest;
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
 pub use restore::{Restore, Restored, restore};
 pub use salvage::{BlockSearch, LostBlock};
 pub use series::{BackupState, ListedBackup, Series};
-pub(crate) use stream::stream;
+pub(crate) use stream::{Origin, stream};
+pub use survivors::{SurvivorGroup, SurvivorSource, SurvivorsPlan};
 pub use target::Target;
 pub use verify::verify_group;
 

@@ -16,10 +16,10 @@ use futures_util::future::try_join_all;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
-use weir_protocol::Feature;
 use weir_storage::tier::{Command, Object, ObjectId, index_bytes};
 
 use super::frames::{compressed_frame, frame_of};
+use super::stream::Origin;
 use crate::group::Group;
 use crate::tier::{Tier, propose_tier};
 
@@ -41,22 +41,24 @@ pub(super) fn parse(body: &Bytes) -> Option<(ObjectId, Bytes)> {
 /// Verifies each object, and sends it as a frame.
 pub(super) async fn send(
     tier: &Tier,
-    group: &Arc<Group>,
+    origin: &Origin,
     objects: &[Object],
     began: Instant,
     client: &mpsc::Sender<io::Result<Bytes>>,
 ) -> io::Result<()> {
     let fetch_frame = |object: Object| async move {
         let id = object.id;
-        let Some(data) = with_retries(began, || tier.client.get(group.id(), object)).await? else {
+        let Some(data) = with_retries(began, || tier.client.get(origin.folder, object)).await? else {
             // After this check, the next attempt finds the intact blocks in a new object, or reports the lost streams.
-            if let Some(check) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_verification(id)) {
+            if let Some(group) = &origin.group
+                && let Some(check) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_verification(id))
+            {
                 let _ = check.await;
             }
             return Err(io::Error::other(format!("the object {id} is missing or damaged")));
         };
         // An object with an index has compressed blocks.
-        let compresses = group.rules().has(Feature::CompressedBackups) && index_bytes(&data).is_none();
+        let compresses = origin.compresses && index_bytes(&data).is_none();
         let frame = blocking(move || {
             let id = id.to_string();
             let parts = [&[MARK], id.as_bytes(), &data];

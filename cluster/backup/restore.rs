@@ -7,6 +7,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use prost::Message as _;
 use weir_bucket::Folder;
@@ -34,7 +35,7 @@ use crate::control::{Identity, Member};
 use crate::replicas::{GROUPS_DIR, first_position, replica_dir, store_file};
 
 /// The cache size of each store while it is written.
-const CACHE_BYTES: usize = 16 << 20;
+pub(super) const CACHE_BYTES: usize = 16 << 20;
 
 /// The node that bootstraps the cluster.
 const NODE: NodeId = NodeId(1);
@@ -47,7 +48,8 @@ const PLACEHOLDER_ADDRESS: &str = "restored.invalid:1";
 pub struct Restored {
     /// The cluster's id.
     pub cluster: String,
-    /// Forks that were created or deleted while the backup was written, and are left out.
+    /// Forks that are left out, as the backup lacks their source. They were created or deleted while it was written, unless it
+    /// is a backup of survivors.
     pub left_out: Vec<StreamName>,
 }
 
@@ -218,7 +220,7 @@ fn fill_data_dir(
     for (group, _, store) in &stores {
         let owned = SlotSet::of(|slot| Slot::new(slot).is_some_and(|slot| slots.group(slot).0 == *group));
         store.run(|streams| {
-            end_split(streams, owned)?;
+            reset_ownership(streams, owned)?;
             forks.add(*group, streams)
         })?;
     }
@@ -335,22 +337,30 @@ impl Store {
 }
 
 /// Ends the split that was in progress when a store was copied, and clears the store's record of the old cluster's splits.
-fn end_split(streams: &RedbStorage, owned: SlotSet) -> Result<(), StorageError> {
-    let at = last_applied_time(streams)?;
-    let apply = |id, step| {
-        let op = ExtendedOp::Split(Box::new(split::Command::new(id, step)));
-        let mut batch = ExtendedBatch::default();
-        batch.commands.push((at, op));
-        streams.apply_extended(batch).map(drop)
-    };
+fn reset_ownership(streams: &RedbStorage, owned: SlotSet) -> Result<(), StorageError> {
+    if *end_split(streams)? == Ownership::default() {
+        return Ok(());
+    }
+    apply_step(streams, 0, Step::Own(owned))
+}
+
+/// Finishes a store's split if it is already dropping slots, and otherwise aborts it.
+pub(super) fn end_split(streams: &RedbStorage) -> Result<Arc<Ownership>, StorageError> {
     loop {
         let ownership = split::ownership(streams);
-        match ownership.ending_step(crate::split::PER_COMMAND) {
-            Some(step) => apply(ownership.last_split, step)?,
-            None if *ownership == Ownership::default() => return Ok(()),
-            None => return apply(0, Step::Own(owned)),
-        }
+        let Some(step) = ownership.ending_step(crate::split::PER_COMMAND) else {
+            return Ok(ownership);
+        };
+        apply_step(streams, ownership.last_split, step)?;
     }
+}
+
+/// Applies a step of the split `id` to a store that belongs to no replica.
+pub(super) fn apply_step(streams: &RedbStorage, id: u64, step: Step) -> Result<(), StorageError> {
+    let op = ExtendedOp::Split(Box::new(split::Command::new(id, step)));
+    let mut batch = ExtendedBatch::default();
+    batch.commands.push((last_applied_time(streams)?, op));
+    streams.apply_extended(batch).map(drop)
 }
 
 /// The time of the last command that a store has applied, by the steady clock.

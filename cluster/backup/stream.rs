@@ -18,7 +18,6 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use weir_consensus::blocking::blocking;
-use weir_protocol::Feature;
 use weir_storage::Export;
 
 use super::frames::{compressed_frame, filler, frame};
@@ -29,7 +28,7 @@ use crate::group::Group;
 use crate::tier::Tier;
 
 /// The approximate size of a chunk.
-const CHUNK_BYTES: usize = 1024 * 1024;
+pub(super) const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// The first chunk has the store's version, and is not compressed. So an earlier release can detect that the backup is newer.
 const FIRST_CHUNK_BYTES: usize = 4096;
@@ -40,16 +39,25 @@ const FILLER_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the export's staleness is checked while the client is not reading.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Streams a group's backup file. Before cluster version 6, `export` must be ready.
+/// What a group's file is made of, besides the export.
+pub(crate) struct Origin {
+    /// The group whose folder in the bucket has the export's objects.
+    pub(crate) folder: u64,
+    /// The group, which keeps its objects meanwhile and verifies suspect ones. `None` if the backup must not change it.
+    pub(crate) group: Option<Arc<Group>>,
+    pub(crate) compresses: bool,
+    pub(crate) disk: Arc<DiskSpace>,
+}
+
+/// Streams the backup file of the group `id`. Before cluster version 6, `export` must be ready.
 pub(crate) fn stream(
     cluster: &str,
-    group: Arc<Group>,
+    id: u64,
+    origin: Origin,
     mut export: BoxFuture<'static, io::Result<Box<dyn Export>>>,
     tier: Arc<Tier>,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
     let (sender, receiver) = mpsc::channel(1);
-    let id = group.id();
-    let disk = Arc::clone(&group.context().disk);
     tokio::spawn(async move {
         let began = Instant::now();
         let send_file = async {
@@ -64,17 +72,20 @@ pub(crate) fn stream(
             let download = Download {
                 export: Some((export, Bytes::new())),
                 spool: None,
-                compresses: group.rules().has(Feature::CompressedBackups),
-                disk,
+                compresses: origin.compresses,
+                disk: Arc::clone(&origin.disk),
             };
             let mut send_frames = pin!(async {
                 download.run(&sender).await?;
-                objects::send(&tier, &group, &objects, began, &sender).await
+                objects::send(&tier, &origin, &objects, began, &sender).await
             });
+            let Some(group) = &origin.group else {
+                return send_frames.await;
+            };
             tokio::select! {
                 biased;
                 result = &mut send_frames => result,
-                () = objects::hold(&tier, &group), if !objects.is_empty() => send_frames.await,
+                () = objects::hold(&tier, group), if !objects.is_empty() => send_frames.await,
             }
         };
         let result = send_file

@@ -31,6 +31,7 @@ use weir_storage::split::{Command, SlotSet, Step};
 use weir_storage::{ExtendedOp, Outcome};
 
 pub(crate) use self::drive::{PER_COMMAND, failure};
+pub(crate) use self::realign::family_slots;
 use crate::background::{Duty, Supervisor, Trigger};
 use crate::control::{Commands, SplitOptions};
 use crate::group::{Group, unexpected_outcome};
@@ -112,6 +113,6 @@ async fn propose(group: &Group, id: u64, step: Step) -> Result<(), Fault> {
     }
 }
 
-fn slot_set(slots: &[weir_meta::Slot]) -> SlotSet {
+pub(crate) fn slot_set(slots: &[weir_meta::Slot]) -> SlotSet {
     SlotSet::of(|slot| slots.binary_search_by_key(&slot, |slot| slot.number()).is_ok())
 }

@@ -23,7 +23,7 @@ use crate::group::Group;
 use crate::replicas::{building_file, built_file, first_position};
 
 /// The slots of a group and of all that descend from it.
-fn family_slots(state: &MetaState, group: GroupId) -> SlotSet {
+pub(crate) fn family_slots(state: &MetaState, group: GroupId) -> SlotSet {
     let mut family = BTreeSet::from([group]);
     for (child, parent) in &state.splits().parents {
         if family.contains(parent) {

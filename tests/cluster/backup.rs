@@ -1,14 +1,22 @@
-//! Backups with a dying node or a slow client, and mistakes around a restore.
+//! Backups with a dying node, a slow client or no majority, and mistakes around a restore.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use super::operator::{append, assert_holds, client, command, create, delete, noise, status, stores, stream};
+use serde_json::{Value, json};
+use weir_cluster::meta::placement::assign_slots;
+use weir_cluster::meta::slot_of;
+
+use super::history::copy_dir;
+use super::operator::{admin, append, assert_holds, client, command, create, delete, noise, status, stores, stream};
+use super::tier::{fork, wait_until_tiered};
+use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::process::program;
+use crate::harness::process::{eventually, program};
 use crate::harness::proxy::{Fate, Proxy};
+use crate::harness::s3::S3;
 use crate::harness::{scratch, tests_dir};
 
 /// A proxy for an admin port that dies for good when it is asked for `path`.
@@ -147,4 +155,114 @@ fn stalled_download_limits_store_growth_and_completes() {
         weir_cluster::verify_group(backup.path(), &id, 1, |_| {}).unwrap().bytes >> 20,
         24
     );
+}
+
+/// Starts a new cluster from a backup, in place of the old one.
+fn restore_in_place(cluster: &mut Cluster, flags: &[&str]) {
+    cluster.kill_all();
+    (0..NODES).for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
+    cluster.set_flags(flags);
+    cluster.start_all();
+    cluster.wait_until_settled();
+}
+
+#[test]
+fn backup_of_sole_survivor_restores() {
+    let mut cluster = Cluster::start(&["--groups", "2"]);
+    let home = scratch();
+    let backup = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
+    let names = ["a", "b", "c", "d"];
+    names.iter().for_each(|name| create(&stream(&cluster, 0, name), name));
+    command(&cluster, 0, &["backup", &backup("all"), "--survivors"]).unwrap();
+    assert_eq!(status(&cluster, 0)["backed_up_at"], Value::Null);
+
+    cluster.assert_replicas_equal();
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    let said = command(&cluster, 0, &["backup", &backup("one"), "--survivors"]).unwrap();
+    assert!(said.contains("without nodes 2, 3"), "{said}");
+    assert_eq!(said.matches("later writes, if any").count(), 2, "{said}");
+
+    restore_in_place(&mut cluster, &["--restore-from", &backup("one")]);
+    for name in names {
+        assert_holds(&stream(&cluster, 1, name), name);
+    }
+}
+
+/// Each group has one replica. Group 1 went back to before its two splits, with its node. One child has survived on another
+/// node. The other was lost with the third node, as was a group without a parent.
+#[test]
+fn backup_of_survivors_realigns_splits_and_names_lost_group() {
+    const STREAMS: usize = 40;
+    let s3 = S3::start();
+    let home = scratch();
+    let tier_url = s3.url("tier");
+    let flags = ["--groups", "3", "--replication-factor", "1", "--tier-url", &tier_url];
+    let flags = [&flags[..], &["--tier-after", "1s"]].concat();
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let [behind, current, lost] = [1, 2, 3].map(|group| cluster.leader_of(group));
+    let policy = client().post(format!("{}/v1/policies", cluster.admin_urls()[0]));
+    let policy = policy.header("content-type", "application/json");
+    let policy = policy.body(json!({"prefix": "team/", "max_streams": 1000}).to_string());
+    assert!(policy.send().unwrap().status().is_success());
+    let names = |number| [format!("team/{number}"), format!("fork/{number}")];
+    for [source, forked] in (0..STREAMS).map(names) {
+        create(&stream(&cluster, 0, &source), &noise(&source, 20_000));
+        fork(&stream(&cluster, 0, &forked), &source, 0, 10_000);
+    }
+    wait_until_tiered(&cluster);
+    let snapshot = home.path().join("snapshot");
+    cluster.stop(behind);
+    copy_dir(cluster.data_dir(behind), &snapshot);
+    cluster.start_all();
+    for (child, node) in [("4", current), ("5", lost)] {
+        cluster.wait_until_settled();
+        command(&cluster, 0, &["split", "1", "--wait"]).unwrap();
+        let from = cluster.leader_of(child.parse().unwrap());
+        if from != node {
+            let [from, to] = [from, node].map(|node| (node + 1).to_string());
+            command(&cluster, 0, &["move", child, "--from", &from, "--to", &to, "--wait"]).unwrap();
+        }
+    }
+    cluster.wait_until_settled();
+    [lost, behind].into_iter().for_each(|node| cluster.kill(node));
+    copy_dir(&snapshot, cluster.data_dir(behind));
+    declare(Injected::Damage);
+    cluster.spawn(behind);
+    cluster.wait_until_serving(behind);
+    eventually("it is isolated", || {
+        admin(&cluster, behind, "/readyz").1.contains("went back")
+    });
+
+    let backup = home.path().join("backup");
+    let backup = backup.to_str().unwrap();
+    let said = command(&cluster, current, &["backup", backup, "--survivors"]).unwrap_err();
+    assert!(said.contains("lacks streams of group 3,"), "{said}");
+    assert!(said.contains(&format!("group 1 on node {}", behind + 1)), "{said}");
+    command(&cluster, current, &["verify", backup]).unwrap();
+
+    restore_in_place(&mut cluster, &["--tier-url", &tier_url, "--restore-from", backup]);
+    let table = assign_slots(3).unwrap();
+    let has_survived = |name: &str| table.group(slot_of(name)).0 != 3;
+    let assert_missing = |url: String| assert_eq!(client().head(&url).send().unwrap().status(), 404, "{url}");
+    let mut sources = 0;
+    for [source, forked] in (0..STREAMS).map(names) {
+        let content = noise(&source, 20_000);
+        if has_survived(&source) {
+            sources += 1;
+            assert_holds(&stream(&cluster, 0, &source), &content);
+        } else {
+            assert_missing(stream(&cluster, 0, &source));
+            create(&stream(&cluster, 0, &source), "other bytes");
+        }
+        if has_survived(&source) && has_survived(&forked) {
+            assert_holds(&stream(&cluster, 0, &forked), &content[..10_000]);
+        } else {
+            assert_missing(stream(&cluster, 0, &forked));
+        }
+    }
+    assert!((1..STREAMS).contains(&sources));
+    eventually("each stream counts once", || {
+        let policies: Value = serde_json::from_str(&admin(&cluster, 0, "/v1/policies").1).unwrap();
+        policies["policies"][0]["used_streams"] == STREAMS
+    });
 }

@@ -18,13 +18,16 @@ use crate::client::{Client, ClientError, print_stderr, report};
 use super::api::{self, Status};
 use super::download::Download;
 use super::sources::Sources;
-use super::split;
+use super::{split, survivors};
 use crate::format::{count, size};
 use crate::progress::Progress;
 
 /// Groups that are split during a backup are copied again: the limit on passes, and the pause between two.
 const MAX_PASSES: u32 = 20;
 const SPLIT_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
+
+const SURVIVORS_ADVICE: &str =
+    "if a majority is lost, `weir cluster backup --survivors` copies what the other nodes have";
 
 /// Back up the running cluster to a directory or a bucket.
 #[derive(Debug, Args)]
@@ -34,6 +37,12 @@ pub(super) struct BackupArgs {
     /// Write to a new folder in DIR, and keep this cluster's last N backups there
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
+    /// Copy what the nodes that respond have, without a majority; may lack writes and groups
+    #[arg(long, conflicts_with = "keep")]
+    survivors: bool,
+    /// Where replicas conflict, copy this node's
+    #[arg(long, value_name = "NODE", requires = "survivors")]
+    prefer: Option<u64>,
 }
 
 /// A directory or a bucket, as an argument names it.
@@ -47,19 +56,22 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
     let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
     let older = || ClientError::OlderServer(client.url().to_owned());
     let factor = status.replication_factor.ok_or_else(older)?;
-    let (_, mut groups) = api::groups(client).await?;
-    create_files_private();
-    let series = Series(given);
-    let (name, target) = match args.keep {
-        Some(_) => series.begin(&status.cluster, now)?,
-        None => (String::new(), BackupTarget::begin(series.0.clone())?),
-    };
     let mut manifest = Manifest {
-        cluster: status.cluster,
+        cluster: status.cluster.clone(),
         begun_at: humantime::format_rfc3339_seconds(now).to_string(),
         replication_factor: factor,
         groups: Vec::new(),
         tokens: Vec::new(),
+    };
+    create_files_private();
+    if args.survivors {
+        return survivors::backup(client, &status, given, manifest, args.prefer, json).await;
+    }
+    let (_, mut groups) = api::groups(client).await?;
+    let series = Series(given);
+    let (name, target) = match args.keep {
+        Some(_) => series.begin(&status.cluster, now)?,
+        None => (String::new(), BackupTarget::begin(series.0.clone())?),
     };
     let mut sources = Sources::new(client, status.answered_by, &status.nodes).with_long_retries();
     let written = async {
@@ -80,7 +92,8 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
                             size(before + bytes)
                         ))
                     };
-                    copy_group(client, &target, &manifest.cluster, group.id, show).await
+                    let download = Download::begin(client, group.id).await?;
+                    copy_group(download, &target, &manifest.cluster, group.id, show).await
                 };
                 let file = split::retry_during_split(client, Some(group.id), async || {
                     sources.try_nodes(has_replica, &copy).await
@@ -107,7 +120,7 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
     };
     if let Err(error) = written.await {
         target.abandon();
-        return Err(error);
+        return Err(with_advice(client, error).await);
     }
     let recorded = sources
         .try_nodes(|_| true, async |client, _| record(client).await)
@@ -133,6 +146,27 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
         }
     }
     reported
+}
+
+/// Names `--survivors` in an error that a lost majority may have caused.
+async fn with_advice(client: &Client, error: ClientError) -> ClientError {
+    if !error.is_transient() && error.exit() != Exit::NotFound {
+        return error;
+    }
+    let Ok((_, status)) = api::get::<Status>(client, "/v1/cluster").await else {
+        return error;
+    };
+    let has_leaders = status.meta_leader.is_some() && status.groups_without_leader.is_empty();
+    if has_leaders && !status.problems.iter().any(api::Problem::has_left_history) {
+        return error;
+    }
+    match error {
+        ClientError::ErrorResponse { .. } => error.and(SURVIVORS_ADVICE),
+        _ => ClientError::Incomplete {
+            summary: format!("{error}; {SURVIVORS_ADVICE}"),
+            exit: error.exit(),
+        },
+    }
 }
 
 /// What a backup holds, as JSON and as text.
@@ -182,14 +216,13 @@ struct Tokens {
 }
 
 /// Downloads a group's file, and verifies it.
-async fn copy_group(
-    client: &Client,
+pub(super) async fn copy_group(
+    mut download: Download<'_>,
     target: &BackupTarget,
     cluster: &str,
     group: u64,
     mut progress: impl FnMut(u64),
 ) -> Result<GroupFile, ClientError> {
-    let mut download = Download::begin(client, group).await?;
     let copied = async {
         loop {
             let mut file = target.create_group(group)?;

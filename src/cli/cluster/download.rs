@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use reqwest::{Method, Response, StatusCode};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::sources::retry_time;
@@ -25,8 +25,10 @@ const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Download<'a> {
     client: &'a Client,
-    /// The path of the group's file.
-    path: String,
+    /// The path at which the file comes in one response. A survivor's has none.
+    path: Option<String>,
+    /// The last entry that a survivor's file includes.
+    pub(super) applied: Option<u64>,
     source: Source,
     /// What is left of the last piece.
     chunks: VecDeque<Bytes>,
@@ -44,30 +46,56 @@ enum Source {
 #[derive(Deserialize)]
 struct Begun {
     download: String,
+    applied: Option<u64>,
+}
+
+impl Begun {
+    fn parse(client: &Client, body: &[u8]) -> Result<Self, ClientError> {
+        serde_json::from_slice(body).map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))
+    }
+
+    fn source(&self) -> Source {
+        Source::Pieces(format!("/v1/cluster/backup/downloads/{}", self.download))
+    }
 }
 
 impl<'a> Download<'a> {
     pub(super) async fn begin(client: &'a Client, group: u64) -> Result<Self, ClientError> {
-        let path = format!("/v1/cluster/groups/{group}/backup");
+        let path = file_path(group);
         let request = client
             .admin(Method::POST, &path)
             .header("content-type", "application/json");
         let source = match client.send(request.body(json!({}).to_string())).await {
             Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => request_file(client, &path).await?,
-            response => {
-                let begun = serde_json::from_slice(&response?.body);
-                let Begun { download } = begun.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
-                Source::Pieces(format!("/v1/cluster/backup/downloads/{download}"))
-            }
+            response => Begun::parse(client, &response?.body)?.source(),
         };
+        Ok(Self::new(client, Some(path), source))
+    }
+
+    /// Begins a file that the node makes of `source`, from the plan of a backup of survivors.
+    pub(super) async fn begin_survivor(client: &'a Client, group: u64, source: &Value) -> Result<Self, ClientError> {
+        // The node may first have to copy the replica.
+        let request = client
+            .long_post(&file_path(group))
+            .header("content-type", "application/json");
+        let body = json!({ "survivor": source }).to_string();
+        let begun = Begun::parse(client, &client.send(request.body(body)).await?.body)?;
         Ok(Self {
+            applied: begun.applied,
+            ..Self::new(client, None, begun.source())
+        })
+    }
+
+    fn new(client: &'a Client, path: Option<String>, source: Source) -> Self {
+        Self {
             client,
             path,
+            applied: None,
             source,
             chunks: VecDeque::new(),
             offset: 0,
             began: Instant::now(),
-        })
+        }
     }
 
     /// The next bytes; `None` at the end.
@@ -94,11 +122,11 @@ impl<'a> Download<'a> {
     /// Begins the file again in one response if `error` says that the download is unknown, which happens when a load
     /// balancer picks another node. Returns any other error.
     pub(super) async fn begin_again_after(&mut self, error: ClientError) -> Result<(), ClientError> {
-        if error.status() != Some(StatusCode::NOT_FOUND) {
+        let (Some(StatusCode::NOT_FOUND), Some(path)) = (error.status(), &self.path) else {
             return Err(error);
-        }
+        };
         self.end().await;
-        self.source = request_file(self.client, &self.path).await?;
+        self.source = request_file(self.client, path).await?;
         Ok(())
     }
 
@@ -108,6 +136,10 @@ impl<'a> Download<'a> {
             let _ = timeout(END_TIMEOUT, self.client.send(self.client.admin(Method::DELETE, path))).await;
         }
     }
+}
+
+fn file_path(group: u64) -> String {
+    format!("/v1/cluster/groups/{group}/backup")
 }
 
 async fn request_file(client: &Client, path: &str) -> Result<Source, ClientError> {

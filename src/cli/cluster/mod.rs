@@ -7,6 +7,7 @@
 //! | `changes` | `upgrade`, `auth`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
 //! | `recover` | continuing with the surviving nodes |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
+//! | `survivors` | `backup --survivors`: a backup without a majority |
 //! | `backups` | listing backups, and choosing the latest |
 //! | `download` | receiving a group's file from a node |
 //! | `tier` | the cold tier's figures; recalling its data |
@@ -36,6 +37,7 @@ mod scrub;
 mod show;
 mod sources;
 mod split;
+mod survivors;
 mod tier;
 mod tier_repair;
 mod verify;

@@ -58,7 +58,8 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
             .join(", ");
         let more = if left_out.len() > MAX_LISTED_NAMES { ", ..." } else { "" };
         print_stderr(format_args!(
-            "weir: left out {}, created or deleted while the backup was written: {names}{more}",
+            "weir: left out {} without a source in the backup, as happens to those created or deleted while it was \
+             written: {names}{more}",
             count(left_out.len() as u64, "fork")
         ));
     }

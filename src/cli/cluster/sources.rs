@@ -49,6 +49,19 @@ impl<'a> Sources<'a> {
         }
     }
 
+    /// Only one node, in whichever state it is. The others cannot stand in for a survivor.
+    pub(super) fn of_node(given: &'a Client, given_id: u64, nodes: &[Node], id: u64) -> Self {
+        let mut sources = Self::new(given, given_id, &[]);
+        let node = nodes.iter().find(|node| node.id == id);
+        if let Some(direct) = node.and_then(|node| given.for_address(&node.admin_address).ok())
+            && direct.url() != given.url()
+        {
+            sources.nodes.retain(|(node, _)| *node == id);
+            sources.nodes.push((id, Some(direct)));
+        }
+        sources
+    }
+
     /// Tries further rounds, for as long as [`retry_time`] allows.
     pub(super) fn with_long_retries(self) -> Self {
         let began = Some(Instant::now());

@@ -9,23 +9,25 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
+use axum::{Extension, Router};
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
+use weir_auth::Login;
 use weir_bucket::BucketError;
+use weir_cluster::SurvivorSource;
 
 use super::Admin;
-use super::changes::{NoArguments, parse};
+use super::changes::parse;
 use super::cluster::{node, number, response};
 use super::problem::{Code, Problem};
 
@@ -45,6 +47,28 @@ pub(super) fn routes() -> Router<Admin> {
     Router::new()
         .route("/v1/cluster/groups/{group}/backup", get(full_file).post(begin))
         .route("/v1/cluster/backup/downloads/{id}", get(piece).delete(end))
+        .route("/v1/cluster/backup/survivors", post(plan_survivors))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PlanSurvivors {
+    prefer: Option<u64>,
+}
+
+async fn plan_survivors(
+    State(admin): State<Admin>,
+    login: Option<Extension<Login>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let PlanSurvivors { prefer } = parse(&headers, body).await?;
+    let mut plan = node(&admin)?.plan_survivors_backup(prefer).await?;
+    // Links are signed with the tokens' hashes, so these require authentication.
+    if login.is_none() {
+        plan.tokens.clear();
+    }
+    Ok(response(StatusCode::OK, &plan))
 }
 
 async fn full_file(State(admin): State<Admin>, Path(group): Path<String>) -> Result<Response, Problem> {
@@ -53,14 +77,26 @@ async fn full_file(State(admin): State<Admin>, Path(group): Path<String>) -> Res
     Ok((HEADERS, Body::from_stream(file)).into_response())
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Begin {
+    /// Makes the file without the group's leader.
+    survivor: Option<SurvivorSource>,
+}
+
 async fn begin(
     State(admin): State<Admin>,
     Path(group): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let NoArguments {} = parse(&headers, body).await?;
+    let Begin { survivor } = parse(&headers, body).await?;
     let group = number("group", &group)?;
+    if let Some(source) = survivor {
+        let (file, applied) = node(&admin)?.backup_survivor(group, source).await?;
+        let id = admin.downloads.begin(group, file);
+        return Ok(response(StatusCode::OK, &json!({ "download": id, "applied": applied })));
+    }
     let file = node(&admin)?.backup(group).await?;
     let id = admin.downloads.begin(group, file);
     Ok(response(StatusCode::OK, &json!({ "download": id })))

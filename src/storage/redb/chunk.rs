@@ -46,6 +46,17 @@ pub(super) fn put(chunk: &mut BytesMut, table: u8, key: &[u8], value: &[u8]) {
     chunk.put_slice(value);
 }
 
+impl crate::split::Ownership {
+    /// A chunk that replaces the ownership in an export, if it follows the export's own chunks.
+    #[must_use]
+    pub fn to_chunk(&self) -> Bytes {
+        let mut chunk = BytesMut::new();
+        let value = prost::Message::encode_to_vec(self);
+        put(&mut chunk, META_TABLE, super::tables::OWNERSHIP_KEY.as_bytes(), &value);
+        chunk.freeze()
+    }
+}
+
 /// Takes the next record off a chunk.
 pub(super) fn take(chunk: &mut Bytes) -> Result<Option<Record>, StorageError> {
     let Ok(table) = chunk.try_get_u8() else {

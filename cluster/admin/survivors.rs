@@ -1,0 +1,57 @@
+//! Backs up the nodes that respond. Needs no majority, and changes nothing in the cluster.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, Stream, future};
+use weir_consensus::blocking::blocking;
+
+use super::{Admin, AdminError};
+use crate::backup::{self, FitError, Fitter, SurvivorSource, SurvivorsPlan};
+use crate::recovery::RecoveryRequest;
+
+impl Admin {
+    /// Chooses the replica that each group is backed up from, as a recovery would. Where replicas conflict, that of the node
+    /// `prefer` counts.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn plan_survivors_backup(&self, prefer: Option<u64>) -> Result<SurvivorsPlan, AdminError> {
+        let request = RecoveryRequest {
+            dry_run: true,
+            prefer,
+            // Unlike a recovery in place, a copy can also be made of old nodes that a recovered cluster has left behind.
+            as_copy: true,
+            ..RecoveryRequest::default()
+        };
+        let report = self.recover(request).await?;
+        Ok(SurvivorsPlan::new(self.cluster_id(), &report.plan))
+    }
+
+    /// The backup file of `group`, made of the `source` that the plan has for it. Also returns the index of the last entry that
+    /// the file includes, if it is made of an open replica.
+    ///
+    /// # Errors
+    /// [`AdminError`], also when this node does not have the source.
+    pub async fn backup_survivor(
+        &self,
+        group: u64,
+        source: SurvivorSource,
+    ) -> Result<(impl Stream<Item = io::Result<Bytes>> + Send + use<>, Option<u64>), AdminError> {
+        let manager = Arc::clone(&self.manager);
+        let fitter = Fitter { manager, group, source };
+        let fitted = blocking(move || fitter.export()).await;
+        let fitted = fitted.map_err(FitError::from).flatten().map_err(|error| {
+            let text = format!("group {group} cannot be backed up from node {}: {error}", self.node);
+            match error {
+                FitError::NoReplica => AdminError::Unknown(text),
+                _ => AdminError::Impossible(text),
+            }
+        })?;
+        let export = future::ok(fitted.export).boxed();
+        let tier = Arc::clone(&self.tier);
+        let file = backup::stream(&self.cluster_id(), group, fitted.origin, export, tier);
+        Ok((file, fitted.applied))
+    }
+}
