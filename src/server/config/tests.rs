@@ -137,7 +137,7 @@ fn every_key_can_be_set_in_every_layer() {
     let other = |name: &str| match name {
         "listen" | "admin_listen" | "peer_listen" => "[::1]:9",
         "peer_advertise" | "client_advertise" | "admin_advertise" => "node-1.example:9",
-        "nodes" | "join" => "node-1.example:9,[::1]:7",
+        "nodes" | "join" | "discover" => "node-1.example:9,[::1]:7",
         "peer_tls" => "accept",
         "peer_tls_name" => "nodes.example",
         "force_new_cluster" | "auto_split" => "yes",

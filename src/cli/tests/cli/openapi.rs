@@ -234,6 +234,7 @@ fn admin_port_matches_openapi() {
         "/v1/cluster/upgrade",
         "/v1/cluster/scrub",
         "/v1/cluster/erase",
+        "/v1/cluster/backup/survivors",
         "/v1/cluster/tier/claim",
         "/v1/cluster/groups/{group}/split",
         "/v1/cluster/split/cancel",
