@@ -61,6 +61,7 @@ impl World {
             stopped,
         ));
         let introduction = Introduction {
+            screen: crate::peer::screen::no_screen(),
             cluster: "ours".to_owned(),
             node: 2,
             versions: Arc::default(),
