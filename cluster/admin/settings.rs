@@ -26,6 +26,17 @@ impl Admin {
         self.state().auth() == Auth::Required
     }
 
+    /// Whether another node serves nobody, as it lacks the cluster's authentication.
+    pub(super) fn has_node_without_auth(&self) -> bool {
+        let mut reports = self
+            .upgrader
+            .survey
+            .latest()
+            .into_values()
+            .flat_map(|surveyed| surveyed.settings);
+        self.requires_auth() && reports.any(|settings| !settings.has_auth)
+    }
+
     /// Why this node must serve no admin request, if it must not: it lacks the cluster's authentication.
     #[must_use]
     pub fn auth_refusal(&self) -> Option<&'static str> {

@@ -154,7 +154,8 @@ impl Admin {
         let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state))
             && self.health().problems.is_empty()
             && has_all_voters
-            && state.recovery_step().is_none();
+            && state.recovery_step().is_none()
+            && !self.has_node_without_auth();
         // A node that has joined meanwhile may call for moves or a split.
         let is_stable = is_complete && !self.awaits_split(&state) && self.state().nodes() == state.nodes();
         let is_served =

@@ -26,6 +26,9 @@ use crate::time::ClusterTime;
 
 /// The node that leads a replica's group. `None` if it does not respond, or a majority does not.
 pub(crate) fn leading_node(replica: &Replica, peers: &Peers) -> Option<u64> {
+    if peers.is_isolated() {
+        return None;
+    }
     let (leader, node) = replica.leader().leader?;
     if leader == replica.id() {
         return replica.is_acknowledged().then_some(node);

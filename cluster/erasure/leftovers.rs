@@ -16,7 +16,8 @@ use crate::replicas::Router;
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-const INHERITED: &str = "some are from before a forced new cluster, and stay until `weir cluster tier prune`";
+const INHERITED: &str =
+    "some are from before a recovery, or from a copy of the cluster, and stay until `weir cluster tier prune`";
 
 impl Eraser {
     /// Describes each leftover. `groups` are those whose objects the pass has erased.

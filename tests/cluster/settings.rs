@@ -83,6 +83,7 @@ fn auth_is_turned_on_required_and_turned_off_node_by_node() {
         status(&cluster)["differing_settings"]["auth"],
         "on on nodes 1, 2; off on node 3"
     );
+    assert_eq!(status(&cluster)["settled"], false);
 
     command(&cluster, 0, &["auth", "optional"]).unwrap();
     eventually("it serves", || read(&cluster, 2) == 200);

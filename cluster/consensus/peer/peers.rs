@@ -89,6 +89,11 @@ impl Peers {
         self
     }
 
+    /// Whether this node's screen lets it work with no other one.
+    pub fn is_isolated(&self) -> bool {
+        self.introduction.screen.is_isolated()
+    }
+
     /// Which nodes respond.
     pub fn reachability(&self) -> &Reachability {
         &self.reachability

@@ -1,5 +1,6 @@
 //! Requests to the admin API, and the fields of its responses that are used here.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use reqwest::Method;
@@ -44,6 +45,10 @@ pub(super) struct Status {
     /// When the last backup was completed, in seconds since 1970.
     pub(super) backed_up_at: Option<u64>,
     pub(super) splits: Option<super::split::Splits>,
+    #[serde(default)]
+    pub(super) requires_auth: bool,
+    #[serde(default)]
+    pub(super) differing_settings: BTreeMap<String, String>,
     pub(super) recovery: Option<super::recover::Recovery>,
 }
 

@@ -122,6 +122,9 @@ fn pending(status: &Status, wanted: usize) -> Option<String> {
 /// Why a cluster without pending moves is not settled, if that is known.
 fn unsettled(status: &Status) -> Option<String> {
     if let Some(problem) = status.problems.first() {
+        if problem.group == 0 && problem.has_left_history() {
+            return Some(format!("node {} takes no part in the cluster", problem.node));
+        }
         return Some(format!(
             "the replica of group {} on node {} is not healthy",
             problem.group, problem.node
@@ -139,6 +142,9 @@ fn unsettled(status: &Status) -> Option<String> {
             status.missing_nodes
         )),
         ([], []) if status.meta_leader.is_none() => Some("the meta group has no leader".to_owned()),
+        ([], []) if status.requires_auth && status.differing_settings.contains_key("auth") => {
+            Some("a node without authentication serves nobody".to_owned())
+        }
         ([], []) => status.splits.as_ref().and_then(Splits::describe),
     }
 }
