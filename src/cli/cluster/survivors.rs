@@ -86,7 +86,7 @@ pub(super) async fn backup(
     }
     let (mut value, text) = describe(target.folder().path(), &manifest, "a backup of the survivors");
     value["plan"] = json!(plan);
-    let reported = report(json, &value, &format!("{text}\n{}", plan.describe()));
+    let reported = report(json, &value, &format!("{text}\n{}", plan.describe(status)));
     if plan.dropped_groups.is_empty() {
         return reported;
     }
@@ -109,11 +109,14 @@ async fn request_plan(client: &Client, prefer: Option<u64>) -> Result<Plan, Clie
 }
 
 impl Plan {
-    fn describe(&self) -> String {
+    fn describe(&self, status: &Status) -> String {
         let mut lines = vec![format!("survivors     {}", numbers(&self.survivors))];
         if !self.lost_nodes.is_empty() {
             lines.push(format!("without nodes {}", numbers(&self.lost_nodes)));
         }
+        // Such a node may have a history of its own, which lacks what the cluster has written since.
+        let problems = status.problems.iter().filter(|problem| problem.has_left_history());
+        lines.extend(problems.map(|problem| format!("problem       {problem}")));
         let rows = Vec::from_iter(self.groups.iter().map(Group::row));
         format!(
             "{}\n\n{}\n\nA restore leaves out the forks whose source is missing, or was copied from before the fork.",
