@@ -59,7 +59,7 @@ impl Recoverer {
         responding.retain(|node| context.peers.reachability().responds(*node));
         let mut replicas = vec![pb::SurvivingReplica {
             replica: self.meta.id(),
-            log: Some(self.meta.log_report()),
+            log: Some(self.meta.log_report().await),
             is_healthy: true,
             ..pb::SurvivingReplica::default()
         }];
@@ -91,7 +91,7 @@ impl Recoverer {
             };
             if let Some(local) = group.hosted() {
                 report.replica = local.replica.id();
-                report.log = Some(local.replica.log_report());
+                report.log = Some(local.replica.log_report().await);
                 report.written_at = written_at(&local).await.unwrap_or_default();
                 report.dropped_slots = dropped_slots(&split::ownership(&*local.machine.store()));
             } else if let Some(offline) = group.offline() {

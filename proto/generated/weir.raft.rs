@@ -298,6 +298,17 @@ pub struct LogReport {
     /// See StoredVote.
     #[prost(string, tag = "7")]
     pub divergence: ::prost::alloc::string::String,
+    /// Of the first commands of its latest terms. A leader that went back in time may have used one term twice.
+    #[prost(message, repeated, tag = "8")]
+    pub checksums: ::prost::alloc::vec::Vec<EntryChecksum>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntryChecksum {
+    #[prost(message, optional, tag = "1")]
+    pub log_id: ::core::option::Option<LogId>,
+    /// CRC-32C of the command.
+    #[prost(fixed32, tag = "2")]
+    pub checksum: u32,
 }
 /// What the streams' state machine stores besides the streams.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -22,9 +23,17 @@ use super::types::{Entry, LeaderId, LogId, Member, Membership, SnapshotMeta, Vot
 /// The id of the leader that a recovery poses as. No replica has it.
 pub const RECOVERY_LEADER: u64 = 0;
 
+/// The pause in which a sole voter completes its election.
+const ELECTION_PAUSE: Duration = Duration::from_millis(10);
+
+/// A report has checksums of this many entries at the start of each of this many terms.
+const CHECKED_ENTRIES: u64 = 8;
+const CHECKED_TERMS: usize = 8;
+
 impl Replica {
     /// The replica's log and membership.
-    pub fn log_report(&self) -> pb::LogReport {
+    pub async fn log_report(&self) -> pb::LogReport {
+        let checksums = self.checksums().await;
         let history = self.log().history();
         let status = self.status();
         let voters = |replicas: BTreeSet<u64>| pb::Voters {
@@ -44,7 +53,31 @@ impl Replica {
                 members: status.members.into_iter().map(member).collect(),
             }),
             divergence: history.divergence(),
+            checksums,
         }
+    }
+
+    /// See [`pb::LogReport::checksums`]. Leaves out the entries that are purged or unreadable.
+    async fn checksums(&self) -> Vec<pb::EntryChecksum> {
+        let mut firsts = self.log().history().term_bounds();
+        firsts.dedup_by_key(|id| id.leader);
+        let (purged, last) = self.log().bounds();
+        let mut checksums = Vec::new();
+        for first in firsts.iter().rev().take(CHECKED_TERMS) {
+            let range = first.index.max(purged + 1)..(first.index + CHECKED_ENTRIES).min(last + 1);
+            if range.is_empty() {
+                continue;
+            }
+            for entry in self.log().read(range, MAX_READ_BYTES).await.unwrap_or_default() {
+                if let EntryPayload::Normal(command) = entry.payload {
+                    checksums.push(pb::EntryChecksum {
+                        log_id: Some(encode::log_id_to_pb(&entry.log_id)),
+                        checksum: crc32c::crc32c(&command.0),
+                    });
+                }
+            }
+        }
+        checksums
     }
 
     /// Calls `visit` with each command in the log after the index `after`, committed or not.
@@ -79,7 +112,7 @@ impl Replica {
     /// reached that term. Entries that a majority has committed without this replica are lost.
     ///
     /// # Errors
-    /// When the replica has stopped, or has voted in a later term.
+    /// When the replica has stopped, or has voted in a later term without being the only voter.
     pub async fn continue_with(&self, term: u64, voters: BTreeSet<u64>, members: BTreeMap<u64, u64>) -> io::Result<()> {
         let members = BTreeMap::from_iter(members.into_iter().map(|(replica, node)| (replica, Member { node })));
         let membership = Membership::new(vec![voters], members).map_err(io::Error::other)?;
@@ -89,6 +122,7 @@ impl Replica {
             if last.is_some_and(|last| last.leader_id.term() >= term) {
                 return Ok(());
             }
+            self.log().history().set_divergence(String::new());
             let leader_id = LeaderId::new(term, RECOVERY_LEADER);
             let vote = Vote {
                 leader_id,
@@ -104,7 +138,6 @@ impl Replica {
                 leader_commit: None,
             };
             if is_deposed {
-                self.log().history().set_divergence(String::new());
                 let payload = EntryPayload::Membership(membership.clone());
                 request.prev_log_id = last;
                 request.entries.push(Entry { log_id, payload });
@@ -112,9 +145,15 @@ impl Replica {
             }
             let response = self.gate.pass(self.raft().append_entries(request)).await;
             let response = response.map_err(io::Error::other)?.map_err(io::Error::other)?;
-            if !response.is_success() {
+            if response.is_success() {
+                continue;
+            }
+            if self.status().voters != [BTreeSet::from([self.id()])] {
                 return Err(io::Error::other(format!("the replica refuses term {term}: {response}")));
             }
+            // A sole voter elects itself at any time after it was deposed. Its first entry then begins the new history, and the
+            // reconciler corrects the members.
+            tokio::time::sleep(ELECTION_PAUSE).await;
         }
     }
 

@@ -47,11 +47,20 @@ impl<'a> Candidate<'a> {
         committed.index <= self.last.index && !known.any(|entry| entry.conflicts_with(&committed))
     }
 
+    /// Whether the two logs have different commands under one id. Raft would take them for the same.
+    fn contradicts(&self, other: &Self) -> bool {
+        self.log.checksums.iter().any(|own| {
+            let mut theirs = other.log.checksums.iter();
+            theirs.any(|entry| entry.log_id == own.log_id && entry.checksum != own.checksum)
+        })
+    }
+
     /// Whether `other` can follow this replica with the state that it has. A diverged replica may differ from others with the
     /// same log.
     pub(super) fn can_lead(&self, other: &Self) -> bool {
         let is_same = self.report.replica == other.report.replica;
-        is_same || (!self.has_diverged() && !other.has_diverged() && self.covers(other))
+        let has_diverged = self.has_diverged() || other.has_diverged();
+        is_same || (!has_diverged && self.covers(other) && !self.contradicts(other))
     }
 
     /// Whether it is its group's only voter by its own log, and so would elect itself.

@@ -3,7 +3,7 @@
 use weir_meta::plan::{Loss, PlanError, RecoveryOptions, RecoveryPlan, recovery};
 use weir_meta::{ClusterId, GroupId, MetaCommand, MetaState, NEWEST_VERSION, NodeId, NodeState, recoveries};
 use weir_proto::control::{SurvivingReplica, Survivor};
-use weir_proto::raft::{LeaderId, LogId, LogReport, Membership, Voters};
+use weir_proto::raft::{EntryChecksum, LeaderId, LogId, LogReport, Membership, Voters};
 
 use crate::support::{bootstrapped, node, register};
 
@@ -114,6 +114,24 @@ fn node_that_went_back_does_not_count_for_a_majority() {
     let mut survivors = [1, 2].map(|id| survivor(&state, id, (1, 5), (1, 5)));
     survivors[0].is_rolled_back = true;
     assert_eq!(outcome(&plan(&survivors)), (2, Loss::RecentWrites, vec![]));
+}
+
+/// Node 3 has led term 2 twice: for node 1, and after its volume went back, for node 2.
+#[test]
+fn replicas_with_other_commands_under_one_id_are_set_aside() {
+    let state = bootstrapped(1, 3, &[""; 3]);
+    let mut survivors = [(1, (2, 9)), (2, (2, 7)), (3, (2, 7))].map(|(id, last)| survivor(&state, id, last, last));
+    survivors[2].is_rolled_back = true;
+    for (checksums, expected) in [
+        ([4, 4, 4], (1, Loss::Nothing, vec![])),
+        ([4, 5, 5], (1, Loss::RecentWrites, vec![2, 3])),
+    ] {
+        for (survivor, checksum) in survivors.iter_mut().zip(checksums) {
+            let log_id = Some(log_id((2, 7)));
+            survivor.replicas[1].log.as_mut().unwrap().checksums = vec![EntryChecksum { log_id, checksum }];
+        }
+        assert_eq!(outcome(&plan(&survivors)), expected);
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@ pub(super) mod initial_members;
 mod large_entries;
 mod lost_files;
 mod read_index;
+mod recover;
 mod rounds;
 mod skipped_snapshot;
 mod stalled_disk;

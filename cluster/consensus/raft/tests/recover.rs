@@ -1,0 +1,41 @@
+//! A replica's part in a recovery.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::full_disk::Counter;
+use super::initial_members::{KEY, open_journal, told};
+use super::no_peers;
+use crate::raft::{RaftSettings, Replica, ReplicaOptions};
+
+/// Ticks follow each other so closely that the replica often elects itself between the two requests.
+#[tokio::test(flavor = "multi_thread")]
+async fn sole_voter_continues_despite_its_own_election() {
+    let dir = tempfile::tempdir().unwrap();
+    let members = BTreeMap::from([(KEY.replica, 2)]);
+    let opened = Replica::open(ReplicaOptions {
+        guards: Default::default(),
+        group: KEY.group,
+        replica: KEY.replica,
+        journal: open_journal(&dir),
+        peers: no_peers(2),
+        machine: Arc::new(Counter::default()),
+        settings: RaftSettings {
+            heartbeat: Duration::from_millis(2),
+            election_timeout: Duration::from_millis(4),
+        },
+        keep_log_bytes: 1 << 20,
+        initial_members: Some(members.clone()),
+    });
+    let replica = opened.await.unwrap();
+    told(&replica).await;
+    for term in (1000..=50_000).step_by(1000) {
+        let continued = replica.continue_with(term, [KEY.replica].into(), members.clone());
+        continued.await.unwrap();
+    }
+    // The log's report follows the journal, which may lack the very last entry.
+    let (term, _) = replica.log_report().await.last.unwrap().leader_rank();
+    assert!(term >= 49_000, "{term}");
+    replica.close().await.unwrap();
+}
