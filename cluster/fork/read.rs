@@ -129,6 +129,13 @@ impl Forks {
         }
         loop {
             let range = chain.last().ok_or(RECREATED)?;
+            if range.is_lost() {
+                return Err(ReadError::Fault(Fault::Damaged {
+                    cause: format!("a recovery has lost what its forks inherited from {}", range.source),
+                    from: Some(from),
+                    resume: chain.iter().map(|range| range.until).min(),
+                }));
+            }
             let fetched = self.router.on(&range.source, |group| async move {
                 ops::fetch(&group, range, from, max_bytes, &mut MemoryPermit::default()).await
             });

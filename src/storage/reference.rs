@@ -146,6 +146,14 @@ pub struct RemoteRange {
     pub until: Offset,
 }
 
+impl RemoteRange {
+    /// Whether a recovery has lost these bytes. The fork that inherited them is trimmed then, but not its own forks.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.source_id == LOST_SOURCE
+    }
+}
+
 /// A chunk of a stream's inherited beginning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fetched {
