@@ -4,8 +4,8 @@ use bytes::{BufMut as _, Bytes};
 use weir_mutant::Mutant;
 use weir_proto::meta::{Claim, Marker, Markers};
 
-/// The size of the marker object: its number, its token and its flag.
-pub(crate) const MARKER_BYTES: u64 = 17;
+/// The size of the marker object: its number, its token, its flag and a checksum.
+pub(crate) const MARKER_BYTES: u64 = 21;
 
 /// What a marker's writer says about the folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,10 +30,16 @@ impl Stored {
         bytes.put_u64(self.marker.number);
         bytes.put_u64(self.marker.token);
         bytes.put_u8(self.flag as u8);
+        bytes.put_u32(crc32c::crc32c(&bytes));
         bytes.into()
     }
 
+    /// `None` if it is damaged, which must not look like another cluster's marker.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (bytes, checksum) = bytes.split_last_chunk()?;
+        if u32::from_be_bytes(*checksum) != crc32c::crc32c(bytes) {
+            return None;
+        }
         let (number, rest) = bytes.split_first_chunk()?;
         let (token, rest) = rest.split_first_chunk()?;
         let flag = match rest {
@@ -169,6 +175,11 @@ mod tests {
         };
         assert_eq!(finding(Some(stored), None, &Markers::default()), Foreign);
         assert_eq!(stored.encode().len() as u64, MARKER_BYTES);
+        for at in 0..MARKER_BYTES as usize {
+            let mut damaged = stored.encode().to_vec();
+            damaged[at] ^= 1;
+            assert_eq!(Stored::decode(&damaged), None, "{at}");
+        }
     }
 
     #[test]
