@@ -337,7 +337,7 @@ impl Tier {
     /// keep to one write per [`WRITE_INTERVAL`].
     async fn write_marker(&self, read: Option<Stored>, flag: Flag) -> Result<Stored, TierError> {
         let cluster = self.cluster()?;
-        let last = last_number(cluster.current_state().await?.markers());
+        let last = self.await_turn(read).await?;
         let marker = Marker {
             number: last.max(read.map_or(0, |read| read.marker.number)).saturating_add(1),
             token: super::random(),
@@ -353,6 +353,24 @@ impl Tier {
         let stored = Stored { marker, flag };
         self.client.put_marker(stored).await?;
         Ok(stored)
+    }
+
+    /// Gives an earlier reservation the time to be written, and returns the last marker's number if it is not. Otherwise nodes could
+    /// overtake each other for ever, and a copy would never hear of them.
+    async fn await_turn(&self, read: Option<Stored>) -> Result<u64, TierError> {
+        let cluster = self.cluster()?;
+        let last = last_number(cluster.current_state().await?.markers());
+        if last <= read.map_or(0, |read| read.marker.number) {
+            return Ok(last);
+        }
+        for _ in 0..2 {
+            sleep(WRITE_INTERVAL).await;
+            if self.client.get_marker().await? != read || last_number(cluster.current_state().await?.markers()) != last
+            {
+                return Err(MARKER_CHANGED.into());
+            }
+        }
+        Ok(last)
     }
 
     /// Accepts the bucket if all nodes read its marker. Otherwise most must read it, it must have all objects, and the nodes on
