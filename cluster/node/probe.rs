@@ -165,6 +165,16 @@ impl Probe {
         tokio::spawn(async move { routing.hold(time).await });
     }
 
+    /// Compares a replica on this node with the others of its group, as a scrub does.
+    ///
+    /// # Errors
+    /// When the comparison fails, or this node has no such replica.
+    pub async fn compare(&self, group: u64) -> io::Result<()> {
+        let replica = self.replica(group).ok_or(io::ErrorKind::NotFound)?;
+        let compared = replica.compare(std::time::Duration::ZERO).await;
+        compared.map_err(io::Error::other)
+    }
+
     /// Holds back this node's commands for subscriptions, as a busy machine would, so that others overtake them.
     pub fn delay_subscription_commands(&self, delay: fn(&weir_subscription::Command) -> Option<std::time::Duration>) {
         // Only the first call has an effect.

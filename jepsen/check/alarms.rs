@@ -4,9 +4,9 @@ use super::verdict::{Check, Findings};
 use super::view::View;
 use crate::history::{Alarm, History, Observation, Stage};
 
-/// The faults that change or remove stored bytes, by the beginning of their names. The survivor of a forced new cluster
-/// misses objects that the lost nodes have deleted.
-const DAMAGING: [&str; 8] = [
+/// The faults that change or remove stored bytes, by the beginning of their names. A recovered cluster misses objects that
+/// were deleted in the history that it has lost.
+const DAMAGING: [&str; 10] = [
     "damage",
     "bit-rot",
     "old-copy",
@@ -15,10 +15,29 @@ const DAMAGING: [&str; 8] = [
     "journals",
     "object",
     "force",
+    "recover",
+    "restore",
 ];
 
 /// The faults that hit a frame which recovery needs. Other damage to files may hit unused bytes.
 const NOTICEABLE: [&str; 2] = ["rejoin-journal", "rejoin-running"];
+
+/// The faults after which a node may find itself in another history. A truncated journal looks like an older one.
+const REWINDING: [&str; 5] = ["damage", "old-copy", "recover-thaw", "restore", "copy"];
+
+/// Words of the errors which say that a replica has diverged, that a node went back in time or was left behind, and that
+/// another cluster uses the bucket's folder.
+const OTHER_HISTORY: [&str; 3] = [
+    "has diverged",
+    "takes no part in the cluster",
+    "another cluster with this id",
+];
+
+/// Whether an alarm in a node's log says that the cluster has more than one history. No crash, full disk or repair explains that.
+#[must_use]
+pub fn reports_other_history(line: &str) -> bool {
+    OTHER_HISTORY.iter().any(|words| line.contains(words))
+}
 
 pub(crate) fn check(view: &View<'_>) -> Check {
     let mut findings = Findings::new("alarms");
@@ -29,8 +48,14 @@ pub(crate) fn check(view: &View<'_>) -> Check {
             Observation::Logged { alarm, line } => {
                 findings.checked("alarms", 1);
                 let mut earlier = history.faults.iter().filter(|(at, ..)| at < index);
-                if !earlier.any(|(_, _, fault)| explains(&fault.name, *alarm)) {
+                let is_of_history = reports_other_history(line);
+                let explains = |fault: &str| match is_of_history {
+                    true => REWINDING.iter().any(|kind| fault.starts_with(kind)),
+                    false => explains(fault, *alarm),
+                };
+                if !earlier.any(|(_, _, fault)| explains(&fault.name)) {
                     let kind = match alarm {
+                        _ if is_of_history => "false-history",
                         Alarm::Error => "false-error",
                         Alarm::Repair => "false-repair",
                         Alarm::Damage => "false-damage",
@@ -47,6 +72,14 @@ pub(crate) fn check(view: &View<'_>) -> Check {
                 } else if !said.contains(stream.as_str()) {
                     findings.error("unnamed-stream", &[*index], || {
                         format!("a scrub does not name {stream}, whose bytes were lost: {said}")
+                    });
+                }
+            }
+            Observation::OtherHistory { what, is_noticed } => {
+                findings.checked("other-histories", 1);
+                if !is_noticed {
+                    findings.error("unreported-history", &[*index], || {
+                        format!("n{node} has not noticed {what}")
                     });
                 }
             }

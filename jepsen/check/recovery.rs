@@ -46,6 +46,10 @@ pub(crate) fn check(view: &View<'_>) -> Check {
                 let text = format!("the forced cluster deleted {deleted:?}, which it did not know");
                 ("forced-clusters", (!deleted.is_empty()).then_some(("swept", text)))
             }
+            Observation::ContestedFolder { deleted } => {
+                let text = format!("{deleted:?} were deleted while two clusters used their folder");
+                ("copies", (!deleted.is_empty()).then_some(("deleted-in-contest", text)))
+            }
             _ => continue,
         };
         findings.checked(what, 1);

@@ -57,6 +57,8 @@ pub(crate) enum Fault {
 pub(crate) struct Bucket {
     pub(crate) fault: Fault,
     pub(crate) requests: u64,
+    /// Those of the requests that read a cluster's marker.
+    pub(crate) marker_reads: u64,
     /// Each is a method and a part of the URI. The next such request never gets a response.
     pub(crate) stalls: Vec<String>,
     /// The keys that reads are refused for.
@@ -120,6 +122,9 @@ async fn serve(State(bucket): State<Arc<Mutex<Bucket>>>, request: Request) -> Re
     let (fault, number, stalls) = {
         let mut bucket = bucket.lock().unwrap();
         bucket.requests += 1;
+        if parts.method == "GET" && parts.uri.path().ends_with("/0/owner") {
+            bucket.marker_reads += 1;
+        }
         let stalls = bucket.stalls.extract_if(.., is_this).next().is_some();
         (bucket.fault, bucket.requests, stalls)
     };

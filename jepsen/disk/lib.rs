@@ -92,6 +92,13 @@ struct State {
     counters: Counters,
 }
 
+/// A disk's content at one moment.
+pub struct Snapshot {
+    inodes: BTreeMap<usize, Inode>,
+    durable_names: Names,
+    changes: Vec<NameChange>,
+}
+
 /// Counters of a disk's events.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
@@ -288,6 +295,29 @@ impl SimDisk {
         state.names.clear();
         state.durable_names.clear();
         state.changes.clear();
+    }
+
+    /// Takes a snapshot of the volume, which may be in use.
+    #[must_use]
+    pub fn snapshot(&self) -> Snapshot {
+        let state = self.lock();
+        Snapshot {
+            inodes: state.inodes.clone(),
+            durable_names: state.durable_names.clone(),
+            changes: state.changes.clone(),
+        }
+    }
+
+    /// Replaces the content by a snapshot of this disk or another. Unsynced data fares as in a power loss. No process may run.
+    pub fn restore(&self, snapshot: &Snapshot) {
+        {
+            let mut state = self.lock();
+            state.inodes.clone_from(&snapshot.inodes);
+            state.durable_names.clone_from(&snapshot.durable_names);
+            state.changes.clone_from(&snapshot.changes);
+            state.next_inode = snapshot.inodes.keys().last().map_or(1, |last| last + 1);
+        }
+        self.lose_power();
     }
 
     fn handle(&self, state: &State, inode: usize) -> SimFile {

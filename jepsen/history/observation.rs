@@ -74,6 +74,18 @@ pub enum Observation {
         /// The keys of those that are gone.
         deleted: Vec<String>,
     },
+    /// A node has had the time to find out about another history of its cluster.
+    OtherHistory {
+        /// What it had to notice.
+        what: String,
+        /// Whether it has said so.
+        is_noticed: bool,
+    },
+    /// Two clusters with one folder have had the time to delete objects that the other needs.
+    ContestedFolder {
+        /// The keys of those that are gone.
+        deleted: Vec<String>,
+    },
 }
 
 /// The result of reading a whole stream.

@@ -46,7 +46,10 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         | Mutant::FoundChild
         | Mutant::RerouteUnknown
         | Mutant::ReassignSlots => return None,
+        // Its disasters find these within seconds.
         Mutant::IgnoreDivergence | Mutant::IgnoreRollback | Mutant::IgnoreMarker => return None,
+        // A stream must be re-created while one command is in flight, which the simulation delays.
+        Mutant::SettleAnyIncarnation => return None,
         // A power loss of all nodes loses writes that were acknowledged but not synced.
         Mutant::AnswerBeforeFsync => (Workload::Queue, &[Kind::PowerAll], 30),
         // An isolated leader continues to acknowledge writes until it notices.
@@ -71,8 +74,6 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         Mutant::KeepGeneration => (Workload::Subscriptions, &[Kind::Pause], 20),
         // The leader dies, or cannot reach the subscription's group.
         Mutant::ForgetNoteEarly => (Workload::Subscriptions, &[Kind::Kill, Kind::Partition], 45),
-        // A stream is re-created while its notification waits for the subscription's group.
-        Mutant::SettleAnyIncarnation => (Workload::Subscriptions, &[Kind::Pause], 45),
         // The source is deleted before it is retained for the fork.
         Mutant::ForkBeforeRetain => (Workload::Fork, &[Kind::Partition, Kind::Kill], 45),
         // A source is trimmed past the boundary of its fork.
@@ -119,6 +120,7 @@ mod tests {
                     "ignore-divergence",
                     "ignore-rollback",
                     "ignore-marker",
+                    "settle-any-incarnation",
                 ];
                 assert!(simulated.contains(&name), "no run looks for {name}");
                 continue;

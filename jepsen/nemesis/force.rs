@@ -18,9 +18,6 @@ const CANARY_BYTES: usize = 16 << 10;
 /// Enough streams for most groups to get one.
 const CANARIES: usize = 12;
 
-/// How many of the workload's streams are compared.
-const ADOPTED: usize = 30;
-
 /// A leader deletes objects a grace period after they died, and orphans a grace period after its election. That is 10 s.
 const REPACK_LIMIT: Duration = Duration::from_secs(25);
 const SWEEP_LIMIT: Duration = Duration::from_secs(15);
@@ -37,12 +34,7 @@ pub(crate) async fn strike(stage: &mut Stage, streams: &[String]) -> Result<(), 
     let Some(old) = Canary::create(stage, survivor, CANARY_BYTES).await else {
         return Ok(());
     };
-    let mut known = Vec::new();
-    for stream in streams {
-        if known.len() < ADOPTED {
-            known.extend(Canary::adopt(stage, survivor, stream).await);
-        }
-    }
+    let mut known = Canary::adopt_some(stage, survivor, streams).await;
     if !old.wait_tiered(stage, survivor).await {
         return Ok(());
     }
@@ -75,38 +67,23 @@ pub(crate) async fn strike(stage: &mut Stage, streams: &[String]) -> Result<(), 
     stage.until(SWEEP_LIMIT, has_swept).await;
     let count = unknown.len() as u64;
     stage.observe(survivor, Observation::UnknownObjects { count, deleted });
-    let are_read = observe_all(stage, survivor, &known).await;
+    let are_read = Canary::observe_all(stage, survivor, &known).await;
 
     let mut said = vec![format!(
         "{count} unknown objects; the survivor's were deleted: {is_repacked}"
     )];
-    for id in &lost {
-        stage.cluster.start_node(*id).await?;
-    }
-    for id in &lost {
-        said.push(operator::join(stage, *id).await?);
-    }
+    said.extend(operator::join_all(stage, &lost).await?);
     // A new node has cached nothing, so its reads show what pruning has left.
     if are_read && operator::demand(stage, survivor, &["tier", "prune", "--yes"]).await {
-        observe_all(stage, other, &known).await;
+        Canary::observe_all(stage, other, &known).await;
     }
     stage.end(open, true, said.join("; "));
     Ok(())
 }
 
 /// The keys of the objects that `is_wanted` accepts.
-fn keys(cluster: &Cluster, is_wanted: impl Fn(&[u8]) -> bool) -> Result<BTreeSet<String>, Error> {
+pub(super) fn keys(cluster: &Cluster, is_wanted: impl Fn(&[u8]) -> bool) -> Result<BTreeSet<String>, Error> {
     let bucket = cluster.bucket()?.lock()?;
     let wanted = bucket.objects.iter().filter(|(_, object)| is_wanted(object));
     Ok(wanted.map(|(key, _)| key.clone()).collect())
-}
-
-/// Stops at the first stream that stays unreadable, as each takes a whole time limit.
-async fn observe_all(stage: &Stage, id: u32, streams: &[Canary]) -> bool {
-    for stream in streams {
-        if !stream.observe(stage, id, true).await {
-            return false;
-        }
-    }
-    true
 }

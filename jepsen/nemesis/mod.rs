@@ -17,6 +17,9 @@
 //! | `old_entry` | Damaged entries in the journals of running nodes, which another node needs |
 //! | `object` | A lost or damaged object of the cold tier |
 //! | `force` | A lost majority, and a forced new cluster |
+//! | `recover` | A lost or frozen majority, and a recovery with the others |
+//! | `restore` | All volumes restored from snapshots, and a recovery |
+//! | `copy` | A copy of the cluster that uses the same bucket |
 //! | `canary` | Streams with known content, at which damage is aimed |
 //! | `old_copy` | Files restored to an earlier state |
 //! | `wipe` | A lost disk |
@@ -28,6 +31,7 @@ pub(crate) mod amnesia;
 pub(crate) mod bit_rot;
 pub(crate) mod canary;
 pub(crate) mod clock;
+pub(crate) mod copy;
 pub(crate) mod damage;
 pub(crate) mod disk;
 pub(crate) mod force;
@@ -40,7 +44,9 @@ pub(crate) mod packet;
 pub(crate) mod partition;
 pub(crate) mod power;
 pub(crate) mod process;
+pub(crate) mod recover;
 pub(crate) mod rejoin;
+pub(crate) mod restore;
 pub(crate) mod stage;
 pub(crate) mod transfer;
 pub(crate) mod wipe;
@@ -81,10 +87,13 @@ pub(crate) enum Kind {
     Object,
     Force,
     OldEntry,
+    Recover,
+    Restore,
+    Copy,
 }
 
 /// All kinds, with their names and descriptions.
-pub(crate) const KINDS: [(Kind, &str, &str); 24] = [
+pub(crate) const KINDS: [(Kind, &str, &str); 27] = [
     (
         Kind::Kill,
         "kill",
@@ -165,6 +174,21 @@ pub(crate) const KINDS: [(Kind, &str, &str); 24] = [
         "old-entry",
         "a damaged entry in the journals of running nodes, while another node is behind or new",
     ),
+    (
+        Kind::Recover,
+        "recover",
+        "at the end, a majority that is lost, or frozen until the others have been recovered",
+    ),
+    (
+        Kind::Restore,
+        "restore",
+        "at the end, all volumes as they were at different moments, and a recovery",
+    ),
+    (
+        Kind::Copy,
+        "copy",
+        "at the end, a copy of the cluster that uses the same folder of the bucket",
+    ),
 ];
 
 impl Kind {
@@ -182,6 +206,7 @@ impl Kind {
             Self::Kill | Self::Pause | Self::Partition | Self::Transfer | Self::Restart => None,
             Self::Damage | Self::BitRot | Self::OldCopy | Self::Wipe | Self::Amnesia | Self::Member => None,
             Self::Rejoin | Self::Journals | Self::Object | Self::Force | Self::OldEntry => None,
+            Self::Recover | Self::Restore | Self::Copy => None,
             Self::Packet => machine.switch.missing(),
             Self::Clock | Self::OneClock => machine.faketime.missing(),
             Self::Power | Self::PowerAll => machine.power.missing(),
@@ -192,12 +217,15 @@ impl Kind {
 
     /// Whether the fault needs a spare node.
     pub(crate) const fn needs_spare(self) -> bool {
-        matches!(self, Self::Damage | Self::OldCopy | Self::Wipe | Self::Member)
+        matches!(
+            self,
+            Self::Damage | Self::OldCopy | Self::Wipe | Self::Member | Self::Copy
+        )
     }
 
     /// Whether the fault needs a cold tier.
     pub(crate) const fn needs_tier(self) -> bool {
-        matches!(self, Self::Object | Self::Force)
+        matches!(self, Self::Object | Self::Force | Self::Copy)
     }
 
     /// Whether the fault picks a file or an object to damage, which an erasure might remove first.
@@ -210,7 +238,7 @@ impl Kind {
 
     /// Whether the fault needs a replica of every group on every node.
     pub(crate) const fn needs_full_replication(self) -> bool {
-        matches!(self, Self::Journals | Self::Force)
+        matches!(self, Self::Journals | Self::Force | Self::Copy)
     }
 
     /// Whether each node needs a clock of its own.
@@ -247,8 +275,21 @@ impl Kind {
             Self::Journals => rejoin::majority(stage).await,
             Self::OldEntry => old_entry::strike(stage).await,
             Self::Object => object::strike(stage).await,
-            // The run injects it after the final reads.
-            Self::Force => Ok(()),
+            Self::Force | Self::Recover | Self::Restore | Self::Copy => Ok(()),
+        }
+    }
+
+    /// Injects it if it is one of those that come after the final reads. `streams` are those of the workload.
+    ///
+    /// # Errors
+    /// As [`Self::strike`].
+    pub(crate) async fn strike_last(self, stage: &mut Stage, streams: &[String]) -> Result<(), Error> {
+        match self {
+            Self::Force => force::strike(stage, streams).await,
+            Self::Recover => recover::strike(stage, streams).await,
+            Self::Restore => restore::strike(stage, streams).await,
+            Self::Copy => copy::strike(stage).await,
+            _ => Ok(()),
         }
     }
 }

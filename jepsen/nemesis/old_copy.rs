@@ -1,8 +1,7 @@
 //! Restores files from a copy: a node's whole directory, or one file in it, goes back to an earlier state.
 //!
-//! Such a node has forgotten entries that it acknowledged, and its votes. No checksum detects this, and Raft does not allow
-//! it. Weir still promises that nothing is lost as long as every group has a leader and a majority without such nodes; they
-//! then get the missing entries from the others. So a node restarts only when the others have leaders.
+//! Such a node has forgotten entries that it acknowledged, and its votes. No checksum detects this, but the other nodes have
+//! seen it further on. Nothing may be lost while they run, and the node must say that it went back.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,6 +10,7 @@ use super::operator;
 use super::stage::{Stage, names};
 use crate::cluster::command::run;
 use crate::cluster::{Error, node::Node};
+use crate::history::Observation;
 
 /// How long the node continues after the copy, in milliseconds.
 const OLDER_MS: std::ops::RangeInclusive<u64> = 2_000..=8_000;
@@ -40,7 +40,8 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
         }
     }
     let ms = stage.rng.u64(OLDER_MS);
-    stage.rest(Duration::from_millis(ms)).await;
+    // Also beyond the deadline: a node that has written nothing has not gone back.
+    tokio::time::sleep(Duration::from_millis(ms)).await;
     super::process::kill_now(stage, &ids).await?;
     for id in &ids {
         let (copy, dir) = {
@@ -63,9 +64,23 @@ pub(super) async fn strike(stage: &mut Stage) -> Result<(), Error> {
             }
         }
     }
+    let reports = Vec::from_iter(ids.iter().map(|id| count_reports(stage.cluster.node(*id))));
     said.extend(operator::bring_back(stage, &ids).await?);
+    if whole {
+        for (id, earlier) in ids.iter().zip(reports) {
+            let is_noticed = count_reports(stage.cluster.node(*id)) > earlier;
+            let what = "that it went back in time".to_owned();
+            stage.observe(*id, Observation::OtherHistory { what, is_noticed });
+        }
+    }
     stage.end(open, true, said.join("; "));
     Ok(())
+}
+
+/// How often a node has logged that it went back.
+fn count_reports(node: &Node) -> usize {
+    let log = std::fs::read(node.log()).unwrap_or_default();
+    memchr::memmem::find_iter(&log, "went back in time").count()
 }
 
 /// The folder for a node's copy, beside its disk and not on it.

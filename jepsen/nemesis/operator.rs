@@ -17,7 +17,7 @@ use crate::history::Observation;
 const CHANGE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Time limit for a node to catch up after its start.
-const START_LIMIT: Duration = Duration::from_secs(45);
+pub(super) const START_LIMIT: Duration = Duration::from_secs(45);
 
 /// Time limit for a command to succeed.
 const COMMAND_LIMIT: Duration = Duration::from_secs(60);
@@ -206,6 +206,21 @@ pub(super) async fn join(stage: &Stage, id: u32) -> Result<String, Error> {
     Ok(said)
 }
 
+/// Empties the disks of nodes, and lets them [`join`] together.
+pub(super) async fn join_all(stage: &Stage, ids: &[u32]) -> Result<Vec<String>, Error> {
+    for id in ids {
+        stage.cluster.node(*id).empty().await?;
+    }
+    for id in ids {
+        stage.cluster.start_node(*id).await?;
+    }
+    let mut said = Vec::new();
+    for id in ids {
+        said.push(join(stage, *id).await?);
+    }
+    Ok(said)
+}
+
 /// Lets a node replace a member, and removes that member.
 pub(super) async fn take_over(stage: &Stage, but: &[u32], old: u64, new: u32) -> String {
     let ordered = async || {
@@ -297,6 +312,11 @@ pub(super) async fn order(stage: &Stage, but: &[u32], path: &str, body: &Value) 
 
 /// Repeats a command of `weir cluster` until it succeeds, as a node may still be starting. Records and returns whether it did.
 pub(crate) async fn demand(stage: &Stage, id: u32, args: &[&str]) -> bool {
+    demand_output(stage, id, args).await.is_some()
+}
+
+/// Like [`demand`], but returns what the command has printed.
+pub(super) async fn demand_output(stage: &Stage, id: u32, args: &[&str]) -> Option<String> {
     let mut said = String::new();
     let succeeds = async || {
         let result = stage.cluster.node(id).operate(args).await;
@@ -305,8 +325,21 @@ pub(crate) async fn demand(stage: &Stage, id: u32, args: &[&str]) -> bool {
         passed
     };
     let (passed, command) = (stage.until(COMMAND_LIMIT, succeeds).await, args.join(" "));
+    let output = passed.then(|| said.clone());
     stage.observe(id, Observation::Command { command, passed, said });
-    passed
+    output
+}
+
+/// Waits until every replica has all entries of its leader. No client may write.
+pub(super) async fn wait_level(stage: &Stage) {
+    let is_level = async || {
+        let view = stage.cluster.view().await;
+        view.is_ok_and(|view| {
+            let mut replicas = view.groups.iter().flat_map(|group| &group.replicas);
+            view.settled && replicas.all(|replica| replica.lag == Some(0))
+        })
+    };
+    stage.until(START_LIMIT, is_level).await;
 }
 
 /// Waits until earlier changes are finished: every node is ready, and no replica moves. No other disk may be lost before.

@@ -115,7 +115,8 @@ fn ci(seed: u64) -> Vec<Plan> {
 }
 
 /// Every workload with every fault alone, and with a second one; every third of these pairs uses five nodes, half of
-/// them with five replicas, another third has encrypted nodes, and the rest a cold tier. All pairs split their groups. In addition, all faults together,
+/// them with five replicas, another third has encrypted nodes, and the rest a cold tier. All pairs split their groups, and those with
+/// a recovery have four to seven nodes. In addition, all faults together,
 /// with every workload in turn. The seed determines the order, so that the first runs are a sample of all.
 fn night(seed: u64) -> Vec<Plan> {
     let mut plans = Vec::new();
@@ -132,6 +133,9 @@ fn night(seed: u64) -> Vec<Plan> {
             // A certificate is not valid yet on a node whose clock is behind by days.
             pair.encrypted = (round + number) % 3 == 1 && !pair.nemeses.contains(&Kind::OneClock);
             pair.tier = (round + number) % 3 == 2;
+            if pair.nemeses.contains(&Kind::Recover) && pair.replication == 3 {
+                pair.nodes = 4 + (number % 4) as u32;
+            }
             pair.splits = true;
             plans.push(pair);
         }

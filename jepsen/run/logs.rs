@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::check::reports_other_history;
 use crate::cluster::Cluster;
 use crate::history::{Alarm, Observation, Recorder};
 
@@ -75,7 +76,7 @@ impl Logs {
                 let Some(alarm) = Alarm::of(line) else { continue };
                 let count = counts.entry(alarm).or_default();
                 *count += 1;
-                if *count <= ALARMS_PER_POLL {
+                if *count <= ALARMS_PER_POLL || reports_other_history(line) {
                     let line = line.to_owned();
                     self.recorder.observe(tail.node, Observation::Logged { alarm, line });
                 }

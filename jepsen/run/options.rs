@@ -47,7 +47,7 @@ pub struct RunOptions {
     /// Let the nodes encrypt what they send each other
     #[arg(long)]
     pub(crate) encrypted: bool,
-    /// Give the nodes a cold tier, and scrub every two seconds; the nemeses object and force imply it
+    /// Give the nodes a cold tier, and scrub every two seconds; the nemeses object, force and copy imply it
     #[arg(long)]
     pub(super) tier: bool,
     /// Split one group after the other, beside the faults

@@ -166,8 +166,8 @@ async fn drive(
         }
         tier::scrub(&stage).await;
     }
-    if kinds.contains(&Kind::Force) {
-        nemesis::force::strike(&mut stage, &streams).await?;
+    for kind in kinds {
+        kind.strike_last(&mut stage, &streams).await?;
     }
     Ok(())
 }

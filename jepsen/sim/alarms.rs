@@ -1,9 +1,10 @@
 //! No alarm without a fault. The simulation damages no disk, so no node may report damage or repair a replica, and none
-//! may report a lost object unless the bucket has lied. Until the first fault, no node may log an error.
+//! may report a lost object unless the bucket has lied. None may report another history before a disaster. Until the first fault, no node may log an error.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use weir_jepsen::check::reports_other_history;
 use weir_jepsen::history::Alarm;
 
 use crate::fault::Fault;
@@ -29,6 +30,9 @@ pub(crate) fn note_line(host: &str, line: &str) {
 pub(crate) struct Alarms {
     may_log_errors: bool,
     may_lose_objects: bool,
+    may_be_removed: bool,
+    /// The reports of another history, if there may be any.
+    reports: Option<Vec<String>>,
 }
 
 impl Alarms {
@@ -42,25 +46,55 @@ impl Alarms {
         self.may_lose_objects = true;
     }
 
+    /// Allows reports of another history from now on.
+    pub(crate) fn expect_other_history(&mut self) {
+        self.reports.get_or_insert_default();
+    }
+
+    /// Whether such a report had these words.
+    pub(crate) fn has_reported(&self, words: &str) -> bool {
+        self.reports.iter().flatten().any(|line| line.contains(words))
+    }
+
+    /// Allows nodes to refuse to start from now on, because the cluster has removed them.
+    pub(crate) fn expect_removals(&mut self) {
+        self.may_be_removed = true;
+    }
+
+    /// Whether that explains why a process has ended.
+    pub(crate) fn is_removal(&self, reason: &str) -> bool {
+        self.may_be_removed && reason.contains("was removed from the cluster")
+    }
+
     pub(crate) fn note_fault(&mut self, fault: &Fault) {
         // Operators do these in a healthy cluster.
         self.may_log_errors |= !matches!(fault, Fault::Restart(_) | Fault::Transfer(..));
     }
 
-    pub(crate) fn check(&self, machines: &[Rc<Machine>]) -> Checked {
+    pub(crate) fn check(&mut self, machines: &[Rc<Machine>]) -> Checked {
+        let logged = LOGGED.take();
+        if let Some(reports) = &mut self.reports {
+            let lines = logged.iter().map(|(_, line)| line);
+            reports.extend(lines.filter(|line| reports_other_history(line)).cloned());
+        }
         let is_false = |(alarm, line): &(Alarm, String)| match alarm {
+            _ if reports_other_history(line) => self.reports.is_none(),
             Alarm::Error => !self.may_log_errors,
             Alarm::Repair | Alarm::Damage => !(self.may_lose_objects && line.contains("weir_cluster::tier")),
         };
-        if let Some((_, line)) = LOGGED.take().into_iter().find(is_false) {
+        if let Some((_, line)) = logged.into_iter().find(is_false) {
             return Err(violated(INVARIANT, line));
         }
         for machine in machines {
             let Some(report) = machine.node.borrow().as_ref().map(|node| node.admin().repair_report()) else {
                 continue;
             };
-            let is_damaged = report.problems.iter().any(|problem| problem.kind == "damaged");
-            if is_damaged || report.repaired > 0 {
+            let has_false_problem = report.problems.iter().any(|problem| match problem.kind {
+                "disk-full" | "lagging" => false,
+                "diverged" | "rolled-back" | "superseded" => self.reports.is_none(),
+                _ => true,
+            });
+            if has_false_problem || report.repaired > 0 {
                 return Err(violated(INVARIANT, format!("n{}: {report:?}", machine.number)));
             }
         }
@@ -75,19 +109,23 @@ mod tests {
     #[test]
     fn fault_excuses_errors_but_not_damage_reports() {
         let mut alarms = Alarms::default();
-        let is_found = |alarms: &Alarms, line| {
+        let is_found = |alarms: &mut Alarms, line| {
             note_line("n1", &format!("ERROR weir: {line}"));
             alarms.check(&[]).is_err()
         };
         alarms.note_fault(&Fault::Restart(1));
-        assert!(is_found(&alarms, "RaftCore stopped"));
+        assert!(is_found(&mut alarms, "RaftCore stopped"));
         alarms.note_fault(&Fault::Kill(vec![1]));
-        assert!(!is_found(&alarms, "RaftCore stopped"));
-        assert!(is_found(&alarms, "replica is damaged"));
-        assert!(is_found(&alarms, "an object of the cold tier cannot be read"));
+        assert!(!is_found(&mut alarms, "RaftCore stopped"));
+        assert!(is_found(&mut alarms, "replica is damaged"));
+        assert!(is_found(&mut alarms, "an object of the cold tier cannot be read"));
         alarms.expect_lost_objects();
-        assert!(is_found(&alarms, "replica is damaged"));
+        assert!(is_found(&mut alarms, "replica is damaged"));
         note_line("n1", "ERROR weir_cluster::tier::monitor: tiered data is lost");
         assert_eq!(alarms.check(&[]), Ok(()));
+        assert!(is_found(&mut alarms, "a replica has diverged"));
+        alarms.expect_other_history();
+        assert!(!is_found(&mut alarms, "a replica has diverged"));
+        assert!(alarms.has_reported("diverged"));
     }
 }

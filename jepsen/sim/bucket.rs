@@ -35,6 +35,11 @@ pub enum Step {
     Listed,
 }
 
+/// Whether a key is in a group's folder. Folder 0 has the marker, and the checks of the nodes' access.
+pub(crate) fn has_payload(key: &str) -> bool {
+    key.split('/').nth(1) != Some("0")
+}
+
 /// The bucket's objects, and its requests in flight.
 pub struct Objects {
     /// What is stored now.
@@ -126,7 +131,7 @@ pub struct SimBucket {
 impl SimBucket {
     /// The checks of a node's access have no steps to die in.
     fn note(&self, key: &str, step: Step) {
-        if key.split('/').nth(1) != Some("0") {
+        if has_payload(key) {
             self.objects.lock().steps.push((self.node, step));
         }
     }

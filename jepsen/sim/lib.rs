@@ -10,11 +10,13 @@
 //! | `window` | Kills leaders between two steps of the work for subscriptions |
 //! | `tier`, `bucket` | Faults in each step of the cold tier's work, and its invariants; a bucket that fails |
 //! | `split` | An operator who splits groups, and faults in each step of that |
+//! | `disaster/` | Seeds in which a cluster goes back in time or exists twice: their clients and checks |
 //! | `world` | The simulation step by step: faults, restarts, phases |
 //! | `cost` | What the nodes of a large cluster send each other |
 //! | `node` | One node: its hardware and its process |
 //! | `admin` | A node's admin API for policies and usage |
 //! | `script` | The clients |
+//! | `jobs` | Runs an operator's command, or a client, on a host |
 //! | `judge` | Runs the checkers on the history |
 //! | `invariant/` | Invariants that are checked after every step |
 //! | `alarms` | Fails a simulation whose nodes raise an alarm without a fault |
@@ -38,10 +40,12 @@ mod alarms;
 pub mod bucket;
 pub mod clock;
 pub mod cost;
+pub mod disaster;
 pub mod encryption;
 pub mod fault;
 pub mod files;
 pub mod invariant;
+pub mod jobs;
 pub mod journal;
 pub mod judge;
 mod links;

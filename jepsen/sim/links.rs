@@ -42,6 +42,14 @@ impl Links {
         }
     }
 
+    /// Adds intact links to further nodes.
+    pub(crate) fn grow(&mut self, nodes: usize) {
+        let mut links = Self::new(nodes).links;
+        links.append(&mut self.links);
+        self.links = links;
+        self.nodes = nodes;
+    }
+
     /// Starts a partition.
     pub(crate) fn cut(&mut self, sim: &Sim<'_>, id: u64, fault: &Fault) {
         self.cuts.insert(id, fault.clone());

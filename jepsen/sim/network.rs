@@ -28,13 +28,27 @@ pub fn node_name(node: usize) -> String {
 }
 
 /// Connects to other nodes, with or without encryption.
-pub struct SimNetwork(pub Option<MembersTls>);
+pub struct SimNetwork {
+    /// Set if it encrypts.
+    pub tls: Option<MembersTls>,
+    /// What is added to the number in a node's name, to get its host. The copy of a cluster has the same names on other hosts.
+    pub offset: usize,
+}
+
+impl SimNetwork {
+    fn resolve(&self, address: &str) -> Option<String> {
+        let (number, port) = address.strip_prefix('n')?.split_once(':')?;
+        let host = node_name(number.parse::<usize>().ok()? + self.offset);
+        Some(format!("{host}:{port}"))
+    }
+}
 
 impl Connect for SimNetwork {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
-        let (address, tls) = (address.to_owned(), self.0.clone());
+        let address = self.resolve(address);
+        let tls = self.tls.clone();
         Box::pin(async move {
-            let stream = TcpStream::connect(address).await?;
+            let stream = TcpStream::connect(address.ok_or(io::ErrorKind::NotFound)?).await?;
             match tls {
                 None => Ok(Box::new(Traced(stream)) as Box<dyn Connection>),
                 Some(tls) => encryption::connect(&tls, stream).await,

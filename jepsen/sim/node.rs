@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::{join, join3};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
@@ -22,6 +22,7 @@ use weir_subscription::Transport;
 use crate::clock::SimClock;
 use crate::disk::SimDisk;
 use crate::files::SimFiles;
+use crate::jobs::Jobs;
 use crate::journal::Steps;
 use crate::network::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, SimNetwork, Traced, listen_for_peers, node_name};
 use crate::webhook::Poster;
@@ -76,6 +77,8 @@ pub struct Machine {
     pub tier: Option<TierOptions>,
     /// How many groups the operator wants.
     pub goal: split::Goal,
+    /// The commands whose results the operator waits for.
+    pub jobs: Jobs,
 }
 
 /// A command of an operator.
@@ -124,7 +127,7 @@ fn options(
     peer_listener: weir_cluster::PeerListener,
     network: SimNetwork,
 ) -> NodeOptions {
-    let name = node_name(machine.number);
+    let name = node_name(machine.number - network.offset);
     let nodes = (1..=plan.nodes).map(|node| format!("{}:{PEER_PORT}", node_name(node)));
     NodeOptions {
         storage: StorageKind::Redb,
@@ -177,7 +180,9 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     let admin_listener = TcpListener::bind(("0.0.0.0", ADMIN_PORT)).await?;
     let tls = plan.encrypted.then(encryption::tls).transpose()?;
     let listening = listen_for_peers(tls.clone()).await?;
-    let options = options(machine, plan, listening, SimNetwork(tls));
+    // The machines of a copy follow those of its original.
+    let offset = (machine.number - 1) / plan.nodes * plan.nodes;
+    let options = options(machine, plan, listening, SimNetwork { tls, offset });
     let program = options.versions;
     let node = Arc::new(Node::open(NodeSetup::from(options).with_tier(machine.tier.clone())).await?);
     if machine.program.get() != program {
@@ -197,14 +202,22 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     let front_end = front_end.with_subscriptions(node.subscriptions());
     trace::line(&format!("n{} is open", machine.number));
     Ok(tokio::select! {
-        failure = node.failed() => failure,
-        _ = join(serve(listener, front_end), admin::serve(admin_listener, &node)) => String::new(),
-        _ = join(obey(machine, &node), split::operate(&machine.goal, &node)) => String::new(),
-        () = machine.stop.notified() => match node.close().await {
-            Ok(()) => "asked to".to_owned(),
-            Err(error) => error.to_string(),
+        failure = node.failed() => match node.wants_restart() {
+            true => close(&node).await,
+            false => failure,
         },
+        _ = join(serve(listener, front_end), admin::serve(admin_listener, &node)) => String::new(),
+        _ = join3(obey(machine, &node), split::operate(&machine.goal, &node), machine.jobs.serve()) => String::new(),
+        () = machine.stop.notified() => close(&node).await,
     })
+}
+
+/// Shuts a node down. Returns the reason for the end of its process.
+async fn close(node: &Node) -> String {
+    match node.close().await {
+        Ok(()) => "asked to".to_owned(),
+        Err(error) => error.to_string(),
+    }
 }
 
 /// Executes the operator's commands.

@@ -117,6 +117,9 @@ impl Plan {
     #[must_use]
     pub fn with(mut self, variant: Variant) -> Self {
         self.variant = variant;
+        if let Some(disaster) = variant.disaster {
+            disaster.change(&mut self);
+        }
         if variant.splits {
             // Splits begin only once the upgrade has ended.
             self.upgrade = self
@@ -264,7 +267,7 @@ pub(crate) fn signed(rng: &mut Rng, most: u64) -> i64 {
 }
 
 /// Draws faults, some of them simultaneous, with pauses for about a quarter of the time.
-fn faults(rng: &mut Rng, nodes: usize, load_ms: u64, latency_ms: u64) -> Vec<Timed> {
+pub(crate) fn faults(rng: &mut Rng, nodes: usize, load_ms: u64, latency_ms: u64) -> Vec<Timed> {
     let mut faults = Vec::new();
     if rng.chance(QUIET_SEEDS) {
         return faults;

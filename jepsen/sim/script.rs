@@ -18,6 +18,7 @@ use weir_jepsen::client::{Connect, Connecting, Connection, read_all};
 use weir_jepsen::history::{Mark, Recorder};
 use weir_jepsen::workload::{Load, LoadOptions, Workload};
 
+use crate::jobs::Jobs;
 use crate::network::{ADMIN_PORT, CLIENT_PORT, Traced, node_name};
 use crate::plan::Plan;
 use crate::rng::Rng;
@@ -53,6 +54,8 @@ pub struct Script {
     now_ms: Arc<AtomicU64>,
     /// Records all operations.
     pub recorder: Recorder,
+    /// What runs in place of the workloads in a seed with a disaster.
+    pub(crate) jobs: Jobs,
 }
 
 /// The history's bytes.
@@ -90,6 +93,7 @@ impl Script {
             history,
             now_ms,
             recorder,
+            jobs: Jobs::default(),
         })
     }
 
@@ -132,6 +136,11 @@ impl Script {
 /// None.
 pub async fn run(script: Rc<Script>) -> turmoil::Result {
     form(&script).await;
+    if script.plan.variant.disaster.is_some() {
+        script.set_phase(Phase::Load);
+        script.jobs.serve().await;
+        return Ok(());
+    }
     let (end_load, load_ended) = watch::channel(false);
     let workloads = script.plan.workloads.clone();
     let loads: Vec<(Workload, u32, Arc<Load>)> = workloads
@@ -212,12 +221,14 @@ async fn form(script: &Script) {
 }
 
 /// Waits until all groups accept writes. `node` picks a node for each attempt. These requests are not in the history.
-async fn takes_writes(mut node: impl FnMut() -> usize) {
+pub(crate) async fn takes_writes(mut node: impl FnMut() -> usize) {
     for stream in 0..FORM_STREAMS {
         loop {
             let node = node();
             let path = format!("/v1/stream/form/{stream}");
-            match timeout(Duration::from_secs(3), put(node, &path)).await {
+            let put = send(node, http::Request::put(&path), Bytes::new());
+            let status = async { put.await.map(|response| response.status().as_u16()) };
+            match timeout(Duration::from_secs(3), status).await {
                 Ok(Ok(200 | 201)) => break,
                 other => {
                     crate::trace::line(&format!("{path} on n{node}: {other:?}"));
@@ -228,20 +239,25 @@ async fn takes_writes(mut node: impl FnMut() -> usize) {
     }
 }
 
-async fn put(node: usize, path: &str) -> Result<u16, String> {
+/// Sends a request for a text stream, on a connection of its own.
+pub(crate) async fn send(
+    node: usize,
+    request: http::request::Builder,
+    body: Bytes,
+) -> Result<http::Response<Bytes>, String> {
     let stream = TcpStream::connect((node_name(node), CLIENT_PORT))
         .await
         .map_err(|error| error.to_string())?;
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(Traced(stream))).await;
     let (mut sender, connection) = handshake.map_err(|error| error.to_string())?;
     tokio::spawn(connection);
-    let request = http::Request::put(path)
+    let request = request
         .header("host", "weir")
         .header("content-type", "text/plain")
-        .body(Full::new(Bytes::new()))
+        .body(Full::new(body))
         .map_err(|error| error.to_string())?;
     let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
-    let status = response.status().as_u16();
-    let body = response.into_body().collect().await;
-    body.map(|_| status).map_err(|error| error.to_string())
+    let (head, body) = response.into_parts();
+    let body = body.collect().await.map_err(|error| error.to_string())?;
+    Ok(http::Response::from_parts(head, body.to_bytes()))
 }

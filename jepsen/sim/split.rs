@@ -77,6 +77,14 @@ impl Splits {
         Rc::clone(&self.goal)
     }
 
+    /// Asks for one more group than any node knows.
+    pub(crate) fn raise_goal(&self, machines: &[Rc<Machine>]) {
+        for (probe, _) in machines.iter().filter_map(|machine| machine.looked_at()) {
+            let groups = probe.meta_state().groups().len() as u64;
+            self.goal.set(self.goal.get().max(groups + 1).min(MAX_GROUPS));
+        }
+    }
+
     /// Raises the goal once it is reached, and returns the fault that is due, with its name.
     pub fn look(
         &mut self,
@@ -84,13 +92,12 @@ impl Splits {
         machines: &[Rc<Machine>],
         latency_ms: u64,
     ) -> Option<(Option<Fault>, &'static str)> {
+        self.raise_goal(machines);
         for machine in machines {
             let Some((probe, _)) = machine.looked_at() else {
                 continue;
             };
             let state = probe.meta_state();
-            self.goal
-                .set(self.goal.get().max(state.groups().len() as u64 + 1).min(MAX_GROUPS));
             let Some(split) = state.splits().current.as_ref().filter(|_| self.aimed.is_none()) else {
                 continue;
             };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use weir_cluster::TierOptions;
 
-use crate::bucket::{Objects, SimBucket, Step};
+use crate::bucket::{Objects, SimBucket, Step, has_payload};
 use crate::fault::Fault;
 use crate::invariant::{Checked, violated};
 use crate::node::{Machine, Order};
@@ -76,6 +76,17 @@ impl Tier {
             applied: BTreeMap::new(),
             rng,
         }
+    }
+
+    /// Leaves out the operator's recall, which would empty the bucket before a disaster.
+    pub(crate) fn cancel_recall(&mut self) {
+        self.orders.clear();
+    }
+
+    /// The keys of all objects with payload.
+    pub(crate) fn objects(&self) -> Vec<String> {
+        let objects = self.objects.lock();
+        objects.stored.keys().filter(|key| has_payload(key)).cloned().collect()
     }
 
     /// Whether the bucket has dropped an upload or returned wrong bytes.
@@ -173,6 +184,6 @@ impl Tier {
                 live.extend(probe.tier_keys(view.group).unwrap_or_default());
             }
         }
-        self.objects.lock().stored.keys().all(|key| live.contains(key))
+        self.objects().iter().all(|key| live.contains(key))
     }
 }

@@ -45,7 +45,33 @@ fn unknown_objects(b: &mut Build, count: u64, deleted: &[&str]) {
     see(b, 35, 1, Observation::UnknownObjects { count, deleted });
 }
 
+fn log_divergence(b: &mut Build) {
+    let line = "a replica has diverged, and no longer serves its group".to_owned();
+    let alarm = Alarm::Error;
+    see(b, 35, 1, Observation::Logged { alarm, line });
+}
+
+fn other_history(b: &mut Build, is_noticed: bool) {
+    let what = "that it went back in time".to_owned();
+    see(b, 35, 1, Observation::OtherHistory { what, is_noticed });
+}
+
 pub(super) const PLANTED: &[Planted] = &[
+    ("a divergence after a power loss", "alarms", "false-history", |b| {
+        fault(b, "power-all");
+        log_divergence(b);
+    }),
+    ("a divergence after a repair", "alarms", "false-history", |b| {
+        fault(b, "bit-rot");
+        log_divergence(b);
+    }),
+    ("a rollback that nobody notices", "alarms", "unreported-history", |b| {
+        other_history(b, false);
+    }),
+    ("a copy that deletes", "recovery", "deleted-in-contest", |b| {
+        let deleted = vec!["1/7".to_owned()];
+        see(b, 35, 1, Observation::ContestedFolder { deleted });
+    }),
     ("an error without a fault", "alarms", "false-error", |b| {
         log(b, 35, 1, Alarm::Error);
     }),
@@ -133,6 +159,10 @@ fn true_alarms_and_recoveries_are_valid() {
         see(b, 35, 1, Observation::Rejoin { missing: None });
         see(b, 35, 1, Observation::Minority { changed: Vec::new() });
         unknown_objects(b, 2, &[]);
+        b.fault(33, "old-copy-directory", Stage::Begin, "n1", Some(true));
+        log_divergence(b);
+        other_history(b, true);
+        see(b, 35, 1, Observation::ContestedFolder { deleted: Vec::new() });
     });
     assert_eq!(verdicts, [Verdict::Valid; 2], "{said}");
 }

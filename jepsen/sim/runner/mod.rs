@@ -25,6 +25,8 @@ use clap::Args;
 use thiserror::Error;
 use weir_jepsen::workload::Workload;
 
+use crate::disaster::Disaster;
+
 pub use child::Child;
 pub use many::{ManyOptions, many};
 pub use one::RunOptions;
@@ -83,6 +85,9 @@ pub struct Variant {
     /// Split groups all the time, with faults in each step
     #[arg(long)]
     pub splits: bool,
+    /// Let the cluster go back in time or exist twice, with clients and checks of its own
+    #[arg(long, value_enum, conflicts_with = "workload")]
+    pub disaster: Option<Disaster>,
 }
 
 impl Variant {
@@ -93,7 +98,9 @@ impl Variant {
         let planted = self.lying_disks.then(|| "--lying-disks".to_owned());
         let tier = self.tier.then(|| "--tier".to_owned());
         let splits = self.splits.then(|| "--splits".to_owned());
-        [workload, planted, tier, splits].into_iter().flatten().collect()
+        let disaster = self.disaster.map(|disaster| format!("--disaster={}", disaster.name()));
+        let arguments = [workload, planted, tier, splits, disaster];
+        arguments.into_iter().flatten().collect()
     }
 }
 

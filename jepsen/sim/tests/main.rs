@@ -107,6 +107,32 @@ fn splits_lose_nothing() {
     }
 }
 
+/// Eight consecutive seeds have every kind of disaster.
+#[test]
+fn disasters_lose_only_what_is_reported() {
+    let count = (seeds() / 30 * 8).to_string();
+    let variant = ["--disaster=any", "--splits", "--tier"];
+    let text = must_hold(&[&["many", "--from", "1", "--count", &count][..], &variant].concat());
+    assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
+    for event in [
+        "loss",
+        "thaw",
+        "rollback",
+        "divergence",
+        "restore",
+        "copy",
+        "lost-writes",
+    ] {
+        assert!(text.contains(&format!("disaster-{event} ")), "{event}: {text}");
+    }
+}
+
+#[test]
+fn recovery_repeats_byte_for_byte() {
+    let text = must_hold(&["twice", "--disaster=thaw", "--tier", "--from", "1", "--count", "1"]);
+    assert!(text.contains("1 seeds twice, 0 differ"), "{text}");
+}
+
 #[cfg_attr(feature = "mutants", test)]
 #[cfg_attr(not(feature = "mutants"), allow(dead_code))]
 fn planted_bugs_are_found() {
@@ -139,6 +165,13 @@ fn planted_bugs_are_found() {
         ("found-child", "--splits", "a child is never founded"),
         ("reroute-unknown", "--splits --workload=queue", "duplicate"),
         ("reassign-slots", "--splits", "one group per stream"),
+        ("ignore-divergence", "--disaster=divergence", "nothing panics"),
+        (
+            "ignore-rollback",
+            "--disaster=rollback",
+            "a node that went back is noticed",
+        ),
+        ("ignore-marker", "--disaster=copy", "a copy and its original both alert"),
     ] {
         let _turn = TURN.lock();
         // Any change of the product shifts what a seed does, and some bugs show in only one seed of ten.

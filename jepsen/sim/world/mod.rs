@@ -1,5 +1,6 @@
 //! One simulation: the cluster, its faults, and the checks after every step.
 
+mod disaster;
 mod faults;
 mod upgrade;
 
@@ -14,12 +15,14 @@ use turmoil::Sim;
 use weir_cluster::Versions;
 use weir_jepsen::history::{Mark, StateHash};
 
+use self::disaster::Site;
 use self::faults::End;
 use crate::alarms::Alarms;
 use crate::clock::SimClock;
 use crate::disk::SimDisk;
 use crate::fault::Fault;
 use crate::invariant::{Counts, Invariants, Violation};
+use crate::jobs::Jobs;
 use crate::journal::Steps;
 use crate::judge::{Judged, judge};
 use crate::links::Links;
@@ -99,6 +102,10 @@ pub struct World {
     alarms: Alarms,
     tier: Option<Tier>,
     splits: Option<Splits>,
+    /// The clusters of a seed with a disaster.
+    sites: Vec<Site>,
+    /// The bucket must have all objects that this many of the first nodes need. A node that went back may need deleted ones.
+    checked_nodes: usize,
     rng: Rng,
     now_ms: u64,
     /// When the load began.
@@ -118,15 +125,18 @@ impl World {
     pub fn new(plan: Plan, script: Rc<Script>) -> Self {
         let mut sim = network(&plan);
         let invariants = Invariants::new(plan.seed, plan.look_at_one_of);
-        let tier = plan
+        let mut tier = plan
             .variant
             .tier
             .then(|| Tier::of(plan.seed, plan.load.as_millis() as u64));
         let splits = (plan.variant.splits).then(|| Splits::of(plan.seed, plan.cluster.groups));
         let mut alarms = Alarms::default();
-        if tier.is_some() {
+        if let Some(tier) = &mut tier {
             // Its bucket fails.
             alarms.expect_errors();
+            if plan.variant.disaster.is_some() {
+                tier.cancel_recall();
+            }
         }
         let mut machines = Vec::new();
         for number in 1..=plan.cluster.nodes {
@@ -149,6 +159,8 @@ impl World {
             alarms,
             tier,
             splits,
+            sites: Vec::new(),
+            checked_nodes: plan.cluster.nodes,
             rng: Rng::of(plan.seed, "world"),
             now_ms: 0,
             load_ms: None,
@@ -169,13 +181,26 @@ impl World {
 
     /// Runs the simulation to its end.
     pub fn run(mut self) -> Outcome {
-        let mut violation = self.phases().err().map(|violation| violation.to_string());
+        let ended = match self.plan.variant.disaster {
+            Some(disaster) => self.disaster(disaster),
+            None => self.phases(),
+        };
+        let mut violation = ended.err().map(|violation| violation.to_string());
         if let Err(error) = self.script.recorder.finish() {
             violation.get_or_insert(format!("the history cannot be written: {error}"));
         }
         let history = self.script.history();
         let judged = match &violation {
-            None => judge(&history),
+            None if self.sites.is_empty() => judge(&history),
+            None => {
+                let (operations, succeeded) = self.count_writes();
+                Judged {
+                    verdict: "valid".to_owned(),
+                    operations,
+                    succeeded,
+                    ..Judged::default()
+                }
+            }
             Some(_) => Judged {
                 verdict: "cut off".to_owned(),
                 ..Judged::default()
@@ -298,15 +323,18 @@ impl World {
         let end = self.now_ms + limit_ms;
         while !done(self) {
             if self.now_ms >= end {
-                let seen = format!("{what}: not within {limit_ms} ms; {}", self.describe());
-                return Err(Violation {
-                    invariant: "liveness",
-                    seen,
-                });
+                return Err(self.overdue(what, limit_ms));
             }
             self.step()?;
         }
         Ok(())
+    }
+
+    fn overdue(&self, what: &str, limit_ms: u64) -> Violation {
+        Violation {
+            invariant: "liveness",
+            seen: format!("{what}: not within {limit_ms} ms; {}", self.describe()),
+        }
     }
 
     /// Simulates one step, and runs all checks.
@@ -334,9 +362,12 @@ impl World {
         self.alarms.check(&self.machines)?;
         self.begin_again();
         self.end_faults();
-        self.invariants.check(&self.machines)?;
+        match self.plan.variant.disaster {
+            Some(_) => self.note_progress(),
+            None => self.invariants.check(&self.machines)?,
+        }
         if let Some(tier) = &mut self.tier {
-            tier.check(self.now_ms, &self.machines)?;
+            tier.check(self.now_ms, &self.machines[..self.checked_nodes])?;
         }
         if self.now_ms.is_multiple_of(1000) {
             trace::line("tick");
@@ -380,7 +411,8 @@ impl World {
         let had_no_space = counters.refused > 0 && reason.contains("no space is left");
         // The node got the old program back while the cluster version rose.
         let is_too_old = self.machines[at].program.get() != Versions::KNOWN && reason.contains("a newer Weir");
-        is_too_old || reason == "asked to" || counters.failed_syncs > 0 || had_no_space
+        let is_expected = reason == "asked to" || self.alarms.is_removal(reason);
+        is_too_old || is_expected || counters.failed_syncs > 0 || had_no_space
     }
 
     /// Ends a process, or cuts the power of a machine.
@@ -517,8 +549,10 @@ pub(crate) fn machine(
     let disk =
         SimDisk::new(number as u64, Rng::of(plan.seed, "disk").draw() ^ number as u64).traced(crate::trace::hash);
     disk.set_capacity(CAPACITY);
+    // The machines of a copy follow those of its original.
+    let at = (number - 1) % plan.cluster.nodes;
     let clock = SimClock::default();
-    clock.set_skew(plan.skews_ms[number - 1]);
+    clock.set_skew(plan.skews_ms[at]);
     let rng = Rng::new(Rng::of(plan.seed, "journal").draw() ^ number as u64);
     Machine {
         number,
@@ -531,13 +565,14 @@ pub(crate) fn machine(
         program: Cell::new(
             plan.upgrade
                 .as_ref()
-                .map_or(Versions::KNOWN, |upgrade| upgrade.programs[number - 1]),
+                .map_or(Versions::KNOWN, |upgrade| upgrade.programs[at]),
         ),
         order: RefCell::new(None),
         ordered: Notify::new(),
         poster: Arc::default(),
-        starts_ms: Cell::new(plan.starts_ms[number - 1]),
+        starts_ms: Cell::new(plan.starts_ms[at]),
         tier: tier.map(|tier| tier.options(number)),
         goal: splits.map(Splits::goal).unwrap_or_default(),
+        jobs: Jobs::default(),
     }
 }
