@@ -103,7 +103,7 @@ if (($$ == 1)); then
     for n in "${machines[@]}"; do start_machine "$n"; done
     # The command reaches Services through the kube-proxy of the first machine.
     ip route add 10.96.0.0/24 via 10.200.0.11
-    wait_for kubectl wait --for=condition=Ready --timeout=1s "${machines[@]/#/node/machine}"
+    wait_for kubectl wait --for=condition=Ready --timeout=1m "${machines[@]/#/node/machine}"
     timeout --foreground --signal KILL 2h "$@"
     exit
 fi

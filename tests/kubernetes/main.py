@@ -15,6 +15,7 @@ import page
 import pod_logs
 import steps_backup
 import steps_faults
+import steps_recovery
 import steps_release
 import steps_security
 from launcher import Failure
@@ -34,10 +35,12 @@ STEPS: dict[Callable[[Release], None], list[str]] = {
     steps_faults.drain: [],
     steps_faults.lost_volume: ["Replace a node"],
     steps_faults.damaged_journal: [],
+    steps_faults.old_snapshot: [],
     steps_release.expand: ["Expand the volumes"],
     steps_backup.backup: ["Backup and restore"],
-    steps_faults.lost_majority: ["Lost majority"],
+    steps_recovery.lost_majority: ["Lost majority"],
     steps_release.move: ["Move a cluster"],
+    steps_recovery.lost_first_pods: [],
     steps_release.upgrade: [],
     steps_release.one_node: ["Configure"],
     steps_security.kustomize: [],

@@ -42,13 +42,13 @@ class Block:
     def values(self) -> Values:
         return dict(yaml.safe_load(self.take()))
 
-    def run(self, placeholders: Mapping[str, str] | None = None) -> str:
+    def run(self, placeholders: Mapping[str, str] | None = None, typed: str = "") -> str:
         """Runs the next part, with the functions that this block and the earlier ones below its heading define."""
         script = self.functions + self.take()
         for placeholder, value in (placeholders or {}).items():
             expect(placeholder in script, f"{self.heading}: {placeholder} is not in {script}")
             script = script.replace(placeholder, value)
-        return bash(script)
+        return bash(script, typed)
 
 
 def blocks(heading: str | None = None) -> list[Block]:

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import pty
 import shlex
 import signal
 import subprocess
@@ -18,12 +19,13 @@ ROOT = Path(__file__).parents[2]
 TIMEOUT_S = 600
 
 
-def run(*command: object, stdin: str = "") -> str:
-    """The command's stdout. What it leaves running in the background is ended."""
+def run(*command: object, stdin: str = "", terminal: int | None = None) -> str:
+    """The command's stdout. What it leaves running in the background is ended. A `terminal` replaces `stdin`."""
     words = [str(word) for word in command]
     with tempfile.TemporaryFile("w+") as stdout, tempfile.TemporaryFile("w+") as stderr:
         began = time.strftime("%T")
-        with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=stdout, stderr=stderr, process_group=0) as child:
+        source = subprocess.PIPE if terminal is None else terminal
+        with subprocess.Popen(words, stdin=source, stdout=stdout, stderr=stderr, process_group=0) as child:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 child.communicate(stdin.encode(), TIMEOUT_S)
             with contextlib.suppress(ProcessLookupError):
@@ -38,9 +40,19 @@ def run(*command: object, stdin: str = "") -> str:
     return output
 
 
-def bash(script: str) -> str:
+def bash(script: str, typed: str = "") -> str:
+    """With `typed`, the script reads from a terminal, on which that was typed."""
     # `set -e` ignores a failure within a chain.
-    return run("bash", "-euo", "pipefail", "-c", script.replace(" &&\n", "\n"))
+    command = ("bash", "-euo", "pipefail", "-c", script.replace(" &&\n", "\n"))
+    if not typed:
+        return run(*command)
+    keyboard, terminal = pty.openpty()
+    try:
+        os.write(keyboard, typed.encode())
+        return run(*command, terminal=terminal)
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
 
 
 def kubectl(*arguments: object, stdin: str = "") -> str:
