@@ -75,15 +75,13 @@ impl GroupTier {
             self.tier.require_cluster_url().await?;
             self.require_one_server().await?;
         }
-        let mut swept = self.sweep_both().await;
-        if matches!(swept, Err(TierError::Group(UNANNOUNCED))) {
-            self.await_sole_owner().await?;
-            swept = self.sweep_both().await;
+        match self.sweep_both().await {
+            Err(TierError::Group(UNANNOUNCED)) => {
+                self.await_sole_owner().await?;
+                self.sweep_both().await
+            }
+            swept => swept,
         }
-        if swept.is_ok() && self.state().await?.recalls {
-            self.tier.release_if_recalled().await?;
-        }
-        swept
     }
 
     async fn sweep_both(&self) -> Result<u64, TierError> {
@@ -135,7 +133,7 @@ impl GroupTier {
         if !self.is_last() {
             return Ok(Unowned::new());
         }
-        let mut unowned = self.list_unowned(self.bucket_state().await?.is_shared).await?;
+        let mut unowned = self.list_unowned(true).await?;
         if !unowned.is_empty() {
             let (facts, _) = self.cluster_facts().await?;
             retain(&mut unowned, |folder, id| is_foreign(folder, id, &facts));

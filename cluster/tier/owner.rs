@@ -63,7 +63,7 @@ struct Known {
 /// What is wrong with this node's bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Problem {
-    /// It lacks both the marker and objects.
+    /// It lacks objects, and the marker or the other nodes show that they are elsewhere.
     Wrong,
     /// Other nodes have another one, which the text explains.
     Mismatched(String),
@@ -74,8 +74,8 @@ impl Problem {
     pub(super) fn text(&self) -> String {
         match self {
             Self::Wrong => format!(
-                "this node's bucket lacks the cluster's marker and objects, so uploads wait: give it the same \
-                 AWS_ENDPOINT_URL and tier_url as before. {RELOCATE}"
+                "this node's bucket is not the cluster's, or a stale copy of it, so uploads wait: give it the same \
+                 AWS_ENDPOINT_URL and tier_url as the one that has the objects. {RELOCATE}"
             ),
             Self::Mismatched(text) => text.clone(),
             Self::Contested => CONTESTED.to_owned(),
@@ -105,9 +105,14 @@ impl Owner {
     }
 
     /// Records a problem, and returns it as an error.
-    fn report(&self, problem: Problem) -> TierError {
-        let text = problem.text();
+    pub(super) fn report(&self, problem: Problem) -> TierError {
         let mut known = self.known.lock();
+        let problem = match (problem, &known.problem) {
+            // That explains the mismatch.
+            (Problem::Mismatched(_), Some(Problem::Wrong)) => Problem::Wrong,
+            (problem, _) => problem,
+        };
+        let text = problem.text();
         if known.problem.as_ref() != Some(&problem) {
             tracing::error!(cause = text, "this node cannot use the cold tier fully");
         }
@@ -128,6 +133,7 @@ pub(super) async fn watch_marker((tier, manager): (Arc<Tier>, Arc<ReplicaManager
     let context = manager.context();
     // A marker that other nodes write from now on spares this one a write.
     let _ = tier.started_at().await;
+    let mut is_released = false;
     loop {
         rest(MIN_INTERVAL).await;
         let (reports, _) = tier.reports();
@@ -136,7 +142,9 @@ pub(super) async fn watch_marker((tier, manager): (Arc<Tier>, Arc<ReplicaManager
             continue;
         }
         let has_objects = groups.values().any(|group| group.objects > 0);
-        if has_objects || tier.owner.problem().is_some() {
+        let is_recalled = !has_objects && !groups.is_empty() && groups.values().all(|group| group.recalls);
+        is_released = is_recalled && (is_released || tier.release().await.is_ok());
+        if has_objects || (tier.owner.problem().is_some() && !is_recalled) {
             let uploaded_at = tier.owner.known.lock().uploaded_at;
             // It has recorded what operators need to know.
             let _ = tier.check_marker(context, Claim::NoClaim, uploaded_at).await;
@@ -235,16 +243,14 @@ impl Tier {
         }
     }
 
-    /// Deletes this cluster's marker if no group has objects, and all have stopped their uploads.
-    pub(super) async fn release_if_recalled(&self) -> Result<(), TierError> {
-        let (reports, _) = self.current_reports().await;
-        let groups = newest_tiers(reports.values());
-        let is_recalled = groups.values().all(|group| group.recalls && group.objects == 0);
+    /// Deletes this cluster's marker, which is all that is left after a recall.
+    async fn release(&self) -> Result<(), TierError> {
         let _checking = self.owner.checking.lock().await;
-        if is_recalled && matches!(self.read_marker().await?, (_, Finding::Current(_))) {
-            self.owner.withdraw();
+        if matches!(self.read_marker().await?, (_, Finding::Current(_))) {
             self.client.delete_marker().await?;
         }
+        self.owner.withdraw();
+        self.owner.known.lock().problem = None;
         Ok(())
     }
 

@@ -21,6 +21,9 @@ use crate::text;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How many missing objects the other nodes look for.
+const MAX_OBJECTS: usize = 8;
+
 /// In place of a node's id: the request is about the marker.
 const MARKER: u64 = 0;
 
@@ -77,8 +80,7 @@ impl Tier {
         } else if !request.nonce.is_empty() {
             reply.has_nonce = self.client.has_nonce(request.node, &request.nonce).await.ok()?;
         }
-        // Only older programs ask for objects.
-        for name in request.missing {
+        for name in request.missing.into_iter().take(MAX_OBJECTS) {
             if self
                 .client
                 .has_object(name.group, ObjectId::parse(&name.id)?)
@@ -140,6 +142,33 @@ impl Tier {
             }
         }
         readers
+    }
+
+    /// Whether one of these nodes finds one of a group's objects that this node's bucket lacks.
+    pub(super) async fn is_found_by(
+        &self,
+        context: &NodeContext,
+        nodes: &[u64],
+        group: u64,
+        objects: Vec<ObjectId>,
+    ) -> Result<bool, BucketError> {
+        let names = objects.iter().take(MAX_OBJECTS).map(|id| pb::ObjectName {
+            group,
+            id: id.to_string(),
+        });
+        let request = pb::CompareBucket {
+            node: context.node,
+            missing: names.collect(),
+            ..pb::CompareBucket::default()
+        };
+        for reply in self.call_nodes(context, nodes, request).await {
+            if let Some(id) = reply.and_then(|reply| ObjectId::parse(&reply.found?.id))
+                && !self.client.has_object(group, id).await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Stops the uploads of nodes on another server. Returns whether all have responded.

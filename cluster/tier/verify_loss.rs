@@ -13,6 +13,7 @@ use weir_storage::{Storage, StorageError};
 
 use super::client::CONFIRMATIONS;
 use super::group::PER_COMMAND;
+use super::owner::Problem;
 use super::plan::loss::{self as plan, Corrections, Facts, Read, Suspect, SuspectChanges, Verdict};
 use super::restore_blocks::Catalog;
 use super::{CONCURRENT_OBJECTS, GroupTier, TierError};
@@ -173,7 +174,7 @@ impl GroupTier {
         if suspects.iter().any(Suspect::has_new_damage) {
             // First, as all that follows may fail, for example in a full bucket.
             self.record_suspects(&[], &suspects).await?;
-            unconfirmed_nodes = self.confirm_bucket().await?;
+            unconfirmed_nodes = self.confirm_bucket(&suspects).await?;
             for _ in 0..CONFIRMATIONS {
                 suspects = self.read_all(suspects, Suspect::has_new_damage).await;
             }
@@ -226,12 +227,22 @@ impl GroupTier {
     }
 
     /// Checks the bucket, and returns the nodes that are not known to have the same one. They may have the suspects intact.
-    async fn confirm_bucket(&self) -> Result<Vec<u64>, TierError> {
+    async fn confirm_bucket(&self, suspects: &[Suspect]) -> Result<Vec<u64>, TierError> {
         if !self.has_bucket_state() {
             self.require_working_bucket().await?;
             return Ok(Vec::new());
         }
-        let readers = self.tier.compare_server(self.group.context()).await?;
+        let context = self.group.context();
+        let readers = self.tier.compare_server(context).await?;
+        let damaged = ids_of(suspects.iter().filter(|suspect| suspect.has_new_damage()));
+        if self
+            .tier
+            .is_found_by(context, &readers.mismatched, self.id(), damaged)
+            .await?
+        {
+            // However many nodes share this server.
+            return Err(self.tier.owner.report(Problem::Wrong));
+        }
         Ok(readers.unconfirmed_nodes())
     }
 

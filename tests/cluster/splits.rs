@@ -117,7 +117,7 @@ fn tiered_streams_quotas_and_backups_follow_their_slots() {
     command(&cluster, 0, &["tier", "repair", "--from", &backup("before")]).unwrap();
     assert_written(&cluster, 0);
 
-    // What an aborted split leaves in the folder of its child.
+    // What the split of a copy leaves in the folder of its child.
     let has_data = |object: &[u8]| object.windows(6).any(|bytes| bytes == b"<team/");
     let (key, object) = (s3
         .bucket()
@@ -134,6 +134,12 @@ fn tiered_streams_quotas_and_backups_follow_their_slots() {
         delete(&stream(&cluster, 0, &name(number)));
         delete(&stream(&cluster, 0, &format!("fork/{number}")));
     }
+    assert!(
+        command(&cluster, 0, &["erase", "--wait"])
+            .unwrap_err()
+            .contains("tier prune")
+    );
+    command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap();
     command(&cluster, 0, &["erase", "--wait"]).unwrap();
     assert!(!s3.bucket().objects.values().any(|object| has_data(object)));
 
@@ -282,7 +288,7 @@ fn split_waiting_for_bucket_can_be_cancelled() {
             .filter(|(key, _)| key.contains("/1/"))
         {
             let (folder, id) = key.rsplit_once("/1/").unwrap();
-            bucket.objects.insert(format!("{folder}/4/{id}"), object);
+            bucket.objects.insert(format!("{folder}/3/{id}"), object);
             bucket.objects.retain(|other, _| keeps || *other != key);
         }
     };
@@ -290,10 +296,10 @@ fn split_waiting_for_bucket_can_be_cancelled() {
     eventually("the copies are erased", || {
         command(&cluster, 0, &["erase", "--wait"]).is_ok()
     });
-    assert!(!s3.keys("tier").iter().any(|key| key.contains("/4/")));
+    assert!(!s3.keys("tier").iter().any(|key| key.contains("/3/")));
     assert_written(&cluster, 2);
 
     copy_to_child(true);
     command(&cluster, 0, &["tier", "recall", "--wait"]).unwrap();
-    assert!(!s3.keys("tier").iter().any(|key| key.contains("/4/")));
+    assert!(!s3.keys("tier").iter().any(|key| key.contains("/3/")));
 }

@@ -187,7 +187,7 @@ fn responses_are_identical_from_bucket_and_after_recall() {
     cluster.kill(leader);
     cluster.start_all();
     command(&cluster, 2, &["tier", "recall", "--wait"]).unwrap();
-    eventually("the bucket is empty", || s3.keys("tier").is_empty());
+    eventually("the bucket is empty", || s3.all_keys("tier").is_empty());
     restart_all(&mut cluster, &[]);
     s3.bucket().fault = Fault::Down;
     (0..NODES).for_each(|node| assert_same(&cluster, node));
@@ -274,11 +274,19 @@ fn failing_bucket_affects_only_cold_reads() {
     eventually("no node has a problem", || {
         !(0..NODES).any(|node| has_problem(&cluster, node))
     });
-    eventually("an idle cluster sends nothing", || {
-        let before = s3.bucket().requests;
-        sleep(Duration::from_secs(5));
-        s3.bucket().requests == before
-    });
+    let counts = || {
+        let bucket = s3.bucket();
+        (bucket.requests - bucket.marker_reads, bucket.marker_reads)
+    };
+    eventually(
+        "an idle cluster only reads its marker, every 2.5 s on each node",
+        || {
+            let (others, reads) = counts();
+            sleep(Duration::from_secs(5));
+            let (others_now, reads_now) = counts();
+            others_now == others && reads_now - reads <= 3 * NODES as u64
+        },
+    );
 }
 
 #[test]

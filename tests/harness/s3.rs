@@ -101,8 +101,15 @@ impl S3 {
         }
     }
 
-    /// The keys below a path, relative to it.
+    /// As [`Self::all_keys`], without the clusters' markers.
     pub(crate) fn keys(&self, path: &str) -> BTreeSet<String> {
+        let mut keys = self.all_keys(path);
+        keys.retain(|key| !key.ends_with("/0/owner"));
+        keys
+    }
+
+    /// The keys below a path, relative to it.
+    pub(crate) fn all_keys(&self, path: &str) -> BTreeSet<String> {
         let (bucket, prefix) = (self.bucket(), format!("{}/{path}/", self.root));
         bucket
             .objects
