@@ -8,7 +8,7 @@
 //! | 12 | `node` | a node's lifecycle; dispatches the requests of other nodes |
 //! | 11 | `admin` | what operators see and do; a node's metrics |
 //! | 10 | `erasure` | erasing deleted data from files and objects |
-//! | 9 | `recovery` | continuing with the surviving nodes |
+//! | 10 | `recovery` | continuing with the surviving nodes |
 //! | 9 | `backup` | backups of a running cluster, and restoring them |
 //! | 9 | `repair` | scrubs, and rebuilding replicas that are damaged or out of space |
 //! | 8 | `split` | splitting a group in two |

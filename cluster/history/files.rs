@@ -122,6 +122,12 @@ impl Standing {
         });
     }
 
+    /// Ends the run, and writes both files. What others tell from now on may be about the next run.
+    pub(crate) async fn end_run(self: &Arc<Self>) {
+        self.state.lock().journal = None;
+        self.save().await;
+    }
+
     /// Writes `history.json`, unless that is up to date. Blocks.
     fn save_record(&self, runs: Option<&Runs>) -> io::Result<()> {
         let Some(files) = self.files.get() else {

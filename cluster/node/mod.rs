@@ -206,7 +206,7 @@ impl Node {
         while machines.iter().any(|machine| machine.strong_count() > 0) && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(LEADER_PAUSE / 5).await;
         }
-        self.manager.context().standing.save().await;
+        self.manager.context().standing.end_run().await;
         let journal = Arc::clone(&self.journal);
         let closed = blocking(move || journal.close()).await;
         closed.map_err(|error| CloseError(error.to_string()))?;

@@ -136,7 +136,8 @@ impl Settler {
             }
             Step::Forks => {
                 // All groups have their objects by now.
-                if let Some(original) = original.filter(|_| group.id() == 1)
+                if let Some(original) = original
+                    && group.id() == 1
                     && let Err(error) = self.tier.release_folder(original).await
                 {
                     tracing::warn!(%error, "the original of this copy may need `weir cluster tier claim`");

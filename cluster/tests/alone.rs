@@ -67,6 +67,7 @@ async fn forced_cluster_of_one_survivor_grows_again() {
     );
 
     // The third node restarts with its old disk.
+    rest[1].expect_errors();
     let refused = rest[1].open(|_| {}).await;
     assert!(
         matches!(refused, Err(OpenError::Disk(DiskError::Removed(_)))),

@@ -91,10 +91,11 @@ fn replica_with_writes_that_its_leader_lacks_stops_and_can_be_preferred() {
 
     cluster.spawn(0);
     let problem = wait_for_problem(&cluster, 1, "diverged");
-    assert_eq!(problem["node"], 1);
+    // Either side may win the next election.
+    let diverged = problem["node"].as_u64().unwrap() as usize - 1;
     assert!(problem["cause"].as_str().unwrap().contains("weir cluster recover"));
     assert_eq!(wait_for_problem(&cluster, 1, "rolled-back")["node"], 3);
-    assert_eq!(admin(&cluster, 0, "/readyz").0, 503);
+    assert_eq!(admin(&cluster, diverged, "/readyz").0, 503);
     assert!(command(&cluster, 1, &["scrub"]).is_err());
 
     let said = command(&cluster, 1, &["recover", "--prefer", "1", "--yes"]).unwrap();

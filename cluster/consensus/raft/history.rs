@@ -287,8 +287,9 @@ mod tests {
             id: LogId::new(*term, 1, index),
             payload: Bytes::from_static(&[0]),
         };
-        let entries = (0..).zip(terms).map(entry).collect();
-        journal.append(KEY, entries, Box::new(|_| {})).unwrap();
+        for entry in (0..).zip(terms).map(entry) {
+            journal.append(KEY, vec![entry], Box::new(|_| {})).unwrap();
+        }
         let history = History::open(Arc::clone(journal), KEY);
         history
             .save_vote(vote(terms[terms.len() - 1]), Box::new(|_| {}))
