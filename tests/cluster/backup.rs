@@ -213,6 +213,7 @@ fn backup_of_survivors_realigns_splits_and_names_lost_group() {
     let snapshot = home.path().join("snapshot");
     cluster.stop(behind);
     copy_dir(cluster.data_dir(behind), &snapshot);
+    let objects = s3.bucket().objects.clone();
     cluster.start_all();
     for (child, node) in [("4", current), ("5", lost)] {
         cluster.wait_until_settled();
@@ -226,6 +227,10 @@ fn backup_of_survivors_realigns_splits_and_names_lost_group() {
     cluster.wait_until_settled();
     [lost, behind].into_iter().for_each(|node| cluster.kill(node));
     copy_dir(&snapshot, cluster.data_dir(behind));
+    // Depending on how long the splits took, the group has deleted some of the objects that its snapshot needs.
+    for (key, object) in objects {
+        s3.bucket().objects.entry(key).or_insert(object);
+    }
     declare(Injected::Damage);
     cluster.spawn(behind);
     cluster.wait_until_serving(behind);
