@@ -64,6 +64,7 @@ fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
             from: fork.range.start,
             until: fork.range.end,
             detaches: false,
+            must_be_known: fork.must_be_known,
         })),
         ExtendedOp::Detach(reference) => Some(PbOp::Relink(pb::Relink {
             reference: Some(reference_to_pb(reference)),
@@ -226,11 +227,12 @@ fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
         },
         PbOp::Relink(relink) => {
             let reference = reference_from_pb(relink.reference)?;
-            return Ok(if relink.detaches {
-                ExtendedOp::Detach(Box::new(reference))
-            } else {
-                ExtendedOp::Attach(Box::new(Inheritance::new(reference, relink.from..relink.until)))
-            });
+            if relink.detaches {
+                return Ok(ExtendedOp::Detach(Box::new(reference)));
+            }
+            let mut fork = Inheritance::new(reference, relink.from..relink.until);
+            fork.must_be_known = relink.must_be_known;
+            return Ok(ExtendedOp::Attach(Box::new(fork)));
         }
         PbOp::Release(release) => Op::Release(reference_from_pb(release.reference)?),
         PbOp::Acknowledge(acknowledge) => Op::Acknowledge {

@@ -213,7 +213,7 @@ fn tier_obstacle(group: GroupId, reports: &[&TierReport]) -> Option<String> {
     let groups = newest_tiers(reports.iter().copied());
     if groups.values().any(|group| group.is_shared) {
         return Some(
-            "the bucket is shared with the cluster that this one was forced from: see `weir cluster tier prune`"
+            "the bucket is shared with the cluster that this one was recovered from: see `weir cluster tier prune`"
                 .to_owned(),
         );
     }

@@ -10,8 +10,9 @@ use crate::limits::RELEASES_PER_ROUND;
 
 impl Forks {
     /// Has the source of each fork in a group keep what the fork inherits. A fork whose source lacks that keeps its own bytes.
-    /// Needs a local replica, and no client may write meanwhile.
-    pub(crate) async fn relink_all(&self, group: &Group) -> Result<(), Fault> {
+    /// Where histories conflict, so does a fork that its source does not know. Needs a local replica, and no client may write
+    /// meanwhile.
+    pub(crate) async fn relink_all(&self, group: &Group, has_conflicts: bool) -> Result<(), Fault> {
         let mut after = None;
         loop {
             let scan = move |store: &dyn Storage| match store.replica() {
@@ -19,7 +20,10 @@ impl Forks {
                 None => Ok(Default::default()),
             };
             let page = group.read_after_barrier(scan).await?;
-            let relinked = stream::iter(page.forks).map(|fork| self.relink(group, fork));
+            let relinked = stream::iter(page.forks).map(|mut fork| {
+                fork.must_be_known = has_conflicts;
+                self.relink(group, fork)
+            });
             relinked
                 .buffer_unordered(RELEASES_PER_ROUND)
                 .try_collect::<()>()

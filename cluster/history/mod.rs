@@ -96,6 +96,8 @@ pub(crate) struct Standing {
     changed: watch::Sender<()>,
     /// Notified when a node of a later history has been heard of.
     pub(crate) met_later: Notify,
+    /// Notified when another node has isolated itself after a restart, as it does if it went back in time.
+    pub(crate) met_rollback: Notify,
     /// Notified when `seen` has changed.
     unsaved: Notify,
     /// Unset on a node that keeps everything in memory.
@@ -119,6 +121,8 @@ struct State {
     seen: BTreeMap<u64, JournalPosition>,
     /// By node: how far it has seen this one. All of them are checked once the run has begun.
     told: BTreeMap<u64, JournalPosition>,
+    /// By node: its run for which `met_rollback` was notified.
+    rolled_back: BTreeMap<u64, u64>,
     /// The attempt to recover for which the node stands still.
     frozen_by: Option<u64>,
     is_recovering: bool,

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use futures_util::FutureExt as _;
 use tempfile::TempDir;
 use weir_consensus::peer::Screen as _;
 use weir_journal::{Identity, Options, RealDisk, ReplicaKey};
@@ -96,8 +97,14 @@ async fn rollback_is_found_before_the_first_admitted_message() {
     let restored = Node::start(1, snapshot.path());
     let witness = Node::start(2, witness_dir.path());
     restored.write(50).await;
+    let has_met_rollback = || witness.standing.met_rollback.notified().now_or_never().is_some();
     assert!(!restored.send(&witness));
+    assert!(!has_met_rollback());
     assert!(!witness.send(&restored));
+    for is_first in [true, false] {
+        assert!(!restored.send(&witness));
+        assert_eq!(has_met_rollback(), is_first);
+    }
     assert_eq!(restored.isolation(), Some(Isolation::RolledBack));
     assert!(!restored.send(&witness) && restored.standing.require_serving().is_err());
     restored.stop().await;

@@ -180,7 +180,7 @@ impl MetaState {
         Self::default()
     }
 
-    /// Identifies the cluster's history. It is 0 until a restore or a forced new cluster, which may lose acknowledged
+    /// Identifies the cluster's history. It is 0 until a restore or a recovery, which may lose acknowledged
     /// writes, replaces it with a random number.
     pub fn epoch(&self) -> u64 {
         self.epoch

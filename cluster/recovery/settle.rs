@@ -142,7 +142,12 @@ impl Settler {
                 {
                     tracing::warn!(%error, "the original of this copy may need `weir cluster tier claim`");
                 }
-                self.subscriptions.streams.forks.relink_all(group).await?;
+                let has_conflicts = state.recovery().is_some_and(|recovery| recovery.has_conflicts);
+                self.subscriptions
+                    .streams
+                    .forks
+                    .relink_all(group, has_conflicts)
+                    .await?;
             }
             Step::Subscriptions => {
                 let restored = self.subscriptions.restore_all(group).await;

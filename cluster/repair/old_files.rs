@@ -54,7 +54,7 @@ impl OldFiles {
         fs::read_dir(&dir).ok()?.next().map(|_| dir)
     }
 
-    /// Renames the files of all former nodes so that they are never deleted. A forced new cluster removes those nodes without a
+    /// Renames the files of all former nodes so that they are never deleted. A recovery removes those nodes without a
     /// rebuild, so the files may be the last copy of a group.
     pub(crate) fn keep_all(data_dir: &Path) -> io::Result<()> {
         for files in Self::all(data_dir) {

@@ -7,7 +7,7 @@
 //! | `usage` | adds up the streams below a path |
 //! | `child_totals` | the totals of the children that this node writes to, for a policy such as `users/*` |
 //! | `quota` | refuses writes below a prefix whose quota is used up, if they would store something |
-//! | `epoch` | new incarnations for all streams after a restore or a forced new cluster |
+//! | `epoch` | new incarnations for all streams after a restore or a recovery |
 
 mod boundary;
 mod child_totals;

@@ -1,5 +1,5 @@
 //! Puts lost blocks back, in new objects. They come from a backup, from the objects that they were moved from, or from
-//! objects that the index does not know: the cluster that this one was forced from may have repacked the blocks.
+//! objects that the index does not know: the cluster that this one was recovered from may have repacked the blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

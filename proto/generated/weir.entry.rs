@@ -118,6 +118,8 @@ pub struct Relink {
     pub until: u64,
     #[prost(bool, tag = "4")]
     pub detaches: bool,
+    #[prost(bool, tag = "5")]
+    pub must_be_known: bool,
 }
 /// Installs policies that have options.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

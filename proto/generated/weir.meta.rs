@@ -59,6 +59,9 @@ pub struct Recovery {
     pub kept_replicas: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, repeated, tag = "8")]
     pub dropped: ::prost::alloc::vec::Vec<DroppedGroup>,
+    /// Whether the groups may continue from different histories, in which one position of a stream has different bytes.
+    #[prost(bool, tag = "9")]
+    pub has_conflicts: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoveredGroup {

@@ -65,7 +65,7 @@ pub enum Mutant {
     DropBeforePublishing,
     /// A leader deletes objects that still have extents.
     DeleteWhileReferenced,
-    /// A forced new cluster deletes the objects that it does not know.
+    /// A recovered cluster deletes the objects that it does not know.
     ForcedClusterSweeps,
     /// A node with damaged files gives them up, whether or not its groups have a majority without it.
     RejoinWithoutMajority,

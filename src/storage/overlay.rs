@@ -298,6 +298,19 @@ impl<R: Rows> Overlay<'_, R> {
         Ok(!self.forks(id, 1)?.is_empty())
     }
 
+    /// Whether a stream has this fork. It may visit all of them.
+    pub(crate) fn has_fork(&self, id: u64, fork: &ForkKey) -> Result<bool, StorageError> {
+        if let Some(is_fork) = self.forks.get(&id).and_then(|cached| cached.get(fork)) {
+            return Ok(*is_fork);
+        }
+        let mut is_found = false;
+        self.view.forks(id, &mut |other| {
+            is_found = other == *fork;
+            continue_if(!is_found)
+        })?;
+        Ok(is_found)
+    }
+
     /// The first `limit` forks of a stream.
     pub(crate) fn forks(&self, id: u64, limit: usize) -> Result<Vec<ForkKey>, StorageError> {
         let cached = self.forks.get(&id);

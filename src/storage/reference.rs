@@ -54,13 +54,19 @@ pub struct Inheritance {
     pub reference: Reference,
     /// The positions that the fork can read there.
     pub range: Range<u64>,
+    /// Whether the source must have the reference already. Otherwise it may have other bytes at these positions.
+    pub must_be_known: bool,
 }
 
 impl Inheritance {
     /// An inheritance from its parts.
     #[must_use]
     pub fn new(reference: Reference, range: Range<u64>) -> Self {
-        Self { reference, range }
+        Self {
+            reference,
+            range,
+            must_be_known: false,
+        }
     }
 }
 

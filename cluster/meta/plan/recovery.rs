@@ -190,6 +190,12 @@ fn has_dropped(report: &SurvivingReplica, slots: &[Slot]) -> bool {
     })
 }
 
+/// Whether a node may have taken part in another history than the others.
+fn may_conflict(survivor: &Survivor) -> bool {
+    let mut logs = survivor.replicas.iter().flat_map(|report| &report.log);
+    survivor.is_rolled_back || logs.any(|log| !log.divergence.is_empty())
+}
+
 /// Plans how the cluster continues with these nodes alone.
 ///
 /// # Errors
@@ -228,11 +234,12 @@ pub fn recovery(survivors: &[Survivor], options: RecoveryOptions) -> Result<Reco
     }
     let Planner {
         mut state,
-        recovery,
+        mut recovery,
         plans,
         term,
         ..
     } = planner;
+    recovery.has_conflicts |= plans.iter().any(|plan| !plan.set_aside.is_empty()) || survivors.iter().any(may_conflict);
     state.recovery = Some(recovery);
     state.meta_voters = meta_voters(&state, &BTreeSet::new());
     state.check()?;
@@ -296,8 +303,9 @@ impl<'a> Planner<'a> {
             dropped: previous.dropped,
             ..pb::Recovery::default()
         };
-        // An interrupted copy still needs the original's objects.
+        // An interrupted copy still needs the original's objects, and forks may not have been settled.
         if state.recovery_step().is_some() {
+            self.recovery.has_conflicts = previous.has_conflicts;
             self.recovery.copied_from = previous.copied_from;
         }
         state.version += MARGIN;

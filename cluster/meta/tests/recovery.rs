@@ -112,8 +112,10 @@ fn latest_log_that_has_all_committed_entries_continues() {
 fn node_that_went_back_does_not_count_for_a_majority() {
     let state = bootstrapped(1, 3, &[""; 3]);
     let mut survivors = [1, 2].map(|id| survivor(&state, id, (1, 5), (1, 5)));
+    assert!(!plan(&survivors).state.recovery().unwrap().has_conflicts);
     survivors[0].is_rolled_back = true;
     assert_eq!(outcome(&plan(&survivors)), (2, Loss::RecentWrites, vec![]));
+    assert!(plan(&survivors).state.recovery().unwrap().has_conflicts);
 }
 
 /// Node 3 has led term 2 twice: for node 1, and after its volume went back, for node 2.

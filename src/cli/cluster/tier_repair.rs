@@ -184,7 +184,7 @@ pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError>
 }
 
 /// The groups of a backup, in the order in which to search them for the blocks of `group`. The likely one comes first: a backup
-/// from before a split has the streams in the parent. After a restore or a forced new cluster, they may be in any group.
+/// from before a split has the streams in the parent. After a restore or a recovery, they may be in any group.
 fn search_order(group: &Group, groups: &[Group], backup_groups: u64) -> Vec<u64> {
     let parent = |id: &u64| groups.iter().find(|group| group.id == *id)?.parent;
     let likely = std::iter::successors(Some(group.id), parent).find(|id| *id <= backup_groups);

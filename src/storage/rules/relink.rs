@@ -20,7 +20,7 @@ pub(crate) fn scan_inheritances(view: &impl Rows, after: Option<&StreamName>) ->
         visited += 1;
         if let Some(reference) = record.reference(&name).filter(|reference| !reference.is_detached()) {
             let range = record.history.earliest..record.base.position();
-            page.forks.push(Inheritance { reference, range });
+            page.forks.push(Inheritance::new(reference, range));
         }
         page.next = (visited == PAGE_STREAMS).then_some(name);
         continue_if(page.next.is_none())
@@ -31,7 +31,11 @@ pub(crate) fn scan_inheritances(view: &impl Rows, after: Option<&StreamName>) ->
 /// In the source's group: keeps the source for a fork, whether or not it has done so before. Returns `false` if the source lacks
 /// what the fork inherits.
 pub(crate) fn attach(overlay: &mut Overlay<'_, impl Rows>, fork: Inheritance) -> Result<bool, StorageError> {
-    let Inheritance { reference, range } = fork;
+    let Inheritance {
+        reference,
+        range,
+        must_be_known,
+    } = fork;
     let source = overlay.load(&reference.source)?;
     let Some(source) = source.filter(|source| source.id == reference.source_id) else {
         return Ok(false);
@@ -42,10 +46,17 @@ pub(crate) fn attach(overlay: &mut Overlay<'_, impl Rows>, fork: Inheritance) ->
         return Ok(false);
     };
     let fork = ForkId::Remote(reference.fork_id);
-    if source.earliest() < boundary && !pins::is_pinned(overlay, source.id, fork)? {
-        pins::pin(overlay, &reference.source, fork, boundary)?;
+    let is_pinned = pins::is_pinned(overlay, source.id, fork)?;
+    let name = reference.source.clone();
+    let key = ForkKey::Remote(reference);
+    // A fork of an earlier version has no pin.
+    if must_be_known && !range.is_empty() && !is_pinned && !overlay.has_fork(source.id, &key)? {
+        return Ok(false);
     }
-    overlay.set_fork(source.id, ForkKey::Remote(reference), true);
+    if source.earliest() < boundary && !is_pinned {
+        pins::pin(overlay, &name, fork, boundary)?;
+    }
+    overlay.set_fork(source.id, key, true);
     Ok(true)
 }
 

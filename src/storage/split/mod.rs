@@ -202,7 +202,7 @@ pub enum Step {
     /// Stops the cold tier, unless some of its data is lost or suspected to be.
     #[prost(message, tag = "4")]
     Seal(()),
-    /// Freezes the leaving slots. Only a forced new cluster does that without [`Step::Seal`].
+    /// Freezes the leaving slots. Only a recovery does that without [`Step::Seal`].
     #[prost(message, tag = "5")]
     Fence(()),
     /// Sets [`Split::built`].
@@ -217,7 +217,7 @@ pub enum Step {
     /// Ends an aborted split.
     #[prost(message, tag = "9")]
     Forget(()),
-    /// Serves exactly these slots, and forgets earlier splits. For a restored or forced cluster, whose state begins anew.
+    /// Serves exactly these slots, and forgets earlier splits. For a restored or recovered cluster, whose state begins anew.
     #[prost(message, tag = "10")]
     Own(SlotSet),
 }
@@ -236,7 +236,7 @@ impl Ownership {
     }
 
     /// The next step that ends the split in progress without the meta group. A split in [`Phase::Dropping`] is finished, any
-    /// other is aborted. For a restored or forced cluster.
+    /// other is aborted. For a restored or recovered cluster.
     #[must_use]
     pub fn ending_step(&self, limit: u32) -> Option<Step> {
         Some(match self.phase()? {

@@ -334,8 +334,13 @@ fn fork_is_attached_to_its_source_again_or_keeps_its_own_bytes() {
         panic!()
     };
     let attach = || ExtendedOp::Attach(Box::new(inherited.clone()));
-    // The source's group is from before the fork.
+    let mut in_conflict = inherited.clone();
+    in_conflict.must_be_known = true;
+    let attach_known = || ExtendedOp::Attach(Box::new(in_conflict.clone()));
+    assert!(probed(parent.apply(attach_known())));
+    // The source's group is from before the fork. In another history, its bytes may not be those of the fork.
     parent.apply(Op::Release(inherited.reference.clone()));
+    assert!(!probed(parent.apply(attach_known())));
     assert!(probed(parent.apply(attach())) && probed(parent.apply(attach())));
     let held = parent.store.replica().references(None, 10).unwrap().references;
     assert_eq!(held, std::slice::from_ref(&inherited.reference));

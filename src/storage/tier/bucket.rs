@@ -32,7 +32,7 @@ pub struct BucketState {
     /// been located yet.
     #[prost(string, tag = "1")]
     pub location: String,
-    /// Whether another cluster may still use the objects of earlier lineages, as after a forced new cluster.
+    /// Whether another cluster may still use the objects of earlier lineages, as after a recovery.
     #[prost(bool, tag = "2")]
     pub is_shared: bool,
     /// How many objects of other lineages were in the last listing, but not in the index.
@@ -53,7 +53,7 @@ pub struct BucketState {
     /// Some objects that a node cannot read, and could not record as lost.
     #[prost(message, repeated, tag = "8")]
     pub suspects: Vec<ObjectId>,
-    /// The lineages of the clusters that this one was forced from, the oldest first.
+    /// The lineages of the clusters that this one was recovered from, the oldest first.
     #[prost(uint32, repeated, tag = "9")]
     pub ancestors: Vec<u32>,
     /// The last upload that each recent uploader has begun, as the random part of its id. From version 7 on.

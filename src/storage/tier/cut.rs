@@ -2,7 +2,7 @@
 //!
 //! A [`Part`] of a cut block names both its stream and the object that it comes from. The pieces of one block are neighbours.
 //!
-//! The survivor of a forced new cluster may have missed a trim, and then finds only the pieces that the old cluster has kept.
+//! The survivor of a recovery may have missed a trim, and then finds only the pieces that the old cluster has kept.
 //! The rest of the block becomes [gaps](Extent::is_gap).
 
 use std::ops::Range;

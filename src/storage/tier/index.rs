@@ -33,8 +33,8 @@ impl ObjectId {
     /// The length of its text.
     pub const DIGITS: usize = 32;
 
-    /// Distinguishes clusters that share a folder, because one was forced from a node of the other. It is the upper half of the
-    /// epoch: 0 at first, and random after each forced new cluster.
+    /// Distinguishes clusters that share a folder, because one was recovered from nodes of the other. It is the upper half of the
+    /// epoch: 0 at first, and random after each recovery.
     #[must_use]
     pub fn lineage(self) -> u32 {
         (self.epoch >> u32::BITS) as u32
