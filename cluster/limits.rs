@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Writes that may be queued for one group. Further ones are refused.
+/// Writes that one client may have queued for one group. Further ones are refused.
 pub(crate) const MAX_WAITING_PROPOSALS: usize = 4096;
 
 /// Most commands in one batch.
@@ -94,7 +94,7 @@ pub(crate) const UNWATCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Streams that are read or watched for one subscription at a time.
 pub(crate) const SUBSCRIPTION_STEPS_IN_FLIGHT: usize = 64;
 
-/// Streams of one subscription that are watched in one round. A new pattern or a restored backup may bring a million.
+/// Streams of one subscription that are watched in one round, below [`weir_protocol::Feature::IndexedLinks`].
 pub(crate) const WATCHES_PER_ROUND: usize = 10_000;
 
 /// How long a claim or a wake waits for optional stream positions.
@@ -104,6 +104,15 @@ pub(crate) const OPTIONAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const NOTIFICATIONS_PER_ROUND: usize = 64;
 /// See [`NOTIFICATIONS_PER_ROUND`].
 pub(crate) const WATCHERS_PER_NOTIFICATION: usize = 256;
+
+/// Subscriptions that a group notifies at a time.
+pub(crate) const NOTIFIES_IN_FLIGHT: usize = 1024;
+
+/// How long a create waits for the removal of the links that a deleted subscription with its id has left.
+pub(crate) const LEFTOVERS_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Webhooks up to this size count against no budget, as their number is limited.
+pub(crate) const UNRESERVED_WEBHOOK_BYTES: u64 = 4096;
 
 /// Subscriptions that get their upkeep in one round, per group.
 pub(crate) const UPKEEP_PER_ROUND: usize = 64;
@@ -154,6 +163,16 @@ pub(crate) const READS_IN_FLIGHT: usize = 128;
 
 /// Estimated size of one stream in a list.
 pub(crate) const LISTED_BYTES: u64 = 256;
+
+/// The most memory of one stream in a list: it has its own name, its source's and a content type.
+pub(crate) const MAX_LISTED_BYTES: u64 = 3 * 1024;
+
+/// A read takes this much memory before it reserves any.
+pub(crate) const UNRESERVED_BYTES: u64 = 64 * 1024;
+
+/// The first reservation for a message beyond that. Each further one is four times as large. The excess is for messages of 1, 4
+/// and 16 MiB with their framing.
+pub(crate) const LARGE_MESSAGE_BYTES: u64 = 1025 * 1024;
 
 /// Batches of one group that may be in flight from this node. With this many, hardly any write waits for earlier ones. The
 /// journal and Raft coalesce entries that arrive meanwhile anyway. With a limit of 2, eight writers are a sixth slower.
@@ -245,6 +264,9 @@ pub(crate) const MAX_POLICIES: usize = 1000;
 
 /// How long a round of reading quotas waits for a group, before it uses the group's last totals.
 pub(crate) const QUOTA_READ_TIMEOUT: Duration = Duration::from_millis(900);
+
+/// How long that read waits for the group's leader, before it uses what the replica has.
+pub(crate) const QUOTA_BARRIER_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// How many streams one command trims, and to how many it applies a changed policy.
 pub(crate) const SWEPT_PER_COMMAND: u32 = 256;

@@ -219,7 +219,11 @@ impl Admin {
         }
     }
 
-    fn require(&self, feature: Feature) -> Result<(), AdminError> {
+    /// Fails unless the cluster version in force has a feature.
+    ///
+    /// # Errors
+    /// [`AdminError::Impossible`].
+    pub fn require(&self, feature: Feature) -> Result<(), AdminError> {
         if self.state().has(feature) {
             Ok(())
         } else {
@@ -254,6 +258,17 @@ impl Admin {
         };
         supported.map_err(CommandError::Refused)?;
         Ok(self.commands.run(command).await?)
+    }
+
+    /// Replaces a token's grants and limits, unless it has been revoked.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn update_token(&self, name: &str, token: weir_meta::TokenInfo) -> Result<(), AdminError> {
+        self.require(Feature::TenantLimits)?;
+        let command = weir_meta::ExtendedCommand::UpdateToken(name.to_owned(), token);
+        self.commands.run_extended(&command).await?;
+        Ok(())
     }
 
     /// Raises the cluster version to the newest one that all nodes in use support, and returns it.

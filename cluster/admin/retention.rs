@@ -110,6 +110,9 @@ impl Admin {
         if policy.is_some_and(|state| state.each_child || state.delete_when_empty) {
             self.require(Feature::PolicyOptions)?;
         }
+        if policy.is_some_and(|state| state.max_subscriptions.is_some()) {
+            self.require(Feature::TenantLimits)?;
+        }
         let mut set = Copies::read(router).await?.current();
         let old = set.states.extract_if(.., |old| old.policy.prefix == prefix).last();
         if old.is_none() && policy.is_none() {

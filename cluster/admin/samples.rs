@@ -9,6 +9,7 @@ use crate::control::in_use;
 use crate::recent::{Entry, Query};
 
 const TOPIC: &str = "samples";
+const REFUSALS_TOPIC: &str = "refusals";
 const WARNINGS_TOPIC: &str = "warnings";
 
 impl Admin {
@@ -49,6 +50,24 @@ impl Admin {
             value: warnings.join("\n").into(),
         };
         self.manager.context().recent.push(WARNINGS_TOPIC.to_owned(), entry, 1);
+    }
+
+    /// Replaces this node's report of the clients that it refuses.
+    pub fn publish_refusals(&self, report: Bytes) {
+        let entry = Entry {
+            at: self.time_of_day_ms(),
+            value: report,
+        };
+        self.manager.context().recent.push(REFUSALS_TOPIC.to_owned(), entry, 1);
+    }
+
+    /// The reports that responding nodes have published last, by node.
+    pub async fn published_refusals(&self) -> Vec<(u64, Bytes)> {
+        let nodes = Vec::from_iter(in_use(&self.state()).map(|(node, _)| node));
+        let topic = REFUSALS_TOPIC.to_owned();
+        let by_node = self.manager.context().gather(nodes, &Query { topic, after: 0 }).await;
+        let last = |(node, mut entries): (u64, Vec<Entry>)| Some((node, entries.pop()?.value));
+        by_node.into_iter().filter_map(last).collect()
     }
 
     /// The warnings that all responding nodes have published last, each with the name of its node.

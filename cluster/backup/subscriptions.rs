@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use weir_meta::MetaState;
-use weir_protocol::{HeadError, StreamName};
+use weir_protocol::{Feature, HeadError, StreamName};
+use weir_storage::subscriptions::{Bounds, Selection};
 use weir_storage::{Batch, Command, Moment, Op, RedbStorage, Storage as _, StorageError, subscriptions};
 use weir_subscription::{Action, Command as SubscriptionCommand, StreamPosition, StreamPositions};
 
@@ -22,26 +23,39 @@ pub(super) struct Stores<'a> {
 impl Stores<'_> {
     /// Gives each subscription in one store the current positions of its streams.
     pub(super) fn update_subscriptions(&self, store: &RedbStorage, at: Moment) -> Result<(), StorageError> {
-        let mut after = None;
+        let mut ids = subscriptions::ids(store, None, PAGE)?;
+        while let Some(last) = ids.last() {
+            for id in &ids {
+                self.update_subscription(store, id, at)?;
+            }
+            ids = subscriptions::ids(store, Some(last), PAGE)?;
+        }
+        Ok(())
+    }
+
+    /// Updates one subscription, a page of links at a time.
+    fn update_subscription(&self, store: &RedbStorage, id: &str, at: Moment) -> Result<(), StorageError> {
+        let bounds = Bounds::new(store.rules()?.has(Feature::IndexedLinks), u64::MAX);
+        let mut after = String::new();
         loop {
-            let page = subscriptions::list(store, "", after.as_deref(), PAGE)?;
-            for subscription in &page.subscriptions {
-                let names = subscriptions::linked(store, &subscription.id)?;
-                let positions = names.into_iter().map(|name| {
-                    let position = self.position_of(&name)?;
-                    Ok((name, position))
-                });
-                let positions = positions.collect::<Result<StreamPositions, StorageError>>()?;
+            let is_first = after.is_empty();
+            let page = subscriptions::select(store, id, &Selection::After(after), bounds)?.value;
+            let names = page.into_iter().flat_map(|page| page.links.into_keys());
+            let positions = names.map(|name| {
+                let position = self.position_of(&name)?;
+                Ok((name, position))
+            });
+            let positions = positions.collect::<Result<StreamPositions, StorageError>>()?;
+            let last = positions.streams.last().cloned();
+            if is_first || last.is_some() {
                 store.apply(Batch {
-                    commands: vec![restore_command(&subscription.id, positions, at)],
+                    commands: vec![restore_command(id, positions, at)],
                     applied: None,
                     durable: false,
                 })?;
             }
-            after = page.subscriptions.last().map(|last| last.id.clone());
-            if !page.more {
-                return Ok(());
-            }
+            let Some(last) = last else { return Ok(()) };
+            after = last;
         }
     }
 

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
+use weir_budget::Reservation;
 use weir_proto::entry as pb;
 use weir_protocol::{Fault, Payload};
 use weir_storage::{ExtendedOp, Op, Outcome, tier};
@@ -26,6 +27,8 @@ pub(super) struct Proposal {
     pub(super) response: oneshot::Sender<Result<Outcome, Fault>>,
     pub(super) deadline: Instant,
     pub(super) spans: Spans,
+    /// Its place in the queue.
+    pub(super) _place: Reservation,
 }
 
 impl Proposal {

@@ -1,18 +1,19 @@
-//! Reads that need blocks from the cold tier.
+//! Reads of messages that may need more than the store: blocks from the cold tier, or memory for a large message.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use tokio::time::Instant;
+use weir_budget::Reservation;
 use weir_consensus::peer::MemoryPermit;
-use weir_protocol::{Fault, ReadError};
-use weir_storage::Storage;
+use weir_protocol::{Described, Fault, ReadError, ReadResult, Run};
 use weir_storage::tier::{Blocks, Missing, TIERED};
+use weir_storage::{Fetched, Storage};
 
 use super::failover::NOT_SERVING;
 use super::{Group, LocalReplica};
 use crate::disk::DiskSpace;
-use crate::limits::TIERED_READ_TIMEOUT;
+use crate::limits::{LARGE_MESSAGE_BYTES, TIERED_READ_TIMEOUT, UNRESERVED_BYTES};
 
 /// A group's interface to the cold tier.
 #[async_trait]
@@ -34,9 +35,38 @@ pub(crate) trait ColdTier: Send + Sync {
     fn wants_space(&self, disk: &DiskSpace) -> bool;
 }
 
+/// The result of a read of messages.
+pub(crate) trait Messages: Send + 'static {
+    fn runs(&mut self) -> &mut [Run];
+}
+
+impl Messages for Described<ReadResult> {
+    fn runs(&mut self) -> &mut [Run] {
+        &mut self.value.runs
+    }
+}
+
+impl Messages for Fetched {
+    fn runs(&mut self) -> &mut [Run] {
+        match self {
+            Self::Messages { runs, .. } => runs,
+            Self::RemoteRange(_) | Self::Behind => &mut [],
+        }
+    }
+}
+
+/// Shrinks `memory` to the size of a large message, and lends it to that.
+fn lend(mut memory: Reservation, result: &mut impl Messages) {
+    if let Some(run) = result.runs().first_mut() {
+        memory.force(memory.amount().min(run.payload.len() as u64));
+        run.payload = memory.lend(std::mem::take(&mut run.payload));
+    }
+}
+
 impl Group {
-    /// Runs a read of `max_bytes`, and repeats it with the blocks that it needs from the cold tier.
-    pub(crate) async fn read_tiered<T: Send + 'static>(
+    /// Runs a read of `max_bytes`. Repeats it with the blocks that it needs from the cold tier, and with memory for a first message
+    /// that is larger.
+    pub(crate) async fn read_tiered<T: Messages>(
         &self,
         local: &LocalReplica,
         max_bytes: u64,
@@ -46,12 +76,29 @@ impl Group {
         let mut blocks = Blocks::default();
         let mut first_miss = None;
         let mut is_damaged = false;
+        let mut max_message_bytes = max_bytes.max(UNRESERVED_BYTES);
+        let mut memory: Option<Reservation> = None;
         loop {
-            let result;
-            (result, read, blocks) = self
-                .with_storage(local, move |storage| (read(storage, &blocks), read, blocks))
+            blocks.limit_message(max_message_bytes);
+            let mut result;
+            // The read runs to its end even if its caller is gone, so the memory goes with it.
+            (result, read, blocks, memory) = self
+                .with_storage(local, move |storage| (read(storage, &blocks), read, blocks, memory))
                 .await?;
+            if matches!(result, Err(ReadError::Fault(Fault::TooLarge))) {
+                drop(memory);
+                blocks = Blocks::default();
+                let mut limits = std::iter::successors(Some(LARGE_MESSAGE_BYTES), |limit| limit.checked_mul(4));
+                max_message_bytes = limits.find(|limit| *limit > max_message_bytes).unwrap_or(u64::MAX);
+                // A message in the cold tier is in memory twice: as blocks, and as the result.
+                let copies = if first_miss.take().is_some() { 2 } else { 1 };
+                memory = Some(self.context.reserve(max_message_bytes.saturating_mul(copies)).await?);
+                continue;
+            }
             let Some(missing) = blocks.take_missing() else {
+                if let (Some(memory), Ok(result)) = (memory, &mut result) {
+                    lend(memory, result);
+                }
                 return result;
             };
             drop(result);

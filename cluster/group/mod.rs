@@ -25,7 +25,7 @@
 //! | `lag`, `health` | a follower that is behind or out of space; the health of the local replica |
 //! | `copy` | copies of the store for replicas that are being repaired |
 //! | `serve` | requests from other nodes |
-//! | `cold_read` | reads that need blocks from the cold tier |
+//! | `cold_read`, `memory` | reads that need blocks from the cold tier; the working memory of reads |
 //! | `ownership` | the slots that the group owns |
 //! | `routing` | the routing table: slots, groups and replicas |
 //! | `streams_state`, `dedup_table` | the replicated state machine: the streams, and recent results for retries |
@@ -51,6 +51,7 @@ mod lag;
 mod leader_hint;
 mod list;
 mod list_updated;
+mod memory;
 #[cfg(any(test, feature = "mutants"))]
 mod mutant;
 mod ownership;
@@ -78,6 +79,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
+use weir_budget::Budget;
 use weir_consensus::limits::MAX_GROUP_REMOTE_READS;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::{LeaderHint, Replica, Rounds};
@@ -106,6 +108,7 @@ pub(crate) use cold_read::ColdTier;
 pub(crate) use copy::MAX_COPIED_ROWS_BYTES;
 pub(crate) use failover::{NOT_SERVING, plain_reply, read_reply};
 pub(crate) use health::{HealthIssue, Offline};
+pub(crate) use memory::Bounded;
 pub(crate) use ownership::Scope;
 pub(crate) use propose::unexpected_outcome;
 pub(crate) use read::ONE_GROUP;
@@ -136,6 +139,10 @@ pub(crate) struct NodeContext {
     pub(crate) blocking_reads: bool,
     /// Limits concurrent reads. A read holds a permit while it runs.
     pub(crate) reads: Arc<Semaphore>,
+    /// For large messages, lists and subscriptions, while they are read.
+    pub(crate) working_memory: Arc<Budget>,
+    /// For the bodies of webhooks in flight.
+    pub(crate) webhook_memory: Arc<Budget>,
     /// Raised when deleted forks may have to be released in other groups.
     pub(crate) releases: Arc<Trigger>,
     /// Raised when a group has work for subscriptions.
@@ -189,7 +196,7 @@ pub(crate) struct Group {
     was_refused_for_space: AtomicBool,
     watchers: Arc<Watchers>,
     /// Limits concurrent reads that are sent to other nodes.
-    remote_reads: Semaphore,
+    remote_reads: Arc<Budget>,
     /// Held while the group switches to a new version.
     upgrading: tokio::sync::Mutex<()>,
     /// The steady clock in the last response from another node, minus this machine's monotonic clock.
@@ -284,7 +291,7 @@ impl Group {
             renewals: Renewals::default(),
             was_refused_for_space: AtomicBool::new(false),
             watchers: Arc::default(),
-            remote_reads: Semaphore::new(MAX_GROUP_REMOTE_READS),
+            remote_reads: Budget::new(MAX_GROUP_REMOTE_READS as u64, 0),
             upgrading: tokio::sync::Mutex::default(),
             remote_offset_ms: Mutex::default(),
         });

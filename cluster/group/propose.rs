@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch as signal};
 use tokio::time::Instant;
+use weir_budget::Budget;
 use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_protocol::{Fault, Timestamp};
 use weir_storage::{ExtendedOp, Outcome, RulesVersion, split};
@@ -24,6 +25,8 @@ use crate::limits::{BATCH_OVERHEAD_BYTES, MAX_BATCH_BYTES, MAX_WAITING_PROPOSALS
 pub(super) struct Proposer {
     /// `None` once the group is closed.
     queue: Mutex<Option<mpsc::Sender<Box<Proposal>>>>,
+    /// The places in the queue, which the clients share.
+    places: Arc<Budget>,
     /// Becomes true when the last batch has its response.
     ended: signal::Receiver<bool>,
     /// Deadline of all writes, set when the node shuts down.
@@ -88,10 +91,12 @@ impl Group {
 
 impl Proposer {
     pub(super) fn new() -> (Self, Proposals) {
-        let (sender, queue) = mpsc::channel(MAX_WAITING_PROPOSALS);
+        // It also has room for the budget's margin.
+        let (sender, queue) = mpsc::channel(2 * MAX_WAITING_PROPOSALS);
         let (end, ended) = signal::channel(false);
         let proposer = Self {
             queue: Mutex::new(Some(sender)),
+            places: Budget::new(MAX_WAITING_PROPOSALS as u64, 0),
             ended,
             end_by: OnceLock::new(),
         };
@@ -116,6 +121,7 @@ impl Proposer {
         if group.lacks_majority() {
             return Err(NO_MAJORITY);
         }
+        let place = self.places.try_reserve(1).map_err(|_| Fault::Overloaded)?;
         let rules = RulesVersion::new(group.context.versions.running()).unwrap_or_default();
         let (response, receiver) = oneshot::channel();
         let mut proposal = Box::new(Proposal {
@@ -124,6 +130,7 @@ impl Proposer {
             response,
             deadline: Instant::now() + WRITE_TIMEOUT,
             spans: Spans::current(),
+            _place: place,
         });
         proposal.message.at = at.map(Timestamp::as_millis);
         queue.try_send(proposal).map_err(|error| match error {

@@ -64,7 +64,7 @@ impl Group {
         let (class, _permit) = match method {
             Method::Wait => (TrafficClass::Watch, None),
             _ => {
-                let permit = self.remote_reads.try_acquire().map_err(|_| Fault::Overloaded)?;
+                let permit = self.remote_reads.try_reserve(1).map_err(|_| Fault::Overloaded)?;
                 (TrafficClass::Read, Some(permit))
             }
         };

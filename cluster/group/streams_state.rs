@@ -329,6 +329,7 @@ impl StreamsState {
         };
         let mut batch = ExtendedBatch::default();
         batch.commands = chunk.commands;
+        batch.is_divisible = self.mark.is_some();
         batch.applied = Some(encode(position, replicated.dedup_table.last_at(), dedup_table));
         let store = self.store();
         let has_split = batch.commands.iter().any(|(_, op)| matches!(op, ExtendedOp::Split(_)));

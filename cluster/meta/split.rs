@@ -113,6 +113,8 @@ pub enum ExtendedCommand {
     Split(SplitCommand),
     /// A command about the cluster's history.
     History(crate::HistoryCommand),
+    /// Replaces the token of this name, if it has the same secret.
+    UpdateToken(String, crate::TokenInfo),
 }
 
 impl From<crate::HistoryCommand> for ExtendedCommand {

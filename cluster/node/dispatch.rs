@@ -365,7 +365,7 @@ impl Dispatcher {
             Method::Subscription => subscription::serve_subscription(&group, frame.body).await,
             Method::ConfirmIntact => Ok(parts.tier.serve_confirm_intact(&group).await),
             Method::PendingDrops => erasure::serve_pending_drops(&group, frame.body).await,
-            Method::Policies => Ok(retention::serve_policies(&group).await),
+            Method::Policies => retention::serve_policies(&group, frame.body).await,
             Method::Usage => crate::streams::serve_usage(&group, frame.body).await,
             Method::ChildTotals => retention::serve_child_totals(&group, frame.body).await,
             _ => group.serve(&local, method, frame.body, permit).await,

@@ -54,6 +54,15 @@ impl MemoryBudget {
         self.share(8, 256 * MIB)
     }
 
+    /// For large messages, lists and subscriptions, while they are read. The ceiling has room for 100,000 links.
+    pub(super) fn working_bytes(self) -> u64 {
+        self.share(8, 512 * MIB)
+    }
+
+    pub(super) fn webhook_bytes(self) -> u64 {
+        self.share(64, 256 * MIB)
+    }
+
     /// For blocks of the cold tier. Downloads in flight take as much again at most.
     pub(super) fn tier_cache_bytes(self) -> u64 {
         self.share(16, 256 * MIB)

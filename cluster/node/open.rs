@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore, watch as signal};
+use weir_budget::Budget;
 use weir_consensus::blocking::{blocking, has_threads, stay_on_this_thread};
 use weir_consensus::peer::{Addresses, Network, Peers, Screen};
 use weir_consensus::raft::{Guards, RaftSettings, Replica, ReplicaOptions, Rounds};
@@ -354,6 +355,8 @@ impl Opening {
             client: uuid::Uuid::new_v4().as_u64_pair().0 | 1,
             blocking_reads: !self.data_dir.in_memory,
             reads: Arc::new(Semaphore::new(READS_IN_FLIGHT)),
+            working_memory: Budget::new(self.memory.working_bytes(), 0),
+            webhook_memory: Budget::new(self.memory.webhook_bytes(), self.memory.webhook_bytes()),
             releases: Arc::default(),
             subscription_work: Arc::default(),
             supervisor: self.supervisor.clone(),

@@ -1,5 +1,7 @@
 //! Commands and reads of policies in one group.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use prost::Message as _;
 use weir_consensus::peer::{Method, Status};
@@ -7,6 +9,7 @@ use weir_protocol::{Consistency, Fault, StreamName, Timestamp};
 use weir_storage::retention::{self, Command, GroupPolicies, Sweep, Totals};
 use weir_storage::{ExtendedOp, Op, Outcome, Storage};
 
+use super::totals;
 use crate::codec::Malformed;
 use crate::group::{Group, Scope, plain_reply, unexpected_outcome};
 use crate::limits::{READ_TIMEOUT, SWEPT_PER_COMMAND};
@@ -22,7 +25,7 @@ pub(super) async fn install(group: &Group, policies: GroupPolicies) -> Result<bo
     let needs_extended_op = policies
         .states
         .iter()
-        .any(|state| state.each_child || state.delete_when_empty);
+        .any(|state| state.each_child || state.delete_when_empty || state.max_subscriptions.is_some());
     if needs_extended_op {
         let op = ExtendedOp::Install(Box::new(policies), SWEPT_PER_COMMAND);
         return installed(group.propose(op).await?);
@@ -74,18 +77,33 @@ pub(super) async fn policies(group: &Group) -> Result<GroupPolicies, Fault> {
     group.with_failover(result, Consistency::Linearizable, remote).await
 }
 
-pub(crate) async fn serve_policies(group: &Group) -> (Status, Bytes) {
-    let result = group
-        .read_in(Scope::Whole, |storage, _| retention::policies(storage))
-        .await;
-    plain_reply(result)
+/// The group's policies with their totals: see [`totals::read_local`].
+pub(super) async fn policy_totals(group: &Group, table_version: u64) -> Result<GroupPolicies, Fault> {
+    let result = totals::read_local(group, table_version, |storage, _| retention::policies(storage)).await;
+    let request = TotalsRequest {
+        children: Vec::new(),
+        table_version: Some(table_version),
+    };
+    let remote = |_| group.ask(Method::Policies, &request, READ_TIMEOUT);
+    group.with_failover(result, Consistency::Linearizable, remote).await
 }
 
-/// Some children of policies' prefixes.
-#[derive(Clone, prost::Message)]
-pub(super) struct Children {
+pub(crate) async fn serve_policies(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
+    let read = |storage: &dyn Storage, _| retention::policies(storage);
+    Ok(plain_reply(match TotalsRequest::decode(body)?.table_version {
+        Some(table_version) => totals::read_local(group, table_version, read).await,
+        None => group.read_in(Scope::Whole, read).await,
+    }))
+}
+
+#[derive(prost::Message)]
+struct TotalsRequest {
+    /// Some children of policies' prefixes.
     #[prost(string, repeated, tag = "1")]
-    pub(super) paths: Vec<String>,
+    children: Vec<String>,
+    /// Older programs neither send nor check it.
+    #[prost(uint64, optional, tag = "2")]
+    table_version: Option<u64>,
 }
 
 #[derive(prost::Message)]
@@ -94,28 +112,39 @@ struct ChildTotals {
     totals: Vec<Totals>,
 }
 
-/// The group's totals for each of the children.
-pub(super) async fn child_totals(group: &Group, children: &Children) -> Result<Vec<Totals>, Fault> {
-    let result = child_totals_local(group, children.clone()).await;
-    let remote = |_| group.ask(Method::ChildTotals, children, READ_TIMEOUT);
+/// The group's totals for each of the children: see [`totals::read_local`].
+pub(super) async fn child_totals(
+    group: &Group,
+    table_version: u64,
+    children: &Arc<[String]>,
+) -> Result<Vec<Totals>, Fault> {
+    let result = child_totals_local(group, table_version, Arc::clone(children)).await;
+    let remote = |_| async {
+        let request = TotalsRequest {
+            children: children.to_vec(),
+            table_version: Some(table_version),
+        };
+        group.ask(Method::ChildTotals, &request, READ_TIMEOUT).await
+    };
     let reply = group.with_failover(result, Consistency::Linearizable, remote).await?;
     Ok(reply.totals)
 }
 
-async fn child_totals_local(group: &Group, children: Children) -> Result<ChildTotals, Fault> {
-    let totals = group.read_in(Scope::Whole, move |storage, now| {
-        children
-            .paths
-            .iter()
-            .map(|path| retention::child_totals(storage, path, now))
-            .collect()
-    });
-    Ok(ChildTotals { totals: totals.await? })
+async fn child_totals_local(group: &Group, table_version: u64, children: Arc<[String]>) -> Result<ChildTotals, Fault> {
+    let read = move |storage: &dyn Storage, now| {
+        let totals = children.iter().map(|path| retention::child_totals(storage, path, now));
+        totals.collect()
+    };
+    let totals = totals::read_local(group, table_version, read).await?;
+    Ok(ChildTotals { totals })
 }
 
 pub(crate) async fn serve_child_totals(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
-    let children = Children::decode(body)?;
-    Ok(plain_reply(child_totals_local(group, children).await))
+    let request = TotalsRequest::decode(body)?;
+    let table_version = request.table_version.unwrap_or(u64::MAX);
+    Ok(plain_reply(
+        child_totals_local(group, table_version, request.children.into()).await,
+    ))
 }
 
 /// The revision of the local replica's policies.

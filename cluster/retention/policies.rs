@@ -1,6 +1,5 @@
 //! Reads and changes the policies, and keeps all groups' copies equal.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
@@ -10,17 +9,16 @@ use weir_protocol::{Consistency, Fault, Feature};
 use weir_storage::retention::{GroupPolicies, PolicyState, Totals};
 
 use super::ops::{self, install};
+use super::totals::{ByGroup, Round};
 use crate::group::Group;
-use crate::limits::{HOUSEKEEPING_INTERVAL, MAINTENANCE_PAUSE, QUOTA_READ_TIMEOUT};
+use crate::limits::{HOUSEKEEPING_INTERVAL, MAINTENANCE_PAUSE, QUOTA_READ_TIMEOUT, REROUTE_PAUSE};
 use crate::replicas::Router;
 use crate::streams::ClusterStreams;
 
 /// Each group's copy of the policies.
 #[derive(Default)]
 pub(crate) struct Copies {
-    by_group: BTreeMap<u64, GroupPolicies>,
-    /// By group: how many slots it had at most when its copy was read.
-    slot_counts: BTreeMap<u64, usize>,
+    by_group: ByGroup<GroupPolicies>,
 }
 
 impl Copies {
@@ -32,34 +30,15 @@ impl Copies {
             try_join_all(groups.into_iter().map(read))
         });
         Ok(Self {
-            by_group: copies.await?.into_iter().collect(),
-            slot_counts: BTreeMap::new(),
+            by_group: ByGroup::of(copies.await?),
         })
     }
 
     /// Reads the copies of `groups` again. Keeps the old copy of a group that does not respond in time.
     async fn refresh(&mut self, router: &Router, groups: &[Arc<Group>]) {
-        let table = router.context().routing.now();
-        let results = join_all(
-            groups
-                .iter()
-                .map(|group| timeout(QUOTA_READ_TIMEOUT, ops::policies(group))),
-        )
-        .await;
-        for (group, result) in groups.iter().zip(results) {
-            let Ok(Ok(copy)) = result else {
-                continue;
-            };
-            let id = group.id();
-            let slot_count = table.slots.iter().filter(|owner| **owner == id).count();
-            self.slot_counts.insert(id, slot_count);
-            self.by_group.insert(id, copy);
-        }
-    }
-
-    /// Whether the copies include a child's totals and its parent's from before the split. They would count some streams twice.
-    fn overlap(&self) -> bool {
-        self.slot_counts.values().sum::<usize>() > usize::from(weir_protocol::slot::SLOTS)
+        let read = |group: Arc<Group>, table_version| async move { ops::policy_totals(&group, table_version).await };
+        let round = Round::read(router, groups, read).await;
+        self.by_group.update(&round.read, Clone::clone);
     }
 
     fn newest(&self) -> Option<&GroupPolicies> {
@@ -136,16 +115,15 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
             copies.refresh(router, &[home]).await;
         }
         let revision = copies.revision().max(local_revision.unwrap_or(0));
-        let is_behind = |copies: &Copies, group: &Group| {
-            copies.by_group.get(&group.id()).map_or(0, |copy| copy.revision) < revision
-        };
+        let is_behind =
+            |copies: &Copies, group: &Group| copies.by_group.get(group.id()).map_or(0, |copy| copy.revision) < revision;
         // Without quotas and changes, an idle cluster sends nothing for this.
         let has_totals = |state: &PolicyState| state.policy.has_quota() && !state.each_child;
         let has_quotas = copies.newest().is_some_and(|copy| copy.states.iter().any(has_totals));
         if has_quotas || groups.iter().any(|group| is_behind(&copies, group)) {
             copies.refresh(router, &groups).await;
         }
-        if !has_quotas || !copies.overlap() {
+        if !has_quotas || !copies.by_group.overlap() {
             streams.quotas.update(copies.states());
         }
         let behind = groups
@@ -161,25 +139,17 @@ pub(crate) async fn follow_children(streams: Arc<ClusterStreams>) {
     let router = &streams.router;
     let cache = &streams.quotas.children;
     loop {
-        let children = ops::Children {
-            paths: cache.wanted().await,
-        };
-        let groups = router.groups();
+        let children = &Arc::from(cache.wanted().await);
         let began = Instant::now();
-        let reads = groups
-            .iter()
-            .map(|group| timeout(QUOTA_READ_TIMEOUT, ops::child_totals(group, &children)));
-        let results = join_all(reads).await;
-        // Leaves out the groups that timed out or failed.
-        let parts = Vec::from_iter(results.into_iter().flatten().flatten());
-        let mut totals = vec![Totals::default(); children.paths.len()];
-        for part in &parts {
-            for (sum, in_group) in totals.iter_mut().zip(part) {
-                *sum += *in_group;
-            }
+        let read =
+            |group: Arc<Group>, table_version| async move { ops::child_totals(&group, table_version, children).await };
+        let round = Round::read(router, &router.groups(), read).await;
+        if round.is_moving {
+            // A child's last totals may be a minute old, so its writers wait, as those of the moving slots do.
+            sleep(REROUTE_PAUSE).await;
+            continue;
         }
-        let is_complete = parts.len() == groups.len();
-        cache.store(children.paths.into_iter().zip(totals), began, is_complete);
+        cache.store(children, &round.read, began);
         sleep(MAINTENANCE_PAUSE).await;
     }
 }

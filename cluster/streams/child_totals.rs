@@ -9,14 +9,15 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use weir_storage::retention::Totals;
 
-use crate::limits::QUOTA_READ_TIMEOUT;
+use crate::limits::REROUTE_TIMEOUT;
+use crate::retention::ByGroup;
 
 /// A write triggers a new read of its child's totals once they are this old.
 const REFRESH_AGE: Duration = Duration::from_secs(1);
 /// A write waits for that read once the totals are this old.
 const MAX_AGE: Duration = Duration::from_millis(2500);
 
-/// Totals are evicted at this age. Until then, they are the fallback for groups that do not respond.
+/// Totals are evicted at this age, while all groups respond. They are the fallback for those that do not.
 const EVICTION_AGE: Duration = Duration::from_secs(60);
 
 /// How many children one round reads.
@@ -31,17 +32,26 @@ pub(crate) struct ChildTotals {
 
 #[derive(Default)]
 struct State {
-    /// Totals by path, with the time at which their read began.
-    cached: HashMap<String, (Totals, Instant)>,
+    cached: HashMap<String, Cached>,
     wanted: BTreeSet<String>,
     swept_at: Option<Instant>,
+}
+
+struct Cached {
+    by_group: ByGroup<Totals>,
+    sum: Totals,
+    /// When the last read began.
+    read_at: Instant,
 }
 
 impl ChildTotals {
     /// The cached totals of a path. `None` if the caller must wait for [`Self::read`].
     pub(super) fn recent(&self, path: &str) -> Option<Totals> {
         let mut state = self.state.lock();
-        let cached = state.cached.get(path).map(|(totals, at)| (*totals, at.elapsed()));
+        let cached = state
+            .cached
+            .get(path)
+            .map(|cached| (cached.sum, cached.read_at.elapsed()));
         if cached.is_none_or(|(_, age)| age >= REFRESH_AGE) && !state.wanted.contains(path) {
             state.wanted.insert(path.to_owned());
             self.requested.notify_one();
@@ -60,11 +70,11 @@ impl ChildTotals {
                 }
             }
         };
-        if let Ok(totals) = timeout(2 * QUOTA_READ_TIMEOUT, recent).await {
+        if let Ok(totals) = timeout(REROUTE_TIMEOUT, recent).await {
             return totals;
         }
         let state = self.state.lock();
-        state.cached.get(path).map(|(totals, _)| *totals).unwrap_or_default()
+        state.cached.get(path).map(|cached| cached.sum).unwrap_or_default()
     }
 
     /// Waits until some paths are to be read. [`Self::store`] must follow.
@@ -78,19 +88,27 @@ impl ChildTotals {
         }
     }
 
-    /// Stores the results of a round. Incomplete totals, which lack a group, never lower the cached ones.
-    pub(crate) fn store(&self, results: impl Iterator<Item = (String, Totals)>, at: Instant, is_complete: bool) {
+    /// Stores the results of a round, in which each group that has responded has the totals of all `paths`.
+    pub(crate) fn store(&self, paths: &[String], read: &ByGroup<Vec<Totals>>, at: Instant) {
         let mut state = self.state.lock();
-        for (path, mut totals) in results {
-            if !is_complete && let Some((last, _)) = state.cached.get(&path) {
-                totals.bytes = totals.bytes.max(last.bytes);
-                totals.streams = totals.streams.max(last.streams);
+        for (index, path) in paths.iter().enumerate() {
+            state.wanted.remove(path);
+            let cached = state.cached.entry(path.clone()).or_insert_with(|| Cached {
+                by_group: ByGroup::default(),
+                sum: Totals::default(),
+                read_at: at,
+            });
+            cached.read_at = at;
+            cached
+                .by_group
+                .update(read, |totals| totals.get(index).copied().unwrap_or_default());
+            if !cached.by_group.overlap() {
+                cached.sum = Totals::default();
+                cached.by_group.values().for_each(|totals| cached.sum += *totals);
             }
-            state.wanted.remove(&path);
-            state.cached.insert(path, (totals, at));
         }
-        if state.swept_at.is_none_or(|swept| at >= swept + EVICTION_AGE) {
-            state.cached.retain(|_, (_, read_at)| *read_at + EVICTION_AGE > at);
+        if read.is_whole() && state.swept_at.is_none_or(|swept| at >= swept + EVICTION_AGE) {
+            state.cached.retain(|_, cached| cached.read_at + EVICTION_AGE > at);
             state.swept_at = Some(at);
         }
         drop(state);

@@ -1,9 +1,9 @@
 //! Lists streams across groups.
 
+use std::future::ready;
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use weir_consensus::peer::MemoryPermit;
 use weir_protocol::list_filter::merge_by_update;
 use weir_protocol::slot::SLOTS;
@@ -14,6 +14,7 @@ use weir_protocol::{
 };
 
 use crate::group::Group;
+use crate::limits::{LISTED_PER_STEP, MAX_LISTED_BYTES};
 use crate::replicas::Router;
 
 /// How many streams a group may have beyond its share. That is over ten standard deviations.
@@ -22,23 +23,50 @@ const BUDGET_MARGIN: u64 = 2000;
 /// How many forks of one page are looked up at a time.
 const CONCURRENT_LOOKUPS: usize = 16;
 
-/// Reads a whole page from every group, and returns the first streams of all.
+/// How many groups are read at a time.
+const CONCURRENT_GROUPS: u64 = 16;
+
+/// Reads a whole page from every group, and returns the first streams of all. The caller's scope keeps the page's memory.
 pub(crate) async fn page(
     router: &Router,
     request: ListRequest,
     filter: &ListFilter,
     consistency: Consistency,
 ) -> Result<ListPage, ListError> {
+    let context = router.context();
     if *filter != ListFilter::All {
-        router.context().require(Feature::ListFilters)?;
+        context.require(Feature::ListFilters)?;
     }
-    if let ListFilter::ForksOf(source) = filter {
-        return forks(router, source, request, consistency).await;
-    }
-    let request = &request;
-    if let ListFilter::Updated(updated_at) = filter {
-        return Ok(updated(router, request, *updated_at, consistency).await?);
-    }
+    let scanned = if matches!(filter, ListFilter::Updated(_)) {
+        LISTED_PER_STEP
+    } else {
+        0
+    };
+    let page_bytes = MAX_LISTED_BYTES.saturating_mul(request.limit.saturating_add(scanned) as u64);
+    let groups = CONCURRENT_GROUPS.min(context.routing.now().groups.len() as u64);
+    // One more page has the result so far.
+    let pages = (context.max_result_bytes() / page_bytes.max(1)).min(groups + 1).max(2);
+    let mut memory = context
+        .reserve(context.max_result_bytes().min(page_bytes.saturating_mul(pages)))
+        .await?;
+    let concurrency = pages as usize - 1;
+    let page = match filter {
+        ListFilter::ForksOf(source) => forks(router, source, request, consistency).await?,
+        ListFilter::Updated(updated_at) => updated(router, &request, *updated_at, consistency, concurrency).await?,
+        _ => by_name(router, &request, filter, consistency, concurrency).await?,
+    };
+    memory.force(memory.amount().min(MAX_LISTED_BYTES * page.streams.len() as u64));
+    memory.keep();
+    Ok(page)
+}
+
+async fn by_name(
+    router: &Router,
+    request: &ListRequest,
+    filter: &ListFilter,
+    consistency: Consistency,
+    concurrency: usize,
+) -> Result<ListPage, ListError> {
     let page = |group: Arc<Group>| async move {
         match filter {
             ListFilter::Level(bytes) => group.list_level(request, *bytes, consistency).await,
@@ -49,23 +77,23 @@ pub(crate) async fn page(
             }
         }
     };
-    let pages = router
-        .on_all(consistency, |groups| try_join_all(groups.into_iter().map(page)))
-        .await?;
-    let mut all = ListPage::default();
-    for page in pages {
-        all.more |= page.more;
+    let merge = |mut all: ListPage, page: ListPage| {
         all.streams.extend(page.streams);
-    }
-    all.streams.sort_by(|left, right| left.name.cmp(&right.name));
-    // A folder's streams are spread over the groups. An eventual list may find a stream in a parent that lags, and in its child.
-    all.streams.dedup_by(|next, first| {
-        let folder = filter.folder(first.name.as_str());
-        next.name == first.name || folder.is_some_and(|folder| next.name.as_str().starts_with(folder))
-    });
-    all.more |= all.streams.len() > request.limit;
-    all.streams.truncate(request.limit);
-    Ok(all)
+        all.streams.sort_by(|left, right| left.name.cmp(&right.name));
+        // A folder's streams are spread over the groups. An eventual list may find a stream in a parent that lags, and in its child.
+        all.streams.dedup_by(|next, first| {
+            let folder = filter.folder(first.name.as_str());
+            next.name == first.name || folder.is_some_and(|folder| next.name.as_str().starts_with(folder))
+        });
+        all.more |= page.more || all.streams.len() > request.limit;
+        all.streams.truncate(request.limit);
+        ready(Ok(all))
+    };
+    let read_all = |groups: Vec<Arc<Group>>| {
+        let pages = stream::iter(groups).map(page).buffer_unordered(concurrency);
+        pages.try_fold(ListPage::default(), merge)
+    };
+    router.on_all(consistency, read_all).await
 }
 
 async fn updated(
@@ -73,6 +101,7 @@ async fn updated(
     request: &ListRequest,
     updated_at: Option<Timestamp>,
     consistency: Consistency,
+    concurrency: usize,
 ) -> Result<ListPage, Fault> {
     router.context().require(Feature::OrderByUpdate)?;
     let part = |group: Arc<Group>| async move {
@@ -91,13 +120,15 @@ async fn updated(
             part => Ok(part),
         }
     };
-    let parts = router.on_all(consistency, |groups| try_join_all(groups.into_iter().map(part)));
-    let mut page = ListPage::default();
-    let mut scanned = 0;
-    for (part, count) in parts.await? {
+    let merge = |(mut page, scanned): (ListPage, u64), (part, count): (ListPage, u64)| {
         merge_by_update(&mut page, part, request.limit);
-        scanned += count;
-    }
+        ready(Ok((page, scanned + count)))
+    };
+    let read_all = |groups: Vec<Arc<Group>>| {
+        let parts = stream::iter(groups).map(part).buffer_unordered(concurrency);
+        parts.try_fold(Default::default(), merge)
+    };
+    let (page, scanned) = router.on_all(consistency, read_all).await?;
     if scanned > MAX_SCANNED_STREAMS {
         return Err(TOO_MANY_STREAMS);
     }

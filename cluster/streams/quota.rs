@@ -22,11 +22,26 @@ pub(crate) struct Quotas {
 
 #[derive(Default)]
 struct Policies {
-    /// Quotas for a prefix as a whole, by that prefix.
-    by_prefix: HashMap<String, Quota>,
-    /// Quotas for each child of a path, by that path.
-    for_each_child: HashMap<String, Quota>,
+    quotas: ByPath<Quota>,
+    max_subscriptions: ByPath<u64>,
     may_refuse: bool,
+}
+
+/// One kind of limit of all policies.
+struct ByPath<T> {
+    /// Limits for a prefix as a whole, by that prefix.
+    by_prefix: HashMap<String, T>,
+    /// Limits for each child of a path, by that path.
+    for_each_child: HashMap<String, T>,
+}
+
+impl<T> Default for ByPath<T> {
+    fn default() -> Self {
+        Self {
+            by_prefix: HashMap::new(),
+            for_each_child: HashMap::new(),
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -61,17 +76,26 @@ impl Quota {
     }
 }
 
-impl Policies {
-    /// A path's quota, and whether it is its parent's quota for each child. A quota for the path itself takes precedence.
-    fn quota_of(&self, path: &str) -> Option<(Quota, bool)> {
-        if let Some(quota) = self.by_prefix.get(path) {
-            return Some((*quota, false));
+impl<T: Copy> ByPath<T> {
+    fn insert(&mut self, state: &PolicyState, limit: T) {
+        let limits = if state.each_child {
+            &mut self.for_each_child
+        } else {
+            &mut self.by_prefix
+        };
+        limits.insert(state.scope().to_owned(), limit);
+    }
+
+    /// A path's limit, and whether it is its parent's limit for each child. A limit for the path itself takes precedence.
+    fn get(&self, path: &str) -> Option<(T, bool)> {
+        if let Some(limit) = self.by_prefix.get(path) {
+            return Some((*limit, false));
         }
         if path.is_empty() {
             return None;
         }
         let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
-        self.for_each_child.get(parent).map(|quota| (*quota, true))
+        self.for_each_child.get(parent).map(|limit| (*limit, true))
     }
 }
 
@@ -93,27 +117,28 @@ impl Quotas {
                 max_streams: state.policy.max_streams,
                 used: state.used,
             };
-            let path = state.scope().to_owned();
-            if state.each_child {
-                policies.for_each_child.insert(path, quota);
-            } else {
-                policies.by_prefix.insert(path, quota);
+            policies.quotas.insert(state, quota);
+        }
+        for state in &states {
+            if let Some(limit) = state.max_subscriptions {
+                policies.max_subscriptions.insert(state, limit);
             }
         }
         let exceeded = policies
+            .quotas
             .by_prefix
             .values()
             .filter_map(|quota| quota.reached(Adds::Stream))
             .count();
         metrics::gauge!(EXCEEDED).set(u32::try_from(exceeded).unwrap_or(u32::MAX));
-        policies.may_refuse = exceeded > 0 || !policies.for_each_child.is_empty();
+        policies.may_refuse = exceeded > 0 || !policies.quotas.for_each_child.is_empty();
         *self.policies.write() = policies;
     }
 
     /// Whether [`Self::admit`] would succeed at once.
     pub(super) fn admits(&self, name: &StreamName, adds: Adds) -> bool {
         let policies = self.policies.read();
-        let has_room = |path| match policies.quota_of(path) {
+        let has_room = |path| match policies.quotas.get(path) {
             Some((quota, true)) => self
                 .children
                 .recent(path)
@@ -137,9 +162,16 @@ impl Quotas {
         Ok(())
     }
 
+    /// The limits on subscriptions that cover an id, each with its path, the longest first.
+    pub(crate) fn subscription_limits<'a>(&self, id: &'a str) -> Vec<(&'a str, u64)> {
+        let policies = self.policies.read();
+        let limit_of = |path| policies.max_subscriptions.get(path).map(|(limit, _)| (path, limit));
+        prefixes(id).filter_map(limit_of).collect()
+    }
+
     /// The quota of exactly this path.
     pub(crate) async fn of_path(&self, path: &str) -> Option<Quota> {
-        let (mut quota, is_child) = self.policies.read().quota_of(path)?;
+        let (mut quota, is_child) = self.policies.read().quotas.get(path)?;
         if is_child {
             quota.used = self.children.read(path).await;
         }

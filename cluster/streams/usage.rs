@@ -11,33 +11,63 @@ use weir_storage::retention::{Totals, Usage, UsageQuery};
 
 use super::ClusterStreams;
 use crate::codec::Malformed;
-use crate::group::{Group, Scope, plain_reply};
+use crate::group::{Bounded, Group, Scope, plain_reply};
 use crate::limits::READ_TIMEOUT;
 use crate::replicas::Router;
+
+/// The memory of a prefix and its totals, beside its name.
+const PREFIX_BYTES: u64 = 160;
 
 /// Reads the record of each stream. Fails with [`TOO_MANY_STREAMS`] beyond `max_streams`.
 pub(crate) async fn add_up(router: &Router, query: &UsageQuery, max_streams: u64) -> Result<Usage, Fault> {
     router.context().require(Feature::Retention)?;
-    let add_up = |groups: Vec<Arc<Group>>| async move {
-        let mut usage = Usage::default();
-        let mut query = query.clone();
-        // One page at a time, so that clients' reads keep their threads.
-        for group in groups {
-            loop {
-                let mut page = page(&group, &query).await?;
-                query.after = page.next.take();
-                usage.merge(page, query.ranked);
-                if usage.total.streams > max_streams {
-                    return Err(TOO_MANY_STREAMS);
-                }
-                if query.after.is_none() {
-                    break;
-                }
+    let within = |max_bytes| {
+        let add_up = move |groups| add_up_groups(groups, query.clone(), max_streams, max_bytes);
+        router.on_all(Consistency::Linearizable, add_up)
+    };
+    router.context().read_bounded(within).await
+}
+
+/// Leaves out the last prefixes beyond `max_bytes`. Gives up instead if the caller can reserve more.
+async fn add_up_groups(
+    groups: Vec<Arc<Group>>,
+    mut query: UsageQuery,
+    max_streams: u64,
+    max_bytes: u64,
+) -> Result<Bounded<Usage>, Fault> {
+    let mut sum = Bounded {
+        value: Usage::default(),
+        bytes: 0,
+        is_cut: false,
+    };
+    let mut prefix_bytes = PREFIX_BYTES;
+    // One page at a time, so that clients' reads keep their threads.
+    for group in groups {
+        loop {
+            let mut page = page(&group, &query).await?;
+            query.after = page.next.take();
+            let longest = page.prefixes.keys().map(String::len).max().unwrap_or(0);
+            prefix_bytes = prefix_bytes.max(PREFIX_BYTES + longest as u64);
+            let usage = &mut sum.value;
+            usage.merge(page, query.ranked);
+            if usage.total.streams > max_streams {
+                return Err(TOO_MANY_STREAMS);
+            }
+            while usage.prefixes.len() as u64 * prefix_bytes > max_bytes {
+                usage.prefixes.pop_last();
+                usage.truncated = true;
+                sum.is_cut = true;
+            }
+            sum.bytes = usage.prefixes.len() as u64 * prefix_bytes;
+            if sum.is_cut && max_bytes < group.context().max_result_bytes() {
+                return Ok(sum);
+            }
+            if query.after.is_none() {
+                break;
             }
         }
-        Ok(usage)
-    };
-    router.on_all(Consistency::Linearizable, add_up).await
+    }
+    Ok(sum)
 }
 
 impl ClusterStreams {

@@ -3,18 +3,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use weir_protocol::{Consistency, Offset, Read, ReadError, ReadFrom, StreamName, Streams as _};
-use weir_storage::subscriptions::Links;
+use weir_protocol::{Consistency, Feature, Offset, Read, ReadError, ReadFrom, StreamName, Streams as _};
+use weir_storage::subscriptions::Selection;
 use weir_subscription::{
-    Ack, Acknowledge, Acknowledgement, Action, Code, MAX_STREAMS, Refusal, Response, StreamPosition, StreamPositions,
-    Subscription, Wake, WakeToken,
+    Ack, Acknowledge, Acknowledgement, Action, Code, Fence, MAX_STREAMS, MAX_WAKE_STREAMS, Now, Refusal, Response,
+    Rules, StreamPosition, StreamPositions, Subscription, Wake, WakeToken,
 };
 
-use super::Service;
 use super::positions::{Policy, name_of, unwatched};
 use super::recheck::Before;
-use super::service::unexpected;
+use super::service::{missing, unexpected};
+use super::{Service, ops};
 use crate::limits::SUBSCRIPTION_STEPS_IN_FLIGHT;
+
+/// What all pages of a worker's acks have in common.
+struct AckRequest<'a> {
+    id: &'a str,
+    fence: Fence,
+    is_callback: bool,
+    ack_count: usize,
+}
 
 impl Service {
     pub(super) async fn acknowledge(
@@ -32,14 +40,65 @@ impl Service {
                 "the token or JWT that claimed the wake has expired",
             ));
         }
-        let ack = |(stream, offset): &(StreamName, Offset)| Ack {
+        let ack = |(stream, offset): (StreamName, Offset)| Ack {
             stream: stream.to_string(),
             position: offset.position(),
         };
         let fence = token.fence;
-        let acks: Vec<Ack> = report.acks.iter().map(ack).collect();
-        let subscription = self.load_acked(id, &acks).await?;
-        subscription.check_worker(&fence, is_callback)?;
+        let mut acks: Vec<Ack> = report.acks.into_iter().map(ack).collect();
+        let request = AckRequest {
+            id,
+            fence,
+            is_callback,
+            ack_count: acks.len(),
+        };
+        if acks.len() <= MAX_WAKE_STREAMS || !self.has(Feature::IndexedLinks) {
+            return self.apply_acks(&request, &acks, report.done).await;
+        }
+        // One command takes a page of acks. All pages are checked first, so that a wrong ack changes nothing.
+        acks.sort_by(|left, right| (&left.stream, left.position).cmp(&(&right.stream, right.position)));
+        let pages = acks.chunks(acks.len().div_ceil(acks.len().div_ceil(MAX_WAKE_STREAMS)));
+        for page in pages.clone() {
+            let (subscription, action) = self.prepare_acks(&request, page, false).await?;
+            let never_expired = Now { steady: 0, wall: 0 };
+            Subscription::apply(Some(subscription), ops::command(id, action), never_expired, Rules::V5).1?;
+        }
+        let last = pages.len() - 1;
+        let mut has_next_wake = false;
+        for (number, page) in pages.enumerate() {
+            has_next_wake = self.apply_acks(&request, page, report.done && number == last).await?;
+        }
+        Ok(has_next_wake)
+    }
+
+    async fn apply_acks(&self, request: &AckRequest<'_>, acks: &[Ack], done: bool) -> Result<bool, Refusal> {
+        let (_, action) = self.prepare_acks(request, acks, done).await?;
+        match self.command(request.id, action).await? {
+            Response::NextWake(next) => Ok(next),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Checks acks against their streams. Returns the subscription with their links, and the action that applies them.
+    async fn prepare_acks(
+        &self,
+        request: &AckRequest<'_>,
+        acks: &[Ack],
+        done: bool,
+    ) -> Result<(Subscription, Action), Refusal> {
+        let mut streams: BTreeSet<String> = acks.iter().map(|ack| ack.stream.clone()).collect();
+        let selection = Selection::Named(streams.iter().cloned().collect());
+        let found = self.find_with_totals(request.id, &selection).await?;
+        let (mut subscription, pending) = found.ok_or_else(|| missing(request.id))?;
+        // A worker must be able to acknowledge all that its wake names.
+        let limit = MAX_STREAMS.max(subscription.link_count());
+        if request.ack_count > limit {
+            return Err(Refusal::new(
+                Code::InvalidRequest,
+                format!("acks may have at most {limit} items"),
+            ));
+        }
+        subscription.check_worker(&request.fence, request.is_callback)?;
         self.require_active(&subscription)?;
         // Check this before reading any stream, so that the error reveals nothing about streams the worker may not
         // read.
@@ -47,32 +106,34 @@ impl Service {
             let text = format!("'{}' is not linked to the subscription", ack.stream);
             return Err(Refusal::new(Code::InvalidOffset, text));
         }
-        // The worker may have read beyond the known tail, and ending the wake needs to know whether more data is
-        // pending.
-        let mut streams: BTreeSet<String> = acks.iter().map(|ack| ack.stream.clone()).collect();
-        if report.done {
+        // The worker may have read beyond the known tail, and ending the wake needs to know whether more data is pending. With
+        // a backlog there is, and the next claim reads the positions.
+        let has_backlog = pending.is_some_and(|pending| pending.streams > (acks.len() + MAX_WAKE_STREAMS) as u64);
+        if done && (request.is_callback || !has_backlog) {
+            if subscription.links_apart > 0 && self.has(Feature::IndexedLinks) {
+                for (stream, link) in self.load(request.id, Selection::Active).await?.links {
+                    subscription.links.entry(stream).or_insert(link);
+                }
+            }
             streams.extend(unwatched(&subscription));
         }
         let seen = self
             .positions(streams.into_iter().collect(), Some(&subscription), Policy::Required)
             .await?;
-        self.check_boundaries(&subscription, &acks, &seen).await?;
+        self.check_boundaries(&subscription, acks, &seen).await?;
         let acknowledge = Acknowledge {
-            fence,
-            acks,
-            done: report.done,
+            fence: request.fence.clone(),
+            acks: acks.to_vec(),
+            done,
             seen,
-            is_callback,
+            is_callback: request.is_callback,
         };
-        match self.command(id, Action::Acknowledge(acknowledge)).await? {
-            Response::NextWake(next) => Ok(next),
-            other => Err(unexpected(&other)),
-        }
+        Ok((subscription, Action::Acknowledge(acknowledge)))
     }
 
     pub(super) async fn release(&self, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
         let fence = self.authenticate_report(id, token, &report).await?.fence;
-        let subscription = self.load(id, Links::Active).await?;
+        let subscription = self.load(id, Selection::Active).await?;
         subscription.check_worker(&fence, false)?;
         let now = self.router().control_group(id)?.reported_now().steady.as_millis();
         let has_wake = |wake: &Wake| wake.id == fence.wake_id && wake.lease_until.is_some_and(|until| until > now);
@@ -93,24 +154,6 @@ impl Service {
             return Err(Refusal::new(Code::Fenced, "the token belongs to another wake"));
         }
         Ok(token)
-    }
-
-    /// Reads a subscription with the links that `acks` name.
-    async fn load_acked(&self, id: &str, acks: &[Ack]) -> Result<Subscription, Refusal> {
-        let subscription = self.load(id, Links::Active).await?;
-        // A worker must be able to acknowledge all that its wake names.
-        let limit = MAX_STREAMS.max(subscription.link_count());
-        if acks.len() > limit {
-            return Err(Refusal::new(
-                Code::InvalidRequest,
-                format!("acks may have at most {limit} items"),
-            ));
-        }
-        let streams = acks.iter().map(|ack| &ack.stream);
-        if subscription.links_apart == 0 || streams.clone().all(|stream| subscription.links.contains_key(stream)) {
-            return Ok(subscription);
-        }
-        self.load(id, Links::Named(streams.cloned().collect())).await
     }
 
     /// Rejects acks whose offset is malformed or inside a JSON message, since reading could not resume there.

@@ -2,7 +2,7 @@
 //! keeps a few more in memory.
 
 use prost::Message as _;
-use weir_storage::subscriptions::Links;
+use weir_storage::subscriptions::Selection;
 use weir_subscription::{Answer, Refusal, Subscription};
 
 use super::Service;
@@ -27,7 +27,7 @@ impl Service {
 
     pub(super) async fn last_responses(&self, id: &str) -> Result<Vec<Answer>, Refusal> {
         self.check(id)?;
-        let subscription = self.load(id, Links::None).await?;
+        let subscription = self.load(id, Selection::Head).await?;
         let topic = topic(&subscription);
         let nodes = in_use(&self.states.borrow()).map(|(node, _)| node).collect();
         let by_node = self.router().context().gather(nodes, &Query { topic, after: 0 }).await;

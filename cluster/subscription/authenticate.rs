@@ -3,7 +3,7 @@
 use ring::hmac;
 use weir_meta::TokenInfo;
 use weir_protocol::Feature;
-use weir_storage::subscriptions::Links;
+use weir_storage::subscriptions::Selection;
 use weir_subscription::{Code, Owner, Refusal, TokenKey, WakeToken};
 
 use super::Service;
@@ -11,7 +11,9 @@ use super::Service;
 /// Identifies a simple token and its grants. It must not reveal the token's hash, which signs links.
 fn fingerprint(token: &TokenInfo) -> Vec<u8> {
     let key = hmac::Key::new(hmac::HMAC_SHA256, &token.hash);
-    let tag = hmac::sign(&key, format!("wake\n{}", token.grants.join("\n")).as_bytes());
+    let mut grants = token.grants.clone();
+    grants.retain(|text| !weir_auth::OwnLimits::is_stored_as(text));
+    let tag = hmac::sign(&key, format!("wake\n{}", grants.join("\n")).as_bytes());
     tag.as_ref().iter().copied().take(8).collect()
 }
 
@@ -55,7 +57,7 @@ impl Service {
         // Tokens of cluster versions 3 and 4 have only the subscription's number.
         let invalid = || Refusal::new(Code::TokenInvalid, "the token was not issued for this subscription");
         let fence = key.verify(text).ok_or_else(invalid)?;
-        let login = match self.find(id, Links::None).await? {
+        let login = match self.find(id, Selection::Head).await? {
             Some(subscription) if subscription.number == fence.number => subscription.owner,
             _ => return Err(invalid()),
         };

@@ -1,6 +1,6 @@
 //! Gives the wake of a pull subscription to a worker.
 
-use weir_storage::subscriptions::Links;
+use weir_storage::subscriptions::Selection;
 use weir_subscription::{Action, Claim, Claimed, Code, Linked, Owner, Refusal, StreamPositions, Subscription};
 
 use super::Service;
@@ -16,11 +16,12 @@ impl Service {
         worker: String,
     ) -> Result<Claimed, Refusal> {
         let mut token = self.bind(login, expires_at);
-        let stored = self.load(id, Links::Active).await?;
+        let stored = self.load(id, Selection::Active).await?;
         let names_quiet_links =
             |subscription: &Subscription| subscription.links_apart > 0 && !subscription.is_pending_only();
-        if stored.owner.is_some() && names_quiet_links(&stored) {
-            self.require_active(&self.load(id, Links::All).await?)?;
+        let has_token = stored.owner.as_ref().is_some_and(|owner| owner.token.is_some());
+        if has_token && names_quiet_links(&stored) {
+            self.require_active(&self.load(id, Selection::All).await?)?;
         } else {
             self.require_active(&stored)?;
         }
@@ -38,6 +39,7 @@ impl Service {
         } else {
             self.barrier(id).await?
         };
+        drop(stored);
         // Read the key first: a failure after the claim would leave the wake held by a worker that got an error.
         let token_key = self.token_key().await?;
         let claim = async |seen| {
@@ -54,10 +56,11 @@ impl Service {
         let mut subscription = subscription_of(claimed)?;
         // If this read fails, the response omits the streams without pending data.
         if names_quiet_links(&subscription)
-            && let Ok(complete) = self.load(id, Links::All).await
+            && let Ok(complete) = self.load(id, Selection::All).await
             && complete.number == subscription.number
         {
-            for (stream, link) in complete.links {
+            // The next wake has the streams that are pending beyond those of the claim.
+            for (stream, link) in complete.links.into_iter().filter(|(_, link)| !link.is_pending()) {
                 subscription.links.entry(stream).or_insert(link);
             }
         }
@@ -70,7 +73,7 @@ impl Service {
     /// Makes every acknowledged append visible: delivers the notifications in flight, then reads the unwatched streams.
     async fn barrier(&self, id: &str) -> Result<StreamPositions, Refusal> {
         self.catch_up(id).await?;
-        let stored = self.load(id, Links::Active).await?;
+        let stored = self.load(id, Selection::Active).await?;
         self.positions(unwatched(&stored), Some(&stored), Policy::Required)
             .await
     }

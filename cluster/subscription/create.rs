@@ -1,12 +1,14 @@
 //! Creates a subscription, or confirms an existing one.
 
+use tokio::time::Instant;
 use weir_protocol::Feature;
-use weir_storage::subscriptions::Links;
-use weir_subscription::{Action, Config, Create, Created, Owner, Refusal, StreamPositions};
+use weir_storage::subscriptions::{STILL_DELETING, Selection};
+use weir_subscription::{Action, Command, Config, Create, Created, Owner, Refusal, StreamPositions, Subscription};
 
 use super::Service;
 use super::positions::Policy;
 use super::service::subscription_of;
+use crate::limits::LEFTOVERS_TIMEOUT;
 
 impl Service {
     pub(super) async fn create_for(
@@ -18,7 +20,7 @@ impl Service {
     ) -> Result<Created, Refusal> {
         let spellings = std::mem::take(&mut config.spellings);
         let lints = config.lints.take().unwrap_or_default();
-        let existing = self.find(id, Links::Active).await?;
+        let existing = self.find(id, Selection::Active).await?;
         if existing.is_none() {
             lints.check()?;
             self.check_url(config.webhook_url.as_deref()).await?;
@@ -35,6 +37,10 @@ impl Service {
             Some(_) => StreamPositions::default(),
             None => self.positions(config.streams.clone(), None, Policy::Required).await?,
         };
+        let admitted = match existing {
+            Some(_) => None,
+            None => self.admit(id).await?,
+        };
         let create = Create {
             config,
             base_url_is_node: self.node_at(&base_url).is_some(),
@@ -46,16 +52,33 @@ impl Service {
         };
         let command = super::ops::command(id, Action::Create(create));
         let number = command.draw;
-        let slot = weir_protocol::slot::of_control_path(id);
-        let mut subscription = subscription_of(self.propose_to(slot, command).await?)?;
+        let mut subscription = self.propose_create(command).await?;
+        drop(admitted);
         let is_new = subscription.number == number;
         // This also finishes an interrupted create, so that no stream created after the response is missed.
         if subscription.match_at.is_some() {
             self.register_pattern(&subscription).await?;
-            subscription = self.load(id, Links::All).await?;
+            subscription = self.load(id, Selection::All).await?;
+        } else if subscription.links.is_empty() && subscription.links_apart > 0 {
+            let complete = self.find(id, Selection::All).await?;
+            if let Some(complete) = complete.filter(|complete| complete.number == subscription.number) {
+                subscription = complete;
+            }
         }
         self.resolve_base_url(&mut subscription);
         subscription.warnings = lints.into_warnings();
         Ok(Created { is_new, subscription })
+    }
+
+    /// Proposes a create, again and again while that removes the links of a deleted subscription with its id.
+    async fn propose_create(&self, command: Command) -> Result<Subscription, Refusal> {
+        let slot = weir_protocol::slot::of_control_path(&command.key);
+        let deadline = Instant::now() + LEFTOVERS_TIMEOUT;
+        loop {
+            match self.propose_to(slot, command.clone()).await {
+                Err(refusal) if refusal.message == STILL_DELETING && Instant::now() < deadline => {}
+                response => return subscription_of(response?),
+            }
+        }
     }
 }

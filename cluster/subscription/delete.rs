@@ -1,13 +1,13 @@
 //! Deletes a subscription, with its pattern and its watches.
 
-use weir_storage::subscriptions::Links;
+use weir_storage::subscriptions::Selection;
 use weir_subscription::{Action, Code, Nothing, Refusal};
 
 use super::Service;
 
 impl Service {
     pub(super) async fn delete(&self, id: &str) -> Result<(), Refusal> {
-        let Some(subscription) = self.find(id, Links::All).await? else {
+        let Some(subscription) = self.find(id, Selection::All).await? else {
             return Ok(());
         };
         match self.command(id, Action::Delete(Nothing {})).await {

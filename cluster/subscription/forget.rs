@@ -8,15 +8,17 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
+use weir_budget::Client;
+use weir_protocol::Consistency;
 use weir_storage::Storage;
-use weir_storage::subscriptions::{self, Links};
+use weir_storage::subscriptions::{self, Queue, QueueEntry, STILL_DELETING, Selection};
 use weir_subscription::{
-    Acknowledge, Action, Code, Linked, Notification, Refusal, StreamPositions, Subscription, Watching,
+    Acknowledge, Action, Code, Linked, Nothing, Notification, Refusal, StreamPositions, Subscription, Watching,
 };
 
-use super::Service;
 use super::pattern::is_gone;
 use super::positions::Policy;
+use super::{Service, ops};
 use crate::group::Group;
 use crate::limits::{COUNT_PAGE_ENTRIES, SUBSCRIPTION_PAUSE, SUBSCRIPTION_STEPS_IN_FLIGHT};
 
@@ -33,22 +35,49 @@ impl Service {
     /// Removes the traces from one group. Its notifications of deleted streams must have been delivered.
     pub(crate) async fn forget_deleted(&self, group: &Group) -> Result<(), Refusal> {
         self.forget_subscriptions(group).await?;
+        self.forget_links(group).await?;
         let began = Instant::now();
         let mut first_failure: Result<(), Refusal> = Ok(());
-        let mut after: Option<String> = None;
-        loop {
-            let read = move |store: &dyn Storage| subscriptions::list(store, "", after.as_deref(), COUNT_PAGE_ENTRIES);
-            let page = group.read_after_barrier(read).await?;
-            after = page.subscriptions.last().map(|last| last.id.clone());
-            let steps = stream::iter(page.subscriptions).map(|subscription| self.forget_streams(subscription, began));
+        let mut ids = ops::ids(group, None).await?;
+        while let Some(last) = ids.last().cloned() {
+            let steps = stream::iter(ids).map(|id| Client::NODE.run(self.forget_all_streams(group, id, began)));
             let results: Vec<_> = steps.buffer_unordered(SUBSCRIPTION_STEPS_IN_FLIGHT).collect().await;
             if first_failure.is_ok() {
                 first_failure = results.into_iter().collect();
             }
-            if !page.more {
-                return first_failure;
-            }
+            ids = ops::ids(group, Some(&last)).await?;
         }
+        first_failure
+    }
+
+    /// Removes the links that deleted subscriptions have left. Such a subscription is due until the last one is gone.
+    async fn forget_links(&self, group: &Group) -> Result<(), Refusal> {
+        let mut after = String::new();
+        loop {
+            let is_next = move |(at, id): &QueueEntry| *at > 0 || *id > after;
+            let Some((0, id)) = ops::queued(group, Queue::Upkeep, 1, is_next).await?.pop() else {
+                return Ok(());
+            };
+            while self.find(&id, Selection::Head).await?.is_none() {
+                match self.propose(group, &id, Action::Expire(Nothing {})).await {
+                    Err(refusal) if refusal.message == STILL_DELETING => {}
+                    Err(refusal) if !is_gone(&refusal) => return Err(refusal),
+                    _ => break,
+                }
+            }
+            after = id;
+        }
+    }
+
+    async fn forget_all_streams(&self, group: &Group, id: String, began: Instant) -> Result<(), Refusal> {
+        let mut after = String::new();
+        while let Some(page) = ops::subscription(group, &id, Selection::After(after), Consistency::Eventual).await? {
+            let last = page.links.keys().next_back().cloned();
+            self.forget_streams(page, began).await?;
+            let Some(last) = last else { break };
+            after = last;
+        }
+        Ok(())
     }
 
     /// Removes the watches and patterns of subscriptions that do not exist.
@@ -94,7 +123,7 @@ impl Service {
     /// Returns those of the subscriptions that no longer exist. They are given by id and number.
     async fn deleted_among(&self, subscriptions: BTreeSet<(String, u64)>) -> Result<BTreeSet<(String, u64)>, Refusal> {
         let check = |(id, number): (String, u64)| async move {
-            let stored = self.find(&id, Links::None).await?;
+            let stored = self.find(&id, Selection::Head).await?;
             let is_deleted = stored.is_none_or(|stored| stored.number != number);
             Ok::<_, Refusal>(is_deleted.then_some((id, number)))
         };
@@ -107,6 +136,17 @@ impl Service {
     /// Returns once the subscription names none of the streams that were gone when this began.
     async fn forget_streams(&self, mut subscription: Subscription, began: Instant) -> Result<(), Refusal> {
         let mut names = unconfirmed_names(&subscription);
+        // The wake may name streams whose links are on other pages.
+        if names.iter().any(|name| !subscription.links.contains_key(name)) {
+            let Some(current) = self
+                .find(&subscription.id, Selection::Named(Vec::from_iter(names)))
+                .await?
+            else {
+                return Ok(());
+            };
+            subscription = current;
+            names = unconfirmed_names(&subscription);
+        }
         for attempt in 1.. {
             let positions = self
                 .positions(Vec::from_iter(names), Some(&subscription), Policy::Required)
@@ -129,7 +169,7 @@ impl Service {
                 return Err(refusal);
             }
             sleep(SUBSCRIPTION_PAUSE).await;
-            let Some(current) = self.find(&id, Links::Active).await? else {
+            let Some(current) = self.find(&id, Selection::Named(gone.streams.clone())).await? else {
                 return Ok(());
             };
             names = unconfirmed_names(&current);
@@ -162,6 +202,8 @@ fn next_step(subscription: &Subscription, gone: &StreamPositions, waited: Durati
             let end = Acknowledge {
                 fence: subscription.fence(wake),
                 done: true,
+                // So that the command reads these links, however many others there are.
+                seen: gone.clone(),
                 is_callback: subscription.config.is_webhook(),
                 ..Acknowledge::default()
             };

@@ -1,19 +1,21 @@
 //! Describes one subscription, or a page of them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use weir_proto::entry as pb;
 use weir_protocol::{Consistency, Feature};
-use weir_storage::subscriptions::Links;
+use weir_storage::subscriptions::Selection;
 use weir_subscription::{ListOptions, Page, Refusal, StreamPosition, Subscription};
 
 use super::positions::Policy;
 use super::{Service, ops};
+use crate::group::{Bounded, Group};
 
 impl Service {
     pub(super) async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
-        let mut subscription = self.load(id, Links::All).await?;
+        let mut subscription = self.load(id, Selection::All).await?;
         self.describe(std::slice::from_mut(&mut subscription), Consistency::Linearizable)
             .await;
         Ok(subscription)
@@ -38,17 +40,49 @@ impl Service {
             with_expired: false,
         };
         let request = &request;
-        let page = |group: std::sync::Arc<crate::group::Group>| async move {
-            ops::list_subscriptions(&group, request.clone(), options.linked_to.as_ref()).await
+        let within = |max_bytes: u64| async move {
+            let read_all = |groups: Vec<Arc<Group>>| {
+                let share = max_bytes.div_ceil(groups.len() as u64);
+                let page = move |group: Arc<Group>| async move {
+                    ops::list_subscriptions(&group, request.clone(), options.linked_to.as_ref(), share).await
+                };
+                try_join_all(groups.into_iter().map(page))
+            };
+            let pages = self.router().on_all(options.consistency, read_all).await?;
+            Ok(Bounded {
+                bytes: pages.iter().map(|page| page.bytes).sum(),
+                is_cut: pages.iter().any(|page| page.is_cut),
+                value: Page::merged(pages.into_iter().map(|page| page.value).collect(), limit),
+            })
         };
-        let pages = self
-            .router()
-            .on_all(options.consistency, |groups| try_join_all(groups.into_iter().map(page)));
-        let mut all = Page::merged(pages.await?, limit);
+        let mut all = self.router().context().read_bounded(within).await?;
         // An eventual list may find one in a parent that lags, and in its child.
         all.subscriptions.dedup_by(|next, first| next.id == first.id);
+        if options.consistency == Consistency::Linearizable && self.has(Feature::IndexedLinks) {
+            self.end_at_cut(&mut all).await?;
+        }
         self.describe(&mut all.subscriptions, options.consistency).await;
         Ok(all)
+    }
+
+    /// Gives a subscription whose links did not fit into its group's share of the memory a page of its own.
+    async fn end_at_cut(&self, page: &mut Page) -> Result<(), Refusal> {
+        let Some(cut) = page
+            .subscriptions
+            .iter()
+            .position(|subscription| subscription.links_apart > 0)
+        else {
+            return Ok(());
+        };
+        let length = cut.max(1);
+        page.more |= page.subscriptions.len() > length;
+        page.subscriptions.truncate(length);
+        if let Some(alone) = page.subscriptions.get_mut(cut)
+            && let Some(whole) = self.find(&alone.id, Selection::All).await?
+        {
+            *alone = whole;
+        }
+        Ok(())
     }
 
     /// Fills in what is not stored: whether a subscription is suspended, and the current tails of streams, whose

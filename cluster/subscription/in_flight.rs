@@ -23,6 +23,11 @@ pub(super) struct Lane {
 }
 
 impl Lane {
+    /// The tenant, as budgets know it.
+    pub(super) fn client(&self) -> weir_budget::Client {
+        weir_budget::Client::named(&self.tenant)
+    }
+
     pub(super) fn of(subscription: &Subscription) -> Self {
         let host = host(subscription.config.webhook_url.as_deref().unwrap_or_default());
         let tenant = match &subscription.owner {

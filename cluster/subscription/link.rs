@@ -1,7 +1,7 @@
 //! Adds and removes explicit links.
 
 use weir_protocol::StreamName;
-use weir_storage::subscriptions::Links;
+use weir_storage::subscriptions::Selection;
 use weir_subscription::{Action, Linked, Refusal, StreamPositions, Unlink};
 
 use super::Service;
@@ -18,7 +18,7 @@ impl Service {
     }
 
     pub(super) async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal> {
-        let subscription = self.load(id, Links::Named(vec![stream.to_string()])).await?;
+        let subscription = self.load(id, Selection::Named(vec![stream.to_string()])).await?;
         let unlink = Unlink {
             stream: stream.to_string(),
         };

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `service` | shared state; the trait `Subscriptions` |
 //! | `create`, `get`, `update`, `delete`, `link` | operations of clients |
+//! | `quota` | the policies' limits on subscriptions |
 //! | `claim`, `authenticate`, `acknowledge` | operations of workers |
 //! | `duties`, `backoffs` | rounds of background work for the groups that this node leads; backoff of failed steps |
 //! | `relay` | round: delivers change notifications to subscriptions |
@@ -47,6 +48,7 @@ mod ops;
 mod owner;
 mod pattern;
 mod positions;
+mod quota;
 mod recheck;
 mod relay;
 mod restore;

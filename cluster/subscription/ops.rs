@@ -7,16 +7,19 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use prost::Message as _;
 use weir_consensus::peer::{Method, Status};
-use weir_proto::entry as pb;
-use weir_protocol::{Consistency, Fault, StreamName};
-use weir_storage::subscriptions::{self, Links, Queue, QueueEntry};
+use weir_proto::entry::{self as pb, subscription_request::Selection as PbSelection};
+use weir_protocol::{Consistency, Fault, Feature, StreamName};
+pub(super) use weir_storage::subscriptions::Selection;
+use weir_storage::subscriptions::{self, Bounds, Filter, Queue, QueueEntry, Selected};
 use weir_storage::{ExtendedOp, Op, Outcome, Storage, StorageError};
-use weir_subscription::{Action, Command, Notification, Notifications, Page, Refusal, Response, Secrets, Subscription};
+use weir_subscription::{
+    Action, Command, Notification, Notifications, Page, Pending, Refusal, Response, Secrets, Subscription,
+};
 
 use super::Service;
 use crate::codec::Malformed;
-use crate::group::{Group, Scope, UNREACHABLE, plain_reply, unexpected_outcome};
-use crate::limits::READ_TIMEOUT;
+use crate::group::{Bounded, Group, Scope, UNREACHABLE, plain_reply, unexpected_outcome};
+use crate::limits::{COUNT_PAGE_ENTRIES, READ_TIMEOUT};
 
 /// Holds commands back, in simulations.
 pub(super) type CommandDelay = OnceLock<fn(&Command) -> Option<Duration>>;
@@ -72,84 +75,240 @@ impl Service {
 }
 
 fn scope(request: &pb::SubscriptionRequest) -> Scope {
-    if request.list.is_some() || request.notes {
+    if request.list.is_some() || request.notes || request.count_below.is_some() {
         Scope::Whole
     } else {
         Scope::Slot(weir_protocol::slot::of_control_path(&request.id))
     }
 }
 
-async fn read_eventually<T: Send + 'static>(
-    group: &Group,
-    scope: Scope,
-    read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
-) -> Result<T, Fault> {
-    group
-        .read_store(move |storage| Ok(scope.guard(storage, || Ok(read(storage)?))))
-        .await?
+/// What a read has found, if anything.
+struct Found<T> {
+    value: Option<T>,
+    bytes: u64,
+    is_cut: bool,
+    pending: Option<Pending>,
 }
 
-fn list(
+impl<T> From<Option<T>> for Found<T> {
+    fn from(value: Option<T>) -> Self {
+        Self {
+            value,
+            bytes: 0,
+            is_cut: false,
+            pending: None,
+        }
+    }
+}
+
+impl<T> Found<T> {
+    fn of<S: Into<Option<T>>>(selected: Selected<S>) -> Self {
+        Self {
+            value: selected.value.into(),
+            bytes: selected.bytes,
+            is_cut: selected.is_cut,
+            pending: selected.pending,
+        }
+    }
+
+    fn decode(reply: pb::SubscriptionReply) -> Result<Self, Fault>
+    where
+        T: prost::Message + Default,
+    {
+        Ok(Self {
+            value: reply.found.map(T::decode).transpose().map_err(|_| UNREACHABLE)?,
+            bytes: reply.bytes,
+            is_cut: reply.is_cut,
+            pending: reply
+                .pending_streams
+                .map(|streams| Pending::new(streams, reply.pending_bytes)),
+        })
+    }
+
+    fn encode(self) -> pb::SubscriptionReply
+    where
+        T: prost::Message,
+    {
+        pb::SubscriptionReply {
+            found: self.value.map(|value| value.encode_to_vec().into()),
+            steady: 0,
+            bytes: self.bytes,
+            is_cut: self.is_cut,
+            pending_streams: self.pending.map(|pending| pending.streams),
+            pending_bytes: self.pending.map_or(0, |pending| pending.bytes),
+        }
+    }
+}
+
+/// Reads what a request asks for. The flag says whether the group's rules index links.
+type Reader<T> = fn(&dyn Storage, &pb::SubscriptionRequest, bool) -> Result<Found<T>, StorageError>;
+
+fn bounds(request: &pb::SubscriptionRequest, is_indexed: bool) -> Bounds {
+    let max_bytes = if request.max_bytes == 0 {
+        u64::MAX
+    } else {
+        request.max_bytes
+    };
+    Bounds::new(is_indexed, max_bytes)
+}
+
+fn read_subscription(
     storage: &dyn Storage,
-    request: &pb::ListRequest,
-    linked_to: Option<&str>,
-) -> Result<Option<Page>, StorageError> {
-    let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
-    subscriptions::list_linked(storage, &request.prefix, request.after.as_deref(), limit, linked_to).map(Some)
+    request: &pb::SubscriptionRequest,
+    is_indexed: bool,
+) -> Result<Found<Subscription>, StorageError> {
+    let selection = match &request.selection {
+        Some(PbSelection::OnlyHead(_)) => Selection::Head,
+        Some(PbSelection::OnlyUnwatched(_)) => Selection::Unwatched,
+        Some(PbSelection::LinksAfter(after)) => Selection::After(after.clone()),
+        None if request.without_quiet_links => Selection::Active,
+        None if request.streams.is_empty() => Selection::All,
+        None | Some(PbSelection::OnlyNamed(_)) => Selection::Named(request.streams.clone()),
+    };
+    subscriptions::select(storage, &request.id, &selection, bounds(request, is_indexed)).map(Found::of)
 }
 
-fn read_for_peer(storage: &dyn Storage, request: pb::SubscriptionRequest) -> Result<Option<Bytes>, StorageError> {
-    fn encoded(message: Option<impl prost::Message>) -> Option<Bytes> {
-        message.map(|message| message.encode_to_vec().into())
+fn request_for(id: &str, selection: &Selection) -> pb::SubscriptionRequest {
+    let mut request = pb::SubscriptionRequest {
+        id: id.to_owned(),
+        without_quiet_links: true,
+        ..pb::SubscriptionRequest::default()
+    };
+    match selection {
+        Selection::Head => request.selection = Some(PbSelection::OnlyHead(true)),
+        Selection::Unwatched => request.selection = Some(PbSelection::OnlyUnwatched(true)),
+        Selection::Named(streams) => {
+            request.selection = Some(PbSelection::OnlyNamed(true));
+            request.without_quiet_links = streams.is_empty();
+            request.streams.clone_from(streams);
+        }
+        Selection::After(after) => {
+            request.selection = Some(PbSelection::LinksAfter(after.clone()));
+            request.without_quiet_links = false;
+        }
+        Selection::Active => {}
+        _ => request.without_quiet_links = false,
     }
-    let load = |links| subscriptions::load(storage, &request.id, &links).map(encoded);
+    request
+}
+
+fn read_page(
+    storage: &dyn Storage,
+    request: &pb::SubscriptionRequest,
+    is_indexed: bool,
+) -> Result<Found<Page>, StorageError> {
+    let Some(list) = &request.list else {
+        return Ok(None.into());
+    };
+    let mut filter = Filter::default();
+    filter.prefix = &list.prefix;
+    filter.after = list.after.as_deref();
+    filter.linked_to = request.linked_to.as_deref();
+    let limit = usize::try_from(list.limit).unwrap_or(usize::MAX);
+    subscriptions::select_page(storage, filter, limit, bounds(request, is_indexed)).map(Found::of)
+}
+
+fn read_count(storage: &dyn Storage, request: &pb::SubscriptionRequest, _: bool) -> Result<Found<u64>, StorageError> {
+    let count = subscriptions::count_below(storage, request.count_below(), request.count_limit)?;
+    Ok(Some(count).into())
+}
+
+fn read_secrets(storage: &dyn Storage, _: &pb::SubscriptionRequest, _: bool) -> Result<Found<Secrets>, StorageError> {
+    subscriptions::secrets(storage).map(Found::from)
+}
+
+fn read_notifications(
+    storage: &dyn Storage,
+    request: &pb::SubscriptionRequest,
+    _: bool,
+) -> Result<Found<Notifications>, StorageError> {
+    subscriptions::notes_for(storage, &request.id).map(Found::from)
+}
+
+fn read_for_peer(
+    storage: &dyn Storage,
+    request: &pb::SubscriptionRequest,
+    is_indexed: bool,
+) -> Result<pb::SubscriptionReply, StorageError> {
     match &request.list {
-        Some(page) => list(storage, page, request.linked_to.as_deref()).map(encoded),
-        None if request.secrets => subscriptions::secrets(storage).map(encoded),
-        None if request.notes => subscriptions::notes_for(storage, &request.id).map(encoded),
-        None if request.without_quiet_links => load(Links::Active),
-        None if request.streams.is_empty() => load(Links::All),
-        None => load(Links::Named(request.streams)),
+        Some(_) => read_page(storage, request, is_indexed).map(Found::encode),
+        None if request.secrets => read_secrets(storage, request, is_indexed).map(Found::encode),
+        None if request.notes => read_notifications(storage, request, is_indexed).map(Found::encode),
+        None if request.count_below.is_some() => read_count(storage, request, is_indexed).map(Found::encode),
+        None => read_subscription(storage, request, is_indexed).map(Found::encode),
     }
 }
 
-/// Reads a subscription. Leaders read eventually, from their own replica: the state machine checks whatever they
-/// propose as a result. Another node may send more links than were asked for.
+/// An eventual read needs a local replica.
+async fn read<T: prost::Message + Default + 'static>(
+    group: &Group,
+    request: pb::SubscriptionRequest,
+    consistency: Consistency,
+    reader: Reader<T>,
+) -> Result<Found<T>, Fault> {
+    let scope = scope(&request);
+    let is_indexed = group.rules().has(Feature::IndexedLinks);
+    let request = Arc::new(request);
+    let local_request = Arc::clone(&request);
+    let local = move |storage: &dyn Storage| reader(storage, &local_request, is_indexed);
+    if consistency == Consistency::Eventual {
+        let guarded = move |storage: &dyn Storage| Ok(scope.guard(storage, || Ok(local(storage)?)));
+        return group.read_store(guarded).await?;
+    }
+    let remote = |_| async {
+        let reply: pb::SubscriptionReply = group.ask(Method::Subscription, &*request, READ_TIMEOUT).await?;
+        group.record_remote_time(reply.steady);
+        Found::decode(reply)
+    };
+    let result = group.read_in(scope, move |storage, _| local(storage)).await;
+    group.with_failover(result, Consistency::Linearizable, remote).await
+}
+
+/// Reads a subscription, and the totals of its links if they are indexed. The caller's scope keeps its memory. Leaders read
+/// eventually, from their own replica: the state machine checks whatever they propose as a result. Another node may send more
+/// links than were asked for.
+pub(super) async fn with_totals(
+    group: &Group,
+    id: &str,
+    selection: &Selection,
+    consistency: Consistency,
+) -> Result<Option<(Subscription, Option<Pending>)>, Fault> {
+    let within = |max_bytes| async move {
+        let request = pb::SubscriptionRequest {
+            max_bytes,
+            ..request_for(id, selection)
+        };
+        let found = read(group, request, consistency, read_subscription).await?;
+        Ok(Bounded {
+            value: found.value.map(|subscription| (subscription, found.pending)),
+            bytes: found.bytes,
+            is_cut: found.is_cut,
+        })
+    };
+    group.context().read_bounded(within).await
+}
+
+/// [`with_totals`] without them.
 pub(super) async fn subscription(
     group: &Group,
     id: &str,
-    links: Links,
+    selection: Selection,
     consistency: Consistency,
 ) -> Result<Option<Subscription>, Fault> {
-    let request = pb::SubscriptionRequest {
-        id: id.to_owned(),
-        without_quiet_links: matches!(links, Links::None | Links::Active),
-        streams: match &links {
-            Links::Named(streams) => streams.clone(),
-            _ => Vec::new(),
-        },
-        ..pb::SubscriptionRequest::default()
-    };
-    let id = id.to_owned();
-    let read = move |storage: &dyn Storage| subscriptions::load(storage, &id, &links);
-    match consistency {
-        Consistency::Linearizable => read_linearizable(group, request, read).await,
-        Consistency::Eventual => read_eventually(group, scope(&request), read).await,
-    }
+    let found = with_totals(group, id, &selection, consistency).await?;
+    Ok(found.map(|(subscription, _)| subscription))
 }
 
 /// The notifications of this group's streams that a subscription has not received yet.
 pub(super) async fn notifications_for(group: &Group, id: &str) -> Result<Option<Notifications>, Fault> {
-    let owned_id = id.to_owned();
     let request = pb::SubscriptionRequest {
         id: id.to_owned(),
         notes: true,
         ..pb::SubscriptionRequest::default()
     };
-    read_linearizable(group, request, move |storage| {
-        subscriptions::notes_for(storage, &owned_id)
-    })
-    .await
+    Ok(read(group, request, Consistency::Linearizable, read_notifications)
+        .await?
+        .value)
 }
 
 /// The cluster's secrets, if this group has them.
@@ -158,53 +317,68 @@ pub(super) async fn secrets(group: &Group) -> Result<Option<Secrets>, Fault> {
         secrets: true,
         ..pb::SubscriptionRequest::default()
     };
-    read_linearizable(group, request, subscriptions::secrets).await
+    Ok(read(group, request, Consistency::Linearizable, read_secrets)
+        .await?
+        .value)
 }
 
-/// One page of this group's subscriptions.
-pub(super) async fn list_subscriptions(
-    group: &Group,
-    request: pb::ListRequest,
-    linked_to: Option<&StreamName>,
-) -> Result<Page, Fault> {
-    let linked_to = linked_to.map(ToString::to_string);
-    let remote_request = pb::SubscriptionRequest {
-        list: Some(request.clone()),
-        linked_to: linked_to.clone(),
+/// How many of this group's subscriptions lie below a path, up to `limit`.
+pub(super) async fn count_below(group: &Group, path: &str, limit: u64) -> Result<u64, Fault> {
+    let request = pb::SubscriptionRequest {
+        count_below: Some(path.to_owned()),
+        count_limit: limit,
         ..pb::SubscriptionRequest::default()
     };
-    let is_local = request.eventual && group.serving().is_some();
-    let read = move |storage: &dyn Storage| list(storage, &request, linked_to.as_deref());
-    let page = if is_local {
-        read_eventually(group, Scope::Whole, read).await
-    } else {
-        read_linearizable(group, remote_request, read).await
-    };
-    Ok(page?.unwrap_or_default())
+    let found = read(group, request, Consistency::Linearizable, read_count).await?;
+    Ok(found.value.unwrap_or(0))
 }
 
-async fn read_linearizable<T: prost::Message + Default + 'static>(
+/// One page of this group's subscriptions, within `max_bytes`.
+pub(super) async fn list_subscriptions(
     group: &Group,
-    request: pb::SubscriptionRequest,
-    read: impl FnOnce(&dyn Storage) -> Result<Option<T>, StorageError> + Send + 'static,
-) -> Result<Option<T>, Fault> {
-    let remote = |_| async {
-        let reply: pb::SubscriptionReply = group.ask(Method::Subscription, &request, READ_TIMEOUT).await?;
-        group.record_remote_time(reply.steady);
-        let malformed = |_| UNREACHABLE;
-        reply.found.map(|found| T::decode(found).map_err(malformed)).transpose()
+    list: pb::ListRequest,
+    linked_to: Option<&StreamName>,
+    max_bytes: u64,
+) -> Result<Bounded<Page>, Fault> {
+    let is_local = list.eventual && group.serving().is_some();
+    let consistency = if is_local {
+        Consistency::Eventual
+    } else {
+        Consistency::Linearizable
     };
-    let result = group.read_in(scope(&request), move |storage, _| read(storage)).await;
-    group.with_failover(result, Consistency::Linearizable, remote).await
+    let request = pb::SubscriptionRequest {
+        list: Some(list),
+        linked_to: linked_to.map(ToString::to_string),
+        max_bytes,
+        ..pb::SubscriptionRequest::default()
+    };
+    let found = read(group, request, consistency, read_page).await?;
+    Ok(Bounded {
+        value: found.value.unwrap_or_default(),
+        bytes: found.bytes,
+        is_cut: found.is_cut,
+    })
+}
+
+/// The ids of the local replica's next subscriptions.
+pub(super) async fn ids(group: &Group, after: Option<&String>) -> Result<Vec<String>, Fault> {
+    let after = after.cloned();
+    let read = move |storage: &dyn Storage| subscriptions::ids(storage, after.as_deref(), COUNT_PAGE_ENTRIES);
+    group.read_after_barrier(read).await
 }
 
 pub(crate) async fn serve_subscription(group: &Group, body: Bytes) -> Result<(Status, Bytes), Malformed> {
     let request = pb::SubscriptionRequest::decode(body)?;
-    let found = group
-        .read_in(scope(&request), move |storage, _| read_for_peer(storage, request))
+    let is_indexed = group.rules().has(Feature::IndexedLinks);
+    let reply = group
+        .read_in(scope(&request), move |storage, _| {
+            read_for_peer(storage, &request, is_indexed)
+        })
         .await;
     let steady = group.now().steady.as_millis();
-    Ok(plain_reply(found.map(|found| pb::SubscriptionReply { found, steady })))
+    Ok(plain_reply(
+        reply.map(|reply| pb::SubscriptionReply { steady, ..reply }),
+    ))
 }
 
 /// Whether the local replica has work for subscriptions, now or later. An idle group must cost next to nothing,

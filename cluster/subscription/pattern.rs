@@ -1,7 +1,7 @@
 //! Registers a pattern in every group, and links the existing streams that match it.
 
 use weir_protocol::{Consistency, ListError, ListRequest, Streams as _};
-use weir_subscription::{Action, Code, Match, Pattern, Refusal, StreamPositions, Subscription};
+use weir_subscription::{Action, Code, Glob, Match, Pattern, Refusal, StreamPositions, Subscription};
 
 use super::Service;
 use super::positions::seen;
@@ -17,12 +17,17 @@ pub(super) fn pattern_of(subscription: &Subscription) -> Option<Pattern> {
 }
 
 impl Service {
-    /// Registers the pattern before listing the existing streams, so that no stream created in between is missed.
+    /// Registers a subscription's pattern, if it has one.
     pub(super) async fn register_pattern(&self, subscription: &Subscription) -> Result<(), Refusal> {
-        let Some(pattern) = pattern_of(subscription) else {
-            return Ok(());
-        };
-        let Some(glob) = subscription.config.glob() else {
+        match pattern_of(subscription) {
+            Some(pattern) => self.register(&pattern).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Registers the pattern before listing the existing streams, so that no stream created in between is missed.
+    pub(super) async fn register(&self, pattern: &Pattern) -> Result<(), Refusal> {
+        let Ok(glob) = Glob::parse(&pattern.pattern) else {
             return Ok(());
         };
         self.propose_to_all(&Action::SetPattern(pattern.clone())).await?;
@@ -45,11 +50,11 @@ impl Service {
             request.after = page.streams.last().map(|stream| stream.name.to_string());
             if !found.streams.is_empty() || !page.more {
                 let matches = Match {
-                    number: subscription.number,
+                    number: pattern.number,
                     found,
                     is_last: !page.more,
                 };
-                self.command(&subscription.id, Action::Match(matches)).await?;
+                self.command(&pattern.id, Action::Match(matches)).await?;
             }
             if !page.more {
                 return Ok(());

@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
+use futures_util::{StreamExt as _, stream};
 use weir_subscription::{Action, Notification, Notify, Pattern, Refusal, Watcher};
 
 use super::pattern::is_gone;
 use super::{Service, ops};
 use crate::group::Group;
-use crate::limits::{NOTIFICATIONS_PER_ROUND, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WATCHERS_PER_NOTIFICATION};
+use crate::limits::{
+    NOTIFICATIONS_PER_ROUND, NOTIFIES_IN_FLIGHT, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WATCHERS_PER_NOTIFICATION,
+};
 
 impl Service {
     /// Delivers the group's notifications, except to groups that are backing off. Returns the delay until the next
@@ -26,9 +29,10 @@ impl Service {
             ops::notifications(group, NOTIFICATIONS_PER_ROUND, WATCHERS_PER_NOTIFICATION, may_notify).await?;
         let is_full = |notification: &Notification| notification.watchers.len() == WATCHERS_PER_NOTIFICATION;
         let more = notifications.len() == NOTIFICATIONS_PER_ROUND || notifications.iter().any(is_full);
+        let concurrency = NOTIFIES_IN_FLIGHT / notifications.len().max(1);
         let deliveries = notifications
             .into_iter()
-            .map(|notification| self.fan_out(group, notification));
+            .map(|notification| self.fan_out(group, notification, concurrency));
         let all_notified: Vec<bool> = join_all(deliveries).await.into_iter().collect::<Result<_, _>>()?;
         Ok(if more {
             Duration::ZERO
@@ -62,21 +66,31 @@ impl Service {
     }
 
     /// Notifies the watchers, and removes the watches of those that were reached. Returns whether all were.
-    async fn fan_out(&self, group: &Group, mut notification: Notification) -> Result<bool, Refusal> {
+    async fn fan_out(
+        &self,
+        group: &Group,
+        mut notification: Notification,
+        concurrency: usize,
+    ) -> Result<bool, Refusal> {
         if weir_mutant::is(weir_mutant::Mutant::ForgetNoteEarly) {
             self.propose(group, &notification.stream, Action::Settle(notification.clone()))
                 .await?;
         }
-        let deliveries = notification.watchers.iter().map(async |watcher| {
-            let result = self.notify(group, &notification, watcher).await;
+        let change = &notification;
+        let deliver = |index: usize| async move {
+            let watcher = &change.watchers[index];
+            let result = self.notify(group, change, watcher).await;
             let target_group = self.router().control_group(&watcher.id)?.id();
             match &result {
                 Ok(()) => self.notify_backoffs.clear(&target_group),
                 Err(refusal) => self.notify_backoffs.fail(target_group, refusal),
             }
             result
-        });
-        let mut results = join_all(deliveries).await.into_iter();
+        };
+        let deliveries = stream::iter(0..change.watchers.len())
+            .map(deliver)
+            .buffered(concurrency);
+        let mut results = deliveries.collect::<Vec<_>>().await.into_iter();
         let count = notification.watchers.len();
         // The results are in the order of the watchers.
         notification

@@ -1,33 +1,41 @@
 //! Updates subscriptions after a recovery, in which their streams may have gone back, as after a restore.
 
-use weir_storage::{Storage, subscriptions};
+use weir_protocol::Consistency;
+use weir_storage::subscriptions::Selection;
 use weir_subscription::{Action, Refusal};
 
-use super::Service;
 use super::positions::Policy;
+use super::{Service, ops};
 use crate::group::Group;
-
-/// How many subscriptions are read at once.
-const PAGE: usize = 64;
 
 impl Service {
     /// Gives each subscription of a group the current positions of its streams. Needs a local replica.
     pub(crate) async fn restore_all(&self, group: &Group) -> Result<(), Refusal> {
-        let mut after: Option<String> = None;
+        let mut ids = ops::ids(group, None).await?;
+        while !ids.is_empty() {
+            for id in &ids {
+                self.restore(group, id).await?;
+            }
+            ids = ops::ids(group, ids.last()).await?;
+        }
+        Ok(())
+    }
+
+    /// Restores one subscription, a page of links at a time.
+    async fn restore(&self, group: &Group, id: &str) -> Result<(), Refusal> {
+        let mut after = String::new();
         loop {
-            let read = move |store: &dyn Storage| subscriptions::list(store, "", after.as_deref(), PAGE);
-            let page = group.read_after_barrier(read).await?;
-            for subscription in &page.subscriptions {
-                let id = subscription.id.clone();
-                let streams = group.read_store(move |store| subscriptions::linked(store, &id)).await?;
+            let is_first = after.is_empty();
+            let page = ops::subscription(group, id, Selection::After(after), Consistency::Eventual).await?;
+            let streams = Vec::from_iter(page.into_iter().flat_map(|page| page.links.into_keys()));
+            let last = streams.last().cloned();
+            // A subscription without links may still have a pattern to scan for, and workers to fence.
+            if is_first || last.is_some() {
                 let positions = self.positions(streams, None, Policy::Required).await?;
-                self.propose(group, &subscription.id, Action::Restore(positions))
-                    .await?;
+                self.propose(group, id, Action::Restore(positions)).await?;
             }
-            after = page.subscriptions.last().map(|last| last.id.clone());
-            if !page.more {
-                return Ok(());
-            }
+            let Some(last) = last else { return Ok(()) };
+            after = last;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The service's state, and its implementation of the trait `Subscriptions`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
@@ -9,10 +9,10 @@ use serde_json::Value;
 use tokio::sync::watch;
 use weir_meta::MetaState;
 use weir_protocol::{Consistency, Feature, StreamName, Timestamp};
-use weir_storage::subscriptions::Links;
+use weir_storage::subscriptions::Selection;
 use weir_subscription::{
-    Acknowledgement, Action, Claimed, Code, Config, Created, ListOptions, MAX_ID_BYTES, Owner, Page, Refusal, Response,
-    StreamPositions, Subscription, Subscriptions, Transport, Update,
+    Acknowledgement, Action, Claimed, Code, Config, Created, ListOptions, MAX_ID_BYTES, Owner, Page, Pending, Refusal,
+    Response, StreamPositions, Subscription, Subscriptions, Transport, Update,
 };
 
 use super::backoffs::Backoffs;
@@ -21,6 +21,7 @@ use super::counters;
 use super::in_flight::InFlight;
 use super::keys::SecretsCache;
 use super::ops::{self, CommandDelay};
+use super::quota::CreateLocks;
 use crate::limits::{LONGEST_GROUP_PAUSE, LONGEST_SUBSCRIPTION_PAUSE};
 use crate::replicas::Router;
 use crate::streams::ClusterStreams;
@@ -46,6 +47,9 @@ pub(crate) struct Service {
     pub(super) position_backoffs: Backoffs<u64>,
     /// Subscriptions whose upkeep failed.
     pub(super) upkeep_backoffs: Arc<Backoffs<String>>,
+    /// Subscriptions for whose pattern this node lists streams in the background.
+    pub(super) scanning: Arc<Mutex<BTreeSet<String>>>,
+    pub(super) create_locks: CreateLocks,
 }
 
 pub(super) fn subscription_of(response: Response) -> Result<Subscription, Refusal> {
@@ -62,7 +66,7 @@ pub(super) fn unexpected(response: &Response) -> Refusal {
     )
 }
 
-fn missing(id: &str) -> Refusal {
+pub(super) fn missing(id: &str) -> Refusal {
     let text = match weir_subscription::Root::of_id(id) {
         Some((root, id)) => format!("there is no subscription '{id}' below the root '{}'", root.path()),
         None => format!("there is no subscription '{id}'"),
@@ -86,6 +90,8 @@ impl Service {
             notify_backoffs: Arc::new(Backoffs::new("notifying a group's subscriptions", LONGEST_GROUP_PAUSE)),
             position_backoffs: Backoffs::new("reading a group's stream positions", LONGEST_SUBSCRIPTION_PAUSE),
             upkeep_backoffs: Arc::new(Backoffs::new("subscription upkeep", LONGEST_SUBSCRIPTION_PAUSE)),
+            scanning: Arc::default(),
+            create_locks: CreateLocks::default(),
         }
     }
 
@@ -151,12 +157,15 @@ impl Service {
             .await
     }
 
-    /// Reads a subscription linearizably.
-    pub(super) async fn find(&self, id: &str, links: Links) -> Result<Option<Subscription>, Refusal> {
+    /// Reads a subscription linearizably, with the totals of its links if they are indexed.
+    pub(super) async fn find_with_totals(
+        &self,
+        id: &str,
+        selection: &Selection,
+    ) -> Result<Option<(Subscription, Option<Pending>)>, Refusal> {
         self.check(id)?;
-        let links = &links;
         let read = |group: Arc<crate::group::Group>| async move {
-            ops::subscription(&group, id, links.clone(), Consistency::Linearizable).await
+            ops::with_totals(&group, id, selection, Consistency::Linearizable).await
         };
         Ok(self
             .router()
@@ -164,9 +173,15 @@ impl Service {
             .await?)
     }
 
+    /// Reads a subscription linearizably.
+    pub(super) async fn find(&self, id: &str, selection: Selection) -> Result<Option<Subscription>, Refusal> {
+        let found = self.find_with_totals(id, &selection).await?;
+        Ok(found.map(|(subscription, _)| subscription))
+    }
+
     /// Reads a subscription linearizably. Fails if it does not exist.
-    pub(super) async fn load(&self, id: &str, links: Links) -> Result<Subscription, Refusal> {
-        self.find(id, links).await?.ok_or_else(|| missing(id))
+    pub(super) async fn load(&self, id: &str, selection: Selection) -> Result<Subscription, Refusal> {
+        self.find(id, selection).await?.ok_or_else(|| missing(id))
     }
 }
 
@@ -193,6 +208,11 @@ impl Subscriptions for Service {
 
     async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
         self.get(id).await
+    }
+
+    async fn pending(&self, id: &str) -> Result<Option<Pending>, Refusal> {
+        let found = self.find_with_totals(id, &Selection::Head).await?;
+        Ok(found.and_then(|(_, pending)| pending))
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use weir_protocol::Consistency;
-use weir_storage::subscriptions::{Links, Queue, QueueEntry, REPAIR_ID};
-use weir_subscription::{Action, Code, Nothing, Refusal};
+use weir_budget::Client;
+use weir_protocol::{Consistency, Feature};
+use weir_storage::subscriptions::{Queue, QueueEntry, REPAIR_ID, Selection};
+use weir_subscription::{Action, Code, Nothing, Refusal, Subscription};
 
 use super::duties::until;
-use super::pattern::is_gone;
+use super::pattern::{is_gone, pattern_of};
 use super::recheck::Before;
 use super::{Service, counters, ops};
 use crate::group::Group;
@@ -17,13 +18,16 @@ use crate::limits::{SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, UPKEEP_PER_ROUND,
 
 impl Service {
     /// Processes the subscriptions that are due. Returns the delay until the next one is.
-    pub(super) async fn upkeep(&self, group: &Group) -> Result<Duration, Refusal> {
+    pub(super) async fn upkeep(self: &Arc<Self>, group: &Group) -> Result<Duration, Refusal> {
         let upkeep_backoffs = Arc::clone(&self.upkeep_backoffs);
-        let is_ready = move |(_, id): &QueueEntry| !upkeep_backoffs.is_waiting(id);
+        let scanning = Arc::clone(&self.scanning);
+        let is_ready = move |(_, id): &QueueEntry| !upkeep_backoffs.is_waiting(id) && !scanning.lock().contains(id);
         let queue = ops::queued(group, Queue::Upkeep, UPKEEP_PER_ROUND, is_ready).await?;
         let now = group.now().steady.as_millis();
         let (due, later): (Vec<_>, Vec<_>) = queue.into_iter().partition(|(at, _)| *at <= now);
-        let steps = due.iter().map(|(_, id)| self.run_upkeep(group, id, now));
+        let steps = due
+            .iter()
+            .map(|entry| Client::NODE.run(self.run_upkeep(group, entry, now)));
         let mut delay = match later.first() {
             Some((at, _)) => until(*at, now),
             None if due.len() == UPKEEP_PER_ROUND => Duration::ZERO,
@@ -43,40 +47,72 @@ impl Service {
         Ok(delay)
     }
 
-    async fn run_upkeep(&self, group: &Group, id: &str, now: u64) -> Result<(), Refusal> {
+    async fn run_upkeep(self: &Arc<Self>, group: &Group, (due_at, id): &QueueEntry, now: u64) -> Result<(), Refusal> {
         if id.is_empty() {
             return self.propose(group, "", Action::TurnKeys(Nothing {})).await.map(drop);
         }
         if id == REPAIR_ID {
             return self.propose(group, "", Action::Repair(Nothing {})).await.map(drop);
         }
-        let Some(subscription) = ops::subscription(group, id, Links::Active, Consistency::Eventual).await? else {
-            return Ok(());
+        let load = |selection| ops::subscription(group, id, selection, Consistency::Eventual);
+        let is_indexed = group.rules().has(Feature::IndexedLinks);
+        // This works off links that wait for no watch, such as those of a deleted subscription.
+        let work_off = async || self.propose(group, id, Action::Expire(Nothing {})).await.map(drop);
+        let Some(mut subscription) = load(Selection::Unwatched).await? else {
+            return if is_indexed { work_off().await } else { Ok(()) };
         };
-        let duties = subscription.duties(now);
+        let mut duties = subscription.duties(now);
+        let is_retry = duties.event && subscription.wake.as_ref().is_some_and(|wake| wake.deliveries > 0);
+        if is_indexed && (duties.expires || is_retry) {
+            let Some(active) = load(Selection::Active).await? else {
+                return Ok(());
+            };
+            subscription = active;
+            duties = subscription.duties(now);
+        }
         if duties.expires {
             self.recheck(&subscription, Before::WakeEnds).await;
             self.command(id, Action::Expire(Nothing {})).await?;
             counters::expired();
             return Ok(());
         }
-        // One step may fail on an unavailable group; the others still run.
-        let matched = if duties.matches {
-            self.register_pattern(&subscription).await
+        if duties.matches {
+            self.scan_in_background(group.id(), &subscription);
+        }
+        // One step may fail on an unavailable group; the other still runs. The remaining watches are set in later rounds.
+        let watched = if is_indexed && *due_at == 0 && duties.watches.is_empty() {
+            work_off().await
         } else {
-            Ok(())
+            let batch = duties.watches.into_iter().take(WATCHES_PER_ROUND).collect();
+            self.watch(&subscription, batch).await
         };
-        // The remaining watches are set in later rounds.
-        let batch = duties.watches.into_iter().take(WATCHES_PER_ROUND).collect();
-        let watched = self.watch(&subscription, batch).await;
         let announced = match &subscription.wake {
             Some(wake) if duties.event && !self.recheck(&subscription, Before::Delivery).await => {
                 self.announce(&subscription, wake).await
             }
             _ => Ok(()),
         };
-        matched?;
         watched?;
         announced
+    }
+
+    /// Links the streams that match a pattern. That may take minutes, for which the group's other subscriptions must not wait.
+    fn scan_in_background(self: &Arc<Self>, group: u64, subscription: &Subscription) {
+        let Some(pattern) = pattern_of(subscription) else {
+            return;
+        };
+        if !self.scanning.lock().insert(pattern.id.clone()) {
+            return;
+        }
+        let service = Arc::clone(self);
+        tokio::spawn(Client::NODE.run(async move {
+            if let Err(refusal) = service.register(&pattern).await
+                && !is_gone(&refusal)
+            {
+                service.upkeep_backoffs.fail(pattern.id.clone(), &refusal);
+            }
+            service.scanning.lock().remove(&pattern.id);
+            service.router().context().subscription_work.raise(group);
+        }));
     }
 }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
-use weir_protocol::Consistency;
-use weir_storage::subscriptions::{Links, Queue, QueueEntry};
+use weir_budget::{Client, Reservation};
+use weir_protocol::{Consistency, Fault};
+use weir_storage::subscriptions::{Queue, QueueEntry, Selection};
 use weir_subscription::{
     Action, Code, Deliver, Delivery, Refusal, Subscription, Wake, WakeToken, Webhook, webhook_body,
 };
@@ -17,7 +18,8 @@ use super::recheck::Before;
 use super::{Service, counters, ops};
 use crate::group::Group;
 use crate::limits::{
-    SLOW_WEBHOOK_CHECK_INTERVAL, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WEBHOOK_SLOW_AFTER, WEBHOOKS_PER_ROUND,
+    SLOW_WEBHOOK_CHECK_INTERVAL, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, UNRESERVED_WEBHOOK_BYTES,
+    WEBHOOK_SLOW_AFTER, WEBHOOKS_PER_ROUND,
 };
 
 /// The result of one attempt to post a webhook.
@@ -57,7 +59,7 @@ impl Service {
             if *at > now {
                 return Ok(until(*at, now));
             }
-            let Some(head) = ops::subscription(group, id, Links::None, Consistency::Eventual).await? else {
+            let Some(head) = ops::subscription(group, id, Selection::Head, Consistency::Eventual).await? else {
                 continue;
             };
             if let Some(permit) = self.in_flight.begin(&entry, Lane::of(&head)) {
@@ -68,7 +70,7 @@ impl Service {
     }
 
     async fn run_delivery(self: Arc<Self>, group: Arc<Group>, head: Subscription, mut permit: Permit) {
-        if let Err(refusal) = self.deliver(&group, &head, &mut permit).await
+        if let Err(refusal) = Client::NODE.run(self.deliver(&group, &head, &mut permit)).await
             && refusal.code != Code::Fenced
             && !is_gone(&refusal)
         {
@@ -83,9 +85,9 @@ impl Service {
 
     async fn deliver(&self, group: &Group, head: &Subscription, permit: &mut Permit) -> Result<(), Refusal> {
         let links = if head.is_pending_only() {
-            Links::Active
+            Selection::Active
         } else {
-            Links::All
+            Selection::All
         };
         // `head` may predate the result of the previous attempt.
         let current = ops::subscription(group, &head.id, links, Consistency::Eventual).await?;
@@ -95,13 +97,23 @@ impl Service {
             return Ok(());
         };
         self.resolve_base_url(&mut subscription);
-        let Some(wake) = &subscription.wake else {
+        let Some(wake) = &subscription.wake.clone() else {
             return Ok(());
         };
         if self.recheck(&subscription, Before::Delivery).await {
             return Ok(());
         }
-        let (delivery, status, failure) = match self.post(&subscription, wake, permit).await {
+        let attempt = match self.webhook(&subscription, wake).await {
+            Ok(webhook) => {
+                let _memory = self.reserve_body(&subscription, &webhook)?;
+                // The receiver may take minutes.
+                subscription.links.clear();
+                weir_budget::release_kept();
+                self.post(&subscription, wake, webhook, permit).await
+            }
+            Err(reason) => Attempt::NotSent(reason),
+        };
+        let (delivery, status, failure) = match attempt {
             Attempt::Accepted { status, body } => (delivery_of(&body), Some(status), String::new()),
             Attempt::Failed { status, reason } => (Delivery::Failed, Some(status), reason),
             Attempt::NotSent(reason) => (Delivery::Failed, None, reason),
@@ -125,18 +137,23 @@ impl Service {
         self.command(&head.id, Action::Deliver(deliver)).await.map(drop)
     }
 
-    async fn post(&self, subscription: &Subscription, wake: &Wake, permit: &mut Permit) -> Attempt {
-        if let Some(reason) = self.suspended(subscription) {
-            return Attempt::NotSent(reason);
+    /// Counts a large body against the subscription's tenant, until the receiver has responded.
+    fn reserve_body(&self, subscription: &Subscription, webhook: &Webhook) -> Result<Option<Reservation>, Fault> {
+        let bytes = webhook.body.len() as u64;
+        if bytes <= UNRESERVED_WEBHOOK_BYTES {
+            return Ok(None);
         }
+        let mut memory = Reservation::of(Lane::of(subscription).client(), &self.router().context().webhook_memory);
+        memory.resize(bytes).map_err(|_| Fault::Overloaded)?;
+        Ok(Some(memory))
+    }
+
+    async fn post(&self, subscription: &Subscription, wake: &Wake, webhook: Webhook, permit: &mut Permit) -> Attempt {
         let Some(transport) = self.transport() else {
             return Attempt::NotSent("this node posts no webhooks".to_owned());
         };
         let headers = subscription.config.webhook_headers.clone().unwrap_or_default();
-        let mut response = match self.webhook(subscription, wake).await {
-            Ok(webhook) => transport.post_with_headers(webhook, &headers),
-            Err(reason) => return Attempt::NotSent(reason),
-        };
+        let mut response = transport.post_with_headers(webhook, &headers);
         let began = Instant::now();
         loop {
             match timeout(SLOW_WEBHOOK_CHECK_INTERVAL, &mut response).await {
@@ -158,7 +175,7 @@ impl Service {
 
     /// Whether the subscription is gone, or no longer has this wake. False if it cannot be read.
     async fn has_wake_ended(&self, subscription: &Subscription, wake: &Wake) -> bool {
-        let Ok(current) = self.find(&subscription.id, Links::None).await else {
+        let Ok(current) = self.find(&subscription.id, Selection::Head).await else {
             return false;
         };
         let current_wake = current.and_then(|current| current.wake);
@@ -166,6 +183,9 @@ impl Service {
     }
 
     async fn webhook(&self, subscription: &Subscription, wake: &Wake) -> Result<Webhook, String> {
+        if let Some(reason) = self.suspended(subscription) {
+            return Err(reason);
+        }
         let secrets = self.current_secrets().await.map_err(|refusal| refusal.to_string())?;
         let token = WakeToken {
             fence: subscription.fence(wake),
@@ -173,7 +193,8 @@ impl Service {
             ..WakeToken::default()
         };
         let token = self.issue(&secrets.token_key(), &subscription.id, &token);
-        let body = webhook_body(subscription, wake, &token).to_string().into_bytes();
+        let mut body = webhook_body(subscription, wake, &token).to_string().into_bytes();
+        body.shrink_to_fit();
         let seconds = self.wall_seconds();
         let keys = secrets.signing_keys();
         let signature = keys

@@ -655,6 +655,32 @@ pub struct SubscriptionRequest {
     /// Lists only subscriptions that are linked to this stream. From cluster version 5 on.
     #[prost(string, optional, tag = "7")]
     pub linked_to: ::core::option::Option<::prost::alloc::string::String>,
+    /// The memory that the result may take; 0 for any.
+    #[prost(uint64, tag = "12")]
+    pub max_bytes: u64,
+    /// Counts the subscriptions below this path, up to `count_limit`.
+    #[prost(string, optional, tag = "13")]
+    pub count_below: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "14")]
+    pub count_limit: u64,
+    /// The rest is from cluster version 7 on. Older programs go by the fields above, and send more.
+    #[prost(oneof = "subscription_request::Selection", tags = "8, 9, 10, 11")]
+    pub selection: ::core::option::Option<subscription_request::Selection>,
+}
+/// Nested message and enum types in `SubscriptionRequest`.
+pub mod subscription_request {
+    /// The rest is from cluster version 7 on. Older programs go by the fields above, and send more.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Selection {
+        #[prost(bool, tag = "8")]
+        OnlyHead(bool),
+        #[prost(bool, tag = "9")]
+        OnlyNamed(bool),
+        #[prost(bool, tag = "10")]
+        OnlyUnwatched(bool),
+        #[prost(string, tag = "11")]
+        LinksAfter(::prost::alloc::string::String),
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubscriptionReply {
@@ -664,6 +690,15 @@ pub struct SubscriptionReply {
     /// The group's steady clock. 0 from older programs.
     #[prost(uint64, tag = "2")]
     pub steady: u64,
+    /// The rest is from cluster version 7 on: see `weir_storage::subscriptions::Selected`.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    #[prost(bool, tag = "4")]
+    pub is_cut: bool,
+    #[prost(uint64, optional, tag = "5")]
+    pub pending_streams: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "6")]
+    pub pending_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitRequest {

@@ -326,7 +326,7 @@ pub struct Token {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -379,6 +379,8 @@ pub mod command {
         Claim(i32),
         #[prost(message, tag = "27")]
         SetAuth(super::SetAuth),
+        #[prost(message, tag = "28")]
+        UpdateToken(super::Token),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -10,7 +10,7 @@
 //! | `jwt/`, `signature` | JSON Web Tokens and their signatures |
 //! | `encoding` | The encodings in which providers publish keys |
 //! | `error` | Why credentials are refused |
-//! | `limits` | Rate limits per client |
+//! | `limits`, `own_limits` | Rate limits per client; those of a token |
 //! | `policy` | Checks credentials, and whether a login is still valid |
 //!
 //! Invariants:
@@ -25,6 +25,7 @@ pub mod grant;
 pub mod jwt;
 mod limits;
 pub mod link;
+mod own_limits;
 mod policy;
 mod right;
 pub mod secret;
@@ -35,5 +36,6 @@ pub use encoding::is_public_key;
 pub use error::{LoginError, MAX_EXPIRY, check_expiry};
 pub use grant::{Grant, Grants, Range};
 pub use limits::{LimitReached, Limiter, Limits, LiveRead, Use};
+pub use own_limits::OwnLimits;
 pub use policy::{Credentials, InvalidCredentials, Login, Policy, Principal};
 pub use right::{Right, Rights};

@@ -4,8 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
+
+use crate::own_limits::OwnLimits;
 
 /// The limits of each client on each node. 0 means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -52,18 +54,19 @@ impl LimitReached {
 
 /// Tracks the usage of each client. A client is identified by its token or its address.
 pub struct Limiter {
-    requests: Option<Rate>,
-    bytes: Option<Rate>,
-    creates: Option<Rate>,
-    max_live_reads: u32,
+    limits: Limits,
+    /// The clients that have limits of their own.
+    own_limits: RwLock<HashMap<String, Limits>>,
+    requests: Rate,
+    bytes: Rate,
+    creates: Rate,
     live_reads: Mutex<HashMap<String, u32>>,
     /// When each waiting request of a client may proceed.
     queues: Mutex<HashMap<String, Vec<Instant>>>,
 }
 
-/// A limit per client and period. A client that was idle may use a full period's amount in one burst.
+/// The clients' usage of a limit per period. A client that was idle may use a full period's amount in one burst.
 struct Rate {
-    limit: u64,
     period: Duration,
     /// When each client's usage will be paid off at this rate. A client without an entry has no recent usage.
     paid_until: Mutex<HashMap<String, Instant>>,
@@ -83,22 +86,28 @@ const MAX_QUEUE_WAIT: Duration = Duration::from_secs(30);
 const EVICTION_THRESHOLD: usize = 1024;
 
 impl Rate {
-    fn new(limit: u64, period: Duration) -> Option<Self> {
-        (limit > 0).then(|| Self {
-            limit,
+    fn new(period: Duration) -> Self {
+        Self {
             period,
             paid_until: Mutex::default(),
-        })
+        }
+    }
+
+    /// The time that pays off `amount`.
+    fn cost(&self, amount: u64, limit: u64) -> Duration {
+        let share = amount as f64 / limit as f64;
+        let cost = Duration::try_from_secs_f64(self.period.as_secs_f64() * share);
+        cost.unwrap_or(MAX_COST).min(MAX_COST)
     }
 
     /// A use may exceed the remaining amount, as the size of a read is not known in advance. The client then waits longer.
-    fn spend(&self, client: &str, amount: u64, now: Instant) -> Result<(), LimitReached> {
+    fn spend(&self, client: &str, cost: Duration, now: Instant) -> Result<(), LimitReached> {
         let mut clients = self.paid_until.lock();
         let wait = self.wait(&clients, client, now);
         if !wait.is_zero() {
             return Err(LimitReached::lasting(wait));
         }
-        self.charge(&mut clients, client, amount, now);
+        Self::charge(&mut clients, client, cost, now);
         Ok(())
     }
 
@@ -108,11 +117,11 @@ impl Rate {
         (paid_until - now).saturating_sub(self.period.saturating_sub(Duration::from_nanos(1)))
     }
 
-    fn charge(&self, clients: &mut HashMap<String, Instant>, client: &str, amount: u64, now: Instant) {
+    fn charge(clients: &mut HashMap<String, Instant>, client: &str, cost: Duration, now: Instant) {
         let paid_until = clients.get(client).map_or(now, |paid_until| (*paid_until).max(now));
-        let share = amount as f64 / self.limit as f64;
-        let cost = Duration::try_from_secs_f64(self.period.as_secs_f64() * share).unwrap_or(MAX_COST);
-        clients.insert(client.to_owned(), paid_until + cost.min(MAX_COST));
+        if clients.insert(client.to_owned(), paid_until + cost).is_some() {
+            return;
+        }
         if clients.len() >= EVICTION_THRESHOLD && clients.len().is_power_of_two() {
             clients.retain(|_, paid_until| *paid_until > now);
         }
@@ -123,19 +132,43 @@ impl Limiter {
     /// `None` without any limit.
     #[must_use]
     pub fn new(limits: Limits) -> Option<Arc<Self>> {
-        if limits == Limits::default() {
-            return None;
-        }
+        (limits != Limits::default()).then(|| Self::for_tokens(limits))
+    }
+
+    /// A limiter even without any limit, as tokens may have their own.
+    #[must_use]
+    pub fn for_tokens(limits: Limits) -> Arc<Self> {
         let second = Duration::from_secs(1);
         let minute = Duration::from_secs(60);
-        Some(Arc::new(Self {
-            requests: Rate::new(limits.requests.into(), second),
-            bytes: Rate::new(limits.bytes, second),
-            creates: Rate::new(limits.creates.into(), minute),
-            max_live_reads: limits.live_reads,
+        Arc::new(Self {
+            limits,
+            own_limits: RwLock::default(),
+            requests: Rate::new(second),
+            bytes: Rate::new(second),
+            creates: Rate::new(minute),
             live_reads: Mutex::default(),
             queues: Mutex::default(),
-        }))
+        })
+    }
+
+    /// Replaces the limits of all tokens that have their own, by name. They also apply to the workers of a token, but not to its
+    /// links, which are for other people.
+    pub fn set_token_limits<'a>(&self, tokens: impl IntoIterator<Item = (&'a str, OwnLimits)>) {
+        let mut by_client = HashMap::new();
+        for (name, own) in tokens.into_iter().filter(|(_, own)| *own != OwnLimits::default()) {
+            by_client.insert(format!("token {name}"), own.over(self.limits));
+            by_client.insert(format!("workers of token {name}"), own.over(self.limits));
+        }
+        let before = std::mem::replace(&mut *self.own_limits.write(), by_client.clone());
+        // A debt at the old rate would outlast a raised limit.
+        let is_same = |client: &String| before.get(client) == by_client.get(client);
+        for rate in [&self.requests, &self.bytes, &self.creates] {
+            rate.paid_until.lock().retain(|client, _| is_same(client));
+        }
+    }
+
+    fn limits_of(&self, client: &str) -> Limits {
+        self.own_limits.read().get(client).copied().unwrap_or(self.limits)
     }
 
     /// Counts a use.
@@ -143,15 +176,16 @@ impl Limiter {
     /// # Errors
     /// When the client has reached the limit. Then the use does not count.
     pub fn spend(&self, client: &str, what: Use) -> Result<(), LimitReached> {
-        let (rate, amount) = match what {
-            Use::Request => (&self.requests, 1),
-            Use::Bytes(bytes) => (&self.bytes, bytes),
-            Use::Create => (&self.creates, 1),
+        let limits = self.limits_of(client);
+        let (rate, amount, limit) = match what {
+            Use::Request => (&self.requests, 1, limits.requests.into()),
+            Use::Bytes(bytes) => (&self.bytes, bytes, limits.bytes),
+            Use::Create => (&self.creates, 1, limits.creates.into()),
         };
-        match rate {
-            Some(rate) if amount > 0 => rate.spend(client, amount, Instant::now()),
-            _ => Ok(()),
+        if amount == 0 || limit == 0 {
+            return Ok(());
         }
+        rate.spend(client, rate.cost(amount, limit), Instant::now())
     }
 
     /// Counts a request that is delayed instead of refused. Returns how long it must wait until the limits on requests and
@@ -162,9 +196,10 @@ impl Limiter {
     pub fn enqueue(&self, client: &str) -> Result<Duration, LimitReached> {
         let now = Instant::now();
         let pause = self.pause(client);
-        let mut requests = self.requests.as_ref().map(|rate| (rate, rate.paid_until.lock()));
+        let limit = self.limits_of(client).requests;
+        let mut requests = (limit > 0).then(|| self.requests.paid_until.lock());
         let wait = match &requests {
-            Some((rate, clients)) => pause.max(rate.wait(clients, client, now)),
+            Some(clients) => pause.max(self.requests.wait(clients, client, now)),
             None => pause,
         };
         if !wait.is_zero() {
@@ -179,28 +214,36 @@ impl Limiter {
             }
             queue.push(now + wait);
         }
-        if let Some((rate, clients)) = &mut requests {
-            rate.charge(clients, client, 1, now);
+        if let Some(clients) = &mut requests {
+            Rate::charge(clients, client, self.requests.cost(1, limit.into()), now);
         }
         Ok(wait)
     }
 
     /// Counts bytes that cannot be refused, even if they exceed the limit.
     pub fn charge(&self, client: &str, bytes: u64) {
-        if bytes > 0
-            && let Some(rate) = &self.bytes
-        {
-            rate.charge(&mut rate.paid_until.lock(), client, bytes, Instant::now());
+        self.charge_more(client, 0, bytes);
+    }
+
+    /// As [`Self::charge`], for further bytes of a body of which `counted` bytes have been counted.
+    pub fn charge_more(&self, client: &str, counted: u64, bytes: u64) {
+        let limit = self.limits_of(client).bytes;
+        if bytes > 0 && limit > 0 {
+            let cost = self
+                .bytes
+                .cost(counted + bytes, limit)
+                .saturating_sub(self.bytes.cost(counted, limit));
+            Rate::charge(&mut self.bytes.paid_until.lock(), client, cost, Instant::now());
         }
     }
 
     /// How long the client has to wait until it may append or read again.
     #[must_use]
     pub fn pause(&self, client: &str) -> Duration {
-        let rate = self.bytes.as_ref();
-        rate.map_or(Duration::ZERO, |rate| {
-            rate.wait(&rate.paid_until.lock(), client, Instant::now())
-        })
+        if self.limits_of(client).bytes == 0 {
+            return Duration::ZERO;
+        }
+        self.bytes.wait(&self.bytes.paid_until.lock(), client, Instant::now())
     }
 
     /// Counts a live read for as long as the result exists.
@@ -208,9 +251,10 @@ impl Limiter {
     /// # Errors
     /// When the client has reached its limit of live reads.
     pub fn begin_live_read(self: &Arc<Self>, client: &str) -> Result<LiveRead, LimitReached> {
+        let limit = self.limits_of(client).live_reads;
         let mut live_reads = self.live_reads.lock();
         let count = live_reads.entry(client.to_owned()).or_default();
-        if self.max_live_reads > 0 && *count >= self.max_live_reads {
+        if limit > 0 && *count >= limit {
             return Err(LimitReached {
                 retry_after_seconds: LIVE_RETRY_SECONDS,
             });
@@ -264,21 +308,21 @@ mod tests {
 
     #[test]
     fn spend_exhausts_rate_until_refill() {
-        let rate = Rate::new(10, Duration::from_secs(1)).unwrap();
+        let rate = Rate::new(Duration::from_secs(1));
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         for _ in 0..10 {
-            assert_eq!(rate.spend("a", 1, start), Ok(()));
+            assert_eq!(rate.spend("a", rate.cost(1, 10), start), Ok(()));
         }
         let refused = |retry_after_seconds| Err(LimitReached { retry_after_seconds });
-        assert_eq!(rate.spend("a", 1, start), refused(1));
-        assert_eq!(rate.spend("b", 1, start), Ok(()));
-        assert_eq!(rate.spend("a", 1, at(100)), Ok(()));
-        assert_eq!(rate.spend("a", 1, at(100)), refused(1));
+        assert_eq!(rate.spend("a", rate.cost(1, 10), start), refused(1));
+        assert_eq!(rate.spend("b", rate.cost(1, 10), start), Ok(()));
+        assert_eq!(rate.spend("a", rate.cost(1, 10), at(100)), Ok(()));
+        assert_eq!(rate.spend("a", rate.cost(1, 10), at(100)), refused(1));
         // More than one second's amount: the client waits until the excess is paid off.
-        assert_eq!(rate.spend("b", 50, at(1000)), Ok(()));
-        assert_eq!(rate.spend("b", 1, at(1100)), refused(4));
-        assert_eq!(rate.spend("b", 1, at(5101)), Ok(()));
+        assert_eq!(rate.spend("b", rate.cost(50, 10), at(1000)), Ok(()));
+        assert_eq!(rate.spend("b", rate.cost(1, 10), at(1100)), refused(4));
+        assert_eq!(rate.spend("b", rate.cost(1, 10), at(5101)), Ok(()));
         assert!(Limiter::new(Limits::default()).is_none());
     }
 
@@ -299,12 +343,35 @@ mod tests {
     }
 
     #[test]
+    fn own_limits_replace_those_of_the_node() {
+        let limiter = Limiter::for_tokens(Limits {
+            requests: 2,
+            ..Limits::default()
+        });
+        let admitted = |client| {
+            (0..100)
+                .filter(|_number| limiter.spend(client, Use::Request).is_ok())
+                .count()
+        };
+        let own = |text| OwnLimits::of_stored([text]);
+        assert!(admitted("token backend") < 10);
+        limiter.set_token_limits([("backend", own("max_requests=0")), ("cron", own("max_live_reads=1"))]);
+        assert_eq!(admitted("token backend"), 100);
+        assert_eq!(admitted("workers of token backend"), 100);
+        for client in ["link backend 192.0.2.1", "subject backend", "token cron"] {
+            assert!(admitted(client) < 10, "{client}");
+        }
+        let _first = limiter.begin_live_read("token cron").unwrap();
+        assert!(limiter.begin_live_read("token cron").is_err());
+    }
+
+    #[test]
     fn idle_clients_are_evicted() {
-        let rate = Rate::new(10, Duration::from_secs(1)).unwrap();
+        let rate = Rate::new(Duration::from_secs(1));
         let start = Instant::now();
         for number in 0..5000_u32 {
             let now = start + Duration::from_millis(number.into());
-            assert_eq!(rate.spend(&number.to_string(), 1, now), Ok(()));
+            assert_eq!(rate.spend(&number.to_string(), rate.cost(1, 10), now), Ok(()));
         }
         assert!(rate.paid_until.lock().len() < 2 * EVICTION_THRESHOLD);
     }

@@ -1,16 +1,14 @@
 //! Admits bodies and JSON responses against the client's limits and the memory budgets, for streams and control paths alike.
 
-use std::sync::Arc;
-
 use axum::response::Response;
 use bytes::Bytes;
 use http::request::Parts;
+use weir_budget::Reservation;
 
 use crate::app::App;
 use crate::backlog::ResponsePermit;
 use crate::body::Incoming;
-use crate::budget::Reservation;
-use crate::limits::OFFLOAD_JSON_BYTES;
+use crate::limits::{OFFLOAD_JSON_BYTES, PARSED_COPIES};
 use crate::problem::{Code, Problem};
 
 /// Receives a body. A client that is beyond its byte limit is refused first, so that it takes no memory from others.
@@ -30,8 +28,7 @@ pub(crate) async fn parse<T: Send + 'static>(
     if body.len() < OFFLOAD_JSON_BYTES {
         return Ok((parse(&body), reservation));
     }
-    // The semaphore is never closed, so this always returns a permit.
-    let permit = Arc::clone(&app.json_parse_permits).acquire_owned().await;
+    let permit = app.budgets.parsing.reserve(PARSED_COPIES * body.len() as u64).await;
     let parsed = tokio::task::spawn_blocking(move || {
         // Permit and reservation are held until the work is done, even if the client is gone.
         let _permit = permit;
@@ -51,11 +48,11 @@ pub(crate) async fn respond(app: &App, request: &Parts, response: Response) -> R
     let bytes = body.len() as u64;
     let permit = if request.method.is_safe() {
         app.read_cache.make_room(bytes).await;
-        let mut permit = ResponsePermit::for_read(&app.response_budget, &request.extensions, bytes);
+        let mut permit = ResponsePermit::for_read(&app.budgets.responses, &request.extensions, bytes);
         permit.resize(bytes)?;
         permit
     } else {
-        ResponsePermit::forced(&app.response_budget, &request.extensions, bytes)
+        ResponsePermit::forced(&app.budgets.responses, &request.extensions, bytes)
     };
     app.charge(bytes);
     permit.held_by(std::slice::from_mut(&mut body));

@@ -6,19 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
 use weir_auth::{Right, Use};
 use weir_protocol::{Clock, Create, Fault, StreamName, Streams, cursor};
 use weir_subscription::Subscriptions;
 
 use crate::body::BodyLimits;
-use crate::budget::Budget;
+use crate::budgets::Budgets;
 use crate::catch_up::{DamagedStreams, ResponseLimit};
 use crate::compat::Compat;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::cors::Cors;
 use crate::guard::{self, Guard};
-use crate::limits::{COMPRESSOR_SHARES, MAX_JSON_SPLITS};
 use crate::live::broadcast::SubscriberGroups;
 use crate::live::read_cache::ReadCache;
 use crate::login::Session;
@@ -58,11 +56,7 @@ pub(crate) struct Common {
     pub(crate) read_cache: ReadCache,
     pub(crate) subscriber_groups: SubscriberGroups,
     pub(crate) request_metrics: RequestMetrics,
-    body_budget: Arc<Budget>,
-    pub(crate) response_budget: Arc<Budget>,
-    pub(crate) compressor_budget: Arc<Budget>,
-    /// Permits to parse large JSON bodies.
-    pub(crate) json_parse_permits: Arc<Semaphore>,
+    pub(crate) budgets: Arc<Budgets>,
     pub(crate) cors: Cors,
     pub(crate) public_url: Option<PublicUrl>,
     jitter: RandomState,
@@ -86,10 +80,10 @@ impl App {
         clock: Arc<dyn Clock>,
         settings: Settings,
         shutdown: ShutdownSignal,
+        budgets: Arc<Budgets>,
     ) -> Shared {
-        let response_budget = Budget::new(settings.max_inflight_answer_bytes);
         let common = Common {
-            read_cache: ReadCache::new(Arc::clone(&streams), Arc::clone(&response_budget)),
+            read_cache: ReadCache::new(Arc::clone(&streams), Arc::clone(&budgets.responses)),
             subscriber_groups: SubscriberGroups::new(),
             all_streams: Arc::clone(&streams),
             all_subscriptions: OnceLock::new(),
@@ -102,10 +96,7 @@ impl App {
             clock,
             shutdown,
             request_metrics: RequestMetrics::default(),
-            body_budget: Budget::new(settings.max_inflight_body_bytes),
-            compressor_budget: Budget::new(response_budget.limit() / COMPRESSOR_SHARES),
-            response_budget,
-            json_parse_permits: Arc::new(Semaphore::new(MAX_JSON_SPLITS)),
+            budgets,
             // [`Settings::validate`] has refused invalid values.
             cors: Cors::parse(&settings.cors_allow_origin).unwrap_or(Cors::Only(Vec::new())),
             public_url: PublicUrl::parse(&settings.public_url),
@@ -222,6 +213,30 @@ impl App {
         session.check()
     }
 
+    /// The state of another front end with the same streams and budgets.
+    pub(crate) fn sibling(&self, settings: Settings) -> Shared {
+        let streams = Arc::clone(&self.all_streams);
+        let budgets = Arc::clone(&self.budgets);
+        Self::new(
+            streams,
+            Arc::clone(&self.clock),
+            settings,
+            self.shutdown.clone(),
+            budgets,
+        )
+    }
+
+    /// Limits for the request's body.
+    pub(crate) fn body_limits(&self) -> BodyLimits<'_> {
+        BodyLimits {
+            max_bytes: self.settings.max_body_bytes,
+            idle_timeout: self.settings.request_timeout,
+            budget: &self.budgets.bodies,
+            session: self.session(),
+            shutdown: &self.shutdown,
+        }
+    }
+
     /// The request's login. `None` without logins and limits.
     pub(crate) fn session(&self) -> Option<&Session> {
         self.session.as_deref()
@@ -297,16 +312,6 @@ impl Common {
     /// Serves these subscriptions. Only the first call has an effect.
     pub(crate) fn serve_subscriptions(&self, subscriptions: Arc<dyn Subscriptions>) {
         let _ = self.all_subscriptions.set(subscriptions);
-    }
-
-    /// Limits for one request's body.
-    pub(crate) fn body_limits(&self) -> BodyLimits<'_> {
-        BodyLimits {
-            max_bytes: self.settings.max_body_bytes,
-            idle_timeout: self.settings.request_timeout,
-            budget: &self.body_budget,
-            shutdown: &self.shutdown,
-        }
     }
 
     /// The cursor for a live response that is sent now (protocol section 10.1).

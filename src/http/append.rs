@@ -5,6 +5,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
+use weir_budget::Reservation;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, ContentType, Payload, ProducerHeaders, StreamName, StreamSeq, headers,
@@ -12,7 +13,6 @@ use weir_protocol::{
 
 use crate::app::App;
 use crate::body::Incoming;
-use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
 use crate::request::Fields;
 use crate::{admission, conditions, framing, request, response, retention, trim};

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Extensions;
 use tokio::time::sleep;
+use weir_budget::{Budget, OverBudget, Reservation, hold};
 
-use crate::budget::{Budget, OverBudget, Reservation, hold};
 use crate::limits::{
     CHUNK_SHARES, CONNECTION_SHARES, MAX_CHUNK_BYTES, MIN_CHUNK_BYTES, MIN_PROGRESS_BYTES, SCARCE_CHUNK_SHARES,
 };
@@ -88,7 +88,7 @@ impl ResponsePermit {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.reservation.bytes()
+        self.reservation.amount()
     }
 
     /// Adjusts the permit to what was read. That is more only for a single large message.
@@ -106,14 +106,14 @@ impl ResponsePermit {
         if others > self.connection_limit / 2 && others.saturating_add(bytes) > self.connection_limit {
             return Err(OverBudget);
         }
-        self.reservation.overdraw(bytes)?;
+        self.reservation.resize(bytes)?;
         self.count_change(before);
         Ok(())
     }
 
     /// Sets the permit to `bytes`, even beyond the budget.
     pub(crate) fn force(&mut self, bytes: u64) {
-        let before = self.reservation.held_bytes();
+        let before = self.reservation.held();
         self.reservation.force(bytes);
         self.count_change(before);
     }
@@ -130,8 +130,9 @@ impl ResponsePermit {
     /// Resizes the permit, and turns it into a reservation that counts for no connection, as several may share the read.
     pub(crate) fn share(mut self, bytes: u64) -> Result<Reservation, OverBudget> {
         self.resize(bytes)?;
-        let mut reservation = self.reservation.another();
-        reservation.force(bytes);
+        let empty = self.reservation.another();
+        let reservation = std::mem::replace(&mut self.reservation, empty);
+        self.count_change(reservation.held());
         Ok(reservation)
     }
 
@@ -176,7 +177,7 @@ mod tests {
 
     #[test]
     fn chunks_shrink_as_budget_fills() {
-        let budget = Budget::new(512 * MIB);
+        let budget = Budget::new(512 * MIB, 0);
         let none = Extensions::new();
         let mut permits: Vec<_> = (0..8000)
             .map(|_| ResponsePermit::for_read(&budget, &none, u64::MAX))
@@ -197,7 +198,7 @@ mod tests {
 
     #[test]
     fn connection_limit_leaves_room_for_others() {
-        let budget = Budget::new(64 * MIB);
+        let budget = Budget::new(64 * MIB, 0);
         let mut own = Extensions::new();
         let backlog = Arc::<Backlog>::default();
         own.insert(Arc::clone(&backlog));
@@ -218,7 +219,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stall_detected_only_without_progress() {
         let pause = Duration::from_secs(60);
-        let budget = Budget::new(1 << 20);
+        let budget = Budget::new(1 << 20, 0);
         let backlog = Arc::<Backlog>::default();
         let mut extensions = Extensions::new();
         extensions.insert(Arc::clone(&backlog));

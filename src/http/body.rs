@@ -13,10 +13,12 @@ use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
+use weir_auth::LimitReached;
+use weir_budget::{Budget, OverBudget, Reservation};
 
-use crate::budget::{Budget, OverBudget, Reservation};
 use crate::connection::shutdown::ShutdownSignal;
 use crate::limits::{BODY_TIMEOUT, CONTINUE_TIMEOUT, LINGER_BYTES, LINGER_TIMEOUT, SLOW_BODY_BYTES, SLOW_BODY_SHARE};
+use crate::login::Session;
 
 /// Why a body was not received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -45,6 +47,9 @@ pub(crate) enum BodyError {
     /// Other requests' bodies use up the memory budget.
     #[error("the memory budget for request bodies is exhausted")]
     OverBudget,
+    /// The client is beyond its byte limit.
+    #[error(transparent)]
+    LimitReached(LimitReached),
 }
 
 impl From<OverBudget> for BodyError {
@@ -54,12 +59,14 @@ impl From<OverBudget> for BodyError {
 }
 
 /// Limits for one body.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub(crate) struct BodyLimits<'a> {
     pub(crate) max_bytes: u64,
     /// How long the body may pause.
     pub(crate) idle_timeout: Duration,
     pub(crate) budget: &'a Arc<Budget>,
+    /// Counts the bytes against the client's limit as they arrive.
+    pub(crate) session: Option<&'a Session>,
     pub(crate) shutdown: &'a ShutdownSignal,
 }
 
@@ -219,6 +226,12 @@ impl Incoming {
             total += data.len() as u64;
             if total > limit {
                 return Err(BodyError::TooLarge { limit });
+            }
+            if let Some(session) = limits.session {
+                let bytes = data.len() as u64;
+                session
+                    .count_body(total - bytes, bytes)
+                    .map_err(BodyError::LimitReached)?;
             }
             on_data(data, total)?;
             if let Some(rate) = &mut rate

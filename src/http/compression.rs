@@ -16,10 +16,10 @@ use tower::{Layer as _, ServiceExt as _, service_fn};
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::Predicate;
+use weir_budget::Reservation;
 use weir_protocol::ContentType;
 
 use crate::app::App;
-use crate::budget::Reservation;
 use crate::limits::{GZIP_BYTES, MIN_COMPRESS_BYTES, ZSTD_BYTES};
 use crate::problem::Problem;
 
@@ -37,7 +37,7 @@ pub(crate) fn allow(app: &App, request: &HeaderMap, response: Response) -> Respo
     let Some(bytes) = compressor_bytes(request) else {
         return response;
     };
-    let mut compressor = Reservation::new(&app.compressor_budget);
+    let mut compressor = Reservation::new(&app.budgets.compressors);
     if compressor.resize(bytes).is_err() {
         return response;
     }

@@ -6,6 +6,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_MATCH};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde_json::json;
+use weir_budget::Reservation;
 use weir_protocol::StreamName;
 use weir_protocol::name::STREAM_ROOT;
 use weir_subscription::{
@@ -16,7 +17,6 @@ use weir_subscription::{
 use crate::app::App;
 use crate::bearer::bearer_token;
 use crate::body::Incoming;
-use crate::budget::Reservation;
 use crate::conditions::{self, CreateCondition};
 use crate::envelope::{ControlError, response};
 use crate::login::Caller;
@@ -193,7 +193,6 @@ impl Call<'_> {
         parse: fn(&[u8]) -> Result<T, Refusal>,
     ) -> Result<(T, Reservation), ControlError> {
         let received = admission::receive(self.app, body).await?;
-        self.app.spend(received.0.len() as u64)?;
         let (parsed, memory) = admission::parse(self.app, received, move |body| parse(body)).await?;
         Ok((parsed?, memory))
     }
@@ -235,7 +234,8 @@ impl Call<'_> {
         } else {
             usize::MAX
         };
-        let described = subscription_list::describe(self.subscriptions, self.root, subscription, &keys, max_streams);
+        let described =
+            subscription_list::describe(self.subscriptions, self.root, subscription, &keys, max_streams).await;
         Ok(response(status, &described))
     }
 

@@ -5,6 +5,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
+use weir_budget::Reservation;
 use weir_protocol::name::STREAM_ROOT;
 use weir_protocol::{
     Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError, Lifetime,
@@ -14,7 +15,6 @@ use weir_protocol::{
 use crate::alias::STREAM_ALIAS;
 use crate::app::App;
 use crate::body::Incoming;
-use crate::budget::Reservation;
 use crate::problem::{Code, Problem};
 use crate::public_url::absolute_url;
 use crate::{admission, conditions, framing, request, response, retention, trim};

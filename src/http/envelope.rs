@@ -10,11 +10,13 @@ use weir_subscription::{Code, Refusal, Root, refused};
 use crate::bearer::Challenge;
 use crate::limits::RETRY_AFTER_SECONDS;
 use crate::problem::Problem;
+use crate::refused::Reason;
 
 /// An error response of a control path.
 pub(crate) struct ControlError {
     refusal: Refusal,
     headers: Vec<(HeaderName, HeaderValue)>,
+    reason: Option<Reason>,
 }
 
 impl ControlError {
@@ -36,7 +38,17 @@ impl From<Refusal> for ControlError {
             429 | 503 => vec![(RETRY_AFTER, RETRY_AFTER_SECONDS.into())],
             _ => Vec::new(),
         };
-        Self { refusal, headers }
+        let reason = match refusal.code {
+            Code::LimitReached => Some(Reason::Requests),
+            Code::Overloaded => Some(Reason::Queue),
+            Code::TooMany => Some(Reason::Quota),
+            _ => None,
+        };
+        Self {
+            refusal,
+            headers,
+            reason,
+        }
     }
 }
 
@@ -56,6 +68,7 @@ impl From<Problem> for ControlError {
         };
         Self {
             refusal: Refusal::new(code, problem.message()),
+            reason: problem.reason,
             headers: problem.into_headers(),
         }
     }
@@ -72,6 +85,9 @@ impl IntoResponse for ControlError {
         let status = StatusCode::from_u16(self.refusal.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = response(status, &refused(&self.refusal));
         response.headers_mut().extend(self.headers);
+        if let Some(reason) = self.reason {
+            response.extensions_mut().insert(reason);
+        }
         response
     }
 }

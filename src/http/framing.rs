@@ -1,12 +1,12 @@
 //! Splits a body into the messages of its content type.
 
 use bytes::Bytes;
+use weir_budget::{Reservation, hold};
 use weir_protocol::json;
 use weir_protocol::{ContentType, Payload};
 
 use crate::admission;
 use crate::app::App;
-use crate::budget::{Reservation, hold};
 use crate::problem::{Code, Problem};
 
 /// Splits a body into JSON values, or makes it one message. The messages count against the budget until the last

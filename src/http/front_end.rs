@@ -16,19 +16,23 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use tower::Service;
+use weir_budget::Pressure;
 use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_protocol::{Clock, Fault, Streams, headers};
 use weir_subscription::Subscriptions;
 
 use crate::app::{App, Shared};
 use crate::body::Incoming;
+use crate::budgets::Budgets;
 use crate::catch_up::ResponseLimit;
+use crate::client::{ClientName, Network};
 use crate::compat::Compat;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::envelope::ControlError;
 use crate::login::{self, Caller, Logins, Session};
 use crate::observe::note_login;
 use crate::problem::{Code, Problem};
+use crate::refused::Refused;
 use crate::route::{Access, Route};
 use crate::settings::Settings;
 use crate::token_lease::TokenLease;
@@ -50,10 +54,38 @@ impl FrontEnd {
     #[must_use]
     pub fn new(streams: Arc<dyn Streams>, clock: Arc<dyn Clock>, settings: Settings, shutdown: ShutdownSignal) -> Self {
         request_metrics::describe();
+        let budgets = Arc::new(Budgets::new(&settings));
         Self {
-            app: App::new(streams, clock, settings, shutdown),
+            app: App::new(streams, clock, settings, shutdown, budgets),
             logins: None,
         }
+    }
+
+    /// A new front end for the same streams, as for another port. It shares the memory budgets, and takes over nothing else.
+    #[must_use]
+    pub fn sibling(&self, settings: Settings) -> Self {
+        Self {
+            app: self.app.sibling(settings),
+            logins: None,
+        }
+    }
+
+    /// Refuses clients with many requests in flight while the process has at least this much memory.
+    #[must_use]
+    pub fn with_pressure_from(self, bytes: u64) -> Self {
+        let _ = self.app.budgets.pressure.set(Pressure::new(bytes));
+        self
+    }
+
+    /// Up to `limit` of the clients that were refused most in the last minute, by this front end or a sibling.
+    #[must_use]
+    pub fn refused(&self, limit: usize) -> Vec<Refused> {
+        self.app.budgets.refusals.most(limit)
+    }
+
+    /// Waits until a request is refused, or returns at once if one was since the last call. For one caller.
+    pub async fn next_refusal(&self) {
+        self.app.budgets.refusals.changed().await;
     }
 
     /// Sets how long catch-up responses may be, and which other server they imitate.
@@ -110,8 +142,29 @@ impl FrontEnd {
     }
 
     async fn serve(&self, route: &Route, request: Request) -> Response {
+        let (parts, body) = request.into_parts();
+        let caller = self.authenticate(route, &parts).await;
+        let name = match &self.logins {
+            Some(_) => caller.as_ref().unwrap_or(&Caller::Refused).name(&parts),
+            None => String::new(),
+        };
+        let client = match &self.logins {
+            Some(_) => ClientName::Caller(&name),
+            None => ClientName::Address(Network::of(&parts.extensions)),
+        };
+        let handle = |request| self.serve_caller(route, caller, &name, request);
+        serve_for(&self.app, client, route, Request::from_parts(parts, body), handle).await
+    }
+
+    async fn serve_caller(
+        &self,
+        route: &Route,
+        caller: Result<Caller, Box<Response>>,
+        name: &str,
+        request: Request,
+    ) -> Response {
         let (parts, mut body) = request.into_parts();
-        let app = match self.admit(route, &parts).await {
+        let app = match self.admit(route, caller, name).await {
             Ok(app) => app,
             Err(refusal) => {
                 Incoming::new(&parts, body).linger();
@@ -143,6 +196,9 @@ impl FrontEnd {
             let problem = if is_producer { problem.for_producer() } else { problem };
             response = route.refuse(problem);
         }
+        if let Some((reason, limit)) = response.extensions_mut().get_mut().zip(session.limit()) {
+            *reason = limit;
+        }
         session.make_private(&mut response);
         response
     }
@@ -168,14 +224,18 @@ impl FrontEnd {
         }
     }
 
-    /// Authenticates and counts a request. Returns the state that its handler may use.
-    async fn admit(&self, route: &Route, request: &Parts) -> Result<Shared, Box<Response>> {
-        let caller = self.authenticate(route, request).await;
+    /// Counts a request against its caller's limits. Returns the state that its handler may use.
+    async fn admit(
+        &self,
+        route: &Route,
+        caller: Result<Caller, Box<Response>>,
+        name: &str,
+    ) -> Result<Shared, Box<Response>> {
         let Some(logins) = &self.logins else {
             return caller.map(|_| Shared::clone(&self.app));
         };
         let refuse = |fault: Fault| Box::new(route.refuse(fault.into()));
-        let open = |caller| Session::open(logins, &self.app.clock, caller, request).map_err(refuse);
+        let open = |caller| Session::open(logins, &self.app.clock, caller, name.to_owned()).map_err(refuse);
         let session = match caller {
             Ok(caller) => open(caller)?,
             Err(refusal) => {
@@ -193,6 +253,41 @@ impl FrontEnd {
         }
         Ok(self.app.for_session(session))
     }
+}
+
+/// Runs `handle` for a client, so that whatever it reserves in any layer counts for that one.
+async fn serve_for<F: Future<Output = Response>>(
+    app: &App,
+    name: ClientName<'_>,
+    route: &Route,
+    mut request: Request,
+    handle: impl FnOnce(Request) -> F,
+) -> Response {
+    let client = name.client();
+    let response = match app.budgets.begin_request(client) {
+        Ok(mut in_flight) => {
+            // A response that goes on reading keeps the request's extensions.
+            if matches!(route, Route::Read)
+                && let Some(in_flight) = in_flight.take()
+            {
+                request.extensions_mut().insert(Arc::new(in_flight));
+            }
+            let response = client.run(handle(request)).await;
+            drop(in_flight);
+            response
+        }
+        Err(problem) => {
+            let (parts, body) = request.into_parts();
+            Incoming::new(&parts, body).linger();
+            route.refuse(problem.closing_connection(parts.version))
+        }
+    };
+    if response.status().is_client_error()
+        && let Some(reason) = response.extensions().get().copied()
+    {
+        app.budgets.pace(name, reason).await;
+    }
+    response
 }
 
 /// Calls the handler of `route`.
@@ -270,7 +365,9 @@ impl FrontEnd {
         // Without logins there is nothing to admit, and an append needs only a small future.
         if matches!(route, Route::Append) && self.logins.is_none() {
             return Box::pin(async move {
-                let inner = |request| append::handle(&app, request);
+                let client = ClientName::Address(Network::of(request.extensions()));
+                let handle = |request| append::handle(&app, request);
+                let inner = |request| serve_for(&app, client, &Route::Append, request, handle);
                 Ok(middleware::pass(&app, request, inner).await)
             });
         }

@@ -54,8 +54,6 @@ impl StreamService for Guard {
     ) -> WriteResult<Created, CreateError> {
         check_create(&self.session, name, &create).map_err(CreateError::from)?;
         self.session.spend(Use::Create).map_err(CreateError::from)?;
-        let bytes = create.payload.stored_bytes();
-        self.session.spend(Use::Bytes(bytes)).map_err(CreateError::from)?;
         self.streams
             .create_if(name, create, options.retention, options.precondition)
             .await
@@ -68,8 +66,6 @@ impl StreamService for Guard {
         options: WriteOptions,
     ) -> WriteResult<Appended, AppendError> {
         check_append(&self.session, name).map_err(AppendError::from)?;
-        let bytes = append.payload.stored_bytes();
-        self.session.spend(Use::Bytes(bytes)).map_err(AppendError::from)?;
         self.streams.append_with(name, append, options).await
     }
 

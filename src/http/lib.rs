@@ -33,7 +33,8 @@
 //! | `request` | names, headers and query parameters, parsed strictly |
 //! | `framing` | a body as messages of its content type |
 //! | `body` | receiving a body under a size limit, a minimum rate and a memory budget |
-//! | `budget` | memory budgets shared by all requests |
+//! | `budgets`, `client` | the budgets that all requests share; who a request counts for |
+//! | `refused` | who has been refused lately, and how long a further refusal waits |
 //! | `backlog` | the memory of unsent responses, and whether their clients read them |
 //! | `chunks` | sending stored bytes without copying them |
 //! | `problem` | every error response: status, stable type, headers |
@@ -70,10 +71,11 @@ mod append;
 mod backlog;
 mod bearer;
 mod body;
-mod budget;
+mod budgets;
 mod caching;
 mod catch_up;
 mod chunks;
+mod client;
 mod compat;
 mod compression;
 mod conditions;
@@ -99,6 +101,7 @@ mod problem;
 mod public_url;
 mod read;
 mod refusal;
+mod refused;
 mod request;
 mod request_metrics;
 mod reserved;
@@ -126,6 +129,7 @@ pub use front_end::FrontEnd;
 pub use limits::STALL_TIMEOUT;
 pub use login::{Logins, Policies};
 pub use observe::{ACCESS_LOG_TARGET, Observed, Observer, note_login};
+pub use refused::Refused;
 pub use roots::{Roots, RootsError};
 pub use settings::{Settings, SettingsError};
 pub use subscription_list::page as subscription_page;

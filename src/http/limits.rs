@@ -92,9 +92,28 @@ pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bodies from this size on are split into JSON messages on a blocking thread, in bytes. With single digits as
 /// messages, splitting this much takes a millisecond.
 pub(crate) const OFFLOAD_JSON_BYTES: usize = 64 * 1024;
-/// How many large bodies are split at a time. The memory of their messages is not counted until the split is done. It
-/// is up to seven times the body's, with single digits as messages.
-pub(crate) const MAX_JSON_SPLITS: usize = 4;
+/// Parsing a body takes up to so many times its size.
+pub(crate) const PARSED_COPIES: u64 = 2;
+
+/// While the process is short of memory, a client with more requests in flight is refused.
+pub(crate) const REQUESTS_UNDER_PRESSURE: u64 = 32;
+
+/// A client gets one refusal per interval, and those of one burst at once. Further ones wait, but no longer than the last.
+pub(crate) const REFUSAL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const REFUSAL_BURST: Duration = Duration::from_secs(1);
+pub(crate) const MAX_REFUSAL_DELAY: Duration = Duration::from_secs(1);
+
+/// How long a refused client is remembered, and how many are.
+pub(crate) const REFUSALS_SHOWN_FOR: Duration = Duration::from_secs(60);
+pub(crate) const MAX_REFUSED_CLIENTS: usize = 1024;
+
+/// An SSE event that is not shared is encoded so many stored bytes at a time.
+pub(crate) const EVENT_PIECE_BYTES: usize = 24 * 1024;
+/// How many times larger than its messages an SSE event can be: each line break begins another `data:` line.
+pub(crate) const MAX_EVENT_GROWTH: u64 = 6;
+
+/// A page of subscriptions from several grants ends once it has this many links.
+pub(crate) const MAX_MERGED_LINKS: usize = 1000;
 
 /// The most stored bytes in one SSE data event, and in one read that waiting clients share. A larger single message is
 /// sent whole.

@@ -1,6 +1,5 @@
 //! Authenticates requests, and ends those whose login expires or is revoked.
 
-use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -14,7 +13,9 @@ use weir_auth::{Credentials, LimitReached, Limiter, LiveRead, Login, Policy, Ran
 use weir_protocol::{Clock, Fault};
 
 use crate::bearer::{Challenge, bearer_token};
+use crate::client::Network;
 use crate::problem::Problem;
+use crate::refused::Reason;
 use crate::request::{self, Query};
 
 /// The policy in force, which may change at any time.
@@ -32,10 +33,6 @@ pub struct Logins {
     pub limiter: Option<Arc<Limiter>>,
 }
 
-/// The address that a request comes from. Present if [`crate::ConnectionLimits::tells_address`] is set.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ClientAddress(pub(crate) IpAddr);
-
 /// A request's login, and the state needed to check that it is still valid.
 pub(crate) struct Session {
     login: Login,
@@ -46,6 +43,8 @@ pub(crate) struct Session {
     client: String,
     /// The first check that failed. A [`Fault`] cannot carry the reason.
     denial: OnceLock<Denial>,
+    /// The first limit that has refused the request, for the same reason.
+    limit: OnceLock<Reason>,
     /// For a producer's write, how long the limits delay it. They do not refuse it after that.
     delay: Option<Duration>,
 }
@@ -64,6 +63,19 @@ pub(crate) enum Caller {
     Public,
     /// A client whose credentials were refused.
     Refused,
+}
+
+impl Caller {
+    /// The name under which the caller's usage is counted.
+    pub(crate) fn name(&self, request: &Parts) -> String {
+        let address = Network::of(&request.extensions).to_string();
+        match self {
+            Self::Client(login) | Self::Producer(login) => login.client(&address),
+            Self::Worker(owner) => format!("workers of {owner}"),
+            Self::Public => format!("public {address}"),
+            Self::Refused => format!("refused {address}"),
+        }
+    }
 }
 
 enum Denial {
@@ -101,19 +113,7 @@ pub(crate) fn authenticate(policies: &Policies, clock: &dyn Clock, request: &Par
 
 impl Session {
     /// Counts a request against its caller's limit. Only clients and producers have rights.
-    pub(crate) fn open(
-        logins: &Logins,
-        clock: &Arc<dyn Clock>,
-        caller: Caller,
-        request: &Parts,
-    ) -> Result<Self, Fault> {
-        let client = match &caller {
-            _ if logins.limiter.is_none() => String::new(),
-            Caller::Client(login) | Caller::Producer(login) => login.client(&address(request)),
-            Caller::Worker(owner) => format!("workers of {owner}"),
-            Caller::Public => format!("public {}", address(request)),
-            Caller::Refused => format!("refused {}", address(request)),
-        };
+    pub(crate) fn open(logins: &Logins, clock: &Arc<dyn Clock>, caller: Caller, client: String) -> Result<Self, Fault> {
         let delay = match (&caller, &logins.limiter) {
             (Caller::Producer(_), Some(limiter)) => Some(limiter.enqueue(&client).map_err(refused)?),
             _ => None,
@@ -130,6 +130,7 @@ impl Session {
             client,
             delay,
             denial: OnceLock::new(),
+            limit: OnceLock::new(),
         };
         if delay.is_none() {
             session.spend(Use::Request)?;
@@ -147,6 +148,7 @@ impl Session {
             client: String::new(),
             delay: None,
             denial: OnceLock::new(),
+            limit: OnceLock::new(),
         }
     }
 
@@ -231,14 +233,38 @@ impl Session {
 
     /// Counts what the client does, and refuses it beyond a limit.
     pub(crate) fn spend(&self, what: Use) -> Result<(), Fault> {
-        match (&self.limiter, what) {
-            (Some(limiter), Use::Bytes(bytes)) if self.delay.is_some() => {
-                limiter.charge(&self.client, bytes);
-                Ok(())
+        let Some(limiter) = &self.limiter else { return Ok(()) };
+        let reason = match what {
+            Use::Request => Reason::Requests,
+            Use::Bytes(_) => Reason::Bytes,
+            Use::Create => Reason::Creates,
+        };
+        limiter
+            .spend(&self.client, what)
+            .map_err(|limit| self.refuse(reason, limit))
+    }
+
+    /// Counts a chunk of the body, after `counted` bytes. Only the first one can be refused, and not that of a producer.
+    pub(crate) fn count_body(&self, counted: u64, bytes: u64) -> Result<(), LimitReached> {
+        match &self.limiter {
+            Some(limiter) if counted == 0 && self.delay.is_none() => {
+                let spent = limiter.spend(&self.client, Use::Bytes(bytes));
+                spent.inspect_err(|limit| drop(self.refuse(Reason::Bytes, *limit)))?;
             }
-            (Some(limiter), _) => limiter.spend(&self.client, what).map_err(refused),
-            (None, _) => Ok(()),
+            Some(limiter) => limiter.charge_more(&self.client, counted, bytes),
+            None => {}
         }
+        Ok(())
+    }
+
+    fn refuse(&self, reason: Reason, limit: LimitReached) -> Fault {
+        self.limit.get_or_init(|| reason);
+        refused(limit)
+    }
+
+    /// The limit that has refused the request, if any.
+    pub(crate) fn limit(&self) -> Option<Reason> {
+        self.limit.get().copied()
     }
 
     /// Counts bytes that a live read sends in any case.
@@ -261,13 +287,16 @@ impl Session {
         if wait.is_zero() || self.delay.is_some() {
             return Ok(());
         }
-        Err(refused(LimitReached::lasting(wait)))
+        Err(self.refuse(Reason::Bytes, LimitReached::lasting(wait)))
     }
 
     /// Counts a live read for as long as the result exists.
     pub(crate) fn begin_live_read(&self) -> Result<Option<LiveRead>, Fault> {
         match &self.limiter {
-            Some(limiter) => limiter.begin_live_read(&self.client).map(Some).map_err(refused),
+            Some(limiter) => limiter
+                .begin_live_read(&self.client)
+                .map(Some)
+                .map_err(|limit| self.refuse(Reason::LiveReads, limit)),
             None => Ok(None),
         }
     }
@@ -330,38 +359,8 @@ fn no_policies() -> Policies {
     policies
 }
 
-fn refused(limit: LimitReached) -> Fault {
+pub(crate) fn refused(limit: LimitReached) -> Fault {
     Fault::LimitReached {
         retry_after_seconds: limit.retry_after_seconds,
-    }
-}
-
-fn address(request: &Parts) -> String {
-    let address = request.extensions.get::<ClientAddress>();
-    address.map_or_else(String::new, |address| network(address.0))
-}
-
-/// The addresses that one client has. With IPv6, that is a whole network of 64 bits.
-fn network(address: IpAddr) -> String {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.to_string(),
-        IpAddr::V6(address) => format!("{}/64", Ipv6Addr::from_bits(address.to_bits() >> 64 << 64)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn network_is_ipv4_address_or_ipv6_prefix() {
-        for (address, counted) in [
-            ("192.0.2.1", "192.0.2.1"),
-            ("::ffff:192.0.2.1", "192.0.2.1"),
-            ("2001:db8:1:2:3:4:5:6", "2001:db8:1:2::/64"),
-            ("::1", "::/64"),
-        ] {
-            assert_eq!(network(address.parse().unwrap()), counted);
-        }
     }
 }

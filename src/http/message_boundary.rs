@@ -11,7 +11,7 @@
 use weir_protocol::{ContentType, Described, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName};
 
 use crate::app::App;
-use crate::catch_up::History;
+use crate::catch_up::{History, RECREATED};
 
 /// Whether messages of this type are sent only whole, wherever a read begins.
 fn is_binary(content_type: &ContentType) -> bool {
@@ -24,30 +24,41 @@ pub(crate) async fn read(app: &App, name: &StreamName, read: Read) -> Result<Des
     let ReadFrom::At(offset) = read.from else {
         return result;
     };
-    let from = match &result {
+    let read_from = async |from| {
+        let from = ReadFrom::At(from);
+        app.streams.read_described(name, Read { from, ..read }).await
+    };
+    match result {
         Ok(data) if !data.is_empty() && is_binary(&data.content_type) => {
             let incarnation = data.incarnation;
+            let earliest = data.window.earliest;
             let history = History { app, name, incarnation };
-            match history.round_down(offset, data.window.earliest).await {
+            if offset <= earliest || history.is_known_boundary(offset).await {
+                return Ok(data);
+            }
+            // The search may wait for the memory that a large message has.
+            let small = (data.stored_bytes() <= read.max_bytes).then_some(data);
+            let from = match history.round_down(offset, earliest).await {
                 // The client resumes after a damaged range, or at the offset of a concurrent trim.
                 Err(ReadError::Fault(Fault::Damaged { .. }) | ReadError::OffsetTrimmed(_)) => offset,
                 boundary => boundary?,
+            };
+            match small {
+                Some(data) if from == offset => Ok(data),
+                _ => match read_from(from).await? {
+                    data if data.incarnation == incarnation => Ok(data),
+                    _ => Err(RECREATED.into()),
+                },
             }
         }
         // The offset may be one past the tail.
-        Err(ReadError::OffsetBeyondTail) => match offset.position().checked_sub(1).and_then(Offset::new) {
-            Some(before) => before,
-            None => return result,
-        },
-        _ => return result,
-    };
-    if from == offset {
-        return result;
-    }
-    let from = ReadFrom::At(from);
-    match app.streams.read_described(name, Read { from, ..read }).await {
-        Ok(data) if is_binary(&data.content_type) => Ok(data),
-        Ok(_) => result,
-        Err(error) => Err(error),
+        Err(ReadError::OffsetBeyondTail) => {
+            let before = offset.position().checked_sub(1).and_then(Offset::new);
+            match read_from(before.ok_or(ReadError::OffsetBeyondTail)?).await? {
+                data if is_binary(&data.content_type) => Ok(data),
+                _ => Err(ReadError::OffsetBeyondTail),
+            }
+        }
+        result => result,
     }
 }

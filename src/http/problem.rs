@@ -10,6 +10,7 @@ use weir_protocol::StreamName;
 
 use crate::bearer::Challenge;
 use crate::limits::RETRY_AFTER_SECONDS;
+use crate::refused::Reason;
 use crate::reserved;
 
 macro_rules! codes {
@@ -121,6 +122,8 @@ pub(crate) struct Problem {
     subject: Subject,
     detail: Cow<'static, str>,
     headers: Vec<(HeaderName, HeaderValue)>,
+    /// Set if the client has asked for too much.
+    pub(crate) reason: Option<Reason>,
 }
 
 /// The response's body, with the fields in the order that is easiest to read.
@@ -140,6 +143,7 @@ impl Problem {
             subject: Subject::None,
             detail: detail.into(),
             headers: Vec::new(),
+            reason: None,
         }
     }
 
@@ -236,6 +240,11 @@ impl Problem {
         }
     }
 
+    pub(crate) fn because(mut self, reason: Reason) -> Self {
+        self.reason = Some(reason);
+        self
+    }
+
     pub(crate) fn retry_later(self) -> Self {
         self.with(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_SECONDS))
     }
@@ -260,6 +269,9 @@ impl IntoResponse for Problem {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         headers.extend(self.headers);
+        if let Some(reason) = self.reason {
+            response.extensions_mut().insert(reason);
+        }
         response
     }
 }

@@ -6,6 +6,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use http::HeaderMap;
 use http::request::Parts;
+use weir_budget::Client;
 use weir_protocol::{
     Consistency, Described, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, cursor,
     headers,
@@ -66,11 +67,15 @@ impl ReadRequest {
         }
     }
 
-    /// Executes the request's first read, which renews the stream's TTL, and checks the precondition.
+    /// Executes the request's first read, which renews the stream's TTL, and checks the precondition. The caller must
+    /// reserve the result's memory before it waits for anything: a large message has had its own only until now.
     pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<FirstRead, Problem> {
-        let (first, tail_end) = self.find_and_read(app, max_bytes.min(self.max_bytes)).await?;
-        app.read_cache.make_room(first.stored_bytes()).await;
-        Ok((first, tail_end))
+        let read = async {
+            let (first, tail_end) = self.find_and_read(app, max_bytes.min(self.max_bytes)).await?;
+            app.read_cache.make_room(first.stored_bytes()).await;
+            Ok((first, tail_end))
+        };
+        Client::current().run(read).await
     }
 
     async fn find_and_read(&self, app: &App, max_bytes: u64) -> Result<FirstRead, Problem> {

@@ -1,5 +1,6 @@
 //! Maps the errors of operations to problems. A detail adds to the title, which the reader sees as well.
 
+use weir_budget::OverBudget;
 use weir_protocol::json::JsonError;
 use weir_protocol::name::NameError;
 use weir_protocol::{
@@ -9,8 +10,8 @@ use weir_protocol::{
 
 use crate::bearer::Challenge;
 use crate::body::BodyError;
-use crate::budget::OverBudget;
 use crate::problem::{Code, Problem, Subject};
+use crate::refused::Reason;
 
 const NOT_FOUND_DETAIL: &str = "was never created, was deleted, or has expired";
 const GONE_DETAIL: &str = "is kept only for its forks";
@@ -49,7 +50,8 @@ impl From<BodyError> for Problem {
             BodyError::TimedOut { .. } => Self::of(Code::BodyTimeout, &error),
             BodyError::Incomplete => Self::of(Code::BodyIncomplete, &error),
             BodyError::ShuttingDown => Self::of(Code::Unavailable, &error).retry_later(),
-            BodyError::OverBudget => Self::of(Code::Overloaded, &error).retry_later(),
+            BodyError::OverBudget => Self::of(Code::Overloaded, &error).because(Reason::Bodies).retry_later(),
+            BodyError::LimitReached(limit) => crate::login::refused(limit).into(),
         }
     }
 }
@@ -66,7 +68,9 @@ impl From<JsonError> for Problem {
 
 impl From<OverBudget> for Problem {
     fn from(_: OverBudget) -> Self {
-        Self::new(Code::Overloaded, "the memory budget for responses is exhausted").retry_later()
+        Self::new(Code::Overloaded, "the memory budget for responses is exhausted")
+            .because(Reason::Responses)
+            .retry_later()
     }
 }
 
@@ -74,7 +78,9 @@ impl From<Fault> for Problem {
     fn from(fault: Fault) -> Self {
         match fault {
             Fault::Unavailable(cause) => Self::new(Code::Unavailable, cause).retry_later(),
-            Fault::Overloaded => Self::new(Code::Overloaded, "nothing was changed; retry in a moment").retry_later(),
+            Fault::Overloaded => Self::new(Code::Overloaded, "nothing was changed; retry in a moment")
+                .because(Reason::Queue)
+                .retry_later(),
             Fault::OutcomeUnknown => Self::new(
                 Code::OutcomeUnknown,
                 "retry with the same producer headers, so that the write is applied at most once",
@@ -92,7 +98,8 @@ impl From<Fault> for Problem {
                     "'{prefix}' may have at most {limit} {unit}; nothing was changed. Delete or trim streams, or \
                  raise the quota"
                 ),
-            ),
+            )
+            .because(Reason::Quota),
             Fault::Unsupported(reason) if Fault::Unsupported(reason) == weir_protocol::usage::TOO_MANY_STREAMS => {
                 Self::new(Code::TooManyStreams, reason)
             }
@@ -102,9 +109,9 @@ impl From<Fault> for Problem {
                 Code::Forbidden,
                 format!("the token lacks the permission to {right} here"),
             ),
-            Fault::LimitReached { retry_after_seconds } => {
-                Self::new(Code::LimitReached, "nothing was changed").with_text("retry-after", &retry_after_seconds)
-            }
+            Fault::LimitReached { retry_after_seconds } => Self::new(Code::LimitReached, "nothing was changed")
+                .because(Reason::Requests)
+                .with_text("retry-after", &retry_after_seconds),
             Fault::Damaged { cause, from, resume } => {
                 tracing::debug!(%cause, "a read found no intact copy");
                 let from = from.map(|from| format!(" from offset {from}")).unwrap_or_default();

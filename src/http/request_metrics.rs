@@ -15,6 +15,10 @@ use crate::reserved;
 
 /// Describes the metrics to the recorder.
 pub(crate) fn describe() {
+    metrics::describe_counter!(
+        "weir_http_refusals_total",
+        "requests refused because of a limit, a quota or a budget"
+    );
     metrics::describe_counter!("weir_http_requests_total", "requests by operation and status");
     metrics::describe_histogram!(
         "weir_http_request_duration_seconds",

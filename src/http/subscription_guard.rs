@@ -10,11 +10,12 @@ use serde_json::Value;
 use weir_auth::{Principal, Range, Right};
 use weir_protocol::{Fault, ListRequest, StreamName, Timestamp};
 use weir_subscription::{
-    Acknowledgement, Claimed, Config, Created, ListOptions, Owner, Page, Reach, Refusal, StreamPositions, Subscription,
-    Subscriptions, Update,
+    Acknowledgement, Claimed, Config, Created, ListOptions, Owner, Page, Pending, Reach, Refusal, StreamPositions,
+    Subscription, Subscriptions, Update,
 };
 
 use crate::guard::within;
+use crate::limits::MAX_MERGED_LINKS;
 use crate::login::Session;
 
 /// The subscriptions, restricted to what a login allows.
@@ -74,6 +75,11 @@ impl Subscriptions for SubscriptionGuard {
     async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
         self.require(id)?;
         self.subscriptions.get(id).await
+    }
+
+    async fn pending(&self, id: &str) -> Result<Option<Pending>, Refusal> {
+        self.require(id)?;
+        self.subscriptions.pending(id).await
     }
 
     /// Redirecting wakes takes the same rights as creating the subscription.
@@ -153,7 +159,17 @@ impl Subscriptions for SubscriptionGuard {
         };
         let mut page = Page::default();
         for range in ranges {
-            let left = limit - page.subscriptions.len();
+            // Only the memory of the last part is reserved.
+            let links: usize = page
+                .subscriptions
+                .iter()
+                .map(|subscription| subscription.links.len())
+                .sum();
+            let left = if links < MAX_MERGED_LINKS {
+                limit - page.subscriptions.len()
+            } else {
+                0
+            };
             let Some(part) = within(&request, &range, left.max(1)) else {
                 continue;
             };

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use http::{HeaderMap, Uri};
-use serde_json::{Value, json};
+use serde_json::Value;
 use weir_protocol::{Consistency, StreamName};
 use weir_subscription::{Code, ListOptions, Refusal, Root, Subscription, Subscriptions, described_within};
 
@@ -52,11 +52,18 @@ pub(crate) async fn page_below(
         // Reading the keys may need a quorum.
         Consistency::Eventual => Vec::new(),
     };
-    let described = page
-        .subscriptions
-        .iter()
-        .map(|each| describe(subscriptions, root, each, &keys, max_streams));
-    Ok(json!({"subscriptions": described.collect::<Value>(), "more": page.more}))
+    let mut described = Vec::new();
+    for subscription in &page.subscriptions {
+        described.push(match options.consistency {
+            Consistency::Linearizable => describe(subscriptions, root, subscription, &keys, max_streams).await,
+            Consistency::Eventual => describe_loaded(subscriptions, root, subscription, &keys, max_streams),
+        });
+    }
+    // `json!` would copy the descriptions.
+    Ok(Value::from_iter([
+        ("subscriptions", Value::Array(described)),
+        ("more", page.more.into()),
+    ]))
 }
 
 /// How many streams of each subscription the query asks for.
@@ -69,7 +76,27 @@ pub(crate) fn max_streams(uri: &Uri) -> Result<usize, Refusal> {
 }
 
 /// The JSON of a subscription. The first of `keys` signs its webhooks.
-pub(crate) fn describe(
+pub(crate) async fn describe(
+    subscriptions: &dyn Subscriptions,
+    root: Option<&Root>,
+    subscription: &Subscription,
+    keys: &[Value],
+    max_streams: usize,
+) -> Value {
+    let mut described = describe_loaded(subscriptions, root, subscription, keys, max_streams);
+    if subscription.links_apart > 0
+        && let Ok(Some(pending)) = subscriptions.pending(&subscription.id).await
+    {
+        // The loaded links have more recent tails than the stored totals.
+        for (field, stored) in [("pending_streams", pending.streams), ("pending_bytes", pending.bytes)] {
+            described[field] = stored.max(described[field].as_u64().unwrap_or(0)).into();
+        }
+    }
+    described
+}
+
+/// As [`describe`], with the totals of the links that were loaded.
+fn describe_loaded(
     subscriptions: &dyn Subscriptions,
     root: Option<&Root>,
     subscription: &Subscription,

@@ -133,6 +133,11 @@ features! {
         BucketOwner = "a claim of the bucket needs",
         /// The meta group records that all nodes have authentication.
         RequiredAuth = "a record of authentication needs",
+        /// A subscription's links are indexed, so that a command reads a bounded number of them. A create examines a bounded
+        /// number of patterns.
+        IndexedLinks,
+        /// A token's own limits, and a policy's limit on subscriptions.
+        TenantLimits = "limits of a token, and max_subscriptions, need",
     }
 }
 

@@ -45,28 +45,88 @@ fn push_id(out: &mut String, next_offset: Offset) {
 }
 
 fn push_lines(out: &mut String, text: &str) {
+    out.push_str("data:");
+    continue_lines(out, text, true);
+    out.push('\n');
+}
+
+/// Continues a `data:` line, and leaves the last one open. Returns whether that is still empty.
+fn continue_lines(out: &mut String, text: &str, mut is_line_empty: bool) -> bool {
     let mut rest = text;
     loop {
-        out.push_str("data:");
         // Clients drop one space after the colon. So one is added only to text that itself starts with a space. The
         // official test suite expects all other text directly after `data:`.
-        if rest.starts_with(' ') {
+        if is_line_empty && rest.starts_with(' ') {
             out.push(' ');
         }
-        match rest.find(['\r', '\n']) {
-            None => {
-                out.push_str(rest);
-                out.push('\n');
-                return;
-            }
-            Some(end) => {
-                out.push_str(&rest[..end]);
-                out.push('\n');
-                let width = if rest[end..].starts_with("\r\n") { 2 } else { 1 };
-                rest = &rest[end + width..];
-            }
-        }
+        let Some(end) = rest.find(['\r', '\n']) else {
+            out.push_str(rest);
+            return is_line_empty && rest.is_empty();
+        };
+        out.push_str(&rest[..end]);
+        out.push_str("\ndata:");
+        let width = if rest[end..].starts_with("\r\n") { 2 } else { 1 };
+        rest = &rest[end + width..];
+        is_line_empty = true;
     }
+}
+
+/// The same bytes as [`data_event`], encoded about `piece_bytes` of the messages at a time. An event can be six times as large as
+/// its messages.
+pub fn data_event_pieces(
+    content_type: &ContentType,
+    chunks: Vec<Bytes>,
+    next_offset: Offset,
+    piece_bytes: usize,
+) -> impl Iterator<Item = Bytes> + Send + use<> {
+    let is_text = content_type.is_json() || content_type.is_sse_text();
+    let chunks = if content_type.is_json() {
+        json::array(chunks)
+    } else {
+        chunks
+    };
+    let mut chunks = std::collections::VecDeque::from(chunks);
+    // Base64 has no padding after a multiple of three bytes.
+    let piece_bytes = piece_bytes.max(6) / 3 * 3;
+    let mut input = Vec::new();
+    let mut is_line_empty = true;
+    let mut next = Some("event: data\ndata:".to_owned());
+    std::iter::from_fn(move || {
+        let mut out = next.take()?;
+        // The byte after a piece decides where text can be cut.
+        while input.len() <= piece_bytes
+            && let Some(chunk) = chunks.front_mut()
+        {
+            input.extend_from_slice(&chunk.split_to(chunk.len().min(piece_bytes + 1 - input.len())));
+            chunks.pop_front_if(|chunk| chunk.is_empty());
+        }
+        let is_last = input.len() <= piece_bytes;
+        let mut end = input.len().min(piece_bytes);
+        if is_text {
+            end = if is_last { end } else { text_boundary(&input, end) };
+            is_line_empty = continue_lines(&mut out, &String::from_utf8_lossy(&input[..end]), is_line_empty);
+        } else {
+            STANDARD.encode_string(&input[..end], &mut out);
+        }
+        input.drain(..end);
+        if is_last {
+            out.push('\n');
+            push_id(&mut out, next_offset);
+            out.push('\n');
+        } else {
+            next = Some(String::new());
+        }
+        Some(out.into())
+    })
+}
+
+/// The last position up to `end` that is neither inside a character nor inside a CRLF.
+fn text_boundary(text: &[u8], end: usize) -> usize {
+    if text[end - 1..=end] == *b"\r\n" {
+        return end - 1;
+    }
+    let begins_character = |at: &usize| text[*at] & 0xc0 != 0x80;
+    (end - 3..=end).rev().find(begins_character).unwrap_or(end)
 }
 
 /// The content of a `control` event.

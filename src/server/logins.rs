@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use weir_auth::jwt::{self, KeyError, Keys, Rules};
 use weir_auth::token::{SecretHash, Token};
-use weir_auth::{Grants, Limiter, Limits, Policy, Rights};
+use weir_auth::{Grants, Limiter, Limits, OwnLimits, Policy, Rights};
 use weir_cluster::meta::{MetaState, TokenInfo};
 use weir_cluster::{Admin, Supervisor};
 use weir_http::{Policies, TokenLease};
@@ -65,6 +65,7 @@ struct JwtKeys {
 /// The policy of this node, which changes while it runs.
 pub(crate) struct Logins {
     policy: watch::Sender<Arc<Policy>>,
+    limiter: Arc<Limiter>,
     /// The keys that sign JWTs.
     keys: Mutex<JwtKeys>,
     /// The state that the policy's simple tokens were taken from.
@@ -125,6 +126,7 @@ impl Logins {
         };
         Ok(Some(Self {
             policy: watch::Sender::new(Arc::new(policy)),
+            limiter: Limiter::for_tokens(config.limits()),
             keys: Mutex::new(JwtKeys {
                 secret: secrets.jwt,
                 key_set: Keys::default(),
@@ -198,6 +200,9 @@ impl Logins {
             for (name, info) in state.tokens() {
                 tokens.insert(name.clone(), stored_token(info));
             }
+            let limits = |info: &TokenInfo| OwnLimits::of_stored(info.grants.iter().map(String::as_str));
+            self.limiter
+                .set_token_limits(state.tokens().iter().map(|(name, info)| (name.as_str(), limits(info))));
             self.change(|policy| policy.tokens = tokens);
         }
     }
@@ -331,7 +336,10 @@ fn stored_token(info: &TokenInfo) -> Token {
 
 /// Authentication and rate limits for clients. `None` if there are neither.
 pub(crate) fn for_clients(logins: Option<&Logins>, limits: Limits) -> Option<weir_http::Logins> {
-    let limiter = Limiter::new(limits);
+    let limiter = match logins {
+        Some(logins) => Some(Arc::clone(&logins.limiter)),
+        None => Limiter::new(limits),
+    };
     let policies = match logins {
         Some(logins) => logins.policies(),
         None if limiter.is_none() => return None,

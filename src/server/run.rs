@@ -12,7 +12,6 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tower::util::BoxCloneService;
-use weir_auth::Limits;
 use weir_cluster::{
     Node, NodeOptions, OpenError, PeerListener, Platform, SharedSettings, StorageKind, Supervisor, SystemClock,
     Versions,
@@ -304,11 +303,6 @@ impl<'a> Process<'a> {
         observer
     }
 
-    /// Whether limits or logs need the addresses of clients.
-    fn needs_addresses(&self) -> bool {
-        self.config.limits() != Limits::default() || self.config.access_log == Switch::On
-    }
-
     /// Serves the admin port until the returned trigger is dropped.
     fn serve_admin(&self, listener: TcpListener, advertised: &Advertised) -> Trigger {
         let metrics = self.metrics.clone();
@@ -329,7 +323,7 @@ impl<'a> Process<'a> {
             header_timeout: self.config.header_timeout,
             stall_timeout: STALL_TIMEOUT,
             drain_timeout: ADMIN_DRAIN_TIMEOUT,
-            tells_address: self.needs_addresses(),
+            tells_address: true,
         };
         let serve = weir_http::serve(listener, self.tls.clone(), router, shutdown, limits);
         tokio::spawn(async move {
@@ -393,15 +387,9 @@ impl<'a> Process<'a> {
         }
     }
 
-    fn front_end(
-        &self,
-        node: &Node,
-        settings: weir_http::Settings,
-        logins: Option<weir_http::Logins>,
-        shutdown: ShutdownSignal,
-    ) -> FrontEnd {
-        let mut front_end =
-            FrontEnd::new(node.streams(), node.clock(), settings, shutdown).with_subscriptions(node.subscriptions());
+    /// Adds what the front ends of both ports have in common.
+    fn equip(&self, node: &Node, front_end: FrontEnd, logins: Option<weir_http::Logins>) -> FrontEnd {
+        let mut front_end = front_end.with_subscriptions(node.subscriptions());
         front_end = front_end.with_roots(self.config.roots());
         if let Some(logins) = logins {
             front_end = front_end.with_logins(logins);
@@ -432,11 +420,17 @@ impl<'a> Process<'a> {
         if let Some(base_url) = config.http().base_url() {
             node.name_root(base_url);
         }
-        // One limiter for both ports, so that a client cannot double its limits.
+        // One limiter and one set of budgets for both ports, so that a client cannot double its share.
         let logins = logins::for_clients(self.logins.as_deref(), config.limits());
-        let front_end = |settings| self.front_end(node, settings, logins.clone(), shutdown.clone());
-        self.readiness.serve_streams(front_end(config.admin_http(client_url)));
-        let mut front_end = front_end(config.http()).with_reads(config.response_limit(), config.compat);
+        let front_end = FrontEnd::new(node.streams(), node.clock(), config.http(), shutdown.clone());
+        let front_end = front_end.with_pressure_from(config.pressure_bytes());
+        let on_admin_port = front_end.sibling(config.admin_http(client_url));
+        self.readiness
+            .serve_streams(self.equip(node, on_admin_port, logins.clone()));
+        Supervisor::default().spawn("refusals", (node.admin(), front_end.clone()), admin::refusals::publish);
+        let mut front_end = self
+            .equip(node, front_end, logins)
+            .with_reads(config.response_limit(), config.compat);
         let is_local = client.ip().is_loopback() && admin.ip().is_loopback();
         if is_local && config.http().base_url().is_none() {
             front_end = front_end.with_console_url(format!("{}://{admin}/", config.scheme()));
@@ -446,7 +440,7 @@ impl<'a> Process<'a> {
             header_timeout: config.header_timeout,
             stall_timeout: STALL_TIMEOUT,
             drain_timeout: config.drain_timeout,
-            tells_address: self.needs_addresses(),
+            tells_address: true,
         };
         let drain = Drain::default();
         let service = self.observer("client", &[]).over(drain.over(front_end));

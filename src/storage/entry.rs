@@ -9,6 +9,9 @@ use prost::Message;
 use crate::error::StorageError;
 use crate::rows::Rows;
 
+/// How many stored entries [`merge`] reads at a time to get past removed ones.
+const MAX_MERGE_STEP: usize = 1024;
+
 /// A key and its value.
 pub type Entry = (String, Bytes);
 
@@ -21,6 +24,12 @@ pub type KeyRange = (String, String);
 /// The smallest key after `key`.
 pub(crate) fn successor(key: &str) -> String {
     format!("{key}\0")
+}
+
+/// The estimated memory of a changed entry.
+pub(crate) fn memory_bytes(key: &str, value: Option<&Bytes>) -> u64 {
+    const OVERHEAD_BYTES: usize = 256;
+    (OVERHEAD_BYTES + key.len() + value.map_or(0, Bytes::len)) as u64
 }
 
 /// The range that has only this key.
@@ -64,25 +73,42 @@ pub(crate) fn encode(message: &impl Message) -> Option<Bytes> {
     Some(message.encode_to_vec().into())
 }
 
-/// Applies the changes within `range` to the `stored` entries. Both are sorted by key, and so is the result.
-pub(crate) fn overlay(stored: Vec<Entry>, changed: &ChangedEntries, range: (&str, &str), limit: usize) -> Vec<Entry> {
-    let changed = changed.range::<str, _>((std::ops::Bound::Included(range.0), std::ops::Bound::Excluded(range.1)));
-    merge(stored, changed, limit)
-}
-
-/// Applies changes that are already limited to the range of the `stored` entries. See [`overlay`].
+/// Up to `limit` entries from the key `from` on, after the `changed` ones were applied to those that `read` returns for a key and
+/// a limit. Both are sorted, and end at the same key. The cost follows the result and the removed entries before its end.
 pub(crate) fn merge<'a>(
-    stored: Vec<Entry>,
-    changed: impl Iterator<Item = (&'a String, &'a Option<Bytes>)>,
+    from: &str,
     limit: usize,
-) -> Vec<Entry> {
+    changed: impl Iterator<Item = (&'a String, &'a Option<Bytes>)>,
+    read: impl Fn(&str, usize) -> Result<Vec<Entry>, StorageError>,
+) -> Result<Vec<Entry>, StorageError> {
     let mut changed = changed.peekable();
     if changed.peek().is_none() {
-        return stored;
+        return read(from, limit);
     }
-    let mut merged: BTreeMap<String, Option<Bytes>> =
-        stored.into_iter().map(|(key, value)| (key, Some(value))).collect();
-    merged.extend(changed.map(|(key, value)| (key.clone(), value.clone())));
-    let kept = merged.into_iter().filter_map(|(key, value)| Some((key, value?)));
-    kept.take(limit).collect()
+    let mut merged = Vec::new();
+    let mut next = Some(from.to_owned());
+    let mut stored = Vec::new().into_iter().peekable();
+    let mut step = limit;
+    while merged.len() < limit {
+        if stored.peek().is_none()
+            && let Some(from) = next.take()
+        {
+            let page = read(&from, step)?;
+            if page.len() == step {
+                next = page.last().map(|(key, _)| successor(key));
+            }
+            step = step.saturating_mul(2).min(limit.max(MAX_MERGE_STEP));
+            stored = page.into_iter().peekable();
+        }
+        let is_first = |(key, _): &(&String, _)| stored.peek().is_none_or(|(stored, _): &Entry| *key <= stored);
+        if let Some((key, value)) = changed.next_if(is_first) {
+            stored.next_if(|(stored, _)| stored == key);
+            merged.extend(value.as_ref().map(|value| (key.clone(), value.clone())));
+        } else if let Some(entry) = stored.next() {
+            merged.push(entry);
+        } else {
+            break;
+        }
+    }
+    Ok(merged)
 }

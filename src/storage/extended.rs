@@ -75,6 +75,9 @@ pub struct ExtendedBatch {
     pub applied: Option<Bytes>,
     /// See [`Batch::durable`].
     pub durable: bool,
+    /// Whether readers may see the first commands before the last, so that the batch's changes need not fit into memory at once.
+    /// Checkpoints and exports still have all of it or nothing.
+    pub is_divisible: bool,
 }
 
 impl ExtendedBatch {
@@ -103,6 +106,7 @@ impl From<Batch> for ExtendedBatch {
             commands: commands.map(|Command { at, op }| (at, op.into())).collect(),
             applied: batch.applied,
             durable: batch.durable,
+            is_divisible: false,
         }
     }
 }

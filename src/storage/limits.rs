@@ -10,6 +10,9 @@ pub(crate) const SMALL_ROW_BYTES: usize = MAX_ROW_BYTES / 2;
 /// When a store's active memtable reaches this size, the batch that filled it also flushes it.
 pub(crate) const MAX_MEMTABLE_BYTES: u64 = 32 << 20;
 
+/// A divisible batch goes into the memtable whenever it has changed this many bytes of entries.
+pub(crate) const MAX_PART_BYTES: u64 = 1 << 20;
+
 /// Error text for a fork that is created after its source's retention ran out ([`crate::RETAINED_FOR_MS`]).
 pub const LATE_FORK: &str = "the fork's source was kept for it for too long";
 
@@ -34,6 +37,18 @@ pub(crate) const MAX_REMOVED_FORKS: usize = 1024;
 
 /// How many watchers of a stream are read at a time to find those that still need a notification.
 pub(crate) const WATCHERS_PER_READ: usize = 1024;
+
+/// How many outstanding notifications a claim delivers.
+pub(crate) const NOTIFICATIONS_PER_CLAIM: usize = 1024;
+
+/// Entries of a deleted subscription that one command removes. This and the next two are part of the rules.
+pub(crate) const REMOVED_LINK_ENTRIES: usize = 2000;
+
+/// Pending links that a command reads beyond those that it names, if it only needs to find one.
+pub(crate) const SPARE_PENDING_LINKS: usize = 16;
+
+/// Patterns that one command compares with a new stream's name.
+pub(crate) const EXAMINED_PATTERNS: usize = 256;
 
 /// Subscriptions that one step of a repair covers, and quiet links of each. Both are part of the rules.
 pub(crate) const REPAIRED_SUBSCRIPTIONS: usize = 16;

@@ -35,6 +35,7 @@ pub(crate) struct Overlay<'a, R: Rows> {
     outbox: BTreeMap<u64, Option<Reference>>,
     deadlines: BTreeMap<(Timestamp, StreamName), bool>,
     entries: ChangedEntries,
+    entry_bytes: u64,
     discarded: BTreeSet<u64>,
     freed: Vec<(u64, Range<u64>)>,
     recalled: Recalled,
@@ -65,6 +66,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
             outbox: BTreeMap::new(),
             deadlines: BTreeMap::new(),
             entries: BTreeMap::new(),
+            entry_bytes: 0,
             discarded: BTreeSet::new(),
             freed: Vec::new(),
             recalled: Recalled::default(),
@@ -202,7 +204,13 @@ impl<'a, R: Rows> Overlay<'a, R> {
 
     /// Changes an entry; `None` removes it.
     pub(crate) fn put_entry(&mut self, key: String, value: Option<Bytes>) {
+        self.entry_bytes += entry::memory_bytes(&key, value.as_ref());
         self.entries.insert(key, value);
+    }
+
+    /// The estimated memory of the entries that the batch has changed.
+    pub(crate) fn entry_bytes(&self) -> u64 {
+        self.entry_bytes
     }
 
     pub(crate) fn next_id(&self) -> Result<u64, StorageError> {
@@ -360,12 +368,12 @@ impl<R: Rows> Overlay<'_, R> {
 
     /// Entries, as [`Rows::entries`] shows them.
     pub(crate) fn entries(&self, from: &str, until: &str, limit: usize) -> Result<Vec<Entry>, StorageError> {
-        // Each change of the batch may remove one of the stored entries.
-        let read_limit = limit.saturating_add(self.entries.len());
-        let stored = self.view.entries(from, until, read_limit)?;
-        let mut entries = entry::overlay(stored, &self.entries, (from, until), limit);
-        entries.truncate(limit);
-        Ok(entries)
+        let changed = self
+            .entries
+            .range::<str, _>((Bound::Included(from), Bound::Excluded(until)));
+        entry::merge(from, limit, changed, |from, limit| {
+            self.view.entries(from, until, limit)
+        })
     }
 
     /// Up to `limit` entries of the expiry index that are due at `cutoff`, in order.

@@ -12,7 +12,8 @@ use bytes::BytesMut;
 /// The sizes that are pooled, in bytes. They are rounded up to a power of two.
 const POOLED_BYTES: RangeInclusive<usize> = 64 * 1024..=1024 * 1024;
 
-const MAX_BUFFERS: usize = 32;
+/// The pool's buffers count against no budget, so they are few.
+const MAX_BUFFERS: usize = 8;
 
 /// Handles with the size of their allocation, oldest first.
 static POOL: Mutex<VecDeque<(usize, BytesMut)>> = Mutex::new(VecDeque::new());

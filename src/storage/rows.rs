@@ -43,6 +43,11 @@ pub(crate) trait Lookup {
     /// Visits a stream's rows in order, from the one that contains position `from`, or else the next one.
     fn rows(&self, id: u64, from: u64, visit: VisitRow<'_>) -> Result<(), StorageError>;
 
+    /// See [`crate::tier::Blocks::limit_message`].
+    fn max_message_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// As [`Lookup::rows`], for positions in the cold tier.
     fn tiered_rows(&self, _id: u64, _positions: Range<u64>, _visit: VisitRow<'_>) -> Result<(), StorageError> {
         Err(StorageError::Tiered)

@@ -61,7 +61,9 @@ pub use duty::{Due, Duties};
 pub use error::{Code, Refusal};
 pub use glob::Glob;
 pub use headers::Headers;
-pub use limits::{MAX_ID_BYTES, MAX_LINKS, MAX_RESPONSE_BYTES, MAX_STREAMS, MAX_SUBSCRIPTIONS, MAX_TOLD};
+pub use limits::{
+    MAX_ID_BYTES, MAX_LINKS, MAX_RESPONSE_BYTES, MAX_STREAMS, MAX_SUBSCRIPTIONS, MAX_TOLD, MAX_WAKE_STREAMS,
+};
 pub use render::{answered, claimed, described, described_within, event, refused, webhook_body};
 pub use request::{Lints, parse_claim, parse_streams};
 pub use root::Root;
@@ -69,7 +71,7 @@ pub use rules::Rules;
 pub use secrets::{Secrets, Seed};
 pub use service::{Acknowledgement, Claimed, Created, ListOptions, Subscriptions, Transport, Webhook};
 pub use signing::SigningKey;
-pub use state::{Answer, Condition, Linked, Owner, Subscription, Wake};
+pub use state::{Answer, Condition, Linked, Owner, Pending, Subscription, Wake};
 pub use target::{Networks, Target, is_public};
 pub use token::{Claims, TokenKey, WakeToken};
 pub use watch::{Notification, Notifications, Page, Pattern, StreamPosition, Watcher};

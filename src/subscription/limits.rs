@@ -12,6 +12,9 @@ pub const MAX_LINKS: usize = 1_000_000;
 /// Streams that one webhook, claim or description lists. Those with pending data come first.
 pub const MAX_TOLD: usize = 100_000;
 
+/// Streams with pending data that one webhook or claim lists, from cluster version 7 on. The next wake has further ones.
+pub const MAX_WAKE_STREAMS: usize = 1000;
+
 /// Subscriptions that one group may have.
 pub const MAX_SUBSCRIPTIONS: u64 = 1_000_000;
 

@@ -75,6 +75,11 @@ pub trait Subscriptions: Send + Sync + 'static {
     /// Describes a subscription.
     async fn get(&self, id: &str) -> Result<Subscription, Refusal>;
 
+    /// The totals of a subscription that has more links than [`Self::get`] returns. `None` if that returns all pending ones.
+    async fn pending(&self, _id: &str) -> Result<Option<crate::Pending>, Refusal> {
+        Ok(None)
+    }
+
     /// Changes how wakes are delivered, and returns the subscription. Links and cursors stay.
     async fn update(&self, _id: &str, _update: Update) -> Result<Subscription, Refusal> {
         Err(Refusal::new(

@@ -174,6 +174,24 @@ pub struct Linked {
     pub trimmed_bytes: u64,
 }
 
+/// What is pending in all links of a subscription, as far as their streams have reported it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Pending {
+    /// The streams with data after their cursors.
+    pub streams: u64,
+    /// The size of that data.
+    pub bytes: u64,
+}
+
+impl Pending {
+    /// Totals from their parts.
+    #[must_use]
+    pub const fn new(streams: u64, bytes: u64) -> Self {
+        Self { streams, bytes }
+    }
+}
+
 /// The condition of a subscription, for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {

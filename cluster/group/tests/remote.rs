@@ -138,6 +138,8 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
         client: 7,
         blocking_reads: false,
         reads: Arc::new(Semaphore::new(1)),
+        working_memory: weir_budget::Budget::new(1 << 30, 0),
+        webhook_memory: weir_budget::Budget::new(1 << 30, 0),
         releases: Arc::default(),
         subscription_work: Arc::default(),
         supervisor: Supervisor::default(),

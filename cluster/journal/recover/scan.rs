@@ -10,7 +10,7 @@ use crate::{
     segment::Segment,
 };
 
-const CHUNK_BYTES: u64 = 4 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 
 /// Result of scanning a segment: its valid frames, and where they end.
 #[derive(Debug, Default)]
@@ -34,10 +34,12 @@ pub(crate) struct LastFrame {
     pub(crate) oldest: u32,
 }
 
-/// Reads segments through one buffer.
+/// Reads segments through one buffer, which holds a chunk or a frame.
 #[derive(Default)]
 pub(crate) struct Scanner {
     buffer: Vec<u8>,
+    /// The offset in the segment at which the buffer begins.
+    start: u64,
 }
 
 impl Scanner {
@@ -76,8 +78,7 @@ impl Scanner {
                 let found = format!("a frame of {} bytes", header.length);
                 return Err(damage(format!("a frame of at most {left} bytes"), found).into());
             }
-            self.fill(segment, end)?;
-            let frame = &self.buffer[walk.offset as usize..end as usize];
+            let frame = self.read(segment, walk.offset, end)?;
             let body = &frame[FRAME_HEADER_BYTES..];
             if !header.matches(body, segment.seed, walk.offset) {
                 walk.torn_bytes = Some(u64::from(header.length));
@@ -102,7 +103,7 @@ impl Scanner {
         }
         self.refuse_later_frames(segment, &walk, expected)?;
         if walk.last.is_some() {
-            walk.last_bytes = self.buffer[walk.last_offset as usize..last_end as usize].to_vec();
+            walk.last_bytes = self.read(segment, walk.last_offset, last_end)?.to_vec();
         }
         Ok(walk)
     }
@@ -111,12 +112,10 @@ impl Scanner {
         let mut offset = walk.offset + FRAME_ALIGN;
         while offset + FRAME_HEADER_BYTES as u64 <= segment.bytes {
             // Most of a new segment is zeros, and no header begins with those.
-            if offset.is_multiple_of(PAGE_BYTES as u64) {
-                self.fill(segment, offset + PAGE_BYTES as u64)?;
-                if self.buffer[offset as usize..].starts_with(&[0; PAGE_BYTES]) {
-                    offset += PAGE_BYTES as u64;
-                    continue;
-                }
+            let page_end = offset + PAGE_BYTES as u64;
+            if offset.is_multiple_of(PAGE_BYTES as u64) && self.read(segment, offset, page_end)? == [0; PAGE_BYTES] {
+                offset = page_end;
+                continue;
             }
             if let Some(later) = self.header_at(segment, offset)? {
                 return Err(Damage {
@@ -140,25 +139,25 @@ impl Scanner {
         if end > segment.bytes {
             return Ok(None);
         }
-        self.fill(segment, end)?;
         Ok(FrameHeader::decode(
-            &self.buffer[offset as usize..],
+            self.read(segment, offset, end)?,
             segment.seed,
             offset,
         ))
     }
 
-    /// Reads the segment at least up to `end`.
-    fn fill(&mut self, segment: &Segment, end: u64) -> Result<(), OpenError> {
-        let have = self.buffer.len() as u64;
-        if have >= end {
-            return Ok(());
+    /// The bytes from `start` up to `end`, or to the end of the segment.
+    fn read(&mut self, segment: &Segment, start: u64, end: u64) -> Result<&[u8], OpenError> {
+        let end = end.min(segment.bytes);
+        if start < self.start || end > self.start + self.buffer.len() as u64 {
+            let length = end.max(start + CHUNK_BYTES).min(segment.bytes) - start;
+            self.start = start;
+            self.buffer.clear();
+            self.buffer.reserve_exact(length as usize);
+            self.buffer.resize(length as usize, 0);
+            let read = segment.file.read_at(&mut self.buffer, start);
+            read.map_err(OpenError::io("read", &segment.path))?;
         }
-        let target = end.max(have + CHUNK_BYTES).min(segment.bytes);
-        self.buffer.resize(target as usize, 0);
-        segment
-            .file
-            .read_at(&mut self.buffer[have as usize..], have)
-            .map_err(OpenError::io("read", &segment.path))
+        Ok(&self.buffer[(start - self.start) as usize..(end - self.start) as usize])
     }
 }

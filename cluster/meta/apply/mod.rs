@@ -38,6 +38,7 @@ impl MetaState {
             }
             ExtendedCommand::Split(command) => next.split(command)?,
             ExtendedCommand::History(command) => next.apply_history(command)?,
+            ExtendedCommand::UpdateToken(name, token) => next.update_token(&name, token)?,
         };
         if next != *self {
             next.version = self.next_version();

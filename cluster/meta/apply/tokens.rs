@@ -1,4 +1,4 @@
-//! Creating and revoking tokens.
+//! Creating, updating and revoking tokens.
 
 use weir_protocol::Feature;
 
@@ -20,6 +20,18 @@ impl MetaState {
             None => {}
         }
         self.tokens.insert(name, token);
+        Ok(Detail::Done)
+    }
+
+    pub(super) fn update_token(&mut self, name: &str, token: TokenInfo) -> Result<Detail, MetaError> {
+        self.require(Feature::TenantLimits)?;
+        if !tokens::is_valid(name, &token) {
+            return Err(MetaError::InvalidToken);
+        }
+        // It may have been revoked meanwhile, and must not come back.
+        if let Some(existing) = self.tokens.get_mut(name).filter(|existing| existing.hash == token.hash) {
+            *existing = token;
+        }
         Ok(Detail::Done)
     }
 

@@ -114,6 +114,7 @@ impl TryFrom<pb::Command> for MetaCommand {
             Kind::SetEpoch(epoch) => Self::SetEpoch(epoch),
             Kind::RecordBackup(at) => Self::RecordBackup(at),
             Kind::Split(_)
+            | Kind::UpdateToken(_)
             | Kind::FinishStep(_)
             | Kind::ReserveMarker(_)
             | Kind::ConfirmMarker(_)

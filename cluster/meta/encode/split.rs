@@ -30,6 +30,9 @@ impl From<&ExtendedCommand> for pb::Command {
             ExtendedCommand::History(command) => Self {
                 kind: Some(history_kind(*command)),
             },
+            ExtendedCommand::UpdateToken(name, token) => Self {
+                kind: Some(Kind::UpdateToken(super::token_message(name, token))),
+            },
         }
     }
 }
@@ -45,6 +48,10 @@ impl TryFrom<pb::Command> for ExtendedCommand {
             Some(Kind::ConfirmMarker(marker)) => Ok(HistoryCommand::ConfirmMarker(marker).into()),
             Some(Kind::Claim(claim)) => Ok(HistoryCommand::Claim(claim.try_into().unwrap_or_default()).into()),
             Some(Kind::SetAuth(auth)) => Ok(HistoryCommand::SetAuth(auth.from(), auth.to()).into()),
+            Some(Kind::UpdateToken(token)) => {
+                let (name, token) = super::name_and_token(token)?;
+                Ok(Self::UpdateToken(name, token))
+            }
             kind => {
                 let is_automatic = matches!(&kind, Some(Kind::Bootstrap(bootstrap)) if bootstrap.is_automatic);
                 Ok(match (pb::Command { kind }).try_into()? {

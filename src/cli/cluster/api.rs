@@ -41,6 +41,8 @@ pub(super) struct Status {
     pub(super) warnings: Vec<String>,
     #[serde(default)]
     pub(super) waits: Vec<LeaseWait>,
+    #[serde(default)]
+    pub(super) refused: Vec<Refused>,
     pub(super) tier: Option<Tier>,
     /// When the last backup was completed, in seconds since 1970.
     pub(super) backed_up_at: Option<u64>,
@@ -56,6 +58,24 @@ impl Status {
     /// The warnings, as `status` and `tier` print them.
     pub(super) fn warning_lines(&self) -> impl Iterator<Item = String> {
         self.warnings.iter().map(|warning| format!("warning       {warning}\n"))
+    }
+}
+
+/// A client that a node has refused in the last minute.
+#[derive(Debug, Deserialize)]
+pub(super) struct Refused {
+    node: u64,
+    client: String,
+    reason: String,
+    requests: u64,
+}
+
+impl std::fmt::Display for Refused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // A JWT's subject may have any characters.
+        let client = self.client.escape_debug();
+        let requests = crate::format::count(self.requests, "request");
+        write!(f, "node {}: {requests} of {client} ({})", self.node, self.reason)
     }
 }
 

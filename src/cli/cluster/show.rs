@@ -81,6 +81,9 @@ fn optional_lines(status: &Status) -> String {
     for wait in &status.waits {
         lines.push(format!("waiting       {wait}\n"));
     }
+    for refused in &status.refused {
+        lines.push(format!("refused       {refused}\n"));
+    }
     for problem in &status.problems {
         lines.push(format!("problem       {problem}\n"));
     }

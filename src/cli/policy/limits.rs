@@ -18,6 +18,9 @@ pub(super) struct Limits {
     pub(super) delete_when_empty: bool,
     pub(super) max_bytes: Option<u64>,
     pub(super) max_streams: Option<u64>,
+    /// Earlier releases refuse the field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) max_subscriptions: Option<u64>,
 }
 
 impl Limits {
@@ -30,7 +33,7 @@ impl Limits {
     }
 
     /// Each flag of `weir policy set`, with its effect if this policy has it.
-    fn flags(&self) -> [(&'static str, Option<String>); 6] {
+    fn flags(&self) -> [(&'static str, Option<String>); 7] {
         [
             ("--retain-all", self.retain_all.then(|| "retain all".to_owned())),
             (
@@ -53,6 +56,11 @@ impl Limits {
                 "--max-streams",
                 self.max_streams
                     .map(|most| format!("at most {}", count(most, "stream"))),
+            ),
+            (
+                "--max-subscriptions",
+                self.max_subscriptions
+                    .map(|most| format!("at most {}", count(most, "subscription"))),
             ),
         ]
     }

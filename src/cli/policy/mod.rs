@@ -54,7 +54,14 @@ struct ChangeArgs {
     dry_run: bool,
 }
 
-const LIMITS: [&str; 5] = ["retain_bytes", "retain_age", "retain_all", "max_bytes", "max_streams"];
+const LIMITS: [&str; 6] = [
+    "retain_bytes",
+    "retain_age",
+    "retain_all",
+    "max_bytes",
+    "max_streams",
+    "max_subscriptions",
+];
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("limits").args(LIMITS).required(true).multiple(true))]
@@ -75,6 +82,9 @@ struct SetArgs {
     /// Refuse creates once there are this many streams
     #[arg(long, value_name = "COUNT", help_heading = "Quota")]
     max_streams: Option<u64>,
+    /// Refuse new subscriptions once this many have ids below the prefix, as those of a root do
+    #[arg(long, value_name = "COUNT", help_heading = "Quota")]
+    max_subscriptions: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -121,6 +131,7 @@ impl PolicyArgs {
                     delete_when_empty: args.delete_when_empty,
                     max_bytes: args.max_bytes,
                     max_streams: args.max_streams,
+                    max_subscriptions: args.max_subscriptions,
                 };
                 self.change(&client, &args.change, Some(limits)).await
             }
@@ -293,6 +304,7 @@ fn inherited_retention(policies: &[Policy], prefix: &str) -> Option<(String, Lim
             let retention = Limits {
                 max_bytes: None,
                 max_streams: None,
+                max_subscriptions: None,
                 ..limits
             };
             return Some((candidate, retention));
@@ -361,12 +373,16 @@ impl Policy {
             (None, Some(limit)) => format!("{} each", show(limit)),
             (_, None) => "-".to_owned(),
         };
+        let state = if self.pending { "pending" } else { "active" };
         [
             self.prefix.clone(),
             retains.unwrap_or_else(|| "-".to_owned()),
             quota(self.used_bytes, self.limits.max_bytes, size),
             quota(self.used_streams, self.limits.max_streams, |count| count.to_string()),
-            if self.pending { "pending" } else { "active" }.to_owned(),
+            match self.limits.max_subscriptions {
+                Some(limit) => format!("{state}, at most {}", count(limit, "subscription")),
+                None => state.to_owned(),
+            },
         ]
     }
 }

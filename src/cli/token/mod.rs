@@ -3,8 +3,10 @@
 //! | file | contents |
 //! |---|---|
 //! | `revoke` | revoking a token by its name or its value |
+//! | `limits` | a token's own limits |
 //! | `link` | signing a link, and checking that it works |
 
+mod limits;
 mod link;
 mod revoke;
 
@@ -14,7 +16,7 @@ use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::json;
 use weir_auth::token::{self, SecretHash};
-use weir_auth::{Grant, MAX_EXPIRY};
+use weir_auth::{Grant, MAX_EXPIRY, OwnLimits};
 use weir_server::config;
 use weir_server::exit::Exit;
 
@@ -40,6 +42,8 @@ enum Operation {
     Create(CreateArgs),
     /// List the tokens and what they allow
     List,
+    /// Replace a token's own limits; those that are not given are each node's again
+    Limit(limits::LimitArgs),
     /// Revoke a token; all nodes refuse it within a second
     Revoke(revoke::RevokeArgs),
     /// Print a signed URL that lets anyone read one stream for a limited time. It is signed with a token of `weir token
@@ -57,6 +61,8 @@ struct CreateArgs {
     /// How long it is valid; by default until it is revoked
     #[arg(long, value_name = "DURATION", value_parser = config::duration)]
     expires_in: Option<Duration>,
+    #[command(flatten)]
+    limits: limits::LimitFlags,
 }
 
 /// `/v1/tokens`.
@@ -70,6 +76,8 @@ struct TokenEntry {
     name: String,
     grants: Vec<String>,
     expires_at: Option<u64>,
+    #[serde(default)]
+    limits: OwnLimits,
 }
 
 /// The title of the admin API's error for an unknown path.
@@ -88,6 +96,7 @@ impl TokensArgs {
         let outcome = match &self.operation {
             Operation::Create(args) => self.create(&client()?, args).await,
             Operation::List => self.list(&client()?).await,
+            Operation::Limit(args) => limits::run(&client()?, args, self.json).await,
             Operation::Revoke(args) => revoke::run(&client()?, args, self.json).await,
             Operation::Link(args) => link::run(&self.admin, args, self.json).await,
         };
@@ -110,12 +119,16 @@ impl TokensArgs {
             .iter()
             .map(|byte| format!("{byte:02x}"))
             .collect();
-        let body = json!({
+        let mut body = json!({
             "name": args.name,
             "hash": hash,
             "grants": args.allow.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "expires_at": args.expires_in.map(expiry_after),
         });
+        // Earlier releases refuse the field.
+        if args.limits.limits() != OwnLimits::default() {
+            body["limits"] = json!(args.limits.limits());
+        }
         let mut response = api::post(client, "/v1/tokens", &body).await?;
         if let Some(fields) = response.as_object_mut() {
             fields.insert("token".to_owned(), json!(token));
@@ -152,5 +165,9 @@ fn row(token: &TokenEntry) -> [String; 3] {
         Some(at) if at >= MAX_EXPIRY => "after 9999".to_owned(),
         Some(at) => humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at)).to_string(),
     };
-    [token.name.clone(), expires, token.grants.join(",")]
+    let mut allows = token.grants.join(",");
+    if let Some(limits) = limits::describe(token.limits) {
+        allows = format!("{allows} ({limits})");
+    }
+    [token.name.clone(), expires, allows]
 }

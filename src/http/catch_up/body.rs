@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::stream;
 use http::Extensions;
 use tokio::time::{Instant, sleep};
+use weir_budget::Client;
 use weir_protocol::{Fault, Incarnation, Offset, ReadError, ReadResult, StreamName, json};
 
 use super::history::{History, RECREATED};
@@ -55,6 +56,7 @@ pub(super) fn streamed(
     }
     let mut sender = Sender {
         app: Shared::clone(app),
+        client: Client::current(),
         name: name.clone(),
         incarnation: first.incarnation,
         extensions: extensions.clone(),
@@ -64,7 +66,7 @@ pub(super) fn streamed(
     };
     sender.queue(first, permit);
     let pieces = stream::try_unfold(sender, |mut sender| async move {
-        let pulled = sender.pull().await;
+        let pulled = sender.client.run(sender.pull()).await;
         if let Err(error) = &pulled {
             tracing::warn!(%error, stream = %sender.name, offset = %sender.position, "aborting a catch-up response");
         }
@@ -80,6 +82,7 @@ pub(super) fn streamed(
 
 struct Sender {
     app: Shared,
+    client: Client,
     name: StreamName,
     incarnation: Incarnation,
     extensions: Extensions,
@@ -94,7 +97,7 @@ impl Sender {
     async fn pull(&mut self) -> Result<Option<Bytes>, ReadError> {
         if self.outbox.is_empty() && self.position < self.end {
             let left = self.end.position() - self.position.position();
-            let mut permit = ResponsePermit::for_read(&self.app.response_budget, &self.extensions, left);
+            let mut permit = ResponsePermit::for_read(&self.app.budgets.responses, &self.extensions, left);
             let mut chunk = self.read(permit.bytes()).await?;
             let bytes = chunk.stored_bytes();
             if permit.resize(bytes).is_err() {
@@ -122,7 +125,8 @@ impl Sender {
         };
         let deadline = Instant::now() + CHUNK_TIMEOUT;
         loop {
-            match history.read(self.position.position(), max_bytes).await {
+            // The scope ends the loan of a large message's memory. The caller has its own.
+            match self.client.run(history.read(self.position.position(), max_bytes)).await {
                 Err(ReadError::Fault(fault @ (Fault::Overloaded | Fault::Unavailable(_))))
                     if fault != RECREATED && Instant::now() < deadline =>
                 {

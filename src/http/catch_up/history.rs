@@ -56,7 +56,7 @@ impl History<'_> {
         let mut count = 0;
         let mut position = from;
         while position < until {
-            let permit = ResponsePermit::for_read(&self.app.response_budget, &Extensions::new(), until - position);
+            let permit = ResponsePermit::for_read(&self.app.budgets.responses, &Extensions::new(), until - position);
             let chunk = self.read(position, permit.bytes()).await?;
             for length in chunk.runs.iter().flat_map(|run| &run.lengths) {
                 let end = position + u64::from(*length);
@@ -89,10 +89,15 @@ impl History<'_> {
         boundary.map(|boundary| boundary.position())
     }
 
+    /// Whether a message is known to begin here, without reading any.
+    pub(crate) async fn is_known_boundary(&self, position: Offset) -> bool {
+        let at = position.position();
+        self.local_boundary(at, at + 1).await.is_some()
+    }
+
     /// The last message boundary at or before `position`. Reads nothing before the boundary `floor`.
     pub(crate) async fn round_down(&self, position: Offset, floor: Offset) -> Result<Offset, ReadError> {
-        let at = position.position();
-        if position > floor && self.local_boundary(at, at + 1).await.is_some() {
+        if position > floor && self.is_known_boundary(position).await {
             return Ok(position);
         }
         let after = offset(self.round_up(position.position(), floor).await?);

@@ -30,10 +30,10 @@ pub(crate) use body::buffered;
 pub(crate) use damage::DamagedStreams;
 pub(crate) use extent::Limits;
 pub use extent::ResponseLimit;
-pub(crate) use history::History;
+pub(crate) use history::{History, RECREATED};
 
 pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -> Result<Response, Problem> {
-    let permit = ResponsePermit::for_read(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
+    let permit = ResponsePermit::for_read(&app.budgets.responses, &parts.extensions, app.settings.max_read_bytes);
     let (first, tail_end) = request.first_read(app, permit.bytes()).await?;
     let compresses = compression::is_worthwhile(&first.content_type);
     // HTTP/1.0, which nginx uses by default, ends a compressed body by closing the connection. An abort would look the same.

@@ -21,6 +21,7 @@ use tokio_rustls::server::TlsStream;
 use tower::Service;
 use weir_tls::ClientsTls;
 
+use crate::client::ClientAddress;
 use crate::connection::accept_queue::AcceptQueue;
 use crate::connection::arrival::drive;
 use crate::connection::guarded_io::GuardedIo;
@@ -32,7 +33,6 @@ use crate::limits::{
     HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES, MAX_H2_STREAMS, MAX_HEAD_BYTES,
     MAX_HEADER_FIELDS, MAX_REFUSALS, REFUSAL_TIMEOUT,
 };
-use crate::login::ClientAddress;
 
 /// Limits of connections.
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +48,7 @@ pub struct ConnectionLimits {
     pub stall_timeout: Duration,
     /// How long requests in flight may take to finish during shutdown.
     pub drain_timeout: Duration,
-    /// Whether requests carry their client's address. Only limits per address need that.
+    /// Whether requests carry their client's address. Without it, all clients that do not log in count as one.
     pub tells_address: bool,
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::response::Response;
 use http::request::Parts;
 use tokio::time::{Instant, timeout_at};
+use weir_budget::{OverBudget, hold};
 use weir_protocol::{
     Consistency, Described, HeadError, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName,
     TailEvent, TailWatch, headers,
@@ -12,7 +13,6 @@ use weir_protocol::{
 
 use crate::app::{App, Shared};
 use crate::backlog::ResponsePermit;
-use crate::budget::{OverBudget, hold};
 use crate::caching::Caching;
 use crate::live::read_cache::{ReadMiss, SharedRead};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
@@ -60,7 +60,7 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
     let extensions = &parts.extensions;
     let deadline = Instant::now() + app.settings.long_poll_timeout;
     let watch = app.streams.watch(&request.name).await?;
-    let permit = ResponsePermit::for_read(&app.response_budget, extensions, app.settings.max_read_bytes);
+    let permit = ResponsePermit::for_read(&app.budgets.responses, extensions, app.settings.max_read_bytes);
     let (first, tail_end) = request.first_read(app, permit.bytes()).await?;
     if !first.is_empty() {
         return data(app, request, parts, (first, tail_end), permit).await;
@@ -149,7 +149,7 @@ async fn read_again(
     waiter: &Waiter<'_>,
     parts: &Parts,
 ) -> Result<Response, Problem> {
-    let permit = ResponsePermit::for_read(&app.response_budget, &parts.extensions, app.settings.max_read_bytes);
+    let permit = ResponsePermit::for_read(&app.budgets.responses, &parts.extensions, app.settings.max_read_bytes);
     let mut read = Read {
         from: ReadFrom::At(waiter.position),
         max_bytes: permit.bytes().min(request.max_bytes),
@@ -203,7 +203,7 @@ async fn shared_data(
         last.payload = hold(last.payload.clone(), batch);
     }
     let caching = Caching::of(app, request, &result).await;
-    let permit = ResponsePermit::forced(&app.response_budget, &parts.extensions, 0);
+    let permit = ResponsePermit::forced(&app.budgets.responses, &parts.extensions, 0);
     let body = || catch_up::buffered(app.compat(), &result, permit);
     let mut response = response::data(app, &result, request.range, caching, &parts.headers, body);
     response::describe(response.headers_mut(), &stream);

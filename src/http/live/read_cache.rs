@@ -14,15 +14,17 @@ use bytes::{BufMut, Bytes, BytesMut};
 use http::Extensions;
 use moka::future::Cache;
 use parking_lot::{Mutex, MutexGuard};
+use weir_budget::{Budget, Client, Reservation, hold};
 use weir_protocol::sse::{self, Control};
 use weir_protocol::{
     Consistency, Described, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, StreamName, Streams,
 };
 
 use crate::backlog::ResponsePermit;
-use crate::budget::{Budget, Reservation, hold};
 use crate::compat::Compat;
-use crate::limits::{LIVE_READ_BYTES, MAX_BROADCAST_BYTES, READ_CACHE_BYTES, READ_CACHE_RETENTION};
+use crate::limits::{
+    EVENT_PIECE_BYTES, LIVE_READ_BYTES, MAX_BROADCAST_BYTES, MAX_EVENT_GROWTH, READ_CACHE_BYTES, READ_CACHE_RETENTION,
+};
 use crate::live::text;
 
 /// A stream's tail, as a watch reported it.
@@ -103,6 +105,27 @@ impl SharedRead {
         } else {
             (event.bytes.slice(..event.data_length), Some(control.event().into()))
         }
+    }
+
+    /// Whether [`Self::event`] has its result already, or there is memory for it.
+    pub(crate) fn can_share_event(&self, budget: &Budget) -> bool {
+        let stored_bytes = self.result.stored_bytes();
+        let fits = stored_bytes <= LIVE_READ_BYTES && stored_bytes * MAX_EVENT_GROWTH <= budget.free();
+        fits || !self.is_large() || self.event.get().is_some()
+    }
+
+    /// The data event, encoded as it is sent. The iterator keeps the read's memory reserved.
+    pub(crate) fn event_pieces(self: Arc<Self>, compat: Compat) -> impl Iterator<Item = Bytes> + Send + use<> {
+        let chunks = text::without_end(compat.pieces(&self.result), self.held_back);
+        let mut copy = self.reservation.another();
+        if compat.rewrites(&self.result.content_type) {
+            copy.force(chunks.iter().map(|chunk| chunk.len() as u64).sum());
+        }
+        let mut pieces = sse::data_event_pieces(&self.result.content_type, chunks, self.event_end(), EVENT_PIECE_BYTES);
+        std::iter::from_fn(move || {
+            let _reserved = (&self, &copy);
+            pieces.next()
+        })
     }
 
     fn encode(&self, control: Control, compat: Compat) -> Event {
@@ -309,9 +332,9 @@ impl ReadCache {
         extensions: &Extensions,
     ) -> Result<Arc<SharedRead>, ReadMiss> {
         let permit = ResponsePermit::for_read(&self.response_budget, extensions, LIVE_READ_BYTES);
-        self.read(name, incarnation, from, known_tail, permit)
-            .await
-            .map(Arc::new)
+        // The scope ends the loan of a large message's memory. The read has its own by then.
+        let read = Client::current().run(self.read(name, incarnation, from, known_tail, permit));
+        read.await.map(Arc::new)
     }
 
     /// Reads what follows `from`. Continues while the event would be empty although the stream has more data, as with a

@@ -13,6 +13,7 @@ use futures_util::{Stream, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{Extensions, HeaderName, HeaderValue};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
+use weir_budget::Client;
 use weir_mutant::Mutant;
 use weir_protocol::sse::{Control, trimmed_event};
 use weir_protocol::{
@@ -41,7 +42,7 @@ const HEARTBEAT: Bytes = Bytes::from_static(b"event: heartbeat\ndata: {}\n\n");
 pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extensions) -> Result<Response, Problem> {
     let watch = app.streams.watch(&request.name).await?;
     let max_bytes = LIVE_READ_BYTES.min(app.settings.max_read_bytes);
-    let permit = ResponsePermit::for_read(&app.response_budget, &extensions, max_bytes);
+    let permit = ResponsePermit::for_read(&app.budgets.responses, &extensions, max_bytes);
     let (first, _) = request.first_read(&app, permit.bytes()).await?;
     let stream = first.with(());
     let reservation = permit.share(first.stored_bytes())?;
@@ -107,6 +108,9 @@ struct Subscriber {
     /// The lower bound of the cursor, which never goes backwards within a response or behind the client's own.
     min_cursor: u64,
     next: Next,
+    client: Client,
+    /// The rest of a large data event. It precedes the outbox.
+    pieces: Option<Box<dyn Iterator<Item = Bytes> + Send>>,
     outbox: VecDeque<Bytes>,
     /// The request's extensions.
     extensions: Extensions,
@@ -169,6 +173,8 @@ impl Subscriber {
             is_live: request.from == ReadFrom::Now,
             min_cursor: app.cursor(request.cursor),
             next: Next::Read,
+            client: Client::current(),
+            pieces: None,
             outbox: VecDeque::with_capacity(2),
             extensions,
             sent_at: now,
@@ -195,7 +201,7 @@ impl Subscriber {
             subscriber.defer(&first.result);
         } else {
             subscriber.app.charge(first.result.stored_bytes());
-            subscriber.deliver(&first);
+            subscriber.deliver(Arc::new(first));
         }
         subscriber
     }
@@ -216,7 +222,7 @@ impl Subscriber {
     fn into_events(self) -> impl Stream<Item = Result<Bytes, Infallible>> {
         // Boxed, because `unfold` moves its state for every event.
         stream::unfold(Box::new(self), |mut subscriber| async move {
-            let bytes = subscriber.pull().await?;
+            let bytes = subscriber.client.run(subscriber.pull()).await?;
             Some((Ok(bytes), subscriber))
         })
     }
@@ -225,6 +231,12 @@ impl Subscriber {
     /// all.
     async fn pull(&mut self) -> Option<Bytes> {
         loop {
+            if let Some(mut piece) = self.pieces.as_mut().and_then(Iterator::next) {
+                let permit = ResponsePermit::forced(&self.app.budgets.responses, &self.extensions, piece.len() as u64);
+                permit.held_by(std::slice::from_mut(&mut piece));
+                return Some(piece);
+            }
+            self.pieces = None;
             if let Some(bytes) = self.outbox.pop_front() {
                 self.sent_at = Instant::now();
                 return Some(bytes);
@@ -255,7 +267,7 @@ impl Subscriber {
         }
         match batch {
             Ok(batch) if batch.is_event_empty() => self.next = Next::Wait,
-            Ok(batch) => self.deliver(&batch),
+            Ok(batch) => self.deliver(batch),
             Err(ReadMiss::NoData { closed: false }) => self.next = Next::Wait,
             Err(ReadMiss::NoData { closed: true }) => self.finish(),
             Err(ReadMiss::Failed(ReadError::OffsetTrimmed(earliest))) => {
@@ -303,7 +315,7 @@ impl Subscriber {
 
     /// Queues a read as an event. Another client may have read it a moment ago, so this also considers what the watch
     /// has reported since.
-    fn deliver(&mut self, batch: &SharedRead) {
+    fn deliver(&mut self, batch: Arc<SharedRead>) {
         let result = &batch.result;
         self.position = batch.event_end();
         let at_tail = result.at_tail && self.tail.offset <= result.next_offset;
@@ -312,11 +324,14 @@ impl Subscriber {
         let control = self.control(at_tail, at_end);
         if batch.is_event_empty() {
             self.outbox.push_back(control.event_alone().into());
+        } else if !batch.can_share_event(&self.app.budgets.responses) {
+            self.pieces = Some(Box::new(Arc::clone(&batch).event_pieces(self.app.compat())));
+            self.outbox.push_back(control.event().into());
         } else {
             let (mut event, own_control) = batch.event(control, self.app.compat());
             if batch.is_large() {
                 // Counts as unsent until the socket has taken it. Its memory is reserved already.
-                ResponsePermit::forced(&self.app.response_budget, &self.extensions, 0)
+                ResponsePermit::forced(&self.app.budgets.responses, &self.extensions, 0)
                     .held_by(std::slice::from_mut(&mut event));
             }
             self.outbox.push_back(event);

@@ -15,7 +15,7 @@ use weir_auth::{Login, link};
 use weir_protocol::StreamName;
 
 use super::{Observer, trace_parent};
-use crate::login::ClientAddress;
+use crate::client::ClientAddress;
 use crate::request;
 use crate::request_metrics::Operation;
 

@@ -12,7 +12,7 @@ use weir_cluster::meta::GroupId;
 use weir_cluster::{ClusterStatus, Health, TierStatus};
 
 use super::problem::{Code, Problem};
-use super::{Admin, credentials};
+use super::{Admin, credentials, refusals};
 
 /// Routes for reading.
 pub(super) fn routes() -> Router<Admin> {
@@ -43,6 +43,8 @@ struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     splits: Option<weir_cluster::SplitStatus>,
     group_sizes: Vec<GroupSize>,
+    /// The clients that were refused most in the last minute.
+    refused: Vec<refusals::NodeRefusal>,
 }
 
 #[derive(Serialize)]
@@ -65,6 +67,7 @@ impl Status {
             backed_up_at: None,
             splits: None,
             group_sizes: Vec::new(),
+            refused: Vec::new(),
         }
     }
 }
@@ -73,7 +76,8 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
     let node = node(&admin)?;
     credentials::publish_warnings(node, &admin.metrics.render_recorded());
     let sizes = node.group_sizes().await;
-    let (cluster, published_warnings) = tokio::join!(node.status(), node.published_warnings());
+    let (cluster, published_warnings, refused) =
+        tokio::join!(node.status(), node.published_warnings(), refusals::gather(node));
     let mut health = node.health();
     health.warnings.extend(published_warnings);
     let group_sizes = sizes.into_iter().map(|(group, size)| GroupSize {
@@ -93,6 +97,7 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
         tier: node.tier(),
         backed_up_at: (backed_up_at > 0).then_some(backed_up_at),
         group_sizes: group_sizes.collect(),
+        refused,
         ..Status::new(cluster, health, admin.readiness.configured_nodes())
     };
     Ok(response(StatusCode::OK, &status))

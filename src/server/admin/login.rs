@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
-use weir_auth::{Credentials, Login};
+use weir_auth::{Credentials, Login, Principal, Right};
 use weir_http::{Challenge, bearer_token, note_login};
 
 use super::problem::{Code, Problem};
@@ -17,7 +17,7 @@ use crate::logins::Logins;
 /// Paths without authentication: probes and API browsers cannot always send a token, and these reveal nothing.
 const PUBLIC_PATHS: [&str; 3] = ["/livez", "/readyz", "/openapi.json"];
 
-/// Open to every valid token, so that scrapers do not need the administer permission.
+/// Open to every simple token, so that scrapers do not need the administer permission. JWTs are for end users.
 const METRICS: &str = "/metrics";
 
 /// Describes the caller's credentials, or their absence.
@@ -83,6 +83,13 @@ async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
         return Err(Problem::challenge(
             Challenge::Missing,
             "send a token as Authorization: Bearer",
+        ));
+    }
+    let reads_all = login.grants.allow_below(Right::Read, "") || login.grants.allow_administration();
+    if path == METRICS && matches!(login.principal, Principal::Subject(..)) && !reads_all {
+        return Err(Problem::challenge(
+            Challenge::InsufficientScope,
+            "a JWT needs read:/ or administer:/ for the metrics",
         ));
     }
     // Metrics need no lease: they matter most while a node is cut off. The front end checks the lease itself.

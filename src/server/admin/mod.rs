@@ -8,6 +8,7 @@
 //! | `audit` | a line in the log for every change |
 //! | `history` | the last hour of the cluster's load |
 //! | `credentials` | warnings about unusable certificates and keys |
+//! | `refusals` | who is being refused, on all nodes |
 //! | `tokens` | tokens of clients and operators |
 //! | `subscriptions` | the list of subscriptions |
 //! | `policies`, `usage` | retention and quotas; bytes and streams by prefix |
@@ -39,6 +40,7 @@ mod object_storage;
 mod policies;
 mod problem;
 mod recovery;
+pub(crate) mod refusals;
 mod streams;
 mod subscriptions;
 mod tokens;

@@ -42,6 +42,7 @@ fn render(state: &PolicyState) -> Value {
         "each_child": state.each_child,
         "max_bytes": policy.max_bytes,
         "max_streams": policy.max_streams,
+        "max_subscriptions": state.max_subscriptions,
         "used_bytes": used.map(|used| used.bytes),
         "used_streams": used.map(|used| used.streams),
         "pending": state.pending,
@@ -58,6 +59,7 @@ struct Set {
     delete_when_empty: Option<bool>,
     max_bytes: Option<u64>,
     max_streams: Option<u64>,
+    max_subscriptions: Option<u64>,
     #[serde(default)]
     dry_run: bool,
 }
@@ -79,13 +81,14 @@ impl Set {
         };
         if is_limited && retains_all {
             invalid("retain_all excludes retain_bytes and retain_seconds")
-        } else if policy.retention.is_none() && !policy.has_quota() {
-            invalid("give retain_bytes, retain_seconds, retain_all, max_bytes or max_streams")
+        } else if policy.retention.is_none() && !policy.has_quota() && self.max_subscriptions.is_none() {
+            invalid("give retain_bytes, retain_seconds, retain_all, max_bytes, max_streams or max_subscriptions")
         } else if self.delete_when_empty == Some(true) && limits.seconds.is_none() {
             invalid("delete_when_empty needs retain_seconds: no other limit drops a stream's last message")
         } else {
             let mut state = PolicyState::from(policy);
             state.delete_when_empty = self.delete_when_empty == Some(true);
+            state.max_subscriptions = self.max_subscriptions;
             Ok(state)
         }
     }

@@ -9,11 +9,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Deserialize;
-use serde_json::json;
-use weir_auth::{Grant, Grants, check_expiry};
+use serde_json::{Value, json};
+use weir_auth::{Grant, Grants, OwnLimits, check_expiry};
 use weir_cluster::BackupToken;
 use weir_cluster::meta::{MetaCommand, MetaState, TokenInfo};
 use weir_http::bearer_token;
+use weir_protocol::Feature;
 
 use super::Admin;
 use super::changes::{NoArguments, parse};
@@ -28,6 +29,7 @@ pub(super) fn routes() -> Router<Admin> {
     Router::new()
         .route("/v1/tokens", get(list).post(create))
         .route("/v1/tokens/{name}/revoke", post(revoke))
+        .route("/v1/tokens/{name}/limits", post(limit))
         .route("/v1/cluster/backup", get(backup))
 }
 
@@ -51,11 +53,23 @@ async fn backup(State(admin): State<Admin>) -> Result<Response, Problem> {
 
 async fn list(State(admin): State<Admin>) -> Result<Response, Problem> {
     let state = current_state(&admin).await?;
-    let tokens = state.tokens().iter();
-    let tokens: Vec<_> = tokens
-        .map(|(name, token)| json!({ "name": name, "grants": token.grants, "expires_at": token.expires_at }))
-        .collect();
+    let tokens = Vec::from_iter(state.tokens().iter().map(|(name, token)| render(name, token)));
     Ok(response(StatusCode::OK, &json!({ "tokens": tokens })))
+}
+
+/// A token's grants, without the limits that are stored among them.
+fn grants_of(token: &TokenInfo) -> Vec<String> {
+    let grants = token.grants.iter().filter(|text| !OwnLimits::is_stored_as(text));
+    grants.cloned().collect()
+}
+
+fn render(name: &str, token: &TokenInfo) -> Value {
+    let mut fields = json!({ "name": name, "grants": grants_of(token), "expires_at": token.expires_at });
+    let limits = OwnLimits::of_stored(token.grants.iter().map(String::as_str));
+    if limits != OwnLimits::default() {
+        fields["limits"] = json!(limits);
+    }
+    fields
 }
 
 /// A new token.
@@ -68,6 +82,8 @@ struct Create {
     grants: Vec<String>,
     /// In seconds since 1970.
     expires_at: Option<u64>,
+    #[serde(default)]
+    limits: OwnLimits,
 }
 
 async fn create(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
@@ -91,21 +107,40 @@ async fn create(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> R
     }
     let hash = unhex(&request.hash).ok_or_else(|| invalid("hash must have 64 hexadecimal digits".to_owned()))?;
     check_expiry(request.expires_at.unwrap_or(0)).map_err(|error| invalid(error.to_string()))?;
+    if request.limits != OwnLimits::default() {
+        // An older node would not enforce them.
+        node(&admin)?.require(Feature::TenantLimits)?;
+    }
     let token = TokenInfo {
         hash,
-        grants: grants.to_texts(),
+        grants: [grants.to_texts(), request.limits.to_texts()].concat(),
         expires_at: request.expires_at,
     };
+    let created = render(&request.name, &token);
     let command = MetaCommand::CreateToken {
         name: request.name.clone(),
         token,
     };
     node(&admin)?.run(&command).await?;
     tracing::info!(name = request.name, grants = ?grants.to_texts(), "token created");
-    Ok(response(
-        StatusCode::OK,
-        &json!({ "name": request.name, "grants": grants.to_texts(), "expires_at": request.expires_at }),
-    ))
+    Ok(response(StatusCode::OK, &created))
+}
+
+/// Replaces all limits of a token.
+async fn limit(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let limits: OwnLimits = parse(&headers, body).await?;
+    let state = current_state(&admin).await?;
+    let mut token = state.tokens().get(&name).cloned().ok_or_else(Problem::unknown_token)?;
+    token.grants = [grants_of(&token), limits.to_texts()].concat();
+    let changed = render(&name, &token);
+    node(&admin)?.update_token(&name, token).await?;
+    tracing::info!(name, limits = ?limits.to_texts(), "token's limits changed");
+    Ok(response(StatusCode::OK, &changed))
 }
 
 async fn revoke(

@@ -43,6 +43,11 @@ pub(super) fn apply_budget(settings: &mut Settings) {
 }
 
 impl Config {
+    /// From how much memory on the node is short of it. The rest must hold the requests that it has admitted.
+    pub(crate) fn pressure_bytes(&self) -> u64 {
+        budget(self.memory_bytes).bytes() / 4 * 3
+    }
+
     /// The node's budget. Also reports it in the log and the metrics.
     pub(crate) fn announce_memory(&self) -> MemoryBudget {
         const GAUGE: &str = "weir_memory_budget_bytes";

@@ -326,16 +326,12 @@ impl Config {
         }
     }
 
-    /// The settings of the admin port's front end. It serves a few people, so its budgets are small. URLs in
-    /// its responses, and the callbacks of subscriptions that it creates, lead to `client_url`.
+    /// The settings of the admin port's front end. URLs in its responses, and the callbacks of subscriptions that it creates, lead
+    /// to `client_url`.
     pub(crate) fn admin_http(&self, client_url: String) -> weir_http::Settings {
-        let clients = self.http();
-        let response_bytes = 2 * clients.max_body_bytes.max(clients.max_read_bytes);
         weir_http::Settings {
-            max_inflight_body_bytes: clients.max_inflight_body_bytes.min(2 * clients.max_body_bytes),
-            max_inflight_answer_bytes: clients.max_inflight_answer_bytes.min(response_bytes),
             public_url: client_url,
-            ..clients
+            ..self.http()
         }
     }
 

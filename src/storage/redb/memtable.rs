@@ -55,7 +55,7 @@ impl Memtable {
     /// Adds a batch's changes.
     pub(super) fn merge(&mut self, mutations: Mutations) {
         for (name, record) in mutations.streams {
-            self.bytes += OVERHEAD_BYTES;
+            self.bytes += OVERHEAD_BYTES + name.as_str().len() as u64;
             self.streams.insert(name, record);
         }
         let sizes = mutations
@@ -99,7 +99,7 @@ impl Memtable {
             self.deadlines.insert(deadline, is_present);
         }
         for (key, value) in mutations.entries {
-            self.bytes += OVERHEAD_BYTES + value.as_ref().map_or(0, |value| value.len() as u64);
+            self.bytes += crate::entry::memory_bytes(&key, value.as_ref());
             self.entries.insert(key, value);
         }
         for (id, range) in mutations.freed {

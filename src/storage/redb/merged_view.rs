@@ -134,10 +134,9 @@ impl<R: Rows> Rows for MergedView<R> {
     fn entries(&self, from: &str, until: &str, limit: usize) -> Result<Vec<Entry>, StorageError> {
         let range = (Bound::Included(from), Bound::Excluded(until));
         let memtable = self.memtable.entries.range::<_, str>(range);
-        let more = limit.saturating_add(memtable.clone().count());
-        let mut entries = entry::merge(self.lower.entries(from, until, more)?, memtable, limit);
-        entries.truncate(limit);
-        Ok(entries)
+        entry::merge(from, limit, memtable, |from, limit| {
+            self.lower.entries(from, until, limit)
+        })
     }
 
     fn next_id(&self) -> Result<u64, StorageError> {

@@ -316,17 +316,27 @@ impl Storage for RedbStorage {
         self.apply_extended(batch.into())
     }
 
-    fn apply_extended(&self, batch: ExtendedBatch) -> Result<Applied, StorageError> {
+    fn apply_extended(&self, mut batch: ExtendedBatch) -> Result<Applied, StorageError> {
         self.store.write(|writer| {
             let is_checkpoint = batch.durable && batch.commands.is_empty();
             let is_durable = batch.durable;
             if is_checkpoint {
                 self.store.check_room()?;
             }
-            let (applied, mutations) =
-                rules::run(&self.store.snapshot()?, writer.rules, &self.store.ownership(), batch)?;
-            if !mutations.is_empty() {
-                self.store.insert(writer, mutations)?;
+            let mut apply_part = |batch: &mut ExtendedBatch| {
+                let (applied, mutations) =
+                    rules::run_part(&self.store.snapshot()?, writer.rules, &self.store.ownership(), batch)?;
+                if !mutations.is_empty() {
+                    self.store.insert(writer, mutations)?;
+                }
+                Ok::<_, StorageError>(applied)
+            };
+            let mut applied = apply_part(&mut batch)?;
+            while !batch.commands.is_empty() {
+                let part = apply_part(&mut batch)?;
+                applied.outcomes.extend(part.outcomes);
+                applied.changes.extend(part.changes);
+                applied.has_work |= part.has_work;
             }
             // Even if a batch changes nothing, its outcomes may depend on earlier batches that are not durable yet.
             if is_durable && writer.is_dirty {

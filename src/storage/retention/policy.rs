@@ -71,6 +71,9 @@ pub struct PolicyState {
     /// Whether a stream is deleted once its last message is older than the policy's age limit.
     #[prost(bool, tag = "6")]
     pub delete_when_empty: bool,
+    /// The most subscriptions whose ids lie at or below the prefix.
+    #[prost(uint64, optional, tag = "7")]
+    pub max_subscriptions: Option<u64>,
 }
 
 impl From<Policy> for PolicyState {
@@ -100,6 +103,7 @@ impl PolicyState {
         self.policy == other.policy
             && self.each_child == other.each_child
             && self.delete_when_empty == other.delete_when_empty
+            && self.max_subscriptions == other.max_subscriptions
     }
 }
 

@@ -37,6 +37,7 @@ use weir_protocol::{Feature, Offset, Timestamp, Unmet, Window};
 use crate::command::{Applied, Change, Command, Op, Outcome, Retain};
 use crate::error::StorageError;
 use crate::extended::{ExtendedBatch, ExtendedOp};
+use crate::limits::MAX_PART_BYTES;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::reference::Probed;
@@ -79,11 +80,23 @@ pub(crate) fn run<R: Rows>(
     view: &R,
     rules: RulesVersion,
     ownership: &Ownership,
-    batch: ExtendedBatch,
+    mut batch: ExtendedBatch,
+) -> Result<(Applied, Mutations), StorageError> {
+    batch.is_divisible = false;
+    run_part(view, rules, ownership, &mut batch)
+}
+
+/// As [`run`], but leaves the rest of a divisible batch in it once the changes are large.
+pub(crate) fn run_part<R: Rows>(
+    view: &R,
+    rules: RulesVersion,
+    ownership: &Ownership,
+    batch: &mut ExtendedBatch,
 ) -> Result<(Applied, Mutations), StorageError> {
     let mut overlay = Overlay::new(view, rules, ownership);
     let mut outcomes = Vec::with_capacity(batch.commands.len());
-    for (at, op) in batch.commands {
+    let mut commands = std::mem::take(&mut batch.commands).into_iter();
+    for (at, op) in commands.by_ref() {
         let outcome = match op {
             op if !overlay.ownership().admits(&op) => split::REFUSED,
             ExtendedOp::Basic(op) => step(&mut overlay, Command { at, op: *op })?,
@@ -131,9 +144,15 @@ pub(crate) fn run<R: Rows>(
             | ExtendedOp::Install(..) => Outcome::If(Err(Unmet::Unsupported)),
         };
         outcomes.push(outcome);
+        if batch.is_divisible && overlay.entry_bytes() >= MAX_PART_BYTES {
+            break;
+        }
     }
+    batch.commands.extend(commands);
     let (mut mutations, changes): (Mutations, Vec<Change>) = overlay.finish();
-    mutations.applied = batch.applied;
+    if batch.commands.is_empty() {
+        mutations.applied = batch.applied.take();
+    }
     let has_work = mutations
         .entries
         .iter()

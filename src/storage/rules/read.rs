@@ -172,16 +172,29 @@ fn collect<L: Lookup>(
     let mut collector = Collector::new(max_bytes, left);
     let needs_boundary = record.content_type.is_json() && max_bytes != Read::TO_BOUNDARY;
     let mut is_invalid_offset = false;
+    let max_message_bytes = lookup.max_message_bytes();
+    let mut is_too_large = false;
     let result = chain::visit(lookup, record, start.position(), &mut |piece| {
         is_invalid_offset = collector.is_empty() && piece.continues && needs_boundary;
         if is_invalid_offset {
             return ControlFlow::Break(());
+        }
+        if let Some(limit) = max_message_bytes
+            && collector.taken == 0
+        {
+            is_too_large = !collector.make_room(&piece, limit.min(left));
+            if is_too_large {
+                return ControlFlow::Break(());
+            }
         }
         collector.add(&piece)
     });
     result.map_err(|error: StorageError| Fault::from(error))?;
     if is_invalid_offset {
         return Err(ReadError::OffsetInvalid);
+    }
+    if is_too_large {
+        return Err(Fault::TooLarge.into());
     }
     Ok(collector.finish())
 }
@@ -217,6 +230,23 @@ impl Collector {
 
     fn is_empty(&self) -> bool {
         self.taken == 0 && self.buffer.is_empty()
+    }
+
+    /// Prepares for another piece of the first message. Returns `false` if that has more than `limit` bytes.
+    fn make_room(&mut self, piece: &Piece<'_>, limit: u64) -> bool {
+        let added = piece
+            .lengths
+            .first()
+            .map_or(piece.range.len(), |length| *length as usize);
+        let needed = self.buffer.len() + added;
+        if needed as u64 > limit {
+            return false;
+        }
+        // Doubling would copy the message, and could take twice the limit.
+        if needed > self.buffer.capacity() && piece.lengths.is_empty() {
+            self.buffer.reserve(limit as usize - self.buffer.len());
+        }
+        true
     }
 
     fn add(&mut self, piece: &Piece<'_>) -> ControlFlow<()> {

@@ -1,11 +1,14 @@
 //! Applies subscription commands: runs the state machine of `weir_subscription` on the store's entries.
 
 use weir_protocol::Feature;
-use weir_subscription::{Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, Refusal, Reply, Subscription};
+use weir_subscription::{
+    Action, Change, Code, Command, MAX_SUBSCRIPTIONS, Now, Refusal, Reply, Response, Rules, Subscription,
+};
 
+use super::excerpt::Excerpt;
 use super::key::{EntryKey, Kind};
 use super::stored::{Stored, value};
-use super::{repair, secrets, watch};
+use super::{indexed, repair, secrets, watch};
 use crate::entry;
 use crate::error::StorageError;
 use crate::moment::Moment;
@@ -41,36 +44,56 @@ pub(crate) fn apply<R: Rows>(
         Action::Update(_) if !rules.adapts_deliveries() => Reply::default(),
         Action::Repair(_) => repair::step(overlay, at)?.into(),
         action => {
-            let before = Stored::load(overlay, &key, &action, rules)?;
-            if rules.limits_growth()
-                && let Some(refusal) = count(overlay, before.exists(), &action)?
-            {
-                return Ok(refusal.into());
-            }
+            let now = Now {
+                steady: at.steady.as_millis(),
+                wall: at.wall.as_millis(),
+            };
             let command = Command {
                 key,
                 action: Some(action),
                 ..command
             };
-            let now = Now {
-                steady: at.steady.as_millis(),
-                wall: at.wall.as_millis(),
-            };
-            let (change, result) = Subscription::apply(before.subscription(), command, now, rules);
-            match change {
-                Change::None => {}
-                Change::Put(mut after) => {
-                    // Nothing is pending then, and the stream may be deleted.
-                    if after.wake.is_none() && overlay.rules().has(Feature::NameErasure) {
-                        after.resume_at.clear();
-                    }
-                    before.replace(overlay, Some(*after), rules);
-                }
-                Change::Remove => before.replace(overlay, None, rules),
-            }
-            result.into()
+            change(overlay, command, now, rules)?.into()
         }
     })
+}
+
+/// Applies a command of one subscription.
+fn change<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    command: Command,
+    now: Now,
+    rules: Rules,
+) -> Result<Result<Response, Refusal>, StorageError> {
+    let id = &command.key;
+    let Some(action) = &command.action else {
+        return Ok(Subscription::apply(None, command, now, rules).1);
+    };
+    if overlay.rules().has(Feature::IndexedLinks) {
+        let before = Excerpt::head(overlay, id)?;
+        if before.is_none()
+            && let Some(refusal) = indexed::clear_leftovers(overlay, id, action)?
+        {
+            return Ok(Err(refusal));
+        }
+        if let Some(refusal) = count(overlay, before.is_some(), action)? {
+            return Ok(Err(refusal));
+        }
+        return indexed::apply(overlay, before, command, now, rules);
+    }
+    let before = Stored::load(overlay, id, action, rules)?;
+    if rules.limits_growth()
+        && let Some(refusal) = count(overlay, before.exists(), action)?
+    {
+        return Ok(Err(refusal));
+    }
+    let (change, result) = Subscription::apply(before.subscription(), command, now, rules);
+    match change {
+        Change::None => {}
+        Change::Put(after) => before.replace(overlay, Some(*after), rules),
+        Change::Remove => before.replace(overlay, None, rules),
+    }
+    Ok(result)
 }
 
 /// How many entries are read at once to count the subscriptions.

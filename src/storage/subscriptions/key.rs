@@ -2,11 +2,15 @@
 //!
 //! A key is the letter of its [`Kind`], then its fields, separated by a control character that no name or id contains.
 
+use super::index::Class;
 use crate::entry::KeyRange;
 use crate::error::StorageError;
 
 const SEPARATOR: char = '\u{1}';
 const AFTER_SEPARATOR: char = '\u{2}';
+
+/// Follows the id in the key of [`EntryKey::NamedStreams`]. It is the letter of no [`Class`].
+const NAMED: &str = "n";
 
 /// Times have a fixed width in hexadecimal, so that they sort as text.
 const TIME_DIGITS: usize = 16;
@@ -26,7 +30,9 @@ pub enum Queue {
 pub(crate) enum Kind {
     Count = b'c',
     Webhooks = b'h',
+    Index = b'i',
     Secrets = b'k',
+    Matching = b'm',
     Notification = b'n',
     Pattern = b'p',
     QuietLink = b'q',
@@ -37,10 +43,12 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::Count,
         Self::Webhooks,
+        Self::Index,
         Self::Secrets,
+        Self::Matching,
         Self::Notification,
         Self::Pattern,
         Self::QuietLink,
@@ -75,6 +83,15 @@ impl Kind {
     }
 }
 
+impl Class {
+    /// The keys of a subscription's links of this class.
+    pub(super) fn range_of(self, id: &str) -> KeyRange {
+        let (start, _) = Kind::Index.range_of(id);
+        let key = |letter: u8| format!("{start}{}", char::from(letter));
+        (key(self as u8), key(self as u8 + 1))
+    }
+}
+
 impl From<Queue> for Kind {
     fn from(queue: Queue) -> Self {
         match queue {
@@ -93,10 +110,16 @@ pub(crate) enum EntryKey<'a> {
     Secrets,
     /// A subscription without its links.
     Subscription { id: &'a str },
-    /// A link that every command of the subscription reads.
+    /// A link that every command of the subscription reads, up to version 6.
     ActiveLink { id: &'a str, stream: &'a str },
-    /// A link that only commands about its stream read, from version 4 on.
+    /// A link that only commands about its stream read, from version 4 on. From version 7 on, any link.
     QuietLink { id: &'a str, stream: &'a str },
+    /// A link in the index of its class, without a value. This and the next two are from version 7 on.
+    Indexed { id: &'a str, class: Class, stream: &'a str },
+    /// The streams that a subscription's create has named.
+    NamedStreams { id: &'a str },
+    /// The key of the next pattern that a new stream's name is compared with.
+    Matching { stream: &'a str },
     /// When a subscription is due. The empty id stands for the rotation of the secrets.
     Queued { queue: Queue, at: u64, id: &'a str },
     /// A subscription to notify of the stream's next change. From version 5 on the key has its number, so that a
@@ -130,6 +153,9 @@ impl<'a> EntryKey<'a> {
             Self::Subscription { id } => pair(Kind::Subscription, id, ""),
             Self::ActiveLink { id, stream } => pair(Kind::Subscription, id, stream),
             Self::QuietLink { id, stream } => pair(Kind::QuietLink, id, stream),
+            Self::Indexed { id, class, stream } => class.range_of(id).0 + stream,
+            Self::NamedStreams { id } => pair(Kind::Index, id, NAMED),
+            Self::Matching { stream } => format!("{}{stream}", Kind::Matching.letter()),
             Self::Queued { queue, at, id } => format!("{}{at:0TIME_DIGITS$x}{id}", Kind::from(queue).letter()),
             Self::Watch { stream, id, number } => pair(Kind::Watch, stream, id) + &suffix(number),
             Self::Notification { stream } => format!("{}{stream}", Kind::Notification.letter()),
@@ -166,11 +192,31 @@ impl<'a> EntryKey<'a> {
                 (id, stream) => Self::ActiveLink { id, stream },
             }),
             Kind::QuietLink => pair.map(|(id, stream)| Self::QuietLink { id, stream }),
+            Kind::Index => match pair? {
+                (id, NAMED) => Some(Self::NamedStreams { id }),
+                (id, rest) => {
+                    let has_letter = |class: &Class| rest.starts_with(char::from(*class as u8));
+                    let class = Class::ALL.into_iter().find(has_letter)?;
+                    let stream = rest.get(1..)?;
+                    Some(Self::Indexed { id, class, stream })
+                }
+            },
+            Kind::Matching => Some(Self::Matching { stream: fields }),
             Kind::Upkeep => queued(Queue::Upkeep),
             Kind::Webhooks => queued(Queue::Webhooks),
             Kind::Watch => numbered().map(|(stream, id, number)| Self::Watch { stream, id, number }),
             Kind::Notification => Some(Self::Notification { stream: fields }),
             Kind::Pattern => numbered().map(|(prefix, id, number)| Self::Pattern { prefix, id, number }),
+        }
+    }
+
+    /// The stream, if this is the key of a link or of its entry in the index.
+    pub(crate) fn linked_stream(self) -> Option<&'a str> {
+        match self {
+            Self::ActiveLink { stream, .. } | Self::QuietLink { stream, .. } | Self::Indexed { stream, .. } => {
+                Some(stream)
+            }
+            _ => None,
         }
     }
 
@@ -206,6 +252,16 @@ mod tests {
             (EntryKey::Subscription { id }, "sé/1\u{1}"),
             (EntryKey::ActiveLink { id, stream }, "sé/1\u{1}a/b"),
             (EntryKey::QuietLink { id, stream }, "qé/1\u{1}a/b"),
+            (
+                EntryKey::Indexed {
+                    id,
+                    class: Class::Pending,
+                    stream,
+                },
+                "ié/1\u{1}pa/b",
+            ),
+            (EntryKey::NamedStreams { id }, "ié/1\u{1}n"),
+            (EntryKey::Matching { stream }, "ma/b"),
             (queued(Queue::Upkeep), "t00000000000000ffé/1"),
             (queued(Queue::Webhooks), "h00000000000000ffé/1"),
             (watch(Some(26)), "wa/b\u{1}é/1\u{1}1a"),

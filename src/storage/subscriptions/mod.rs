@@ -4,23 +4,30 @@
 //! |---|---|
 //! | `key` | the keys of all entries |
 //! | `apply` | dispatches commands, and runs the state machine of `weir_subscription` |
-//! | `stored` | loads and saves one subscription |
+//! | `stored` | loads and saves one subscription, up to version 6 |
+//! | `indexed`, `index` | the same from version 7 on, with a bounded number of links; the classes of links |
+//! | `excerpt`, `select` | loads some links of a subscription; reads of subscriptions |
 //! | `watch` | watches, patterns and change notifications, in a stream's group |
 //! | `secrets` | the cluster's keys |
 //! | `repair` | recovers the links that earlier versions lost |
 //! | `split` | where entries go when a group is split |
-//! | `read` | reads for requests and for a group's leader |
+//! | `read` | other reads for requests and for a group's leader |
 
 mod apply;
+mod excerpt;
+mod index;
+mod indexed;
 pub(crate) mod key;
 mod read;
 mod repair;
 mod secrets;
+mod select;
 pub(crate) mod split;
 mod stored;
 pub(crate) mod watch;
 
 pub(crate) use apply::apply;
+pub use indexed::STILL_DELETING;
 pub use key::Queue;
 pub use read::{
     Links, Place, QueueEntry, Registrations, conditions, get, has_work, linked, list, list_linked, load, notes,
@@ -28,3 +35,4 @@ pub use read::{
 };
 pub use repair::REPAIR_ID;
 pub(crate) use repair::{is_repairing, upgrade};
+pub use select::{Bounds, Filter, Selected, Selection, WAKE_BYTES, count_below, ids, select, select_page};

@@ -1,16 +1,20 @@
 //! Reads subscription records, for requests and for the leader's background work.
 
 use weir_subscription::{
-    Condition, MAX_TOLD, Notification, Notifications, Page, Pattern, Secrets, StreamPosition, Subscription, Watcher,
+    Condition, Notification, Notifications, Page, Pattern, Secrets, StreamPosition, Subscription, Watcher,
 };
 
+use super::index::Summary;
 use super::key::{EntryKey, Kind, Queue};
+use super::select::{Bounds, Filter, Selection, select, select_page};
 use super::stored::{add_links, assemble};
 use crate::contract::Storage;
 use crate::entry::{self, Entry, KeyRange};
 use crate::error::StorageError;
-use crate::limits::WATCHERS_PER_READ;
+use crate::limits::{NOTIFICATIONS_PER_CLAIM, WATCHERS_PER_READ};
 use crate::split::ownership;
+
+const UNBOUNDED: Bounds = Bounds::new(false, u64::MAX);
 
 /// Which links of a subscription to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +25,7 @@ pub enum Links {
     Active,
     /// The active links, and the links to these streams.
     Named(Vec<String>),
-    /// The active links, and quiet links up to [`MAX_TOLD`] in all.
+    /// The active links, and quiet links up to [`weir_subscription::MAX_TOLD`] in all.
     All,
 }
 
@@ -37,20 +41,51 @@ fn next_page_key(page: &[Entry], limit: usize) -> Option<String> {
     page.last().map(|(key, _)| entry::successor(key))
 }
 
-/// Reads a subscription.
+/// Reads a subscription. From version 7 on, [`Links::Active`] stands for [`Selection::Active`].
 pub fn load(storage: &dyn Storage, id: &str, links: &Links) -> Result<Option<Subscription>, StorageError> {
+    let selection = match links {
+        Links::None => Selection::Head,
+        Links::Active => Selection::Active,
+        Links::Named(streams) => Selection::Named(streams.clone()),
+        Links::All => Selection::All,
+    };
+    Ok(select(storage, id, &selection, UNBOUNDED)?.value)
+}
+
+/// Reads a subscription as versions up to 6 store it, with at most `max_links` once quiet ones are added. `None` also if it is
+/// indexed.
+pub(super) fn load_unindexed(
+    storage: &dyn Storage,
+    id: &str,
+    links: &Links,
+    max_links: usize,
+) -> Result<Option<Subscription>, StorageError> {
     let active = Kind::Subscription.range_of(id);
-    assemble(match links {
-        Links::None => scan(storage, &EntryKey::Subscription { id }.range(), 1)?,
+    let is_unindexed = |entries: &[Entry]| match entries.first() {
+        Some((key, head)) if *key == active.0 => Summary::decode_from(head).map(|summary| summary.is_none()),
+        _ => Ok(false),
+    };
+    let head = scan(storage, &entry::only(active.0.clone()), 1)?;
+    if !is_unindexed(&head)? {
+        return Ok(None);
+    }
+    let entries = match links {
+        Links::None => head,
         Links::Active => scan(storage, &active, usize::MAX)?,
         Links::Named(streams) => return load_named(storage, id, streams),
         // The first entry is the subscription itself.
-        Links::All => storage.entries_of(&active, &Kind::QuietLink.range_of(id), MAX_TOLD + 1)?,
-    })
+        Links::All => storage.entries_of(&active, &Kind::QuietLink.range_of(id), max_links.saturating_add(1))?,
+    };
+    // The version may have changed since the first read.
+    if is_unindexed(&entries)? {
+        assemble(entries)
+    } else {
+        Ok(None)
+    }
 }
 
 fn load_named(storage: &dyn Storage, id: &str, streams: &[String]) -> Result<Option<Subscription>, StorageError> {
-    let Some(mut subscription) = load(storage, id, &Links::Active)? else {
+    let Some(mut subscription) = load_unindexed(storage, id, &Links::Active, 0)? else {
         return Ok(None);
     };
     for stream in streams {
@@ -92,12 +127,6 @@ pub fn list(storage: &dyn Storage, prefix: &str, after: Option<&str>, limit: usi
     list_linked(storage, prefix, after, limit, None)
 }
 
-fn is_linked(storage: &dyn Storage, id: &str, stream: &str) -> Result<bool, StorageError> {
-    let [active, quiet] =
-        [EntryKey::ActiveLink { id, stream }, EntryKey::QuietLink { id, stream }].map(EntryKey::range);
-    Ok(!storage.entries_of(&active, &quiet, 1)?.is_empty())
-}
-
 /// Like [`list`]; with `stream`, only subscriptions linked to it. That costs one lookup per subscription.
 pub fn list_linked(
     storage: &dyn Storage,
@@ -106,38 +135,12 @@ pub fn list_linked(
     limit: usize,
     stream: Option<&str>,
 ) -> Result<Page, StorageError> {
-    let mut from = match after.filter(|after| *after >= prefix) {
-        Some(after) => Kind::Subscription.range_of(after).1,
-        None => EntryKey::Subscription { id: prefix }.encode(),
+    let filter = Filter {
+        prefix,
+        after,
+        linked_to: stream,
     };
-    let mut page = Page::default();
-    let mut links = 0;
-    let ownership = ownership(storage);
-    // Seek from one subscription to the next, to skip the links in between.
-    while let Some((key, _)) = storage.entries(&from, &Kind::Subscription.range().1, 1)?.pop() {
-        let id = match EntryKey::decode(&key)? {
-            EntryKey::Subscription { id } | EntryKey::ActiveLink { id, .. } if id.starts_with(prefix) => id,
-            _ => break,
-        };
-        from = Kind::Subscription.range_of(id).1;
-        if !ownership.owns_subscription(id) {
-            continue;
-        }
-        if let Some(stream) = stream
-            && !is_linked(storage, id, stream)?
-        {
-            continue;
-        }
-        if page.subscriptions.len() == limit || links >= MAX_TOLD {
-            page.more = true;
-            break;
-        }
-        if let Some(subscription) = get(storage, id)? {
-            links += subscription.links.len();
-            page.subscriptions.push(subscription);
-        }
-    }
-    Ok(page)
+    Ok(select_page(storage, filter, limit, UNBOUNDED)?.value)
 }
 
 /// Scans up to `limit` entries from the key `from`, which is empty at first. Returns the conditions of the
@@ -201,29 +204,37 @@ pub fn queued(
     }
 }
 
-/// Notifications that a subscription has not received yet.
+/// The first notifications that a subscription has not received yet.
 pub fn notes_for(storage: &dyn Storage, id: &str) -> Result<Option<Notifications>, StorageError> {
     let (from, until) = Kind::Notification.range();
+    let mut next = Some(from);
     let mut notes = Vec::new();
     let ownership = ownership(storage);
-    for (key, value) in storage.entries(&from, &until, usize::MAX)? {
-        let EntryKey::Notification { stream } = EntryKey::decode(&key)? else {
-            continue;
-        };
-        let number = None;
-        let watchers = scan(storage, &EntryKey::Watch { stream, id, number }.range(), usize::MAX)?;
-        if watchers.is_empty() || !ownership.owns(stream) {
-            continue;
+    while notes.len() < NOTIFICATIONS_PER_CLAIM
+        && let Some(from) = next
+    {
+        let page = storage.entries(&from, &until, NOTIFICATIONS_PER_CLAIM)?;
+        next = next_page_key(&page, NOTIFICATIONS_PER_CLAIM);
+        for (key, value) in page {
+            let EntryKey::Notification { stream } = EntryKey::decode(&key)? else {
+                continue;
+            };
+            let number = None;
+            let watchers = scan(
+                storage,
+                &EntryKey::Watch { stream, id, number }.range(),
+                WATCHERS_PER_READ,
+            )?;
+            if watchers.is_empty() || !ownership.owns(stream) {
+                continue;
+            }
+            notes.push(Notification {
+                stream: stream.to_owned(),
+                seen: entry::decode(&value)?,
+                watchers: entry::decode_all(&watchers)?,
+                is_whole: false,
+            });
         }
-        notes.push(Notification {
-            stream: stream.to_owned(),
-            seen: entry::decode(&value)?,
-            watchers: watchers
-                .iter()
-                .map(|(_, value)| entry::decode(value))
-                .collect::<Result<_, _>>()?,
-            is_whole: false,
-        });
     }
     Ok((!notes.is_empty()).then_some(Notifications { notes }))
 }

@@ -3,6 +3,7 @@
 //! The upgrade queues a repair, and the leader proposes its steps. Each covers a bounded page: the leader then sets the
 //! watches of those links again, and scans for unlinked streams that match a pattern.
 
+use weir_protocol::Feature;
 use weir_subscription::{Action, Command, Response, Rewatch};
 
 use super::apply::apply;
@@ -63,10 +64,14 @@ pub(super) fn step<R: Rows>(overlay: &mut Overlay<'_, R>, at: Moment) -> Result<
     };
     for _ in 0..REPAIRED_SUBSCRIPTIONS {
         let next = overlay.entries(&cursor.subscription, &Kind::Subscription.range().1, 1)?;
-        let Some(EntryKey::Subscription { id }) = next.first().map(|(key, _)| EntryKey::decode(key)).transpose()?
-        else {
-            overlay.put_entry(QUEUED.encode(), None);
-            return Ok(done());
+        let id = match next.first().map(|(key, _)| EntryKey::decode(key)).transpose()? {
+            Some(EntryKey::Subscription { id }) => id,
+            // A deleted subscription's links are still being removed.
+            Some(EntryKey::ActiveLink { id, .. }) if overlay.rules().has(Feature::IndexedLinks) => id,
+            _ => {
+                overlay.put_entry(QUEUED.encode(), None);
+                return Ok(done());
+            }
         };
         let (from, until) = Kind::QuietLink.range_of(id);
         let mut rewatch = Rewatch {

@@ -21,8 +21,12 @@ pub(crate) fn slot_of(key: &str) -> Result<Option<u16>, StorageError> {
         EntryKey::Subscription { id }
         | EntryKey::ActiveLink { id, .. }
         | EntryKey::QuietLink { id, .. }
+        | EntryKey::Indexed { id, .. }
+        | EntryKey::NamedStreams { id }
         | EntryKey::Queued { id, .. } => Some(slot::of_control_path(id)),
-        EntryKey::Watch { stream, .. } | EntryKey::Notification { stream } => Some(slot::of_name(stream)),
+        EntryKey::Watch { stream, .. } | EntryKey::Notification { stream } | EntryKey::Matching { stream } => {
+            Some(slot::of_name(stream))
+        }
     })
 }
 

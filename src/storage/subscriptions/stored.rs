@@ -1,4 +1,4 @@
-//! Stores a subscription as one entry plus one per link. From version 4 on, quiet links have their own key range, so
+//! Stores a subscription up to version 6, as one entry plus one per link. From version 4 on, quiet links have their own key range, so
 //! that a command does not read thousands of links that it does not need.
 
 use std::collections::{BTreeMap, BTreeSet};

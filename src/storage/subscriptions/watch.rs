@@ -1,13 +1,14 @@
 //! Watches in a stream's group. The transaction that changes a watched stream also stores one notification.
 
 use weir_mutant::Mutant;
-use weir_protocol::StreamName;
+use weir_protocol::{Feature, StreamName};
 use weir_subscription::{Nothing, Notification, Pattern, Response, Rules, StreamPosition, Watcher};
 
 use super::key::{EntryKey, Kind};
 use super::stored::value;
 use crate::entry;
 use crate::error::StorageError;
+use crate::limits::EXAMINED_PATTERNS;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{State, StreamRecord};
@@ -95,17 +96,8 @@ pub(crate) fn created<R: Rows>(
         return Ok(());
     }
     let (from, until) = Kind::Watch.range_of(name.as_str());
-    let mut is_awaited = !overlay.entries(&from, &until, 1)?.is_empty();
-    for pattern in matching(overlay, name.as_str())? {
-        is_awaited = true;
-        let watcher = Watcher {
-            matched: Some(pattern.pattern),
-            id: pattern.id,
-            number: pattern.number,
-            seen: StreamPosition::default(),
-        };
-        put_watch(overlay, name.as_str(), &watcher)?;
-    }
+    let has_watch = !overlay.entries(&from, &until, 1)?.is_empty();
+    let is_awaited = match_patterns(overlay, name.as_str(), "")? || has_watch;
     if is_awaited {
         store_notification(overlay, name, position_of(record));
     }
@@ -142,8 +134,17 @@ pub(crate) fn settle<R: Rows>(
             })?;
         }
     }
-    if notification.is_whole && stored == Some(notification.seen) {
-        overlay.put_entry(EntryKey::Notification { stream }.encode(), None);
+    let (Some(stored), true) = (stored, notification.is_whole) else {
+        return Ok(done());
+    };
+    let key = EntryKey::Notification { stream }.encode();
+    if let Some(next) = value::<String>(overlay, EntryKey::Matching { stream })? {
+        overlay.put_entry(EntryKey::Matching { stream }.encode(), None);
+        match_patterns(overlay, stream, &next)?;
+        // Rewriting it wakes the leader.
+        overlay.put_entry(key, entry::encode(&stored));
+    } else if stored == notification.seen {
+        overlay.put_entry(key, None);
     }
     Ok(done())
 }
@@ -203,22 +204,45 @@ pub(crate) fn drop_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Patt
     Ok(done())
 }
 
-/// The patterns that match a name. Only patterns whose literal prefix is a prefix of the name are read.
-fn matching<R: Rows>(overlay: &Overlay<'_, R>, name: &str) -> Result<Vec<Pattern>, StorageError> {
-    let mut patterns = Vec::new();
-    let (first, last) = Kind::Pattern.range();
-    if overlay.entries(&first, &last, 1)?.is_empty() {
-        return Ok(patterns);
+/// Sets a watch for each pattern that matches a new stream's name, from the pattern with the key `first` on. Only patterns whose
+/// literal prefix is a prefix of the name are read. If they are many, the rest waits until the notification has reached these
+/// subscriptions. Returns whether a notification is needed.
+fn match_patterns<R: Rows>(overlay: &mut Overlay<'_, R>, stream: &str, first: &str) -> Result<bool, StorageError> {
+    let (start, end) = Kind::Pattern.range();
+    if overlay.entries(&start, &end, 1)?.is_empty() {
+        return Ok(false);
     }
-    let ends = name.match_indices('/').map(|(at, _)| at);
-    for end in [0].into_iter().chain(ends).chain([name.len()]) {
-        let (from, until) = Kind::Pattern.range_of(&name[..end]);
-        for (_, value) in overlay.entries(&from, &until, usize::MAX)? {
-            let pattern: Pattern = entry::decode(&value)?;
-            if pattern.matches(name) {
-                patterns.push(pattern);
+    let mut left = if overlay.rules().has(Feature::IndexedLinks) {
+        EXAMINED_PATTERNS
+    } else {
+        usize::MAX
+    };
+    let mut has_match = false;
+    let ends = stream.match_indices('/').map(|(at, _)| at);
+    for end in [0].into_iter().chain(ends).chain([stream.len()]) {
+        let (from, until) = Kind::Pattern.range_of(&stream[..end]);
+        if first >= until.as_str() {
+            continue;
+        }
+        for (key, value) in overlay.entries(first.max(&from), &until, left.saturating_add(1))? {
+            if left == 0 {
+                overlay.put_entry(EntryKey::Matching { stream }.encode(), entry::encode(&key));
+                return Ok(true);
             }
+            left -= 1;
+            let pattern: Pattern = entry::decode(&value)?;
+            if !pattern.matches(stream) {
+                continue;
+            }
+            has_match = true;
+            let watcher = Watcher {
+                matched: Some(pattern.pattern),
+                id: pattern.id,
+                number: pattern.number,
+                seen: StreamPosition::default(),
+            };
+            put_watch(overlay, stream, &watcher)?;
         }
     }
-    Ok(patterns)
+    Ok(has_match)
 }

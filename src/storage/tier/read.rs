@@ -30,6 +30,7 @@ pub struct Blocks {
     unreadable: BTreeSet<(u64, u64)>,
     missing: RefCell<Option<Missing>>,
     hit_lost_extent: Cell<bool>,
+    max_message_bytes: Option<u64>,
 }
 
 /// Where a read stopped for lack of a block.
@@ -42,6 +43,11 @@ pub struct Missing {
 }
 
 impl Blocks {
+    /// Makes the next attempts fail with [`Fault::TooLarge`] instead of collecting more than this much of their first message.
+    pub fn limit_message(&mut self, max_bytes: u64) {
+        self.max_message_bytes = Some(max_bytes);
+    }
+
     /// Adds a block for the next attempt.
     pub fn insert(&mut self, extent: &Extent, block: Arc<Block>) {
         self.fetched.insert((extent.stream_id, extent.start), block);
@@ -78,6 +84,10 @@ impl<R: Rows> Lookup for WithBlocks<'_, R> {
 
     fn rows(&self, id: u64, from: u64, visit: VisitRow<'_>) -> Result<(), StorageError> {
         self.view.rows(id, from, visit)
+    }
+
+    fn max_message_bytes(&self) -> Option<u64> {
+        self.blocks.max_message_bytes
     }
 
     fn tiered_rows(&self, id: u64, positions: Range<u64>, visit: VisitRow<'_>) -> Result<(), StorageError> {

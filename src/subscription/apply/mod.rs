@@ -35,6 +35,20 @@ pub(crate) struct Context {
     pub(crate) wall: u64,
     pub(crate) rules: Rules,
     pub(crate) random: (u64, u64),
+    /// Whether the subscription may have links that are not quiet, and were not loaded.
+    pub(crate) is_excerpt: bool,
+}
+
+impl Context {
+    fn of(command: &Command, now: Now, rules: Rules) -> Self {
+        Self {
+            now: now.steady,
+            wall: now.wall,
+            rules,
+            random: (command.draw, command.second_draw),
+            is_excerpt: false,
+        }
+    }
 }
 
 /// The effect of a command on a subscription.
@@ -56,12 +70,25 @@ impl Subscription {
         now: Now,
         rules: Rules,
     ) -> (Change, Result<Response, Refusal>) {
-        let context = Context {
-            now: now.steady,
-            wall: now.wall,
-            rules,
-            random: (command.draw, command.second_draw),
-        };
+        let context = Context::of(&command, now, rules);
+        Self::apply_in(before, command, context)
+    }
+
+    /// As [`Self::apply`], for a subscription that has only some of its links, as from cluster version 7 on. A webhook then names
+    /// at most [`crate::MAX_WAKE_STREAMS`] pending streams, [`Action::Expire`] also begins a wake that is missing, and the
+    /// response to a create has no streams.
+    pub fn apply_to_excerpt(
+        before: Option<Self>,
+        command: Command,
+        now: Now,
+        rules: Rules,
+    ) -> (Change, Result<Response, Refusal>) {
+        let mut context = Context::of(&command, now, rules);
+        context.is_excerpt = true;
+        Self::apply_in(before, command, context)
+    }
+
+    fn apply_in(before: Option<Self>, command: Command, context: Context) -> (Change, Result<Response, Refusal>) {
         let Some(action) = command.action else {
             return (Change::None, Err(unknown()));
         };
@@ -115,7 +142,7 @@ impl Subscription {
             } else {
                 Change::None
             };
-            return (change, Ok(Response::Subscription(Box::new(before))));
+            return (change, Ok(before.created(context)));
         }
         // A confirmation has no positions. If a delete overtook it, the subscription would lack its links.
         if context.rules.fences_watches() && create.seen.len() < create.config.streams.len() {
@@ -150,8 +177,22 @@ impl Subscription {
             spellings: create.spellings,
         };
         new.link(link, context.rules);
-        let response = Response::Subscription(Box::new(new.clone()));
+        let response = new.created(context);
         (Change::Put(Box::new(new)), Ok(response))
+    }
+
+    /// The response to a create. Every replica keeps it for a while, and a create may name 10,000 streams.
+    fn created(&mut self, context: &Context) -> Response {
+        if !context.is_excerpt {
+            return Response::Subscription(Box::new(self.clone()));
+        }
+        let links = std::mem::take(&mut self.links);
+        let streams = std::mem::take(&mut self.config.streams);
+        let mut head = self.clone();
+        head.links_apart += links.len() as u64;
+        self.links = links;
+        self.config.streams = streams;
+        Response::Subscription(Box::new(head))
     }
 
     /// Applies `action`. Even a rejected one may expire the lease and update stream positions, but changes nothing
@@ -170,6 +211,7 @@ impl Subscription {
             Action::Acknowledge(acknowledge) => return self.acknowledge(acknowledge, context),
             Action::Release(fence) => self.release(&fence, context)?,
             Action::Deliver(deliver) => self.delivered(deliver, context)?,
+            Action::Expire(_) if context.is_excerpt && self.wake.is_none() => self.next_wake(context),
             Action::Expire(_) => self.expire(context),
             Action::Restore(restored) => self.restore(&restored, context),
             Action::Create(_)

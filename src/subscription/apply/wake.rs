@@ -1,7 +1,7 @@
 //! How wakes begin and end.
 
 use super::Context;
-use crate::limits::{FIRST_RETRY_MS, LONGEST_RETRY_MS, MAX_TOLD};
+use crate::limits::{FIRST_RETRY_MS, LONGEST_RETRY_MS, MAX_TOLD, MAX_WAKE_STREAMS};
 use crate::state::{Linked, Subscription, Wake};
 
 impl Subscription {
@@ -42,7 +42,9 @@ impl Subscription {
 
     /// Records the tails that the wake's webhook names. Pending streams beyond the limit wait for the next wake.
     fn snapshot_tails(&mut self, context: &Context) {
-        let limit = if context.rules.limits_growth() {
+        let limit = if context.is_excerpt {
+            MAX_WAKE_STREAMS
+        } else if context.rules.limits_growth() {
             MAX_TOLD
         } else {
             usize::MAX

@@ -1,0 +1,59 @@
+//! The working memory of reads whose size the caller cannot know: large messages, lists and subscriptions.
+
+use tokio::time::timeout;
+use weir_budget::Reservation;
+use weir_protocol::Fault;
+use weir_storage::subscriptions::WAKE_BYTES;
+
+use super::NodeContext;
+use crate::limits::{READ_TIMEOUT, UNRESERVED_BYTES};
+
+/// By how much an attempt's memory exceeds that of the previous one.
+const GROWTH: u64 = 8;
+
+/// The result of a read within a bound on memory.
+pub(crate) struct Bounded<T> {
+    pub(crate) value: T,
+    /// Its estimated memory, until it has become a response.
+    pub(crate) bytes: u64,
+    /// Whether the bound has left something out.
+    pub(crate) is_cut: bool,
+}
+
+impl NodeContext {
+    /// Waits for working memory. Ends the reservation that the caller's scope keeps.
+    pub(crate) async fn reserve(&self, bytes: u64) -> Result<Reservation, Fault> {
+        weir_budget::release_kept();
+        let reserved = timeout(READ_TIMEOUT, self.working_memory.reserve(bytes)).await;
+        reserved.map_err(|_| Fault::Overloaded)
+    }
+
+    /// The most memory for one result. It leaves room for small ones.
+    pub(crate) fn max_result_bytes(&self) -> u64 {
+        WAKE_BYTES.max(self.working_memory.limit() / 4 * 3)
+    }
+
+    /// Repeats `read` with more memory until nothing is left out, or it has [`Self::max_result_bytes`]. The caller's scope keeps
+    /// the result's memory.
+    pub(crate) async fn read_bounded<T, F: Future<Output = Result<Bounded<T>, Fault>>>(
+        &self,
+        read: impl Fn(u64) -> F,
+    ) -> Result<T, Fault> {
+        let first = read(UNRESERVED_BYTES).await?;
+        if !first.is_cut {
+            return Ok(first.value);
+        }
+        drop(first);
+        let mut max_bytes = UNRESERVED_BYTES;
+        loop {
+            max_bytes = self.max_result_bytes().min(max_bytes * GROWTH);
+            let mut memory = self.reserve(max_bytes).await?;
+            let result = read(max_bytes).await?;
+            if !result.is_cut || max_bytes == self.max_result_bytes() {
+                memory.force(result.bytes.min(max_bytes));
+                memory.keep();
+                return Ok(result.value);
+            }
+        }
+    }
+}

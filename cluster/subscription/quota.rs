@@ -1,0 +1,57 @@
+//! Enforces the policies' limits on subscriptions.
+//!
+//! Subscriptions are counted for each create, as they are few and rarely created. A node admits one create at a time below a
+//! prefix, so a limit is exceeded by at most one subscription for each further node.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use futures_util::future::try_join_all;
+use parking_lot::Mutex;
+use tokio::sync::OwnedMutexGuard;
+use weir_protocol::Consistency;
+use weir_subscription::{Code, Refusal};
+
+use super::{Service, ops};
+use crate::group::Group;
+
+/// By prefix: the lock that a create holds from its count until it is applied.
+#[derive(Default)]
+pub(super) struct CreateLocks(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
+
+impl CreateLocks {
+    async fn lock(&self, path: &str) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks = self.0.lock();
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let lock = locks.get(path).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(path.to_owned(), Arc::downgrade(&lock));
+            lock
+        };
+        lock.lock_owned().await
+    }
+}
+
+impl Service {
+    /// Refuses a new subscription beyond a limit. The caller keeps the result until its create is applied.
+    pub(super) async fn admit(&self, id: &str) -> Result<Option<OwnedMutexGuard<()>>, Refusal> {
+        let limits = self.streams.quotas.subscription_limits(id);
+        // All ids below a longer prefix are also below the shortest one.
+        let Some((shortest, _)) = limits.last() else {
+            return Ok(None);
+        };
+        let lock = self.create_locks.lock(shortest).await;
+        for (path, limit) in limits {
+            let count = |group: Arc<Group>| async move { ops::count_below(&group, path, limit).await };
+            let count_all = |groups: Vec<Arc<Group>>| try_join_all(groups.into_iter().map(count));
+            let counts = self.router().on_all(Consistency::Linearizable, count_all).await?;
+            // A concurrent request may have created this very subscription.
+            if counts.iter().sum::<u64>() >= limit && self.find(id, ops::Selection::Head).await?.is_none() {
+                let prefix = if path.is_empty() { "/" } else { path };
+                let text = format!("'{prefix}' may have at most {limit} subscriptions: delete one, or raise the limit");
+                return Err(Refusal::new(Code::TooMany, text));
+            }
+        }
+        Ok(Some(lock))
+    }
+}
