@@ -116,12 +116,16 @@ impl Replica {
     pub async fn continue_with(&self, term: u64, voters: BTreeSet<u64>, members: BTreeMap<u64, u64>) -> io::Result<()> {
         let members = BTreeMap::from_iter(members.into_iter().map(|(replica, node)| (replica, Member { node })));
         let membership = Membership::new(vec![voters], members).map_err(io::Error::other)?;
+        if self
+            .last_log_id()
+            .await?
+            .is_some_and(|last| last.leader_id.term() >= term)
+        {
+            return Ok(());
+        }
+        let mut term = term;
         loop {
-            let last = self.gate.pass(self.raft().with_raft_state(last_log_id)).await;
-            let last = last.flatten().map_err(io::Error::other)?;
-            if last.is_some_and(|last| last.leader_id.term() >= term) {
-                return Ok(());
-            }
+            let last = self.last_log_id().await?;
             self.log().history().set_divergence(String::new());
             let leader_id = LeaderId::new(term, RECOVERY_LEADER);
             let vote = Vote {
@@ -130,7 +134,7 @@ impl Replica {
             };
             let log_id = LogId::new(leader_id, last.map_or(0, |last| last.index + 1));
             // The first request only deposes this replica. As a leader, it may have appended more since its log was read.
-            let is_deposed = self.log().history().voted_for() >= (term, RECOVERY_LEADER);
+            let is_deposed = self.log().history().voted_for() == (term, RECOVERY_LEADER);
             let mut request = AppendEntriesRequest {
                 vote,
                 prev_log_id: None,
@@ -145,16 +149,26 @@ impl Replica {
             }
             let response = self.gate.pass(self.raft().append_entries(request)).await;
             let response = response.map_err(io::Error::other)?.map_err(io::Error::other)?;
+            if response.is_success() && is_deposed {
+                return Ok(());
+            }
             if response.is_success() {
                 continue;
             }
             if self.status().voters != [BTreeSet::from([self.id()])] {
                 return Err(io::Error::other(format!("the replica refuses term {term}: {response}")));
             }
-            // A sole voter elects itself at any time after it was deposed. Its first entry then begins the new history, and the
-            // reconciler corrects the members.
+            // A sole voter elects itself at any time after it was deposed. It must not keep its old members: a move that was under
+            // way could make one of them a voter.
             tokio::time::sleep(ELECTION_PAUSE).await;
+            let (elected_in, _) = self.log().history().voted_for();
+            term = term.max(elected_in + 1);
         }
+    }
+
+    async fn last_log_id(&self) -> io::Result<Option<LogId>> {
+        let last = self.gate.pass(self.raft().with_raft_state(last_log_id)).await;
+        last.flatten().map_err(io::Error::other)
     }
 
     /// Replaces the state, whatever the replica has applied. `position` must be beyond its log, in a later term.
@@ -175,8 +189,13 @@ impl Replica {
             },
             snapshot: SnapshotData::Incoming(staged),
         };
+        let mut leader_id = last.leader_id;
+        if *leader_id.node_id() == self.id() {
+            // This replica has led that term, and has gone back in time since. It must not lead it again.
+            leader_id = LeaderId::new(leader_id.term() + 1, RECOVERY_LEADER);
+        }
         let vote = Vote {
-            leader_id: last.leader_id,
+            leader_id,
             committed: true,
         };
         let installed = self.gate.pass(self.raft().install_full_snapshot(vote, snapshot)).await;
