@@ -40,6 +40,7 @@ pub(super) fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<R
             Kind::Diverged => "diverged",
             Kind::RolledBack => "rolled-back",
             Kind::Superseded => "superseded",
+            Kind::Interrupted => "interrupted",
         },
         file: problem.file,
         stream: problem.stream,

@@ -10,7 +10,7 @@ use prost::Message as _;
 use thiserror::Error;
 use tokio::time::Instant;
 use weir_consensus::peer::{Addresses, Method, Peers};
-use weir_meta::{NodeId, NodeState, NodeUuid};
+use weir_meta::{NodeId, NodeState, NodeUuid, recoveries};
 use weir_proto::control as pb;
 
 use super::meta_group_state::MetaGroupState;
@@ -176,7 +176,10 @@ impl Discovery {
                 // The process that started first keeps running.
                 return (is_other_process && hello.running_ms >= running_ms).then(|| DiskError::Copy(address.clone()));
             }
-            (hello.removed && !knows_of_removal).then(|| DiskError::Removed(address.clone()))
+            // An earlier history, or one that was recovered separately, has no say.
+            let theirs = hello.history.unwrap_or(state.history());
+            let has_say = theirs == state.history() || recoveries(theirs) > recoveries(state.history());
+            (hello.removed && has_say && !knows_of_removal).then(|| DiskError::Removed(address.clone()))
         })
     }
 

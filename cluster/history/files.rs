@@ -136,10 +136,12 @@ impl Standing {
         let mut saved = files.saved.lock();
         let record = {
             let state = self.state.lock();
+            // A restart must not end a standstill.
+            let interruption = state.frozen_by.map(|_| state.interruption());
             Record {
                 uuid: files.uuid,
                 runs: runs.unwrap_or(&state.runs).clone(),
-                verdict: state.verdict.clone(),
+                verdict: state.verdict.clone().or(interruption),
                 marked_history: state.marked_history,
             }
         };
@@ -148,6 +150,14 @@ impl Standing {
             *saved = Some(record);
         }
         Ok(())
+    }
+
+    /// Makes a standstill durable.
+    pub(crate) async fn save_standstill(self: &Arc<Self>) -> io::Result<()> {
+        let standing = Arc::clone(self);
+        blocking(move || standing.save_record(None))
+            .await
+            .map_err(io::Error::other)?
     }
 
     /// Writes both files. A failure is ignored: other nodes repeat what has led to a verdict.

@@ -47,15 +47,26 @@ pub(crate) enum Isolation {
     Diverged,
     /// The cluster was recovered without it.
     Superseded,
+    /// It has reported to a recovery whose outcome it does not know.
+    Interrupted,
 }
 
 impl Isolation {
+    fn gravity(self) -> u8 {
+        match self {
+            Self::Interrupted => 0,
+            Self::RolledBack | Self::Diverged => 1,
+            Self::Superseded => 2,
+        }
+    }
+
     /// What clients and probes are told.
     fn reason(self) -> &'static str {
         match self {
             Self::RolledBack => "this node went back in time, and waits to rejoin; `weir cluster status` says more",
             Self::Diverged => "this node's state differs from the cluster's; `weir cluster status` says more",
             Self::Superseded => "the cluster was recovered without this node; its log says more",
+            Self::Interrupted => "a recovery was interrupted; repeat `weir cluster recover`",
         }
     }
 }
@@ -138,10 +149,19 @@ impl State {
         recoveries(history) < recoveries(self.history.unwrap_or_default())
     }
 
+    /// The verdict on a node that stands still, once its attempt has vanished.
+    fn interruption(&self) -> Verdict {
+        Verdict {
+            isolation: Isolation::Interrupted,
+            history: self.history.unwrap_or_default(),
+            cause: "it stands still for a recovery that was interrupted, and whose plan another node may have"
+                .to_owned(),
+        }
+    }
+
     /// Records a verdict, unless a graver one stands or a recovery has dealt with it. Returns whether it is new.
     fn convict(&mut self, verdict: Verdict) -> bool {
-        let is_graver =
-            |last: &Verdict| last.isolation != Isolation::Superseded && verdict.isolation == Isolation::Superseded;
+        let is_graver = |last: &Verdict| verdict.isolation.gravity() > last.isolation.gravity();
         if self.is_earlier(verdict.history) || !self.verdict.as_ref().is_none_or(is_graver) {
             return false;
         }
@@ -273,6 +293,29 @@ impl Standing {
     /// Ends the standstill of this attempt.
     pub(crate) fn thaw(&self, attempt: u64) {
         self.change(|state| state.frozen_by.take_if(|frozen_by| *frozen_by == attempt));
+    }
+
+    /// Gives up waiting for this attempt. The node must not go on: a plan that it learns of later would undo its writes.
+    pub(crate) fn abandon(&self, attempt: u64) {
+        self.change(|state| {
+            if state.frozen_by.take_if(|frozen_by| *frozen_by == attempt).is_some() {
+                state.convict(state.interruption());
+            }
+        });
+    }
+
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.verdict()
+            .is_some_and(|verdict| verdict.isolation == Isolation::Interrupted)
+    }
+
+    /// Goes on after an interrupted recovery of which no node has the plan.
+    pub(crate) fn resume(&self) {
+        self.change(|state| {
+            state
+                .verdict
+                .take_if(|verdict| verdict.isolation == Isolation::Interrupted)
+        });
     }
 
     /// See [`State::marked_history`].

@@ -128,3 +128,25 @@ async fn other_history_is_refused_and_frozen_node_admits_nobody() {
     assert!(!node.send(&other) && !other.send(&node));
     node.standing.met_later.notified().await;
 }
+
+#[test]
+fn standstill_outlasts_restart_and_vanished_driver() {
+    let [dir, ..] = dirs();
+    let node = Node::start(1, dir.path());
+    node.standing.freeze(7);
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    runtime.block_on(node.standing.save_standstill()).unwrap();
+    node.standing.abandon(8);
+    assert_eq!(node.isolation(), None);
+    node.standing.abandon(7);
+    assert_eq!(node.isolation(), Some(Isolation::Interrupted));
+    drop(node);
+
+    let node = Node::start(1, dir.path());
+    assert_eq!(node.isolation(), Some(Isolation::Interrupted));
+    assert!(node.standing.freeze(9));
+    node.standing.thaw(9);
+    assert!(node.standing.is_isolated());
+    node.standing.resume();
+    assert!(!node.standing.is_isolated());
+}

@@ -23,8 +23,8 @@ pub fn recoveries(history: u64) -> u64 {
 pub enum HistoryCommand {
     /// Records that a group has taken a step of the recovery.
     FinishStep(pb::FinishStep),
-    /// Records a marker before it is written.
-    ReserveMarker(pb::Marker),
+    /// Records a marker before it is written, and the interval in milliseconds at which its node reads markers.
+    ReserveMarker(pb::Marker, u32),
     /// Records that most nodes have read a marker, unless a later one is confirmed.
     ConfirmMarker(pb::Marker),
     /// Lets the next marker go to a bucket that does not have the last one.
@@ -83,7 +83,8 @@ impl MetaState {
         self.require(command.feature())?;
         match command {
             HistoryCommand::FinishStep(finished) => self.finish_step(finished),
-            HistoryCommand::ReserveMarker(marker) => {
+            HistoryCommand::ReserveMarker(marker, interval_ms) => {
+                self.markers.longest_interval_ms = self.markers.longest_interval_ms.max(interval_ms);
                 let reserved = &mut self.markers.reserved;
                 if !reserved.contains(&marker) {
                     reserved.push(marker);
@@ -132,7 +133,7 @@ impl HistoryCommand {
     pub fn feature(self) -> Feature {
         match self {
             Self::FinishStep(_) => Feature::Recovery,
-            Self::ReserveMarker(_) | Self::ConfirmMarker(_) | Self::Claim(_) => Feature::BucketOwner,
+            Self::ReserveMarker(..) | Self::ConfirmMarker(_) | Self::Claim(_) => Feature::BucketOwner,
             Self::SetAuth(..) => Feature::RequiredAuth,
         }
     }

@@ -386,6 +386,7 @@ impl Opening {
             Arc::clone(&manager),
             Arc::clone(&meta.replica),
             Arc::clone(&recovered.discovery),
+            Arc::clone(&tier),
             self.description.node.clone(),
         ));
         let splitter = Splitter::new(

@@ -30,6 +30,7 @@ async fn fetch_later(discovery: &Discovery, own: u64) -> Option<(MetaState, Byte
         .filter(|(history, _)| recoveries(*history) > recoveries(own))?;
     let request = pb::RecoverRequest {
         id: 0,
+        needs_objects: false,
         request: Some(Request::Fetch(true)),
     };
     let encoded = call(&discovery.peers, &address, request).await.ok()?.state;

@@ -29,6 +29,8 @@ struct Attempt<'a> {
     recoverer: &'a Arc<Recoverer>,
     id: u64,
     call: RollCall,
+    /// Whether the survivors must find their objects in their buckets, as a copy takes them along.
+    needs_objects: bool,
 }
 
 impl Recoverer {
@@ -63,6 +65,12 @@ impl Recoverer {
         if plan.switches_to_version.is_some() && !is_needed {
             return Err(RecoveryError::Refused(Feature::Recovery.refusal().to_owned()));
         }
+        if let Some(survivor) = survivors.iter().find(|survivor| !survivor.bucket_problem.is_empty()) {
+            return Err(RecoveryError::Refused(format!(
+                "node {} cannot copy the original's objects: {}",
+                survivor.node, survivor.bucket_problem
+            )));
+        }
         if request.dry_run {
             if !request.lost_nodes.is_empty() {
                 check_lost(request, &plan)?;
@@ -83,7 +91,8 @@ impl Recoverer {
         let began = Instant::now();
         let mut known = BTreeSet::new();
         loop {
-            let attempt = Attempt::new(self, self.roll_call(known.clone(), request.as_copy).await?);
+            let mut attempt = Attempt::new(self, self.roll_call(known.clone(), request.as_copy).await?);
+            attempt.needs_objects = request.as_copy;
             let survivors = attempt.survey(false).await?;
             let count = known.len();
             known.extend(addresses_in(&survivors).difference(&self.own_addresses()).cloned());
@@ -190,13 +199,19 @@ fn position(plan: &RecoveryPlan) -> Position {
 impl<'a> Attempt<'a> {
     fn new(recoverer: &'a Arc<Recoverer>, call: RollCall) -> Self {
         let id = crate::streams::random_epoch();
-        Self { recoverer, id, call }
+        Self {
+            recoverer,
+            id,
+            call,
+            needs_objects: false,
+        }
     }
 
     /// Has all survivors take a step, this node among them. Returns the replies by node.
     async fn ask_all(&self, request: Request) -> BTreeMap<u64, Result<pb::RecoverReply, String>> {
         let request = pb::RecoverRequest {
             id: self.id,
+            needs_objects: self.needs_objects && request == Request::Survey(false),
             request: Some(request),
         };
         let discovery = &self.recoverer.discovery;

@@ -11,7 +11,8 @@
 //!
 //! Invariants:
 //! - Nothing changes before all survivors stand still. Then one state of the meta group decides everything.
-//! - A survivor that has missed that state fetches it. So a recovery is either not begun, or completes.
+//! - A survivor that has missed that state fetches it, and stands still until it knows that there is none. So a recovery is
+//!   either not begun, or completes.
 //! - No file of a replica is deleted that may have a write which its group lacks.
 
 mod adopt;
@@ -41,6 +42,7 @@ use crate::background::Supervisor;
 use crate::control::Discovery;
 use crate::history::Standing;
 use crate::replicas::ReplicaManager;
+use crate::tier::Tier;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -98,6 +100,7 @@ pub(crate) struct Recoverer {
     manager: Arc<ReplicaManager>,
     meta: Arc<Replica>,
     discovery: Arc<Discovery>,
+    tier: Arc<Tier>,
     description: NewNode,
     /// Whether the node has opened the replicas that it had at its start.
     is_open: AtomicBool,
@@ -110,12 +113,14 @@ impl Recoverer {
         manager: Arc<ReplicaManager>,
         meta: Arc<Replica>,
         discovery: Arc<Discovery>,
+        tier: Arc<Tier>,
         description: NewNode,
     ) -> Self {
         Self {
             manager,
             meta,
             discovery,
+            tier,
             description,
             is_open: AtomicBool::new(false),
             adopting: tokio::sync::Mutex::default(),
@@ -126,6 +131,7 @@ impl Recoverer {
     pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
         self.is_open.store(true, Ordering::Release);
         supervisor.spawn("later-history", Arc::clone(self), Self::follow_later_history);
+        supervisor.spawn("interruption", Arc::clone(self), Self::resume_after_interruption);
         supervisor.spawn("divergence", Arc::clone(self), Self::report_divergence);
         supervisor.spawn("standing", Arc::clone(self), Self::end_live_reads);
     }
@@ -143,7 +149,13 @@ impl Recoverer {
         let mut reply = pb::RecoverReply::default();
         let result = match request.request {
             Some(Request::Survey(freezes)) => {
-                let survivor = self.survey(freezes.then_some(request.id)).await;
+                let mut survivor = self.survey(freezes.then_some(request.id)).await;
+                if request.needs_objects
+                    && let Ok(survivor) = &mut survivor
+                    && let Err(error) = self.tier.require_objects(&self.manager).await
+                {
+                    survivor.bucket_problem = error.to_string();
+                }
                 survivor.map(|survivor| reply.survivor = Some(survivor))
             }
             Some(Request::Cancel(_)) => {

@@ -18,7 +18,7 @@ pub(super) struct RollCall {
 }
 
 impl Recoverer {
-    /// Calls all known addresses, and those in `more`. A copy leaves out the nodes of its original that it can tell apart.
+    /// Calls all known addresses, and those in `more`. A copy leaves out the nodes that were recovered without it.
     pub(super) async fn roll_call(&self, more: BTreeSet<String>, as_copy: bool) -> Result<RollCall, RecoveryError> {
         let responses: BTreeMap<String, HelloResult> = self.discovery.call_all_and(more).await;
         let state = self.state();
@@ -38,7 +38,7 @@ impl Recoverer {
                     call.notes.insert(format!("the node at {} {note}", hello.peer_address));
                 }
                 Caller::Rival(_) if as_copy => {}
-                Caller::Rival(reason) | Caller::Unable(reason) => {
+                Caller::Rival(reason) | Caller::Obstacle(reason) => {
                     return Err(RecoveryError::Refused(format!("the node at {address} {reason}")));
                 }
             }
@@ -59,7 +59,10 @@ impl Recoverer {
         } else if hello.process == discovery.process.id {
             Caller::Own
         } else if hello.uuid == discovery.uuid.to_string() {
-            Caller::Rival("has the same identity as this one: one is a copy of the other")
+            // The other nodes that respond may then be the original's.
+            Caller::Obstacle(
+                "has the same identity as this one: one is a copy of the other. Cut the copy off from the original first",
+            )
         } else if recoveries(theirs) > recoveries(own) {
             Caller::Rival("has been recovered already. To continue from this node instead, stop that cluster first")
         } else if is_removed {
@@ -67,7 +70,7 @@ impl Recoverer {
         } else if recoveries(theirs) == recoveries(own) && theirs != own {
             Caller::Absent("was recovered separately, and is left out")
         } else if !Feature::Recovery.is_in(hello.newest_version) {
-            Caller::Unable("runs a release of Weir that cannot recover: upgrade it first")
+            Caller::Obstacle("runs a release of Weir that cannot recover: upgrade it first")
         } else if hello.node == 0 {
             Caller::Absent("has damaged files, and is left out. It keeps them, and needs an empty directory to join")
         } else {
@@ -86,5 +89,6 @@ enum Caller {
     Absent(&'static str),
     /// It would go on beside the recovered cluster.
     Rival(&'static str),
-    Unable(&'static str),
+    /// It forbids any recovery.
+    Obstacle(&'static str),
 }

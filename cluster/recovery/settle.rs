@@ -132,6 +132,7 @@ impl Settler {
                 }
                 let has_lost_slots = self.splitter.realign(state, group).await?;
                 tier::begin_lineage(group, state.epoch(), original.is_some()).await?;
+                self.tier.await_report(group).await;
                 return Ok(has_lost_slots);
             }
             Step::Forks => {

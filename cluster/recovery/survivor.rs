@@ -1,5 +1,6 @@
 //! What a node has to continue from, and its standstill while a recovery is planned.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use tokio::time::Instant;
 use weir_meta::limits::SLOTS;
 use weir_meta::{MetaState, Replica as Assigned};
 use weir_proto::control as pb;
@@ -19,8 +21,11 @@ use crate::group::{HealthIssue, LocalReplica};
 use crate::history::Isolation;
 use crate::replicas::built_file;
 
-/// How long a node stands still for an attempt whose driver has vanished.
+/// After this time, an attempt has ended, or its driver has vanished.
 pub(super) const FREEZE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The pause between two inquiries about an interrupted attempt.
+const INQUIRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// How many entries at the end of a log are searched for the last write.
 const RECENT_ENTRIES: u64 = 16;
@@ -39,11 +44,44 @@ impl Recoverer {
             let standing = Arc::clone(self.standing());
             tokio::spawn(async move {
                 tokio::time::sleep(FREEZE_TIMEOUT).await;
-                standing.thaw(attempt);
+                standing.abandon(attempt);
             });
+            let saved = self.standing().save_standstill().await;
+            saved.map_err(|error| format!("it cannot write to its data directory: {error}"))?;
         }
         let survivor = self.survivor().await;
         survivor.map_err(|error| format!("its log of the meta group cannot be read: {error}"))
+    }
+
+    /// Ends the standstill after an interrupted attempt once all nodes show that none has its plan.
+    pub(super) async fn resume_after_interruption(self: Arc<Self>) {
+        let standing = self.standing();
+        let mut changes = standing.changes();
+        // An attempt from before this start may still be under way.
+        let ended_at = Instant::now() + FREEZE_TIMEOUT;
+        loop {
+            if !standing.is_interrupted() {
+                let _ = changes.changed().await;
+                continue;
+            }
+            let has_ended = Instant::now() >= ended_at;
+            let responses = self.discovery.call_all().await.into_values().flatten();
+            let state = self.state();
+            let mut unknown = BTreeSet::from_iter(in_use(&state).map(|(node, _)| node));
+            unknown.remove(&self.discovery.node.0);
+            for hello in responses.filter(|hello| hello.cluster == self.discovery.cluster) {
+                if hello.history == Some(state.history()) {
+                    unknown.remove(&hello.node);
+                } else {
+                    standing.met_later.notify_one();
+                }
+            }
+            if has_ended && unknown.is_empty() {
+                tracing::warn!("the interrupted recovery has changed nothing, and this node goes on");
+                standing.resume();
+            }
+            tokio::time::sleep(INQUIRY_PAUSE).await;
+        }
     }
 
     async fn survivor(&self) -> io::Result<pb::Survivor> {
@@ -75,6 +113,7 @@ impl Recoverer {
             responding,
             state: state.cluster().map(|_| state.encode().into()).unwrap_or_default(),
             replicas,
+            bucket_problem: String::new(),
             last_admitted: applied.nodes().keys().last().map_or(0, |node| node.0),
         })
     }

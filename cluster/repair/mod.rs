@@ -258,6 +258,7 @@ impl Repairs {
             ),
             Isolation::Diverged => (Kind::Diverged, format!(". It keeps its files: {RECOVER}")),
             Isolation::Superseded => (Kind::Superseded, String::new()),
+            Isolation::Interrupted => (Kind::Interrupted, format!(". Start all nodes, or {RECOVER}")),
         };
         let dir = self.manager.options().dir.parent();
         Some(pb::ReplicaProblem {

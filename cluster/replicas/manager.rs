@@ -233,8 +233,22 @@ impl ReplicaManager {
                 self.host_or_await_rebuild(&group, replica, state).await?;
             }
         }
+        self.remove_unknown_groups(state).await;
         self.sweep(state).await;
         Ok(())
+    }
+
+    /// Closes the replicas of groups that a recovery has left behind with another history.
+    async fn remove_unknown_groups(&self, state: &MetaState) {
+        for group in self.groups() {
+            if state.group(GroupId(group.id())).is_some() {
+                continue;
+            }
+            if let Some(replica) = group.hosted().map(|local| local.replica.id()) {
+                self.remove_replica(&group, replica, state).await;
+            }
+            group.set_offline(None);
+        }
     }
 
     /// Marks a replica's store as being built. `None` if the replica has been opened, by this process or an earlier one.

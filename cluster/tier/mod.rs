@@ -109,6 +109,9 @@ pub struct TierOptions {
     pub after: Duration,
     /// How long an object stays after it lost its last extent, for reads in flight and replicas that lag.
     pub grace: Duration,
+    /// For tests without a copy of the cluster: replaces the time that a process waits for one to object before it deletes.
+    #[doc(hidden)]
+    pub wait_for_copies: Option<Duration>,
 }
 
 impl TierOptions {
@@ -119,6 +122,7 @@ impl TierOptions {
             bucket,
             after,
             grace: after.clamp(MIN_GRACE, MAX_GRACE),
+            wait_for_copies: None,
         }
     }
 }

@@ -215,11 +215,16 @@ impl Tier {
         }
     }
 
-    /// A running copy reads the marker within one interval, and has objected after another.
+    /// A running copy reads the marker within one interval, and has objected after another. Its interval may be longer than this
+    /// node's, but was recorded before the two parted.
     fn deletes_allowed_at(&self, context: &NodeContext) -> Option<Instant> {
         let announced_at = self.owner.known.lock().announced_at?;
-        let intervals = if context.has(Feature::BucketOwner) { 2 } else { 0 };
-        Some(announced_at + self.marker_interval() * intervals)
+        if !context.has(Feature::BucketOwner) {
+            return Some(announced_at);
+        }
+        let recorded = Duration::from_millis(self.markers().ok()?.longest_interval_ms.into());
+        let wait = self.options.as_ref().and_then(|options| options.wait_for_copies);
+        Some(announced_at + wait.unwrap_or(self.marker_interval().max(recorded) * 2))
     }
 
     /// Which other nodes have this node's bucket. Fails unless that works.
@@ -348,7 +353,8 @@ impl Tier {
             number: last.max(read.map_or(0, |read| read.marker.number)).saturating_add(1),
             token: super::random(),
         };
-        cluster.run(HistoryCommand::ReserveMarker(marker)).await?;
+        let interval_ms = self.marker_interval().as_millis() as u32;
+        cluster.run(HistoryCommand::ReserveMarker(marker, interval_ms)).await?;
         if last > 0 {
             sleep(WRITE_INTERVAL).await;
         }

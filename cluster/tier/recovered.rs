@@ -6,9 +6,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use weir_meta::ClusterId;
+use weir_proto::control::GroupTier as GroupReport;
 use weir_proto::meta::Marker;
 use weir_protocol::Fault;
 use weir_storage::Storage;
@@ -18,6 +20,9 @@ use super::location::wrong_url;
 use super::plan::owner::{Flag, Stored};
 use super::{CONCURRENT_OBJECTS, Client, GroupTier, Tier, TierError, propose_bucket};
 use crate::group::Group;
+use crate::replicas::ReplicaManager;
+
+const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Begins the lineage of a recovered cluster in a group. `epoch` is the cluster's new one.
 pub(crate) async fn begin_lineage(group: &Group, epoch: u64, has_own_folder: bool) -> Result<(), Fault> {
@@ -47,6 +52,38 @@ impl Tier {
         match tier.copy_objects(split_id, child, &mut BTreeSet::new(), &|_| {}).await {
             Err(TierError::Damaged(_)) => Ok(()),
             copied => copied,
+        }
+    }
+
+    /// Fails if this node's replicas have objects, and its bucket is clearly not theirs. Needs no majority.
+    pub(crate) async fn require_objects(&self, manager: &ReplicaManager) -> Result<(), TierError> {
+        let url = self.client.url();
+        let mut needs_any = false;
+        for group in manager.groups().iter().filter(|group| group.local().is_some()) {
+            let (state, bucket) = group.read_store(super::group::states).await?;
+            let has_other_url = url.is_empty() || (!bucket.location.is_empty() && bucket.location != url);
+            if state.payload_bytes > 0 && has_other_url {
+                return Err(TierError::Location(wrong_url(&url, &bucket.location)));
+            }
+            needs_any |= state.payload_bytes > 0;
+        }
+        // An interrupted copy has changed its id already, and has passed this check.
+        let state = Arc::clone(&self.cluster()?.states.borrow());
+        let is_copying = state.recovery_step().is_some() && state.copied_from().is_some();
+        if !needs_any || is_copying || self.client.get_marker().await?.is_some() || self.evidence().await?.has_some {
+            return Ok(());
+        }
+        Err(TierError::Location(
+            "its bucket has none of them: give it the original's AWS_ENDPOINT_URL".to_owned(),
+        ))
+    }
+
+    /// Waits until this node's report shows a group's new lineage, which forbids splits.
+    pub(crate) async fn await_report(&self, group: &Group) {
+        let applied = group.applied();
+        let is_current = |reported: &GroupReport| reported.group == group.id() && reported.applied >= applied;
+        while self.options.is_some() && !self.last_report.lock().groups.iter().any(is_current) {
+            tokio::time::sleep(REPORT_PAUSE).await;
         }
     }
 

@@ -36,6 +36,8 @@ pub struct Tier {
     objects: Arc<Mutex<Objects>>,
     rng: Rng,
     after: Duration,
+    /// The real wait is longer than most processes live under faults, so that hardly any delete would meet one.
+    wait_for_copies: Option<Duration>,
     /// The percentage of requests that go wrong during the load.
     trouble: u64,
     /// From when on a fault waits for a step, in milliseconds after the start of the load.
@@ -63,6 +65,7 @@ impl Tier {
         Self {
             objects: Arc::new(Mutex::new(Objects::new(seed))),
             after: Duration::from_millis(rng.between(50, 400)),
+            wait_for_copies: Some(Duration::ZERO),
             trouble: *rng.pick(&[0, 10, 10, 30]),
             ambushes: steps
                 .map(|(step, name)| (rng.below(load_ms / 2), *step, *name))
@@ -78,8 +81,9 @@ impl Tier {
         }
     }
 
-    /// Leaves out the operator's recall, which would empty the bucket before a disaster.
-    pub(crate) fn cancel_recall(&mut self) {
+    /// Leaves out the operator's recall, which would empty the bucket before a disaster, and lets deletes wait for copies.
+    pub(crate) fn expect_disaster(&mut self) {
+        self.wait_for_copies = None;
         self.orders.clear();
     }
 
@@ -100,6 +104,7 @@ impl Tier {
         let objects = Arc::clone(&self.objects);
         let mut options = TierOptions::new(Arc::new(SimBucket { objects, node }), self.after);
         options.grace = Duration::from_millis(400);
+        options.wait_for_copies = self.wait_for_copies;
         options
     }
 

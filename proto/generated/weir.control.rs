@@ -395,9 +395,10 @@ pub mod replica_problem {
         DiskFull = 1,
         Damaged = 2,
         Diverged = 3,
-        /// These two concern the whole node, and are reported for group 0.
+        /// These concern the whole node, and are reported for group 0.
         RolledBack = 4,
         Superseded = 5,
+        Interrupted = 6,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -412,6 +413,7 @@ pub mod replica_problem {
                 Self::Diverged => "DIVERGED",
                 Self::RolledBack => "ROLLED_BACK",
                 Self::Superseded => "SUPERSEDED",
+                Self::Interrupted => "INTERRUPTED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -423,6 +425,7 @@ pub mod replica_problem {
                 "DIVERGED" => Some(Self::Diverged),
                 "ROLLED_BACK" => Some(Self::RolledBack),
                 "SUPERSEDED" => Some(Self::Superseded),
+                "INTERRUPTED" => Some(Self::Interrupted),
                 _ => None,
             }
         }
@@ -648,6 +651,9 @@ pub struct RecoverRequest {
     /// Identifies the attempt.
     #[prost(fixed64, tag = "1")]
     pub id: u64,
+    /// Has a survey fill in `bucket_problem`.
+    #[prost(bool, tag = "6")]
+    pub needs_objects: bool,
     #[prost(oneof = "recover_request::Request", tags = "2, 3, 4, 5")]
     pub request: ::core::option::Option<recover_request::Request>,
 }
@@ -707,6 +713,9 @@ pub struct Survivor {
     /// The highest id among the nodes whose registration is known to be committed.
     #[prost(uint64, tag = "10")]
     pub last_admitted: u64,
+    /// Why its bucket cannot be the one that has its replicas' objects.
+    #[prost(string, tag = "11")]
+    pub bucket_problem: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SurvivingReplica {

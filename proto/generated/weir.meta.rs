@@ -197,6 +197,9 @@ pub struct Markers {
     /// It ends with the next confirmed marker.
     #[prost(enumeration = "Claim", tag = "3")]
     pub claim: i32,
+    /// The longest interval at which a node has ever read the marker.
+    #[prost(uint32, tag = "4")]
+    pub longest_interval_ms: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Marker {
@@ -204,6 +207,14 @@ pub struct Marker {
     pub number: u64,
     #[prost(fixed64, tag = "2")]
     pub token: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MarkerReservation {
+    #[prost(message, optional, tag = "1")]
+    pub marker: ::core::option::Option<Marker>,
+    /// At which its node reads the marker.
+    #[prost(uint32, tag = "2")]
+    pub interval_ms: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Splits {
@@ -372,7 +383,7 @@ pub mod command {
         #[prost(message, tag = "23")]
         FinishStep(super::FinishStep),
         #[prost(message, tag = "24")]
-        ReserveMarker(super::Marker),
+        ReserveMarker(super::MarkerReservation),
         #[prost(message, tag = "25")]
         ConfirmMarker(super::Marker),
         #[prost(enumeration = "super::Claim", tag = "26")]

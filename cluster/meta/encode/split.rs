@@ -44,7 +44,10 @@ impl TryFrom<pb::Command> for ExtendedCommand {
         match message.kind {
             Some(Kind::Split(command)) => required(command.kind, "command")?.try_into().map(Self::Split),
             Some(Kind::FinishStep(step)) => Ok(HistoryCommand::FinishStep(step).into()),
-            Some(Kind::ReserveMarker(marker)) => Ok(HistoryCommand::ReserveMarker(marker).into()),
+            Some(Kind::ReserveMarker(reservation)) => {
+                let marker = required(reservation.marker, "marker")?;
+                Ok(HistoryCommand::ReserveMarker(marker, reservation.interval_ms).into())
+            }
             Some(Kind::ConfirmMarker(marker)) => Ok(HistoryCommand::ConfirmMarker(marker).into()),
             Some(Kind::Claim(claim)) => Ok(HistoryCommand::Claim(claim.try_into().unwrap_or_default()).into()),
             Some(Kind::SetAuth(auth)) => Ok(HistoryCommand::SetAuth(auth.from(), auth.to()).into()),
@@ -66,7 +69,10 @@ impl TryFrom<pb::Command> for ExtendedCommand {
 fn history_kind(command: HistoryCommand) -> Kind {
     match command {
         HistoryCommand::FinishStep(step) => Kind::FinishStep(step),
-        HistoryCommand::ReserveMarker(marker) => Kind::ReserveMarker(marker),
+        HistoryCommand::ReserveMarker(marker, interval_ms) => Kind::ReserveMarker(pb::MarkerReservation {
+            marker: Some(marker),
+            interval_ms,
+        }),
         HistoryCommand::ConfirmMarker(marker) => Kind::ConfirmMarker(marker),
         HistoryCommand::Claim(claim) => Kind::Claim(claim.into()),
         HistoryCommand::SetAuth(from, to) => Kind::SetAuth(pb::SetAuth {

@@ -232,6 +232,7 @@ pub fn recovery(survivors: &[Survivor], options: RecoveryOptions) -> Result<Reco
     for group in Vec::from_iter(planner.state.groups.keys().copied()) {
         planner.settle_group(group, split);
     }
+    planner.set_aside_unknown_groups();
     let Planner {
         mut state,
         mut recovery,
@@ -448,6 +449,29 @@ impl<'a> Planner<'a> {
         self.state.groups.insert(group, GroupInfo { replicas, change: None });
         self.recovery.groups.push(record);
         self.plans.push(plan);
+    }
+
+    /// Keeps the replicas of the groups that a split has made in another history.
+    fn set_aside_unknown_groups(&mut self) {
+        for (group, found) in &self.found {
+            let opened = Vec::from_iter(found.iter().filter(|(_, report)| !report.is_built));
+            if self.state.group(GroupId(*group)).is_some() || opened.is_empty() {
+                continue;
+            }
+            self.recovery
+                .kept_replicas
+                .extend(opened.iter().map(|(_, report)| report.replica));
+            self.plans.push(GroupPlan {
+                group: *group,
+                loss: Loss::RecentWrites,
+                continues: None,
+                from_parent: None,
+                set_aside: opened
+                    .iter()
+                    .map(|(survivor, report)| summary(survivor, report))
+                    .collect(),
+            });
+        }
     }
 
     /// The replicas of a group that continues from `chosen`, which comes first. Those that need nothing but its log become

@@ -156,6 +156,25 @@ fn diverged_replica_continues_only_if_preferred_and_the_others_files_stay() {
 }
 
 #[test]
+fn group_of_another_history_is_named_and_its_files_stay() {
+    let state = bootstrapped(1, 3, &[""; 3]);
+    let mut survivors = [1, 2].map(|id| survivor(&state, id, (1, 9), (1, 9)));
+    survivors[1].replicas.push(SurvivingReplica {
+        group: 2,
+        replica: 77,
+        log: log(vec![77], (1, 4), (1, 4)),
+        ..SurvivingReplica::default()
+    });
+    let plan = plan(&survivors);
+    let unknown = plan.groups.last().unwrap();
+    assert_eq!(
+        (unknown.group, unknown.continues, unknown.set_aside[0].node),
+        (2, None, 2)
+    );
+    assert_eq!(plan.state.recovery().unwrap().kept_replicas, [77]);
+}
+
+#[test]
 fn any_minority_drops_exactly_the_groups_that_it_lacks() {
     for nodes in 3..=7_u64 {
         let mut state = bootstrapped(nodes, 3, &vec![""; nodes as usize]);

@@ -135,7 +135,7 @@ impl World {
             // Its bucket fails.
             alarms.expect_errors();
             if plan.variant.disaster.is_some() {
-                tier.cancel_recall();
+                tier.expect_disaster();
             }
         }
         let mut machines = Vec::new();

@@ -124,7 +124,10 @@ impl Problem {
 
     /// Whether the replica, or its whole node, takes no part in the cluster's history.
     pub(super) fn has_left_history(&self) -> bool {
-        matches!(self.kind.as_str(), "diverged" | "rolled-back" | "superseded")
+        matches!(
+            self.kind.as_str(),
+            "diverged" | "rolled-back" | "superseded" | "interrupted"
+        )
     }
 }
 
