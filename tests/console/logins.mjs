@@ -4,6 +4,7 @@ import { createHash, randomBytes } from "node:crypto"
 import { before, test } from "node:test"
 import {
   button,
+  card,
   confirm,
   context,
   copied,
@@ -154,6 +155,39 @@ test("a token is created, signs links, and is revoked", async () => {
   await confirm("Revoke token")
   await shows("None yet")
   await eventually(async () => assert.equal((await fetch(url)).status, 401))
+  await button("Sign out").click()
+})
+
+test("a token gets limits, and the overview names it once it is refused", async () => {
+  const limits = async () => (await admin("tokens")).tokens.find(({ name }) => name === "batch").limits
+  await open("tokens")
+  await signIn(operator)
+  await button("New token").click()
+  await fill("Name", "batch")
+  await fill("Grants", "read:chat")
+  await fill("Bytes per second", "0")
+  await confirm("Create")
+  await shows("Never unlimited bytes/s", row("batch"))
+  const headers = { Authorization: `Bearer ${await copied("Copy token", main)}` }
+
+  await button("Limits", row("batch")).click()
+  await fill("Requests per second", "1")
+  await confirm("Set limits")
+  await shows("1 requests/s, unlimited bytes/s", row("batch"))
+  assert.deepEqual(await limits(), { max_requests: 1, max_bytes: 0, max_live_reads: null, max_creates: null })
+
+  // Another node than the console's.
+  const list = async () => (await fetch(`http://${nodes[1].client}/v1/streams`, { headers })).status
+  await eventually(async () => assert.ok((await Promise.all([list(), list()])).includes(429)))
+  await open("")
+  await shows(`token batch Over its limit of requests per second ${nodes[1].id} `, card("Refused clients"))
+
+  await open("tokens")
+  await button("Limits", row("batch")).click()
+  for (const label of ["Requests per second", "Bytes per second"]) await fill(label, "")
+  await confirm("Set limits")
+  await shows("Never –", row("batch"))
+  assert.equal(await limits(), undefined)
   await button("Sign out").click()
 })
 

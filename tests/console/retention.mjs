@@ -42,12 +42,35 @@ test("usage leads to a prefix, whose policy is previewed, set, edited and delete
   await shows("No policies yet")
 })
 
+test("a quota of subscriptions is inherited, survives an edit, and is not ended silently", async (t) => {
+  await admin("policies", { prefix: "teams/red", max_streams: 5 })
+  t.after(async () => {
+    for (const prefix of ["teams/red", "teams/*"]) await admin("policies/delete", { prefix })
+  })
+  await open("policies")
+  await button("New policy").click()
+  await fill("Prefix", "teams/*")
+  await fill("Subscription quota", "3")
+  await button("Review").click()
+  await confirm("Apply policy")
+  await shows("0 of 5 3 Inherited from teams/*", row("teams/red"))
+
+  await button("Edit", row("Each child")).click()
+  await fill("Stream quota", "10")
+  await button("Review").click()
+  await confirm("Apply policy")
+  await shows("10 each 3 each", row("Each child"))
+  await button("Delete", row("Each child")).click()
+  await shows("This ends: at most 10 streams each, at most 3 subscriptions each.", dialog)
+  await button("Cancel").click()
+})
+
 test("a quota that is nearly full is marked", async (t) => {
   await create("nearly/log", "x".repeat(950), { "Content-Type": "text/plain" })
   await admin("policies", { prefix: "nearly", max_bytes: 1000, max_streams: 2 })
   t.after(() => admin("policies/delete", { prefix: "nearly" }))
   await open("policies")
-  await shows(/950 B of 1 kB Nearly full 1 of 2 Edit/, row("nearly"))
+  await shows(/950 B of 1 kB Nearly full 1 of 2 – Edit/, row("nearly"))
   await open("")
   await shows("A quota is nearly full Affected: nearly (950 B of 1 kB) Once")
 })

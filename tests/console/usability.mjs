@@ -53,7 +53,7 @@ test("no page is wider than a narrow window, or cuts its text", async (t) => {
   await create(name, JSON.stringify([word, MARKUP]))
   await create("wakes")
   await subscribe(word, { type: "pull-wake", streams: [name], wake_stream: "wakes" })
-  await admin("policies", { prefix: `wide/${word}`, retain_seconds: 86_400, max_bytes: 1e9 })
+  await admin("policies", { prefix: `wide/${word}`, retain_seconds: 86_400, max_bytes: 1e9, max_subscriptions: 5 })
   const size = page.viewportSize()
   t.after(() =>
     Promise.all([

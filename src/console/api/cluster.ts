@@ -20,11 +20,19 @@ export interface ReplicaProblem {
   node: number
   /** 0 stands for the node itself. */
   group: number
-  kind: "damaged" | "disk-full" | "lagging" | "diverged" | "rolled-back" | "superseded"
+  kind: "damaged" | "disk-full" | "lagging" | "diverged" | "rolled-back" | "superseded" | "interrupted"
   file: string
   stream: string | null
   cause: string
   repair_error: string | null
+}
+
+/** A client that a node has refused in the last minute, for one reason. */
+export interface Refused {
+  node: number
+  client: string
+  reason: string
+  requests: number
 }
 
 export interface Tier {
@@ -71,6 +79,7 @@ export interface Cluster {
   differing_settings: Record<string, string>
   recovery: { is_finished: boolean } | null
   missing_nodes: number
+  refused: Refused[]
   /** Present while a split is in progress or wanted. */
   splits?: Splits
   tier?: Tier

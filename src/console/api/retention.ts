@@ -37,6 +37,7 @@ export interface Policy extends QuotaLimits {
   retain_seconds?: number | null
   retain_all?: boolean
   delete_when_empty?: boolean
+  max_subscriptions?: number | null
   /** Set by the server for a prefix such as `users/*`. */
   each_child?: boolean
 }

@@ -10,6 +10,7 @@ const PROBLEMS = {
   diverged: "Diverged",
   "rolled-back": "Went back",
   superseded: "Superseded",
+  interrupted: "Interrupted",
 }
 
 interface Props {

@@ -11,6 +11,7 @@ import { Activity } from "./Activity"
 import { ColdTier } from "./ColdTier"
 import { diagnose } from "./findings"
 import { Health } from "./Health"
+import { Refusals } from "./Refusals"
 
 export function OverviewPage() {
   const query = useQuery(getLayout, [], 2000)
@@ -51,6 +52,7 @@ export function OverviewPage() {
                 [`Free disk on ${node}`]: freeBytes !== undefined && formatBytes(freeBytes),
               }}
             />
+            <Refusals refused={cluster.refused} />
             {cluster.tier && <ColdTier tier={cluster.tier} />}
           </>
         )}

@@ -32,6 +32,7 @@ const HEALTHY: Cluster = {
   differing_settings: {},
   recovery: null,
   missing_nodes: 0,
+  refused: [],
 }
 
 const findingsOf = (changes: Partial<Cluster>): string[] =>

@@ -7,7 +7,7 @@ import { useViewer } from "../lib/viewer"
 import { Badge } from "../ui/Badge"
 import { Card } from "../ui/Card"
 import { describe } from "./describe"
-import { covering, hasQuota, hasRetention, inheritedQuota } from "./inheritance"
+import { covering, hasQuota, hasRetention, hasSubscriptionQuota, inheritedQuota } from "./inheritance"
 
 /** HEAD does not say where a stream's limits come from. If they differ from the policy's, they are its own. */
 const isOverriddenBy = (stream: Stream, { retain_bytes, retain_seconds }: Policy): boolean =>
@@ -18,7 +18,8 @@ export function AppliedPolicies({ path, stream }: { path: string; stream?: Strea
   const policies = covering(useQuery(listPolicies, useViewer().administer ? [] : null).data ?? [], path)
   if (policies.length === 0) return null
   const retaining = policies.find(hasRetention)
-  const replacedQuotas = policies.filter(hasQuota).map(({ prefix }) => inheritedQuota(policies, prefix))
+  const isReplaced = (policy: Policy, has: typeof hasQuota) =>
+    policies.filter(has).some(({ prefix }) => inheritedQuota(policies, prefix, has) === policy)
   return (
     <Card title="Policies">
       <ul class="list">
@@ -33,7 +34,8 @@ export function AppliedPolicies({ path, stream }: { path: string; stream?: Strea
             <small>
               {sentence(describe(policy))}
               {hasRetention(policy) && policy !== retaining && " A closer policy overrides this retention."}
-              {replacedQuotas.includes(policy) && " The child’s own quota replaces this one."}
+              {isReplaced(policy, hasQuota) && " The child’s own quota replaces this one."}
+              {isReplaced(policy, hasSubscriptionQuota) && " The child has its own quota of subscriptions."}
               {policy === retaining && stream && isOverriddenBy(stream, policy) && " The stream has limits of its own."}
             </small>
           </li>

@@ -32,7 +32,7 @@ export function PolicyDiff({ prefix, policies, next }: Props) {
           Inherits:
             above &&
             !hasRetention(next) &&
-            `${describe({ ...above, max_bytes: null, max_streams: null })} (from ${above.prefix})`,
+            `${describe({ ...above, max_bytes: null, max_streams: null, max_subscriptions: null })} (from ${above.prefix})`,
         }}
       />
       {next?.delete_when_empty && !old?.delete_when_empty && (

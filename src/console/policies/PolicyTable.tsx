@@ -4,7 +4,7 @@ import { formatRetention } from "../lib/quantity"
 import { href } from "../lib/route"
 import { Badge } from "../ui/Badge"
 import { type Column, Table } from "../ui/Table"
-import { hasQuota, hasRetention, inheritedQuota, inheritedRetention } from "./inheritance"
+import { hasQuota, hasRetention, hasSubscriptionQuota, inheritedQuota, inheritedRetention } from "./inheritance"
 import { Quota } from "./Quota"
 
 interface Props {
@@ -54,6 +54,10 @@ export function PolicyTable({ policies, onEdit, onDelete }: Props) {
       cell: (policy) => quota(policy, "streams", formatCount),
     },
     {
+      title: "Subscription quota",
+      cell: (policy) => <SubscriptionQuota own={policy} policies={policies} />,
+    },
+    {
       title: "Actions",
       class: "end",
       cell: (policy) => (
@@ -78,6 +82,17 @@ function Retention({ own, policies }: { own: Policy; policies: Policy[] }) {
     <div>
       {policy.retain_all ? "Everything" : formatRetention(policy.retain_bytes, policy.retain_seconds)}
       {policy.delete_when_empty && ", then deletes the stream"}
+      {policy !== own && <InheritedFrom {...policy} />}
+    </div>
+  )
+}
+
+function SubscriptionQuota({ own, policies }: { own: Policy; policies: Policy[] }) {
+  const policy = hasSubscriptionQuota(own) ? own : inheritedQuota(policies, own.prefix, hasSubscriptionQuota)
+  if (typeof policy?.max_subscriptions !== "number") return <>–</>
+  return (
+    <div>
+      {formatCount(policy.max_subscriptions)} {own.each_child && "each"}
       {policy !== own && <InheritedFrom {...policy} />}
     </div>
   )

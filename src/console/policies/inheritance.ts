@@ -20,12 +20,15 @@ export const inheritedRetention = <P extends Policy>(policies: P[], prefix: stri
 
 export const hasQuota = (policy?: Policy): boolean => typeof (policy?.max_bytes ?? policy?.max_streams) === "number"
 
+/** This quota is inherited and replaced apart from that of bytes and streams. */
+export const hasSubscriptionQuota = (policy?: Policy): boolean => typeof policy?.max_subscriptions === "number"
+
 /** The policy for each child whose quota a prefix has unless its own policy has one. Those of parents apply besides. */
-export const inheritedQuota = <P extends Policy>(policies: P[], prefix: string): P | undefined =>
+export const inheritedQuota = <P extends Policy>(policies: P[], prefix: string, has = hasQuota): P | undefined =>
   policies.find(
     (policy) =>
       policy.each_child &&
-      hasQuota(policy) &&
+      has(policy) &&
       policy.prefix === `${parentOf(prefix)}*` &&
       ![policy.prefix, "/"].includes(prefix),
   )

@@ -5,6 +5,8 @@ import { reloadAll } from "../lib/useQuery"
 import { Dialog } from "../ui/Dialog"
 import { Field } from "../ui/Field"
 import { parseExpiry } from "./expiry"
+import { LimitFields } from "./LimitFields"
+import { formOf, limitsOf } from "./limits"
 import { hashOf, newSecret, tokenOf } from "./secrets"
 
 /** The server accepts a pattern, a URL or a list as a path, as streams may have odd names. It would allow nothing. */
@@ -27,11 +29,13 @@ export function CreateTokenDialog({ onToken, onClose }: { onToken: (token: strin
   const [name, setName] = useState("")
   const [grants, setGrants] = useState("")
   const [lifetime, setLifetime] = useState("")
+  const [limits, setLimits] = useState(formOf())
   const create = async () => {
     // A browser would resolve the names `.` and `..` in the path that revokes them.
     if (!/^(?!\.\.?$)[a-z\d.-]{1,64}$/i.test(name)) throw new Error("A name has up to 64 letters, digits, “-” and “.”.")
     const token = tokenOf(name, secret)
-    await send(createToken({ name, grants: parseGrants(grants), expires_at: parseExpiry(lifetime) }, hashOf(token)))
+    const fields = { name, grants: parseGrants(grants), expires_at: parseExpiry(lifetime), limits: limitsOf(limits) }
+    await send(createToken(fields, hashOf(token)))
     onClose()
     onToken(token)
     reloadAll()
@@ -49,6 +53,7 @@ export function CreateTokenDialog({ onToken, onClose }: { onToken: (token: strin
         onValue={setGrants}
       />
       <Field label="Expires after" placeholder="Never" hint="Such as 90 d" value={lifetime} onValue={setLifetime} />
+      <LimitFields form={limits} onForm={setLimits} />
     </Dialog>
   )
 }

@@ -11,6 +11,8 @@ import { RequestDialog } from "../ui/RequestDialog"
 import { type Column, Table } from "../ui/Table"
 import { Time } from "../ui/Time"
 import { CreateTokenDialog } from "./CreateTokenDialog"
+import { describeLimits } from "./limits"
+import { LimitsDialog } from "./LimitsDialog"
 import { nameOf } from "./secrets"
 
 function Expiry({ expires_at }: Token) {
@@ -23,6 +25,7 @@ export function TokenList() {
   const query = useQuery(listTokens, [], 5000)
   const [creating, setCreating] = useState(false)
   const [created, setCreated] = useState<string | null>(null)
+  const [limiting, setLimiting] = useState<Token | null>(null)
   const [revoking, setRevoking] = useState<string | null>(null)
   const columns: Column<Token>[] = [
     { title: "Name", cell: ({ name }) => <strong class="name">{name}</strong> },
@@ -39,13 +42,19 @@ export function TokenList() {
       ),
     },
     { title: "Expires", cell: (token) => <Expiry {...token} /> },
+    { title: "Own limits", cell: ({ limits }) => describeLimits(limits) || "–" },
     {
       title: "Actions",
       class: "end",
-      cell: ({ name }) => (
-        <button class="button small danger" onClick={() => setRevoking(name)}>
-          Revoke
-        </button>
+      cell: (token) => (
+        <>
+          <button class="button small" onClick={() => setLimiting(token)}>
+            Limits
+          </button>{" "}
+          <button class="button small danger" onClick={() => setRevoking(token.name)}>
+            Revoke
+          </button>
+        </>
       ),
     },
   ]
@@ -75,6 +84,7 @@ export function TokenList() {
         </Loaded>
       </Card>
       {creating && <CreateTokenDialog onToken={setCreated} onClose={() => setCreating(false)} />}
+      {limiting && <LimitsDialog token={limiting} onClose={() => setLimiting(null)} />}
       {revoking && (
         <RequestDialog
           title="Revoke this token?"
