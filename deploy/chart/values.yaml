@@ -111,7 +111,7 @@ serviceMonitor:
   interval: 30s
   # The job label, by which the alert rules and the dashboard tell clusters apart.
   job: weir
-  # With auth: your Secret with any valid token under the key "token".
+  # With auth: your Secret with any token of `weir token` under the key "token".
   tokenSecretName: ""
   # With tls.secretName: how Prometheus verifies your certificate, for example {serverName: streams.example.org}.
   tlsConfig: {}
