@@ -16,7 +16,7 @@ REQUIRES = "requires "
 # Programs on stable Rust cannot name these traits.
 UNSTABLE = ("Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin")
 # Of these crates, only the items that others re-export are released.
-INTERNAL = ("weir_consensus",)
+INTERNAL = ("weir_budget", "weir_consensus")
 
 # An item's kind, and the path of its definition, which may be private.
 Definition = tuple[str, tuple[str, ...]]

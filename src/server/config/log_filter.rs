@@ -7,9 +7,10 @@ use tracing_subscriber::EnvFilter;
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 /// Weir's crates, without the prefix `weir_`.
-const OWN_CRATES: [&str; 16] = [
+const OWN_CRATES: [&str; 17] = [
     "auth",
     "bucket",
+    "budget",
     "cluster",
     "consensus",
     "console",
