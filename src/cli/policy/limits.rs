@@ -32,6 +32,20 @@ impl Limits {
         self.max_bytes.is_some() || self.max_streams.is_some()
     }
 
+    /// The quotas of this policy for each child that still apply to a child with its `own` policy. Bytes and streams are
+    /// replaced together, and subscriptions apart from them.
+    pub(super) fn quotas_left_by(&self, own: &Self) -> Self {
+        let mut left = Self::default();
+        if !own.has_quota() {
+            left.max_bytes = self.max_bytes;
+            left.max_streams = self.max_streams;
+        }
+        if own.max_subscriptions.is_none() {
+            left.max_subscriptions = self.max_subscriptions;
+        }
+        left
+    }
+
     /// Each flag of `weir policy set`, with its effect if this policy has it.
     fn flags(&self) -> [(&'static str, Option<String>); 7] {
         [

@@ -97,6 +97,8 @@ struct Policy {
     prefix: String,
     #[serde(flatten)]
     limits: Limits,
+    #[serde(default)]
+    each_child: bool,
     used_bytes: Option<u64>,
     used_streams: Option<u64>,
     pending: bool,
@@ -139,11 +141,7 @@ impl PolicyArgs {
             Operation::List => {
                 let (value, Policies { policies }) = api::get(&client, "/v1/policies").await?;
                 let rows: Vec<_> = policies.iter().map(Policy::row).collect();
-                report(
-                    self.json,
-                    &value,
-                    &table(["PREFIX", "RETAINS", "SIZE QUOTA", "STREAM QUOTA", "STATE"], &rows),
-                )
+                report(self.json, &value, &table(HEADING, &rows))
             }
         }
     }
@@ -210,7 +208,7 @@ struct Current {
     policy: Option<Limits>,
     /// The longest shorter prefix with a retention. It applies unless the prefix has its own retention.
     above: Option<(String, Limits)>,
-    /// The quota for all siblings, with their pattern. It applies unless the prefix has its own quota.
+    /// The policy for all siblings, with their pattern. Its quotas apply unless the prefix has its own.
     shared: Option<(String, Limits)>,
 }
 
@@ -220,7 +218,7 @@ impl Current {
         Ok(Self {
             policy: limits_of(&policies, prefix),
             above: inherited_retention(&policies, prefix),
-            shared: shared_quota(&policies, prefix),
+            shared: shared_policy(&policies, prefix),
         })
     }
 
@@ -248,10 +246,11 @@ impl Current {
         {
             parts.push(format!("{} (from {prefix})", above.describe()));
         }
-        if let Some((pattern, shared)) = &self.shared
-            && !policy.has_quota()
-        {
-            parts.push(format!("{} (from {pattern})", shared.describe()));
+        if let Some((pattern, shared)) = &self.shared {
+            let inherited = shared.quotas_left_by(policy);
+            if inherited != Limits::default() {
+                parts.push(format!("{} (from {pattern})", inherited.describe()));
+            }
         }
         if parts.is_empty() {
             return policy.describe();
@@ -313,16 +312,11 @@ fn inherited_retention(policies: &[Policy], prefix: &str) -> Option<(String, Lim
     None
 }
 
-/// The quota that the sibling pattern of a prefix sets, with that pattern.
-fn shared_quota(policies: &[Policy], prefix: &str) -> Option<(String, Limits)> {
+/// The policy of the sibling pattern of a prefix, with that pattern.
+fn shared_policy(policies: &[Policy], prefix: &str) -> Option<(String, Limits)> {
     let pattern = sibling_pattern(prefix)?;
-    let limits = limits_of(policies, &pattern).filter(Limits::has_quota)?;
-    let quota = Limits {
-        max_bytes: limits.max_bytes,
-        max_streams: limits.max_streams,
-        ..Limits::default()
-    };
-    Some((pattern, quota))
+    let limits = limits_of(policies, &pattern)?;
+    Some((pattern, limits))
 }
 
 impl Preview {
@@ -355,8 +349,17 @@ impl Preview {
     }
 }
 
+const HEADING: [&str; 6] = [
+    "PREFIX",
+    "RETAINS",
+    "SIZE QUOTA",
+    "STREAM QUOTA",
+    "SUBSCRIPTION QUOTA",
+    "STATE",
+];
+
 impl Policy {
-    fn row(&self) -> [String; 5] {
+    fn row(&self) -> [String; 6] {
         let all = self.limits.retain_all.then(|| "all".to_owned());
         let limits = [
             all,
@@ -373,16 +376,18 @@ impl Policy {
             (None, Some(limit)) => format!("{} each", show(limit)),
             (_, None) => "-".to_owned(),
         };
-        let state = if self.pending { "pending" } else { "active" };
+        let subscriptions = match self.limits.max_subscriptions {
+            Some(limit) if self.each_child => format!("{limit} each"),
+            Some(limit) => limit.to_string(),
+            None => "-".to_owned(),
+        };
         [
             self.prefix.clone(),
             retains.unwrap_or_else(|| "-".to_owned()),
             quota(self.used_bytes, self.limits.max_bytes, size),
             quota(self.used_streams, self.limits.max_streams, |count| count.to_string()),
-            match self.limits.max_subscriptions {
-                Some(limit) => format!("{state}, at most {}", count(limit, "subscription")),
-                None => state.to_owned(),
-            },
+            subscriptions,
+            if self.pending { "pending" } else { "active" }.to_owned(),
         ]
     }
 }

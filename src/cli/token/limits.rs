@@ -4,6 +4,7 @@ use clap::Args;
 use weir_auth::{OwnLimits, token};
 use weir_server::config;
 
+use super::{Tokens, revoke};
 use crate::client::{Client, ClientError, report};
 use crate::cluster::api;
 use crate::format::size;
@@ -51,6 +52,10 @@ pub(super) async fn run(client: &Client, args: &LimitArgs, json: bool) -> Result
         return Err(ClientError::BadInput(
             "give the token's name, as `weir token list` shows it".to_owned(),
         ));
+    }
+    let (_, Tokens { tokens }) = api::get(client, "/v1/tokens").await?;
+    if !tokens.iter().any(|token| token.name == *name) {
+        return Err(revoke::unknown(name));
     }
     let limits = args.limits.limits();
     let response = api::post(client, &format!("/v1/tokens/{name}/limits"), &serde_json::json!(limits)).await?;

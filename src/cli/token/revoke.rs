@@ -60,7 +60,7 @@ async fn check_value(client: &Client, name: &str, value: &Secret<String>) -> Res
     )))
 }
 
-fn unknown(name: &str) -> ClientError {
+pub(super) fn unknown(name: &str) -> ClientError {
     let summary = if looks_like_secret(name) || !token::is_name(name) {
         "there is no token with this name or value. The operator's token and JWTs are not revoked: replace the file or \
          the key"
