@@ -24,6 +24,7 @@ import subscriptions
 import tier
 import tokens
 import version6
+import version7
 from bucket import TIER_URL, Bucket
 from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack
 from exchanges import IDENTITY, LIST, Probe, Recorded, compare, covers, lasting, record
@@ -178,8 +179,14 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
             nodes[0].end()
         with running(nodes):
             examiner.ask("stored still", nodes)
+            # A restore makes a cluster of the newest version.
+            tries_limits = recording.version == 6 and not recording.is_backup and version7.has_limits(nodes[0])
+            if tries_limits:
+                version7.check_refused(nodes[0])
             if has_upgrade(weir):
                 version = upgrade(nodes[0])
+                if tries_limits:
+                    version7.check_accepted(nodes[0])
                 if recording.is_split:
                     split(nodes, 1)
                 examiner.ask("stored still", nodes)

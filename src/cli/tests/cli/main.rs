@@ -20,6 +20,7 @@ mod grow;
 mod help;
 mod http;
 mod late;
+mod limits;
 mod logins;
 mod many;
 mod maps;

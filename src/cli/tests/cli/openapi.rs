@@ -208,14 +208,22 @@ fn client_port_matches_openapi() {
 fn admin_port_matches_openapi() {
     let home = tempfile::tempdir().unwrap();
     let server = start(home.path());
-    Api::at(&server.url).send("put", "/v1/stream/a/b", &json!([1]));
+    let client_api = Api::at(&server.url);
+    client_api.send("put", "/v1/stream/a/b", &json!([1]));
     let api = Api::at(&server.admin);
     api.call(
         "post",
         "/v1/tokens",
-        &json!({"name": ID, "hash": "0".repeat(64), "grants": ["read:a"]}),
+        &json!({"name": ID, "hash": "0".repeat(64), "grants": ["read:a"], "limits": {"max_bytes": 0}}),
     );
-    api.call("post", "/v1/policies", &json!({"prefix": "a", "max_bytes": 100}));
+    api.call("post", "/v1/tokens/{name}/limits", &json!({"max_requests": 5}));
+    let policy = json!({"prefix": "a", "max_bytes": 1, "max_subscriptions": 1});
+    api.call("post", "/v1/policies", &policy);
+    eventually("the status has a refusal", || {
+        client_api.send("post", "/v1/stream/a/b", &json!([1]));
+        let status = api.send("get", "/v1/cluster", &Value::Null).text().unwrap();
+        status.contains(r#""reason":"quota""#)
+    });
     api.check_routes(admin_routes().into_iter().collect());
     api.call("post", "/v1/policies/delete", &json!({"prefix": "a", "dry_run": true}));
     api.call("post", "/v1/cluster/groups/{group}/transfer", &json!({"node": 1}));
