@@ -1,7 +1,10 @@
 //! Gives the wake of a pull subscription to a worker.
 
+use weir_protocol::Feature;
 use weir_storage::subscriptions::Selection;
-use weir_subscription::{Action, Claim, Claimed, Code, Linked, Owner, Refusal, StreamPositions, Subscription};
+use weir_subscription::{
+    Action, Claim, Claimed, Code, Linked, MAX_WAKE_STREAMS, Owner, Refusal, StreamPositions, Subscription,
+};
 
 use super::Service;
 use super::positions::{Policy, unwatched};
@@ -59,15 +62,27 @@ impl Service {
             && let Ok(complete) = self.load(id, Selection::All).await
             && complete.number == subscription.number
         {
-            // The next wake has the streams that are pending beyond those of the claim.
-            for (stream, link) in complete.links.into_iter().filter(|(_, link)| !link.is_pending()) {
-                subscription.links.entry(stream).or_insert(link);
-            }
+            self.add_links(&mut subscription, complete);
         }
         let fence = subscription.wake.as_ref().map(|wake| subscription.fence(wake));
         token.fence = fence.ok_or_else(|| Refusal::new(Code::Internal, "a claim without a wake"))?;
         let token = self.issue(&token_key, id, &token);
         Ok(Claimed { subscription, token })
+    }
+
+    /// Adds the links that the response to a claim lacks. The next wake has the pending ones that do not fit into this one.
+    fn add_links(&self, claimed: &mut Subscription, complete: Subscription) {
+        let mut room = usize::MAX;
+        if self.has(Feature::IndexedLinks) {
+            room = MAX_WAKE_STREAMS.saturating_sub(claimed.links.values().filter(|link| link.is_pending()).count());
+        }
+        for (stream, link) in complete.links {
+            if claimed.links.contains_key(&stream) || (link.is_pending() && room == 0) {
+                continue;
+            }
+            room -= usize::from(link.is_pending());
+            claimed.links.insert(stream, link);
+        }
     }
 
     /// Makes every acknowledged append visible: delivers the notifications in flight, then reads the unwatched streams.

@@ -98,7 +98,7 @@ impl Service {
             .retain(|_| results.next().is_some_and(|result| result.is_ok()));
         let all_notified = notification.watchers.len() == count;
         notification.is_whole &= all_notified;
-        if notification.is_whole || !notification.watchers.is_empty() {
+        if all_notified || !notification.watchers.is_empty() {
             let stream = notification.stream.clone();
             self.propose(group, &stream, Action::Settle(notification)).await?;
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use weir_budget::Client;
 use weir_protocol::{Consistency, Feature};
-use weir_storage::subscriptions::{Queue, QueueEntry, REPAIR_ID, Selection};
+use weir_storage::subscriptions::{Queue, QueueEntry, REPAIR_ID, STILL_DELETING, Selection};
 use weir_subscription::{Action, Code, Nothing, Refusal, Subscription};
 
 use super::duties::until;
@@ -57,7 +57,11 @@ impl Service {
         let load = |selection| ops::subscription(group, id, selection, Consistency::Eventual);
         let is_indexed = group.rules().has(Feature::IndexedLinks);
         // This works off links that wait for no watch, such as those of a deleted subscription.
-        let work_off = async || self.propose(group, id, Action::Expire(Nothing {})).await.map(drop);
+        let work_off = async || match self.propose(group, id, Action::Expire(Nothing {})).await {
+            // That is progress, so the next page needs no backoff.
+            Err(refusal) if refusal.message == STILL_DELETING => Ok(()),
+            result => result.map(drop),
+        };
         let Some(mut subscription) = load(Selection::Unwatched).await? else {
             return if is_indexed { work_off().await } else { Ok(()) };
         };
@@ -80,12 +84,12 @@ impl Service {
             self.scan_in_background(group.id(), &subscription);
         }
         // One step may fail on an unavailable group; the other still runs. The remaining watches are set in later rounds.
-        let watched = if is_indexed && *due_at == 0 && duties.watches.is_empty() {
-            work_off().await
-        } else {
-            let batch = duties.watches.into_iter().take(WATCHES_PER_ROUND).collect();
-            self.watch(&subscription, batch).await
-        };
+        let has_watches = !duties.watches.is_empty();
+        let batch = duties.watches.into_iter().take(WATCHES_PER_ROUND).collect();
+        let mut watched = self.watch(&subscription, batch).await;
+        if is_indexed && *due_at == 0 && (!has_watches || watched.is_err()) {
+            watched = watched.and(work_off().await);
+        }
         let announced = match &subscription.wake {
             Some(wake) if duties.event && !self.recheck(&subscription, Before::Delivery).await => {
                 self.announce(&subscription, wake).await

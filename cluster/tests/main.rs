@@ -27,6 +27,8 @@ mod held_up;
 #[cfg(test)]
 mod late_renewals;
 #[cfg(test)]
+mod many_links;
+#[cfg(test)]
 mod membership;
 #[cfg(test)]
 mod moved;

@@ -112,3 +112,42 @@ pub(crate) fn merge<'a>(
     }
     Ok(merged)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn merge_reads_only_as_far_as_its_result() {
+        let key = |number: usize| format!("{number:05}");
+        let stored = BTreeMap::from_iter((0..6000).step_by(2).map(|number| (key(number), Bytes::from("old"))));
+        // A run of removals, then additions, replacements and removals in turn.
+        let change = |number: usize| (number >= 300 && number % 9 > 0).then(|| Bytes::from("new"));
+        let changed = (0..300).chain((300..7000).step_by(3));
+        let changed = ChangedEntries::from_iter(changed.map(|number| (key(number), change(number))));
+        let mut expected = stored.clone();
+        for (key, value) in changed.clone() {
+            match value {
+                Some(value) => expected.insert(key, value),
+                None => expected.remove(&key),
+            };
+        }
+        for (from, removed) in [(key(0), 150), (key(301), 0), (key(5990), 0)] {
+            for limit in [0, 1, 2, 7, 100, 2000, usize::MAX] {
+                let count = Cell::new(0);
+                let read = |from: &str, limit| {
+                    let page = stored.range(from.to_owned()..).take(limit);
+                    let page = Vec::from_iter(page.map(|(key, value)| (key.clone(), value.clone())));
+                    count.set(count.get() + page.len());
+                    Ok(page)
+                };
+                let merged = merge(&from, limit, changed.range(from.clone()..), read).unwrap();
+                let merged = merged.iter().map(|(key, value)| (key, value));
+                assert!(merged.eq(expected.range(from.clone()..).take(limit)), "{from}, {limit}");
+                assert!(count.get() <= limit.saturating_add(removed).saturating_mul(3));
+            }
+        }
+    }
+}

@@ -333,7 +333,8 @@ impl Storage for RedbStorage {
             };
             let mut applied = apply_part(&mut batch)?;
             while !batch.commands.is_empty() {
-                let part = apply_part(&mut batch)?;
+                // A full disk now fails the store, so that no checkpoint keeps half of the batch.
+                let part = apply_part(&mut batch).map_err(latched)?;
                 applied.outcomes.extend(part.outcomes);
                 applied.changes.extend(part.changes);
                 applied.has_work |= part.has_work;

@@ -74,7 +74,7 @@ pub(super) struct Excerpt {
     /// The estimated memory so far.
     pub(super) bytes: u64,
     /// Nothing is added beyond this much memory.
-    pub(super) max_bytes: u64,
+    max_bytes: u64,
     /// Whether something was left out for that reason.
     pub(super) is_cut: bool,
 }
@@ -97,6 +97,12 @@ impl Excerpt {
 
     pub(super) fn has_unindexed(&self) -> bool {
         self.summary.is_none_or(|summary| summary.has_unindexed)
+    }
+
+    /// Adds nothing beyond this much memory from now on.
+    pub(super) fn limit_to(&mut self, max_bytes: u64) {
+        self.max_bytes = max_bytes;
+        self.is_cut |= self.bytes > max_bytes;
     }
 
     /// Counts memory, unless it does not fit.
@@ -143,7 +149,7 @@ impl Excerpt {
 
     fn insert(&mut self, stream: &str, link: &Bytes, is_indexed: bool) -> Result<(), StorageError> {
         let bytes = LINK_BYTES + 8 * stream.len() as u64 + 3 * link.len() as u64;
-        if self.subscription.links.contains_key(stream) || !self.take(bytes) {
+        if !self.take(bytes) {
             return Ok(());
         }
         let link: Linked = entry::decode(link)?;
@@ -171,13 +177,18 @@ impl Excerpt {
             for (key, value) in &entries {
                 let key = EntryKey::decode(key)?;
                 let Some(stream) = key.linked_stream() else { continue };
+                let is_index = matches!(key, EntryKey::Indexed { .. });
+                if !is_index && self.subscription.links.contains_key(stream) {
+                    continue;
+                }
                 if left == 0 || self.bytes >= max_bytes || self.is_cut {
                     return Ok(Some(stream.to_owned()));
                 }
                 left -= 1;
-                match key {
-                    EntryKey::Indexed { .. } => self.add_link(source, stream)?,
-                    _ => self.insert(stream, value, matches!(key, EntryKey::QuietLink { .. }))?,
+                if is_index {
+                    self.add_link(source, stream)?;
+                } else {
+                    self.insert(stream, value, matches!(key, EntryKey::QuietLink { .. }))?;
                 }
             }
             match entries.last() {

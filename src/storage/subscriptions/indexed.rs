@@ -14,6 +14,7 @@ use super::excerpt::{Excerpt, Extent, Source as _};
 use super::index::{Class, Summary};
 use super::key::{EntryKey, Kind, Queue};
 use super::stored::move_in_queues;
+use super::turns;
 use crate::entry;
 use crate::error::StorageError;
 use crate::limits::{REMOVED_LINK_ENTRIES, SPARE_PENDING_LINKS};
@@ -104,28 +105,27 @@ pub(super) fn apply<R: Rows>(
         }
         applied = Some((change, result));
     }
-    let mut next_pending = None;
+    let mut next_pending = String::new();
     if needs_pages {
         let known = before.subscription.links.len();
-        next_pending = add_pages(overlay, &mut before, is_claim)?;
+        next_pending = add_pages(overlay, &mut before, is_claim)?.unwrap_or_default();
         if before.subscription.links.len() > known {
             applied = None;
         }
     }
-    let (change, result) = applied.unwrap_or_else(|| run(Some(&before), command));
+    let (change, mut result) = applied.unwrap_or_else(|| run(Some(&before), command));
     let Change::Put(mut after) = change else {
         return Ok(result);
     };
-    let has_chosen_streams = if is_webhook {
-        after.generation != before.subscription.generation && after.resume_at.is_empty()
-    } else {
-        is_claim && result.is_ok()
-    };
-    if has_chosen_streams {
-        // So that streams take turns.
-        after.resume_at = next_pending.unwrap_or_default();
-    } else if needs_pages && !after.links.contains_key(&after.resume_at) {
-        after.resume_at.clear();
+    // The next turn is that of the first stream that the wake has left out, or that was not even read.
+    let first = &before.subscription.resume_at;
+    if is_claim && let Ok(Response::Subscription(claimed)) = &mut result {
+        after.resume_at = turns::earliest(first, [turns::limit_claim(claimed, first), next_pending]);
+    } else if is_webhook && after.generation != before.subscription.generation {
+        let left_out = std::mem::take(&mut after.resume_at);
+        after.resume_at = turns::earliest(first, [left_out, next_pending]);
+    } else if needs_pages {
+        turns::skip_unlinked(&mut after);
     }
     if after.wake.is_none() {
         // Nothing is pending then, and the stream may be deleted.

@@ -6,6 +6,7 @@
 //! | `apply` | dispatches commands, and runs the state machine of `weir_subscription` |
 //! | `stored` | loads and saves one subscription, up to version 6 |
 //! | `indexed`, `index` | the same from version 7 on, with a bounded number of links; the classes of links |
+//! | `turns` | which pending streams a wake names, if they are too many |
 //! | `excerpt`, `select` | loads some links of a subscription; reads of subscriptions |
 //! | `watch` | watches, patterns and change notifications, in a stream's group |
 //! | `secrets` | the cluster's keys |
@@ -24,6 +25,9 @@ mod secrets;
 mod select;
 pub(crate) mod split;
 mod stored;
+#[cfg(test)]
+mod tests;
+mod turns;
 pub(crate) mod watch;
 
 pub(crate) use apply::apply;

@@ -295,7 +295,7 @@ pub fn has_work(storage: &dyn Storage) -> Result<bool, StorageError> {
 }
 
 /// Up to `limit` notifications, each with at most `watchers` watchers. Skips subscriptions that `may_notify` rejects,
-/// and notifications that have only such watchers.
+/// and notifications that have only such watchers. One without watchers needs only to be settled.
 pub fn notes(
     storage: &dyn Storage,
     limit: usize,
@@ -314,8 +314,11 @@ pub fn notes(
             if !ownership.owns(stream) {
                 continue;
             }
-            let notification = notification(storage, stream, entry::decode(value)?, watchers, &may_notify)?;
-            if notification.is_whole || !notification.watchers.is_empty() {
+            // Before the watchers are read: a notification must not count as whole while patterns may add more of them.
+            let is_matching = !scan(storage, &entry::only(EntryKey::Matching { stream }.encode()), 1)?.is_empty();
+            let mut notification = notification(storage, stream, entry::decode(value)?, watchers, &may_notify)?;
+            notification.is_whole &= !is_matching;
+            if is_matching || notification.is_whole || !notification.watchers.is_empty() {
                 notes.push(notification);
             }
             if notes.len() == limit {

@@ -10,7 +10,8 @@ use crate::contract::Storage;
 use crate::error::StorageError;
 use crate::split::ownership;
 
-/// With this much memory, a read has all links that a webhook names as pending, however long their names are.
+/// With this much memory, a read has all links that the caller depends on: those that it names, its page, and those that a webhook
+/// names as pending. Only with very long names do they exceed it.
 pub const WAKE_BYTES: u64 = 20 << 20;
 
 /// Which links of a subscription to read. Below version 7, all but the first also have all links that are not quiet.
@@ -86,8 +87,9 @@ pub fn select(
     let Some(mut excerpt) = Excerpt::head(source, id)? else {
         return Ok(Selected::default());
     };
-    excerpt.max_bytes = bounds.max_bytes;
-    excerpt.is_cut = excerpt.bytes > bounds.max_bytes;
+    if bounds.max_bytes < WAKE_BYTES {
+        excerpt.limit_to(bounds.max_bytes);
+    }
     match selection {
         Selection::Head => {}
         Selection::Named(streams) => streams.iter().try_for_each(|stream| excerpt.add_link(source, stream))?,
@@ -100,15 +102,12 @@ pub fn select(
                 excerpt.add_class(source, Class::Unwatched, "", Extent::PAGE)?;
             }
         }
-        Selection::Active => add_active(storage, &mut excerpt)?,
-        Selection::All => {
-            add_active(storage, &mut excerpt)?;
-            let links = MAX_TOLD.saturating_sub(excerpt.subscription.links.len());
-            if excerpt.subscription.links_apart > 0 {
-                excerpt.add_links(source, Kind::QuietLink, "", Extent { links, bytes: u64::MAX })?;
-            }
-        }
+        Selection::Active | Selection::All => add_sent(storage, &mut excerpt)?,
         Selection::After(after) => add_after(storage, &mut excerpt, after)?,
+    }
+    excerpt.limit_to(bounds.max_bytes);
+    if matches!(selection, Selection::Active | Selection::All) {
+        add_waiting(storage, &mut excerpt)?;
     }
     // The owner's permissions are checked against these.
     let has_token = excerpt
@@ -119,6 +118,9 @@ pub fn select(
     let is_acted_on = !matches!(selection, Selection::Head | Selection::After(_));
     if *selection == Selection::All || (has_token && is_acted_on) {
         excerpt.add_named_streams(source)?;
+    }
+    if *selection == Selection::All {
+        add_others(storage, &mut excerpt)?;
     }
     Ok(Selected {
         bytes: excerpt.bytes,
@@ -155,15 +157,20 @@ fn add_cause(storage: &dyn Storage, excerpt: &mut Excerpt) -> Result<(), Storage
     }
 }
 
-/// The reads do not share a snapshot, so the order matters: a link may be indexed, but never the reverse. Within one wake, no link
-/// joins those that were sent.
-fn add_active(storage: &dyn Storage, excerpt: &mut Excerpt) -> Result<(), StorageError> {
+/// Adds the links that a webhook's response may acknowledge. The reads do not share a snapshot, so the order matters: a link may be
+/// indexed, but never the reverse. Within one wake, no link joins those that were sent.
+fn add_sent(storage: &dyn Storage, excerpt: &mut Excerpt) -> Result<(), StorageError> {
     let source = &storage;
     if excerpt.has_unindexed() {
         excerpt.add_links(source, Kind::Subscription, "", Extent::PAGE)?;
     }
     excerpt.add_class(source, Class::Sent, "", Extent::WAKE)?;
-    add_cause(storage, excerpt)?;
+    add_cause(storage, excerpt)
+}
+
+/// Adds a page of each other class.
+fn add_waiting(storage: &dyn Storage, excerpt: &mut Excerpt) -> Result<(), StorageError> {
+    let source = &storage;
     let resume_at = excerpt.subscription.resume_at.clone();
     for (class, first) in [
         (Class::Pending, resume_at.as_str()),
@@ -174,6 +181,21 @@ fn add_active(storage: &dyn Storage, excerpt: &mut Excerpt) -> Result<(), Storag
         if excerpt.has_unindexed() || excerpt.summary.is_some_and(|summary| summary.count(class) > 0) {
             excerpt.add_class(source, class, first, Extent::PAGE)?;
         }
+    }
+    Ok(())
+}
+
+/// Adds links by name, up to [`MAX_TOLD`] in all.
+fn add_others(storage: &dyn Storage, excerpt: &mut Excerpt) -> Result<(), StorageError> {
+    let room = |excerpt: &Excerpt| Extent {
+        links: MAX_TOLD.saturating_sub(excerpt.subscription.links.len()),
+        bytes: u64::MAX,
+    };
+    if excerpt.has_unindexed() {
+        excerpt.add_links(&storage, Kind::Subscription, "", room(excerpt))?;
+    }
+    if excerpt.subscription.links_apart > 0 {
+        excerpt.add_links(&storage, Kind::QuietLink, "", room(excerpt))?;
     }
     Ok(())
 }

@@ -110,7 +110,7 @@ fn store_notification<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, 
 }
 
 /// Removes the watches that were notified. Removes the notification after the last of them, unless the stream has
-/// changed again.
+/// changed again. If the stream is still being compared with patterns, does the next page of that instead.
 pub(crate) fn settle<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     notification: &Notification,
@@ -134,7 +134,7 @@ pub(crate) fn settle<R: Rows>(
             })?;
         }
     }
-    let (Some(stored), true) = (stored, notification.is_whole) else {
+    let Some(stored) = stored else {
         return Ok(done());
     };
     let key = EntryKey::Notification { stream }.encode();
@@ -143,7 +143,7 @@ pub(crate) fn settle<R: Rows>(
         match_patterns(overlay, stream, &next)?;
         // Rewriting it wakes the leader.
         overlay.put_entry(key, entry::encode(&stored));
-    } else if stored == notification.seen {
+    } else if notification.is_whole && stored == notification.seen {
         overlay.put_entry(key, None);
     }
     Ok(done())
@@ -205,8 +205,8 @@ pub(crate) fn drop_pattern<R: Rows>(overlay: &mut Overlay<'_, R>, pattern: &Patt
 }
 
 /// Sets a watch for each pattern that matches a new stream's name, from the pattern with the key `first` on. Only patterns whose
-/// literal prefix is a prefix of the name are read. If they are many, the rest waits until the notification has reached these
-/// subscriptions. Returns whether a notification is needed.
+/// literal prefix is a prefix of the name are read. If they are many, each [`settle`] of the notification examines
+/// further ones. Returns whether a notification is needed.
 fn match_patterns<R: Rows>(overlay: &mut Overlay<'_, R>, stream: &str, first: &str) -> Result<bool, StorageError> {
     let (start, end) = Kind::Pattern.range();
     if overlay.entries(&start, &end, 1)?.is_empty() {

@@ -4,11 +4,12 @@ use bytes::Bytes;
 use weir_protocol::{
     AppendError, CreateError, CreateStreamResult, DeleteError, HeadError, Lifetime, ReadFrom, TailEvent, Timestamp,
 };
-use weir_storage::{Batch, Change, Command, Expired, Op, Outcome};
+use weir_storage::{Batch, Change, Command, Expired, ExtendedBatch, Op, Outcome, RulesVersion};
+use weir_subscription::{Action, Pattern};
 
 use crate::support::{
-    ALL, AppendWords as _, CreateWords as _, Store, fork, json, json_stream, message, name, offset, text, text_stream,
-    texts,
+    ALL, AppendWords as _, CreateWords as _, Kind, Store, fork, json, json_stream, message, name, offset, text,
+    text_stream, texts,
 };
 
 crate::suite! {
@@ -25,6 +26,7 @@ crate::suite! {
     empty_batch_has_no_outcomes,
     each_command_uses_its_own_time,
     large_batches,
+    divisible_batch_matches_whole_one,
 }
 
 fn create(stream: &str, create: weir_protocol::Create) -> Op {
@@ -316,4 +318,39 @@ fn large_batches(store: &mut Store) {
         let expected: Vec<String> = (0..20).map(|round| format!("{stream}/{round};")).collect();
         assert_eq!(store.texts(&format!("s/{stream}")), expected);
     }
+}
+
+fn divisible_batch_matches_whole_one(store: &mut Store) {
+    // Each create sets 50 watches, so the batch changes several MiB of entries.
+    let set_pattern = |number| {
+        let pattern = Pattern {
+            id: format!("{number:0500}"),
+            number,
+            pattern: "**".to_owned(),
+            wake_stream: None,
+        };
+        Op::Subscription(weir_subscription::Command {
+            action: Some(Action::SetPattern(pattern)),
+            ..weir_subscription::Command::default()
+        })
+    };
+    let mut ops = vec![Op::Upgrade(RulesVersion::NEWEST), create("log", text_stream())];
+    ops.extend((0..50).map(set_pattern));
+    for number in 0..60 {
+        ops.extend([create(&number.to_string(), text_stream()), append("log", text("x"))]);
+    }
+    let whole = Store::new(Kind::Memory);
+    let expected = whole.apply(ops.clone());
+    let mut batch = ExtendedBatch::from(store.batch(ops));
+    batch.is_divisible = true;
+    batch.applied = Some(Bytes::from_static(b"position"));
+    let applied = store.storage().apply_extended(batch).unwrap();
+    assert_eq!(applied.outcomes, expected.outcomes);
+    assert!(applied.has_work);
+    assert_eq!(applied.changes, expected.changes);
+    store.reopen();
+    assert_eq!(store.storage().applied().unwrap().unwrap(), "position");
+    assert_eq!(store.texts("log").concat(), "x".repeat(60));
+    let entries = |store: &Store| store.storage().entries("", "~", usize::MAX).unwrap();
+    assert!(entries(store) == entries(&whole));
 }

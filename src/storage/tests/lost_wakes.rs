@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use weir_protocol::Lifetime;
+use weir_protocol::{Feature, Lifetime};
 use weir_storage::subscriptions::{Queue, REPAIR_ID, get, notes, queued, without_quiet_links};
 use weir_storage::{Op, Outcome, RulesVersion};
 use weir_subscription::{
@@ -132,12 +132,30 @@ impl World {
         self.run("s", Action::Match(found));
     }
 
+    /// Registers patterns that every create must examine before that of the subscription.
+    fn add_patterns(&mut self, pattern: &str, count: usize) {
+        for number in 0..count {
+            let pattern = Pattern {
+                id: format!("other-{number:04}"),
+                number: u64::MAX,
+                pattern: pattern.to_owned(),
+                wake_stream: None,
+            };
+            self.run("", Action::SetPattern(pattern));
+        }
+    }
+
     /// Sends the commands that the groups' leaders would send now.
     fn lead(&mut self) {
         let notifications = notes(&**self.store.storage(), 9, 9, |_| true).unwrap();
         self.in_flight.extend(notifications.into_iter().map(InFlight::Notify));
+        let upkeep = queued(&**self.store.storage(), Queue::Upkeep, 9, |_| true).unwrap();
         let known = without_quiet_links(&**self.store.storage(), "s").unwrap().unwrap();
-        for (stream, seen) in known.duties(0).watches {
+        let watches = known.duties(0).watches;
+        if Feature::IndexedLinks.is_in(self.version) && watches.is_empty() && upkeep.contains(&(0, "s".to_owned())) {
+            self.run("s", Action::Expire(Nothing {}));
+        }
+        for (stream, seen) in watches {
             let watcher = Watcher {
                 id: "s".to_owned(),
                 number: known.number,
@@ -286,7 +304,10 @@ impl World {
 }
 
 fn history(version: u32, seed: u64) -> World {
-    let mut world = World::new(version);
+    history_of(World::new(version), seed)
+}
+
+fn history_of(mut world: World, seed: u64) -> World {
     for step in 0..10 + seed % 50 {
         world.step(usize::try_from(xxh3_64_with_seed(&step.to_le_bytes(), seed) >> 32).unwrap());
     }
@@ -297,11 +318,56 @@ fn history(version: u32, seed: u64) -> World {
 fn no_interleaving_loses_wakes() {
     let is_release = std::env::var("WEIR_TESTS").is_ok_and(|profile| profile == "release");
     for seed in 0..if is_release { 10_000 } else { 1500 } {
-        assert_eq!(
-            history(RulesVersion::NEWEST.number(), seed).lost(),
-            [""; 0],
-            "seed {seed}"
-        );
+        let version = if seed % 3 == 0 {
+            6
+        } else {
+            RulesVersion::NEWEST.number()
+        };
+        assert_eq!(history(version, seed).lost(), [""; 0], "seed {seed}");
+    }
+}
+
+#[test]
+fn no_interleaving_loses_wakes_behind_many_patterns() {
+    for seed in 0..40 {
+        let mut world = World::new(RulesVersion::NEWEST.number());
+        world.add_patterns("*/none", 300);
+        assert_eq!(history_of(world, seed).lost(), [""; 0], "seed {seed}");
+    }
+}
+
+#[test]
+fn repeated_settle_keeps_later_patterns() {
+    let mut world = World::new(RulesVersion::NEWEST.number());
+    world.add_patterns("*/none", 300);
+    world.store.created(MATCHED, text_stream().with(message("first")));
+    let first = notes(&**world.store.storage(), 9, 9, |_| true).unwrap().remove(0);
+    assert_eq!(first.watchers, []);
+    for _ in 0..3 {
+        world.run("", Action::Settle(first.clone()));
+    }
+    world.drain();
+    assert_eq!(world.subscription().links[MATCHED].position(), 5);
+}
+
+#[test]
+fn unreachable_subscriptions_delay_no_later_pattern() {
+    let mut world = World::new(RulesVersion::NEWEST.number());
+    world.add_patterns("**", 700);
+    world.store.created(MATCHED, text_stream());
+    let mut deliver = |may_notify: fn(&str) -> bool| {
+        let mut notified = Vec::new();
+        while let Some(notification) = notes(&**world.store.storage(), 1, 100, may_notify).unwrap().pop() {
+            notified.extend(notification.watchers.iter().map(|watcher| watcher.id.clone()));
+            world.run("", Action::Settle(notification));
+        }
+        notified
+    };
+    assert_eq!(deliver(|id| id == "s"), ["s"]);
+    let others = Vec::from_iter((0..700).map(|number| format!("other-{number:04}")));
+    assert_eq!(deliver(|_| true), others);
+    for (from, until) in [("m", "o"), ("w", "x")] {
+        assert_eq!(world.store.storage().entries(from, until, 1), Ok(Vec::new()));
     }
 }
 

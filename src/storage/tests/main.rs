@@ -13,6 +13,7 @@
 //! | `subscriptions` | what stores keep for subscriptions |
 //! | `lost_wakes` | delayed and reordered notifications, and the repair after an upgrade |
 //! | `many_links` | what commands of a subscription with many links cost |
+//! | `indexed_links` | subscriptions with more links than one command reads |
 //! | `subscription_rules` | random histories of subscriptions, by the rules of each version |
 //! | `keeping` | persistence, and concurrent readers |
 //! | `between` | forks between groups |
@@ -40,6 +41,7 @@ mod example;
 mod expiry;
 mod forks;
 mod healthy;
+mod indexed_links;
 mod keeping;
 mod lists;
 mod lost_wakes;

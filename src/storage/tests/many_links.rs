@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use weir_storage::{Op, Outcome, RulesVersion, subscriptions};
 use weir_subscription::{
-    Ack, Acknowledge, Action, Claim, Command, Config, Create, Fence, MAX_TOLD, Match, Notify, Response, Seen,
+    Ack, Acknowledge, Action, Claim, Command, Config, Create, Fence, MAX_TOLD, Match, Notify, Response, Rewatch, Seen,
     SeenStreams, Subscription, Watching,
 };
 
@@ -128,8 +128,14 @@ fn command_cost_is_independent_of_link_count() {
 
 #[test]
 fn responses_have_bounded_link_count() {
+    check_link_counts(RulesVersion::new(6).unwrap(), MAX_TOLD);
+    // Every replica keeps the response to a create, so its links are read afterwards.
+    check_link_counts(RulesVersion::NEWEST, 0);
+}
+
+fn check_link_counts(rules: RulesVersion, links_of_create: usize) {
     let store = Store::new(Kind::Memory);
-    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    store.apply(vec![Op::Upgrade(rules)]);
     let links = |from: usize, to: usize| -> SeenStreams {
         let stream = |number| (format!("stream/{number:06}"), Seen::default());
         (from..to).map(stream).collect()
@@ -150,13 +156,22 @@ fn responses_have_bounded_link_count() {
         moved: SeenStreams::default(),
     };
     run(&store, Action::Watching(watching));
-    let is_bounded = |found: &Subscription| (found.links.len(), found.links_apart) == (MAX_TOLD, 1);
+    let counts = |found: &Subscription| (found.links.len(), found.link_count());
     let storage = &**store.storage();
-    assert!(is_bounded(&subscriptions::get(storage, "s").unwrap().unwrap()));
     let Response::Subscription(confirmed) = create(Config::default()) else {
         panic!("a create has another answer");
     };
-    assert!(is_bounded(&confirmed));
+    assert_eq!(counts(&confirmed), (links_of_create, MAX_TOLD + 1));
+    // Links that are read first must not count twice.
+    run(
+        &store,
+        Action::Rewatch(Rewatch {
+            streams: links(0, 10).streams,
+            rescans: false,
+        }),
+    );
+    let found = subscriptions::get(storage, "s").unwrap().unwrap();
+    assert_eq!(counts(&found), (MAX_TOLD, MAX_TOLD + 1));
     let other = Command {
         key: "t".to_owned(),
         draw: 8,

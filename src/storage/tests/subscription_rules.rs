@@ -7,7 +7,8 @@ use weir_storage::subscriptions::get;
 use weir_storage::{Op, Outcome, RulesVersion};
 use weir_subscription::{
     Ack, Acknowledge, Action, Claim, Code, Command, Config, Create, Deliver, Delivery, Fence, Match, Note, Nothing,
-    Notify, Pattern, Reply, Response, Secrets, Seen, SeenStreams, Subscription, Unlink, Watcher, Watching,
+    Notify, Pattern, Reply, Response, Rewatch, Secrets, Seen, SeenStreams, Subscription, Unlink, Watcher, Watching,
+    claimed, described, webhook_body,
 };
 use xxhash_rust::xxh3::Xxh3;
 
@@ -24,6 +25,7 @@ fn released_subscription_rules_are_unchanged() {
         (3, 13_960_089_329_484_135_551),
         (4, 8_944_753_868_154_173_270),
         (5, 3_236_906_184_540_347_657),
+        (6, 3_236_906_184_540_347_657),
     ] {
         let mut rules = Xxh3::new();
         for seed in 0..150 {
@@ -63,6 +65,34 @@ fn version_4_matches_version_3() {
     }
 }
 
+/// Version 7 reads only some of the links. While they fit into a wake, clients and workers must not see a difference, whenever
+/// the upgrade happens.
+#[test]
+fn version_7_matches_version_6() {
+    const STEPS: u64 = 120;
+    let is_release = std::env::var("WEIR_TESTS").is_ok_and(|profile| profile == "release");
+    for seed in 0..if is_release { 1000 } else { 100 } {
+        let [mut old, mut new] = [(); 2].map(|()| History {
+            expires_only_wakes: true,
+            ..History::new(RulesVersion::new(6).unwrap(), seed)
+        });
+        let upgrade_at = if seed % 3 == 0 { 0 } else { seed % STEPS };
+        for step in 0..STEPS {
+            if step == upgrade_at {
+                // Version 7 sets the watches of the links that it indexes again.
+                for id in IDS {
+                    old.run(id, Action::Rewatch(Rewatch::default()));
+                    new.run(id, Action::Rewatch(Rewatch::default()));
+                }
+                new.store.apply(vec![Op::Upgrade(RulesVersion::new(7).unwrap())]);
+            }
+            old.step();
+            new.step();
+            assert_eq!(new.visible(), old.visible(), "seed {seed}, step {step}");
+        }
+    }
+}
+
 /// A store, and simulated clients and leaders that send it random commands.
 struct History {
     store: Store,
@@ -76,6 +106,10 @@ struct History {
     refusals: Vec<Code>,
     /// Whether it skips the steps in which version 4 differs from version 3.
     keeps_to_common_rules: bool,
+    /// Whether it skips expiries without a wake, which begin one from version 7 on.
+    expires_only_wakes: bool,
+    /// The replies since the last call of [`Self::visible`], each with its action.
+    replies: Vec<(Action, Reply)>,
 }
 
 impl History {
@@ -89,6 +123,8 @@ impl History {
             records: Vec::new(),
             refusals: Vec::new(),
             keeps_to_common_rules: false,
+            expires_only_wakes: false,
+            replies: Vec::new(),
         }
     }
 
@@ -116,13 +152,14 @@ impl History {
             key: key.to_owned(),
             draw: self.draw(),
             second_draw: self.draw(),
-            action: Some(action),
+            action: Some(action.clone()),
         };
         match self.store.apply(vec![Op::Subscription(command)]).outcomes.pop() {
             Some(Outcome::Subscription(reply)) => {
                 self.records.extend(reply.encode_length_delimited_to_vec());
                 self.refusals
                     .extend(reply.clone().into_result().err().map(|refusal| refusal.code));
+                self.replies.push((action, reply.clone()));
                 reply
             }
             other => panic!("{other:?}"),
@@ -139,6 +176,41 @@ impl History {
             self.records.extend_from_slice(key.as_bytes());
             self.records.extend_from_slice(&value);
         }
+    }
+
+    /// What clients, workers and the groups of streams have seen since the last call, and can see now.
+    fn visible(&mut self) -> Vec<String> {
+        let mut visible = Vec::new();
+        for (action, reply) in std::mem::take(&mut self.replies) {
+            visible.push(match (action, reply.into_result()) {
+                // The node adds the links that a response lacks, unless they are pending in a claim.
+                (Action::Claim(_), Ok(Response::Subscription(mut response))) => {
+                    response.config.pending_only = true;
+                    claimed(&response, response.wake.as_ref().unwrap(), "").to_string()
+                }
+                (_, Ok(Response::Subscription(response))) => format!("{} {}", response.number, response.link_count()),
+                (_, result) => format!("{result:?}"),
+            });
+        }
+        for mut subscription in IDS.into_iter().filter_map(|id| self.subscription(id)) {
+            visible.push(described(&subscription, "").to_string());
+            match &subscription.wake {
+                Some(wake) if subscription.config.is_webhook() => {
+                    visible.push(webhook_body(&subscription, wake, "").to_string());
+                }
+                _ => {}
+            }
+            // These are the versions' own bookkeeping.
+            subscription.resume_at.clear();
+            for link in subscription.links.values_mut() {
+                link.sent = None;
+            }
+            visible.push(format!("{subscription:?}"));
+        }
+        for (from, until) in [("h", "i"), ("m", "q"), ("w", "x")] {
+            visible.push(format!("{:?}", self.store.storage().entries(from, until, usize::MAX)));
+        }
+        visible
     }
 
     fn change_a_stream(&mut self) {
@@ -262,6 +334,7 @@ impl History {
                 };
                 self.run(id, Action::Watching(watching));
             }
+            4 if self.expires_only_wakes && known.wake.is_none() => {}
             4 => {
                 self.run(id, Action::Expire(Nothing {}));
             }
