@@ -122,11 +122,9 @@ pub fn data_event_pieces(
 
 /// The last position up to `end` that is neither inside a character nor inside a CRLF.
 fn text_boundary(text: &[u8], end: usize) -> usize {
-    if text[end - 1..=end] == *b"\r\n" {
-        return end - 1;
-    }
     let begins_character = |at: &usize| text[*at] & 0xc0 != 0x80;
-    (end - 3..=end).rev().find(begins_character).unwrap_or(end)
+    let at = (end - 3..=end).rev().find(begins_character).unwrap_or(end);
+    if text[at - 1..=at] == *b"\r\n" { at - 1 } else { at }
 }
 
 /// The content of a `control` event.

@@ -3,7 +3,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use weir_protocol::sse::{Control, Parser, data_event};
+use weir_protocol::sse::{Control, Parser, data_event, data_event_pieces};
 use weir_protocol::{ContentType, Offset, json};
 
 const NEXT: &str = "0000000000000000_0000000000000007";
@@ -38,7 +38,31 @@ fn chunks(bytes: &[u8], cut: prop::sample::Index) -> Vec<Bytes> {
     vec![Bytes::copy_from_slice(a), Bytes::copy_from_slice(b)]
 }
 
+/// Asserts that the pieces are the event, and that none is much larger than asked for.
+fn assert_same_in_pieces(content_type: &str, chunks: Vec<Bytes>, piece_bytes: usize) {
+    let content_type = ContentType::parse(content_type).unwrap();
+    let whole = data_event(&content_type, &chunks, next());
+    let pieces = Vec::from_iter(data_event_pieces(&content_type, chunks, next(), piece_bytes));
+    assert_eq!(Bytes::from(pieces.concat()), whole);
+    assert!(pieces.iter().all(|piece| piece.len() <= 6 * piece_bytes + 60));
+}
+
+#[test]
+fn piece_keeps_crlf_before_invalid_byte() {
+    assert_same_in_pieces("text/plain", vec![Bytes::from_static(b"abcd\r\n\x80e")], 6);
+}
+
 proptest! {
+    #[test]
+    fn pieces_join_to_whole_event(bytes in prop::collection::vec(prop::sample::select(&b"\r\n\r\n a\x80\x9f\xa9\xc3\xe2\xf0"[..]), 0..200), cut in any::<prop::sample::Index>(), piece_bytes in 6..20_usize) {
+        for content_type in ["text/plain", "application/octet-stream"] {
+            assert_same_in_pieces(content_type, chunks(&bytes, cut), piece_bytes);
+        }
+        let message = Value::from(String::from_utf8_lossy(&bytes));
+        let payload = json::split(&Bytes::from(format!("[{message},[\r\n 1]]"))).unwrap();
+        assert_same_in_pieces("application/json", vec![payload.bytes().clone()], piece_bytes);
+    }
+
     #[test]
     fn text_is_one_event_and_keeps_line_breaks(text in "(\r\n|\r|\n|[ :a-zé\u{feff}]|data: |event: control|id: 1){0,12}", cut in any::<prop::sample::Index>()) {
         let expected = text.replace("\r\n", "\n").replace('\r', "\n");
