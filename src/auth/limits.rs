@@ -366,6 +366,36 @@ mod tests {
     }
 
     #[test]
+    fn changed_own_limit_drops_only_its_own_debt() {
+        let limiter = Limiter::for_tokens(Limits::default());
+        let own = |text| OwnLimits::of_stored([text]);
+        let one_create = own("max_creates=1");
+        limiter.set_token_limits([("a", own("max_bytes=1")), ("b", own("max_bytes=1")), ("c", one_create)]);
+        let clients = ["token a", "token b", "token c"];
+        for client in clients {
+            limiter.charge(client, 500);
+        }
+        let waiting = || clients.map(|client| !limiter.pause(client).is_zero());
+        assert_eq!(waiting(), [true, true, false]);
+        assert!((0..3).any(|_| limiter.spend("token c", Use::Create).is_err()));
+        limiter.set_token_limits([("a", own("max_bytes=2")), ("b", own("max_bytes=1"))]);
+        assert_eq!(waiting(), [false, true, false]);
+        assert_eq!(limiter.spend("token c", Use::Create), Ok(()));
+    }
+
+    #[test]
+    fn body_in_chunks_costs_no_more_than_one_use() {
+        let limiter = Limiter::for_tokens(Limits {
+            bytes: 1,
+            ..Limits::default()
+        });
+        for chunk in 0..100 {
+            limiter.charge_more("a", chunk * 100, 100);
+        }
+        assert!((MAX_COST / 2..MAX_COST).contains(&limiter.pause("a")));
+    }
+
+    #[test]
     fn idle_clients_are_evicted() {
         let rate = Rate::new(Duration::from_secs(1));
         let start = Instant::now();

@@ -161,3 +161,71 @@ impl Scanner {
         Ok(&self.buffer[(start - self.start) as usize..(end - self.start) as usize])
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicU64;
+
+    use super::*;
+    use crate::disk::{Disk as _, RealDisk};
+    use crate::format::frame::align;
+    use crate::format::record::{Kind, RecordHeader};
+    use crate::{LogId, ReplicaKey};
+
+    const SEED: u32 = 7;
+
+    /// A frame with one entry.
+    fn frame(number: u64, offset: u64, payload_bytes: usize) -> Vec<u8> {
+        let header = RecordHeader {
+            kind: Kind::Entry,
+            key: ReplicaKey { group: 1, replica: 1 },
+            id: LogId::new(1, 1, number),
+        };
+        let mut frame = vec![0; FRAME_HEADER_BYTES];
+        record::encode(&mut frame, offset, SEED, &header, &vec![1; payload_bytes]);
+        FrameHeader::seal(&mut frame, SEED, offset, number, 0, 1);
+        frame
+    }
+
+    #[test]
+    fn walk_buffers_one_chunk_or_frame() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("segment");
+        let file = RealDisk.create(&path).unwrap();
+        let bytes = 8 * CHUNK_BYTES;
+        file.write_at(&[0], bytes - 1).unwrap();
+        let sizes = [700_000, 700_000, 10, 1_500_000, 700_000, 700_000];
+        let mut offset = SEGMENT_HEADER_BYTES;
+        let mut last = Vec::new();
+        for (number, size) in (1..).zip(sizes) {
+            last = frame(number, offset, size);
+            file.write_at(&last, offset).unwrap();
+            offset = align(offset + last.len() as u64);
+        }
+        let segment = Segment {
+            number: 1,
+            seed: SEED,
+            bytes,
+            skipped_bytes: AtomicU64::default(),
+            synced_bytes: AtomicU64::default(),
+            path,
+            file,
+        };
+        let mut scanner = Scanner::default();
+        let mut found = Vec::new();
+        let walk = scanner.walk(&segment, Some(1), |_, records| {
+            found.push(records[0].payload.len());
+            Ok(())
+        });
+        let walk = walk.unwrap();
+        assert_eq!(found, sizes);
+        assert_eq!(walk.offset, offset);
+        assert!(walk.last_bytes == last);
+        assert!(scanner.buffer.capacity() < 1_600_000, "{}", scanner.buffer.capacity());
+
+        // The search for later frames still covers the whole segment.
+        let late = bytes - 4096;
+        segment.file.write_at(&frame(9, late, 10), late).unwrap();
+        assert!(scanner.walk(&segment, Some(1), |_, _| Ok(())).is_err());
+    }
+}
