@@ -20,4 +20,4 @@ mod totals;
 pub(crate) use ops::{free_unpinned, has_policy_scans, serve_child_totals, serve_policies};
 pub(crate) use policies::{Copies, follow_children, follow_policies};
 pub(crate) use sweep::spawn_sweeps;
-pub(crate) use totals::ByGroup;
+pub(crate) use totals::{ByGroup, Round};

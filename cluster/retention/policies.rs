@@ -1,5 +1,6 @@
 //! Reads and changes the policies, and keeps all groups' copies equal.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
@@ -9,7 +10,7 @@ use weir_protocol::{Consistency, Fault, Feature};
 use weir_storage::retention::{GroupPolicies, PolicyState, Totals};
 
 use super::ops::{self, install};
-use super::totals::{ByGroup, Round};
+use super::totals::{ByGroup, Round, SplitWatch};
 use crate::group::Group;
 use crate::limits::{HOUSEKEEPING_INTERVAL, MAINTENANCE_PAUSE, QUOTA_READ_TIMEOUT, REROUTE_PAUSE};
 use crate::replicas::Router;
@@ -18,7 +19,7 @@ use crate::streams::ClusterStreams;
 /// Each group's copy of the policies.
 #[derive(Default)]
 pub(crate) struct Copies {
-    by_group: ByGroup<GroupPolicies>,
+    by_group: BTreeMap<u64, GroupPolicies>,
 }
 
 impl Copies {
@@ -30,15 +31,16 @@ impl Copies {
             try_join_all(groups.into_iter().map(read))
         });
         Ok(Self {
-            by_group: ByGroup::of(copies.await?),
+            by_group: copies.await?.into_iter().collect(),
         })
     }
 
     /// Reads the copies of `groups` again. Keeps the old copy of a group that does not respond in time.
-    async fn refresh(&mut self, router: &Router, groups: &[Arc<Group>]) {
+    async fn refresh(&mut self, router: &Router, groups: &[Arc<Group>]) -> Round<GroupPolicies> {
         let read = |group: Arc<Group>, table_version| async move { ops::policy_totals(&group, table_version).await };
         let round = Round::read(router, groups, read).await;
-        self.by_group.update(&round.read, Clone::clone);
+        self.by_group.extend(round.responses.iter().cloned());
+        round
     }
 
     fn newest(&self) -> Option<&GroupPolicies> {
@@ -56,10 +58,15 @@ impl Copies {
 
     /// The current policies, with the totals of all groups.
     pub(crate) fn states(&self) -> Vec<PolicyState> {
+        self.states_with(self.by_group.values())
+    }
+
+    /// The current policies, with the totals of these copies.
+    fn states_with<'a>(&self, counted: impl Iterator<Item = &'a GroupPolicies> + Clone) -> Vec<PolicyState> {
         let mut states = self.newest().map(|copy| copy.states.clone()).unwrap_or_default();
         for state in &mut states {
             state.used = Totals::default();
-            for copy in self.by_group.values() {
+            for copy in counted.clone() {
                 let index = copy
                     .states
                     .binary_search_by_key(&&state.policy.prefix, |in_group| &in_group.policy.prefix);
@@ -99,6 +106,7 @@ impl Copies {
 pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
     let router = &streams.router;
     let mut copies = Copies::default();
+    let mut counted = ByGroup::default();
     let mut due = Instant::now();
     loop {
         sleep_until(due).await;
@@ -115,17 +123,16 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
             copies.refresh(router, &[home]).await;
         }
         let revision = copies.revision().max(local_revision.unwrap_or(0));
-        let is_behind =
-            |copies: &Copies, group: &Group| copies.by_group.get(group.id()).map_or(0, |copy| copy.revision) < revision;
+        let is_behind = |copies: &Copies, group: &Group| {
+            copies.by_group.get(&group.id()).map_or(0, |copy| copy.revision) < revision
+        };
         // Without quotas and changes, an idle cluster sends nothing for this.
         let has_totals = |state: &PolicyState| state.policy.has_quota() && !state.each_child;
         let has_quotas = copies.newest().is_some_and(|copy| copy.states.iter().any(has_totals));
         if has_quotas || groups.iter().any(|group| is_behind(&copies, group)) {
-            copies.refresh(router, &groups).await;
+            counted.update(&copies.refresh(router, &groups).await, Clone::clone);
         }
-        if !has_quotas || !copies.by_group.overlap() {
-            streams.quotas.update(copies.states());
-        }
+        streams.quotas.update(copies.states_with(counted.values()));
         let behind = groups
             .iter()
             .filter(|group| copies.revision() >= revision && is_behind(&copies, group));
@@ -138,18 +145,19 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
 pub(crate) async fn follow_children(streams: Arc<ClusterStreams>) {
     let router = &streams.router;
     let cache = &streams.quotas.children;
+    let mut splits = SplitWatch::default();
     loop {
         let children = &Arc::from(cache.wanted().await);
         let began = Instant::now();
         let read =
             |group: Arc<Group>, table_version| async move { ops::child_totals(&group, table_version, children).await };
-        let round = Round::read(router, &router.groups(), read).await;
-        if round.is_moving {
+        let mut round = Round::read(router, &router.groups(), read).await;
+        if splits.must_repeat(&mut round, Instant::now()) {
             // A child's last totals may be a minute old, so its writers wait, as those of the moving slots do.
             sleep(REROUTE_PAUSE).await;
             continue;
         }
-        cache.store(children, &round.read, began);
+        cache.store(children, &round, began);
         sleep(MAINTENANCE_PAUSE).await;
     }
 }

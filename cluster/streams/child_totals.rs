@@ -10,14 +10,14 @@ use tokio::time::{Instant, timeout};
 use weir_storage::retention::Totals;
 
 use crate::limits::REROUTE_TIMEOUT;
-use crate::retention::ByGroup;
+use crate::retention::{ByGroup, Round};
 
 /// A write triggers a new read of its child's totals once they are this old.
 const REFRESH_AGE: Duration = Duration::from_secs(1);
 /// A write waits for that read once the totals are this old.
 const MAX_AGE: Duration = Duration::from_millis(2500);
 
-/// Totals are evicted at this age, while all groups respond. They are the fallback for those that do not.
+/// Totals are evicted at this age, unless they stand in for a group that does not respond.
 const EVICTION_AGE: Duration = Duration::from_secs(60);
 
 /// How many children one round reads.
@@ -89,7 +89,7 @@ impl ChildTotals {
     }
 
     /// Stores the results of a round, in which each group that has responded has the totals of all `paths`.
-    pub(crate) fn store(&self, paths: &[String], read: &ByGroup<Vec<Totals>>, at: Instant) {
+    pub(crate) fn store(&self, paths: &[String], round: &Round<Vec<Totals>>, at: Instant) {
         let mut state = self.state.lock();
         for (index, path) in paths.iter().enumerate() {
             state.wanted.remove(path);
@@ -101,17 +101,52 @@ impl ChildTotals {
             cached.read_at = at;
             cached
                 .by_group
-                .update(read, |totals| totals.get(index).copied().unwrap_or_default());
-            if !cached.by_group.overlap() {
-                cached.sum = Totals::default();
-                cached.by_group.values().for_each(|totals| cached.sum += *totals);
-            }
+                .update(round, |totals| totals.get(index).copied().unwrap_or_default());
+            cached.sum = Totals::default();
+            cached.by_group.values().for_each(|totals| cached.sum += *totals);
         }
-        if read.is_whole() && state.swept_at.is_none_or(|swept| at >= swept + EVICTION_AGE) {
-            state.cached.retain(|_, cached| cached.read_at + EVICTION_AGE > at);
+        if state.swept_at.is_none_or(|swept| at >= swept + EVICTION_AGE) {
+            let is_needed =
+                |cached: &Cached| cached.read_at + EVICTION_AGE > at || cached.by_group.knows_more_than(round);
+            state.cached.retain(|_, cached| is_needed(cached));
             state.swept_at = Some(at);
         }
         drop(state);
         self.updated.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn totals_of_a_silent_group_outlast_eviction() {
+        let cache = ChildTotals::default();
+        let store = |path: &str, groups: &[(u64, u64)]| {
+            let response = |(group, bytes): &(u64, u64)| {
+                (
+                    *group,
+                    2048,
+                    vec![Totals {
+                        bytes: *bytes,
+                        ..Totals::default()
+                    }],
+                )
+            };
+            cache.store(
+                &[path.to_owned()],
+                &Round::of(groups.iter().map(response)),
+                Instant::now(),
+            );
+        };
+        store("users/ada", &[(1, 900), (2, 10)]);
+        store("users/bob", &[(1, 0), (2, 10)]);
+        tokio::time::advance(EVICTION_AGE).await;
+        store("users/eve", &[(2, 10)]);
+        assert!(!cache.state.lock().cached.contains_key("users/bob"));
+        assert_eq!(cache.recent("users/ada"), None);
+        store("users/ada", &[(2, 80)]);
+        assert_eq!(cache.read("users/ada").await.bytes, 980);
     }
 }

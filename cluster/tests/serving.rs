@@ -4,9 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use weir_protocol::{Consistency, ListRequest, Offset, Read, ReadError, ReadFrom, TailEvent};
+use futures_util::future::select_ok;
+use weir_cluster::Node;
+use weir_protocol::{AppendError, Consistency, Fault, ListRequest, Offset, Read, ReadError, ReadFrom, TailEvent};
+use weir_storage::retention::{PolicyState, Totals};
 
-use crate::support::{PATIENCE, append, append_by, create_text, name, read_all, replicas_are_equal, three, until_led};
+use crate::support::{
+    PATIENCE, append, append_by, append_text, create_text, name, read_all, replicas_are_equal, scattered, three, until,
+    until_led,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_on_any_node_are_readable_at_once() {
@@ -144,4 +150,57 @@ async fn leader_loss_delays_writes_but_loses_none() {
         assert_eq!(read_all(node, "load", Consistency::Linearizable).await, expected);
     }
     replicas_are_equal(&nodes).await;
+}
+
+/// Gives each child of `users` a quota, and waits until it counts the existing streams.
+pub(crate) async fn limit_users(node: &Node, max_bytes: u64) {
+    let mut state = PolicyState::default();
+    state.policy.prefix = "users/*".to_owned();
+    state.policy.max_bytes = Some(max_bytes);
+    state.each_child = true;
+    node.admin().set_policy_with_options(&state).await.unwrap();
+    until("the policy is in force", || async {
+        let is_pending = node.admin().policies().await.unwrap()[0].pending;
+        !is_pending && node.admin().quota("users/nobody").await.is_some()
+    })
+    .await;
+}
+
+/// The totals by which the node enforces the quota.
+pub(crate) async fn used(node: &Node, user: &str) -> Totals {
+    node.admin().quota(user).await.unwrap().used
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn child_quota_counts_group_without_leader() {
+    let (places, mut nodes) = scattered().await;
+    let streams = Vec::from_iter((0..24).map(|number| format!("users/ada/{number}")));
+    for stream in &streams {
+        nodes[0].streams().create(&name(stream), create_text()).await.unwrap();
+        append(&nodes[0], stream, "0123456789").await;
+    }
+    limit_users(&nodes[0], 245).await;
+    assert_eq!(used(&nodes[0], "users/ada").await.bytes, 240);
+    places[2].expect_errors();
+    nodes.remove(2).close().await.unwrap();
+    let node = &nodes[0];
+    let heads = streams.iter().map(|stream| {
+        Box::pin(async move {
+            node.streams()
+                .head(&name(stream), Consistency::Linearizable)
+                .await
+                .map(|_| stream)
+        })
+    });
+    let (available, _) = select_ok(heads).await.unwrap();
+    append(node, available, "01234").await;
+    until("the append counts", || async {
+        used(node, "users/ada").await.bytes == 245
+    })
+    .await;
+    let refused = node.streams().append(&name(available), append_text("x")).await;
+    assert!(
+        matches!(refused, Err(AppendError::Fault(Fault::QuotaExceeded { .. }))),
+        "{refused:?}"
+    );
 }

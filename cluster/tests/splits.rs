@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use weir_cluster::{AdminError, Node, Versions};
 use weir_protocol::{Consistency, Create, ForkRequest, HeadError, ListRequest, Offset, StreamMetadata, TailEvent};
 
+use crate::serving::{limit_users, used};
 use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
 use crate::support::{
     Place, append, append_by, create_text, name, read_all, replicas_are_equal, scattered, three, until, until_led,
@@ -260,4 +261,31 @@ async fn oversized_store_is_split() {
     })
     .await;
     assert_eq!(listed(&node, "large/").await.len(), 60);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn child_quota_counts_each_stream_once_during_splits() {
+    let mut place = Place::new().await;
+    let nodes = [place.open(|options| options.groups = 1).await.unwrap()];
+    let node = &nodes[0];
+    let users = Vec::from_iter((0..300).map(|number| format!("users/{number}")));
+    let creates = users.iter().map(|user| async move {
+        let stream = name(&format!("{user}/notes"));
+        node.streams().create(&stream, create_text()).await.unwrap();
+    });
+    join_all(creates).await;
+    limit_users(node, 1).await;
+    let is_split = AtomicBool::new(false);
+    let split = async {
+        split_to(&nodes, 4).await;
+        is_split.store(true, Ordering::Relaxed);
+    };
+    // A user's totals are too old by its next turn, so each turn reads them.
+    let check = async {
+        for user in users.iter().cycle().take_while(|_| !is_split.load(Ordering::Relaxed)) {
+            assert_eq!(used(node, user).await.streams, 1, "{user}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::join!(split, check);
 }
