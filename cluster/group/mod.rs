@@ -141,6 +141,8 @@ pub(crate) struct NodeContext {
     pub(crate) reads: Arc<Semaphore>,
     /// For large messages, lists and subscriptions, while they are read.
     pub(crate) working_memory: Arc<Budget>,
+    /// For the large writes that this node has proposed.
+    pub(crate) large_writes: Arc<Budget>,
     /// For the bodies of webhooks in flight.
     pub(crate) webhook_memory: Arc<Budget>,
     /// Raised when deleted forks may have to be released in other groups.

@@ -8,9 +8,10 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch as signal};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use weir_budget::Budget;
 use weir_consensus::limits::LEADER_CHECK_INTERVAL;
+use weir_consensus::peer::is_large;
 use weir_protocol::{Fault, Timestamp};
 use weir_storage::{ExtendedOp, Outcome, RulesVersion, split};
 
@@ -52,7 +53,15 @@ impl Group {
 
     /// Proposes a borrowed command, as [`Group::propose`] does. `at` backdates it to an event that happened earlier.
     pub(crate) async fn propose_at(&self, op: &ExtendedOp, at: Option<Timestamp>) -> Result<Outcome, Fault> {
-        let receiver = self.proposer.enqueue(self, op, at)?;
+        let bytes = encoded_bytes(op);
+        // A write is copied on its way, also on other nodes. It waits here, where it holds up no small one.
+        let _in_flight = if is_large(bytes as usize) {
+            let reserved = Box::pin(timeout(WRITE_TIMEOUT, self.context.large_writes.reserve(bytes)));
+            Some(reserved.await.map_err(|_| Fault::Overloaded)?)
+        } else {
+            None
+        };
+        let receiver = self.proposer.enqueue(self, op, bytes, at)?;
         match receiver.await {
             Ok(Ok(outcome)) if outcome == split::REFUSED => Err(split::WRONG_GROUP),
             Ok(result) => result,
@@ -107,12 +116,12 @@ impl Proposer {
         &self,
         group: &Group,
         op: &ExtendedOp,
+        bytes: u64,
         at: Option<Timestamp>,
     ) -> Result<oneshot::Receiver<Result<Outcome, Fault>>, Fault> {
         const CLOSED: Fault = Fault::Unavailable("the server is shutting down");
         // A batch may take one more command after it reaches its limit, and must still fit one submission to the
         // journal.
-        let bytes = encoded_bytes(op);
         let rest_of_batch = group.fit_to_journal(MAX_BATCH_BYTES) + group.fit_to_journal(BATCH_OVERHEAD_BYTES);
         if bytes + rest_of_batch > group.context.journal.max_append_bytes() {
             return Err(Fault::TooLarge);

@@ -78,6 +78,8 @@ impl Group {
             Err(AttemptError::StorageFull) => return Ok((Status::StorageFull, Bytes::new())),
             Err(AttemptError::Unknown) => return Ok((Status::Unknown, Bytes::new())),
         };
+        // The log has a copy.
+        drop(batch);
         // The caller waits no longer than this.
         let response = tokio::time::timeout(WRITE_TIMEOUT, applied).await;
         let response = response.unwrap_or(Err(WriteError::Unknown(LeaderHint::default())));

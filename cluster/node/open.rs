@@ -356,6 +356,7 @@ impl Opening {
             blocking_reads: !self.data_dir.in_memory,
             reads: Arc::new(Semaphore::new(READS_IN_FLIGHT)),
             working_memory: Budget::new(self.memory.working_bytes(), 0),
+            large_writes: Budget::new(self.memory.body_bytes(), 0),
             webhook_memory: Budget::new(self.memory.webhook_bytes(), self.memory.webhook_bytes()),
             releases: Arc::default(),
             subscription_work: Arc::default(),

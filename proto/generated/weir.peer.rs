@@ -7,6 +7,18 @@ pub struct Frames {
     /// Absent from older programs, and from a node that has not opened its journal.
     #[prost(message, optional, tag = "2")]
     pub sender: ::core::option::Option<Sender>,
+    /// In place of the above, and only to a node that has sent the header `weir-pieces`.
+    #[prost(message, optional, tag = "3")]
+    pub piece: ::core::option::Option<Piece>,
+}
+/// A part of the body of the last frame in the next message that has frames.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Piece {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+    /// The size of the whole body.
+    #[prost(uint64, tag = "2")]
+    pub total_bytes: u64,
 }
 /// What a node says about itself with every message: see `cluster/history`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

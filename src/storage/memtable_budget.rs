@@ -68,6 +68,11 @@ impl BudgetShare {
         }
     }
 
+    /// Whether the memtables may take this much more while they cannot be flushed.
+    pub(crate) fn may_overdraw(&self, bytes: u64) -> bool {
+        self.budget.used_bytes() + bytes <= self.budget.limit_bytes.saturating_mul(2)
+    }
+
     /// Whether the store's writer has to flush.
     pub(crate) fn is_exceeded(&self) -> bool {
         self.budget.used_bytes() >= self.budget.limit_bytes && self.budget.is_worth_flushing(self.bytes)

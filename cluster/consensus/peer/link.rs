@@ -4,8 +4,10 @@ use std::collections::HashMap;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Request;
@@ -16,6 +18,7 @@ use weir_proto::peer::{Frame, Frames};
 
 use super::custom_connection::Connector;
 use super::method::{CallError, Method, Status, TrafficClass};
+use super::pieces::{self, Joiner, Packed};
 use super::screen::{self, Screen};
 use crate::limits::{
     CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_FRAMES_IN_FLIGHT,
@@ -50,6 +53,8 @@ pub(super) struct Introduction {
 /// A request in the queue, with its share of the queue's bytes.
 struct Outgoing {
     frame: Frame,
+    /// Follows the frame's body.
+    tail: Bytes,
     response: oneshot::Sender<Result<Bytes, CallError>>,
     permit: OwnedSemaphorePermit,
 }
@@ -76,12 +81,24 @@ impl Link {
 
     /// Queues a request. Returns the receiver of its response.
     pub(super) fn start(&self, frame: Frame) -> Result<oneshot::Receiver<Result<Bytes, CallError>>, CallError> {
-        let bytes = u32::try_from(frame.body.len().clamp(1, self.max_bytes)).unwrap_or(u32::MAX);
+        self.start_with_tail(frame, Bytes::new())
+    }
+
+    /// As [`Self::start`], for a body that ends with `tail`. That must be [large](pieces::is_large), and is not copied.
+    pub(super) fn start_with_tail(
+        &self,
+        frame: Frame,
+        tail: Bytes,
+    ) -> Result<oneshot::Receiver<Result<Bytes, CallError>>, CallError> {
+        // A request of any size fits, and leaves room for small ones.
+        let most = self.max_bytes - self.max_bytes / 4;
+        let bytes = u32::try_from((frame.body.len() + tail.len()).clamp(1, most)).unwrap_or(u32::MAX);
         let permit = Arc::clone(&self.permit).try_acquire_many_owned(bytes);
         let permit = permit.map_err(|_| CallError::Overloaded)?;
         let (response, receiver) = oneshot::channel();
         let outgoing = Outgoing {
             frame,
+            tail,
             response,
             permit,
         };
@@ -138,7 +155,7 @@ async fn exchange(
     first: Outgoing,
     outgoing: &mut mpsc::Receiver<Outgoing>,
 ) -> Result<(), CallError> {
-    let (frames, sent) = mpsc::channel::<Frames>(4);
+    let (frames, sent) = mpsc::channel::<Packed>(4);
     let opened = tokio::time::timeout(CONNECT_TIMEOUT, open(uri, class, introduction, sent)).await;
     let opened = opened.unwrap_or_else(|_| Err(CallError::Unreachable("connecting timed out".to_owned())));
     let (responses, node) = match opened {
@@ -158,7 +175,7 @@ async fn exchange(
 
 /// Exchanges frames on an open stream.
 async fn exchange_frames(
-    frames: mpsc::Sender<Frames>,
+    frames: mpsc::Sender<Packed>,
     mut responses: Responses,
     mut waiting: PendingCalls,
     first: Outgoing,
@@ -173,7 +190,7 @@ async fn exchange_frames(
                 tokio::task::yield_now().await;
             }
             let packed = waiting.pack(first, outgoing);
-            was_shared = packed.frames.len() > 1;
+            was_shared = packed.message.frames.len() > 1;
             tokio::select! {
                 sent = frames.send(packed) => sent.map_err(|_| "the stream ended".to_owned())?,
                 // Receive responses even while sending is blocked. If both sides only waited to send, neither would
@@ -199,7 +216,7 @@ async fn open(
     uri: &str,
     class: TrafficClass,
     introduction: &Introduction,
-    sent: mpsc::Receiver<Frames>,
+    sent: mpsc::Receiver<Packed>,
 ) -> Result<(Responses, u64), CallError> {
     let endpoint = Endpoint::from_shared(uri.to_owned()).map_err(|error| connect_error(&error))?;
     let endpoint = endpoint
@@ -218,7 +235,14 @@ async fn open(
     let mut client = PeerClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
-    let mut request = Request::new(ReceiverStream::new(sent));
+    // Nothing is sent before the response's headers have arrived.
+    let in_pieces = Arc::new(AtomicBool::new(false));
+    let cut = {
+        let in_pieces = Arc::clone(&in_pieces);
+        move |packed: Packed| stream::iter(packed.cut(in_pieces.load(Ordering::Relaxed)))
+    };
+    let mut request = Request::new(ReceiverStream::new(sent).flat_map(cut));
+    pieces::announce(request.metadata_mut());
     let versions = introduction.versions.introduce();
     let headers = [
         (CLUSTER_HEADER, introduction.cluster.clone()),
@@ -241,6 +265,7 @@ async fn open(
         CallError::Unreachable(reason)
     })?;
     introduction.versions.note_admission();
+    in_pieces.store(pieces::is_announced(response.metadata()), Ordering::Relaxed);
     // The first request must not leave a node that this one has seen further on.
     let sender = screen::read_header(response.metadata());
     introduction.screen.admits(sender.as_ref());
@@ -253,6 +278,7 @@ struct PendingCalls {
     last_id: u64,
     /// Number of calls that still had a waiting caller at the last cleanup.
     live_calls: usize,
+    joiner: Joiner,
     screen: Arc<dyn Screen>,
     /// The node at the other end, or 0.
     node: u64,
@@ -270,20 +296,24 @@ impl PendingCalls {
             calls: HashMap::new(),
             last_id: 0,
             live_calls: 0,
+            joiner: Joiner::default(),
             screen,
             node,
         }
     }
 
     /// Packs `first` and the requests queued behind it into one message.
-    fn pack(&mut self, first: Outgoing, outgoing: &mut mpsc::Receiver<Outgoing>) -> Frames {
-        let mut frames = Vec::new();
-        let mut bytes = self.add(first, &mut frames);
+    fn pack(&mut self, first: Outgoing, outgoing: &mut mpsc::Receiver<Outgoing>) -> Packed {
+        let mut packed = Packed {
+            message: Frames::default(),
+            tail: Bytes::new(),
+        };
+        let mut bytes = self.add(first, &mut packed);
         while bytes < MAX_FRAMES_BYTES {
             let Ok(next) = outgoing.try_recv() else {
                 break;
             };
-            bytes += self.add(next, &mut frames);
+            bytes += self.add(next, &mut packed);
         }
         // Calls that timed out leave their entry here. The cleanup runs when the number of entries has doubled since
         // the last one, so its cost per entry is constant.
@@ -291,13 +321,14 @@ impl PendingCalls {
             self.calls.retain(|_, call| !call.response.is_closed());
             self.live_calls = self.calls.len();
         }
-        let sender = self.screen.describe(self.node);
-        Frames { frames, sender }
+        packed.message.sender = self.screen.describe(self.node);
+        packed
     }
 
-    fn add(&mut self, outgoing: Outgoing, frames: &mut Vec<Frame>) -> usize {
+    fn add(&mut self, outgoing: Outgoing, packed: &mut Packed) -> usize {
         let Outgoing {
             mut frame,
+            tail,
             response,
             permit,
         } = outgoing;
@@ -312,14 +343,15 @@ impl PendingCalls {
         }
         self.last_id += 1;
         frame.id = self.last_id;
-        let bytes = frame.body.len();
+        let bytes = frame.body.len() + tail.len();
         let call = PendingCall {
             response,
             passes_screens,
             _permit: permit,
         };
         self.calls.insert(frame.id, call);
-        frames.push(frame);
+        packed.message.frames.push(frame);
+        packed.tail = tail;
         bytes
     }
 
@@ -327,6 +359,9 @@ impl PendingCalls {
     fn complete_calls(&mut self, message: Result<Option<Frames>, tonic::Status>) -> Result<(), String> {
         let message = message.map_err(|status| status.message().to_owned())?;
         let message = message.ok_or_else(|| "the other side ended the stream".to_owned())?;
+        let Some(message) = self.joiner.join(message).map_err(|error| error.to_string())? else {
+            return Ok(());
+        };
         let is_admitted = self.screen.admits(message.sender.as_ref());
         if let Some(sender) = message.sender {
             self.node = sender.node;

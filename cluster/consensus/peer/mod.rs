@@ -6,6 +6,7 @@
 //! | `peers` | the client: links to all other nodes |
 //! | `link` | one stream to one node: packing frames, matching responses, reconnecting |
 //! | `server` | the server: admission control, and sending the responses |
+//! | `pieces` | large bodies, in pieces |
 //! | `screen` | whether two nodes may work together |
 //! | `memory_permit` | memory limits for responses |
 //! | `addresses` | peer addresses |
@@ -26,6 +27,7 @@ mod memory_permit;
 mod method;
 mod network;
 mod peers;
+mod pieces;
 mod reachability;
 mod screen;
 mod server;
@@ -37,6 +39,7 @@ pub use memory_permit::MemoryPermit;
 pub use method::{CallError, Method, Status, TrafficClass};
 pub use network::{Connect, Connection, Network, PeerListener};
 pub use peers::{Address, Peers};
+pub use pieces::is_large;
 pub use reachability::{Health, Reachability};
 pub use screen::Screen;
 pub use server::{ClusterName, Dispatch, Incoming, Reply, serve};

@@ -83,6 +83,11 @@ impl Peers {
         Self { link_bytes, ..self }
     }
 
+    /// See [`Self::with_link_bytes`].
+    pub(crate) fn link_bytes(&self) -> usize {
+        self.link_bytes
+    }
+
     /// Sends every message through `screen`.
     pub fn with_screen(mut self, screen: Arc<dyn Screen>) -> Self {
         self.introduction.screen = screen;
@@ -121,6 +126,18 @@ impl Peers {
         body: Bytes,
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
+        self.start_with_tail(address, class, method, (body, Bytes::new()), timeout)
+    }
+
+    /// As [`Self::start`], for a body in two parts. The second is empty or [large](super::is_large), and is not copied.
+    pub(crate) fn start_with_tail(
+        &self,
+        address: Address,
+        class: TrafficClass,
+        method: Method,
+        (body, tail): (Bytes, Bytes),
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
         let frame = Frame {
             id: 0,
             method: method as u32,
@@ -131,7 +148,7 @@ impl Peers {
             body,
         };
         let started = match self.addresses.get(address.node) {
-            Some(location) => self.link(&location, class).start(frame),
+            Some(location) => self.link(&location, class).start_with_tail(frame, tail),
             None => Err(CallError::Unreachable(format!(
                 "the address of node {} is not known",
                 address.node

@@ -19,6 +19,7 @@ use super::custom_connection::CustomConnection;
 use super::link::{CLUSTER_HEADER, NODE_HEADER, RUNNING_HEADER, TRAFFIC_CLASS_HEADER, VERSIONS_HEADER};
 use super::memory_permit::{Budgets, MemoryPermit};
 use super::method::{Method, Status, TrafficClass};
+use super::pieces::{self, Joiner, Packed};
 use super::screen::{self, Screen, no_screen};
 use crate::limits::{
     KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES,
@@ -206,6 +207,7 @@ impl<D: Dispatch> Peer for Service<D> {
             screen: self.dispatch.screen(),
         };
         let introduction = caller.describe();
+        let in_pieces = pieces::is_announced(request.metadata());
         let receiver = caller.clone();
         let mut stopped = self.stopped.clone();
         tokio::spawn(async move {
@@ -220,9 +222,17 @@ impl<D: Dispatch> Peer for Service<D> {
             let frames = pack(&mut ready).await?;
             // Described last, so that the journal's position covers the entries that these responses acknowledge.
             let sender = receiver.describe();
-            Some((Ok(Frames { frames, sender }), (ready, receiver)))
+            let message = Frames {
+                frames,
+                sender,
+                piece: None,
+            };
+            let tail = Bytes::new();
+            Some((Packed { message, tail }, (ready, receiver)))
         });
-        let mut response = Response::new(messages.fuse().boxed());
+        let messages = messages.flat_map(move |packed| stream::iter(packed.cut(in_pieces)));
+        let mut response = Response::new(messages.map(Ok).fuse().boxed());
+        pieces::announce(response.metadata_mut());
         if let Some(sender) = introduction {
             screen::write_header(response.metadata_mut(), &sender);
         }
@@ -309,7 +319,13 @@ async fn receive(
     admission: Admission,
     caller: Caller,
 ) {
+    let mut joiner = Joiner::default();
     while let Ok(Some(message)) = requests.message().await {
+        let message = match joiner.join(message) {
+            Ok(Some(message)) => message,
+            Ok(None) => continue,
+            Err(_) => return,
+        };
         let is_member = caller.is_member();
         let is_screened = is_member && !caller.screen.admits(message.sender.as_ref());
         for frame in message.frames {

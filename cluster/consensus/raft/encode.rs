@@ -10,10 +10,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use openraft::vote::RaftLeaderId as _;
 use prost::Message as _;
+use prost::encoding::{WireType, encode_key, encode_varint};
 use weir_proto::raft as pb;
 
 use super::types::{Command, Entry, LeaderId, LogId, Member, Membership, StoredMembership, Vote};
 use crate::blocking::encoded;
+use crate::peer::is_large;
 
 const BLANK: u8 = 0;
 /// First byte of a command.
@@ -174,6 +176,23 @@ pub(super) fn entry_to_pb(entry: Entry) -> pb::Entry {
     }
 }
 
+/// Encodes a request in two parts. The second is its last payload if that is large, so that all followers share one copy.
+pub(super) fn append_request(mut request: pb::AppendRequest) -> (Bytes, Bytes) {
+    const ENTRIES_TAG: u32 = 4;
+    const PAYLOAD_TAG: u32 = 2;
+    let Some(mut last) = request.entries.pop_if(|last| is_large(last.payload.len())) else {
+        return (request.encode_to_vec().into(), Bytes::new());
+    };
+    let mut head = request.encode_to_vec();
+    encode_key(ENTRIES_TAG, WireType::LengthDelimited, &mut head);
+    encode_varint(last.encoded_len() as u64, &mut head);
+    let payload = std::mem::take(&mut last.payload);
+    last.encode_raw(&mut head);
+    encode_key(PAYLOAD_TAG, WireType::LengthDelimited, &mut head);
+    encode_varint(payload.len() as u64, &mut head);
+    (head.into(), payload)
+}
+
 pub(super) fn entry_from_pb(entry: pb::Entry) -> Result<Entry, Malformed> {
     Ok(Entry {
         log_id: log_id_from_pb(entry.log_id.as_ref().ok_or(Malformed)?)?,
@@ -186,5 +205,25 @@ pub fn command_of(entry: &pb::Entry) -> Option<Bytes> {
     match payload_from_bytes(entry.payload.clone()) {
         Ok(EntryPayload::Normal(command)) => body_of(&command),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_payload_follows_its_request_uncopied() {
+        let entry = |index, bytes| pb::Entry {
+            log_id: Some(pb::LogId { leader: None, index }),
+            payload: vec![7; bytes].into(),
+        };
+        let request = pb::AppendRequest {
+            entries: vec![entry(1, 10), entry(2, 2 << 20)],
+            ..pb::AppendRequest::default()
+        };
+        let (head, tail) = append_request(request.clone());
+        assert_eq!(tail.as_ptr(), request.entries[1].payload.as_ptr());
+        assert!([head, tail].concat() == request.encode_to_vec());
     }
 }

@@ -15,7 +15,7 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
-use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use openraft::{EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use prost::Message;
 use tokio::time::Instant;
 use weir_mutant::Mutant;
@@ -31,8 +31,9 @@ use super::types::{LogId, Member, TypeConfig, Vote};
 use crate::limits::FULL_RETRY_PAUSE;
 use crate::peer::{Address, CallError, Method, Peers, Status, TrafficClass};
 
-/// Timeout of an append request.
+/// Timeout of an append request. It gets another second for so many bytes, as a retry would only add to the load.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+const APPEND_BYTES_PER_SECOND: usize = 4 * 1024 * 1024;
 
 /// Pause before a snapshot's chunk is sent again, and the time after which sending fails.
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -117,14 +118,14 @@ impl Connection {
         &self,
         method: Method,
         class: TrafficClass,
-        body: Bytes,
+        body: (Bytes, Bytes),
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
         if self.log.history().has_diverged() {
             let error = CallError::Unreachable("this replica has diverged".to_owned());
             return Either::Left(std::future::ready(Err(error)));
         }
-        Either::Right(self.peers.start(self.address, class, method, body, timeout))
+        Either::Right(self.peers.start_with_tail(self.address, class, method, body, timeout))
     }
 
     async fn call<R: Message + Default>(
@@ -135,7 +136,7 @@ impl Connection {
         timeout: Duration,
     ) -> Rpc<R> {
         let body = Bytes::from(request.encode_to_vec());
-        let call = self.start(method, class, body, timeout);
+        let call = self.start(method, class, (body, Bytes::new()), timeout);
         let response = call
             .await
             .map_err(|error| rpc_error(&self.peers, self.address.node, &error))?;
@@ -151,7 +152,8 @@ impl Connection {
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let assumes_success = weir_mutant::is(Mutant::AnswerBeforeQuorum) && !request.entries.is_empty();
-        let body = Bytes::from(self.append_to_pb(request).encode_to_vec());
+        let timeout = timeout + Duration::from_secs((payload_bytes(&request) / APPEND_BYTES_PER_SECOND) as u64);
+        let body = encode::append_request(self.append_to_pb(request));
         let response = self.start(Method::Append, self.class, body, timeout);
         let peers = Arc::clone(&self.peers);
         let node = self.address.node;
@@ -183,6 +185,14 @@ impl Connection {
             entries: request.entries.into_iter().map(encode::entry_to_pb).collect(),
         }
     }
+}
+
+fn payload_bytes(request: &AppendEntriesRequest<TypeConfig>) -> usize {
+    let bytes = request.entries.iter().map(|entry| match &entry.payload {
+        EntryPayload::Normal(command) => command.0.len(),
+        _ => 0,
+    });
+    bytes.sum()
 }
 
 fn append_reply(reply: pb::AppendReply) -> Result<AppendEntriesResponse<TypeConfig>, Malformed> {
@@ -254,6 +264,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let connection = &*self;
         let requests = self.log.backlog().defer_commits(input).map(move |request| Sent {
             has_entries: !request.entries.is_empty(),
+            bytes: payload_bytes(&request),
             response: if connection.replaces_damaged_entry(&request) {
                 let error = std::io::Error::other("the next entry is damaged; a snapshot follows");
                 Either::Left(std::future::ready(Err(unreachable(&error))))
@@ -261,7 +272,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 Either::Right(connection.start_append(request, timeout))
             },
         });
-        let responses = Responses::new(requests).take_while(|_| std::future::ready(!connection.gate.is_closed()));
+        // A request that its link refuses is read again after a long pause.
+        let max_bytes = self.peers.link_bytes() / 4;
+        let responses =
+            Responses::new(requests, max_bytes).take_while(|_| std::future::ready(!connection.gate.is_closed()));
         Box::pin(async move { Ok(responses.boxed()) })
     }
 

@@ -21,6 +21,8 @@ const MAX_IN_FLIGHT: usize = 32;
 pub(super) struct Sent<F> {
     /// Whether the request has entries.
     pub(super) has_entries: bool,
+    /// The size of their payloads.
+    pub(super) bytes: usize,
     /// Resolves to the response.
     pub(super) response: F,
 }
@@ -31,6 +33,8 @@ pub(super) struct Responses<I, F: Future> {
     /// Sends a request whenever it is polled for one.
     requests: I,
     is_all_sent: bool,
+    /// With this many bytes in flight, no further request is made, and so no further entry is read.
+    max_bytes: usize,
     /// Only the first is polled. (`FuturesOrdered` wakes its own task, which makes the runtime wake another thread.)
     in_flight: VecDeque<Sent<Pin<Box<F>>>>,
     /// A response that is withheld until the requests without entries behind it have their responses.
@@ -39,14 +43,20 @@ pub(super) struct Responses<I, F: Future> {
 }
 
 impl<I, F: Future> Responses<I, F> {
-    pub(super) fn new(requests: I) -> Self {
+    pub(super) fn new(requests: I, max_bytes: usize) -> Self {
         Self {
             requests,
+            max_bytes,
             is_all_sent: false,
             in_flight: VecDeque::new(),
             held: None,
             has_ended: false,
         }
+    }
+
+    fn has_room(&self) -> bool {
+        let bytes: usize = self.in_flight.iter().map(|sent| sent.bytes).sum();
+        self.in_flight.len() < MAX_IN_FLIGHT && bytes < self.max_bytes
     }
 }
 
@@ -66,10 +76,11 @@ where
             return Poll::Ready(None);
         }
         loop {
-            while !this.is_all_sent && this.in_flight.len() < MAX_IN_FLIGHT {
+            while !this.is_all_sent && this.has_room() {
                 match this.requests.poll_next_unpin(cx) {
                     Poll::Ready(Some(sent)) => this.in_flight.push_back(Sent {
                         has_entries: sent.has_entries,
+                        bytes: sent.bytes,
                         response: Box::pin(sent.response),
                     }),
                     Poll::Ready(None) => this.is_all_sent = true,
@@ -118,7 +129,7 @@ mod tests {
     impl Other {
         fn new() -> Self {
             let (requests, taken) = mpsc::unbounded_channel();
-            let responses = Responses::new(UnboundedReceiverStream::new(taken));
+            let responses = Responses::new(UnboundedReceiverStream::new(taken), 1000);
             Self { requests, responses }
         }
 
@@ -127,6 +138,7 @@ mod tests {
             let answer_there = answered.map(|response| response.unwrap_or(Err("lost"))).boxed();
             let sent = Sent {
                 has_entries,
+                bytes: 0,
                 response: answer_there,
             };
             assert!(self.requests.send(sent).is_ok());
@@ -195,10 +207,26 @@ mod tests {
     async fn stream_ends_after_last_response() {
         let sent = [1, 2].map(|position| Sent {
             has_entries: true,
+            bytes: 0,
             response: ready::<Answer>(Ok(Ok(position))),
         });
-        let responses = Responses::new(futures_util::stream::iter(sent));
+        let responses = Responses::new(futures_util::stream::iter(sent), 1000);
         assert_eq!(responses.collect::<Vec<_>>().await, [Ok(Ok(1)), Ok(Ok(2))]);
+    }
+
+    #[tokio::test]
+    async fn no_request_is_made_beyond_the_bytes_in_flight() {
+        let made = std::cell::Cell::new(0);
+        let requests = futures_util::stream::repeat_with(|| {
+            made.set(made.get() + 1);
+            Sent {
+                has_entries: true,
+                bytes: 600,
+                response: std::future::pending::<Answer>(),
+            }
+        });
+        assert!(Responses::new(requests, 1000).next().now_or_never().is_none());
+        assert_eq!(made.get(), 2);
     }
 
     #[tokio::test]

@@ -139,6 +139,7 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
         blocking_reads: false,
         reads: Arc::new(Semaphore::new(1)),
         working_memory: weir_budget::Budget::new(1 << 30, 0),
+        large_writes: weir_budget::Budget::new(1 << 30, 0),
         webhook_memory: weir_budget::Budget::new(1 << 30, 0),
         releases: Arc::default(),
         subscription_work: Arc::default(),

@@ -182,6 +182,10 @@ impl Writer {
         match written {
             Ok(()) => {
                 self.complete(built);
+                if self.frame.len() as u64 > self.context.options.frame_bytes {
+                    // It has grown for one large entry.
+                    self.frame = Vec::new();
+                }
                 Step::Worked
             }
             Err(WriteError::NoSpace) => {

@@ -38,7 +38,7 @@ const SMALL_BATCH_BYTES: u64 = 4 << 20;
 const SMALL_BATCH_PAYLOAD_BYTES: u64 = 256 << 10;
 
 /// The memtables' limit while the disk has no space. A node that starts on a full disk replays its log, which takes memory
-/// but no space. The limit is more than what is applied between two checkpoints.
+/// but no space. The limit is more than what is applied between two checkpoints. A shared budget may lower it.
 const MAX_MEMTABLE_BYTES_WITHOUT_SPACE: u64 = 256 << 20;
 
 /// Everything applied: the active memtable over the immutable one over the file.
@@ -301,7 +301,15 @@ impl Store {
 
     /// See [`crate::replica::ReplicaStore::has_room`].
     pub(super) fn has_room(&self, payload_bytes: u64) -> Result<bool, StorageError> {
-        if self.open().control.waits() && self.memtable_bytes() + payload_bytes <= MAX_MEMTABLE_BYTES_WITHOUT_SPACE {
+        let fits_in_memory = || {
+            let is_within_budget = self
+                .layers()
+                .share
+                .as_ref()
+                .is_none_or(|share| share.may_overdraw(payload_bytes));
+            is_within_budget && self.memtable_bytes() + payload_bytes <= MAX_MEMTABLE_BYTES_WITHOUT_SPACE
+        };
+        if self.open().control.waits() && fits_in_memory() {
             return Ok(true);
         }
         self.space.has_room(self.unsynced_bytes() + payload_bytes)

@@ -84,8 +84,8 @@ async fn unread_responses_are_bounded() {
         ..Frame::default()
     };
     let all = Frames {
-        sender: None,
         frames: (1..=count).map(read).collect(),
+        ..Frames::default()
     };
     frames.send(all).await.unwrap();
 
