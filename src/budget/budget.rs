@@ -34,6 +34,19 @@ struct Waiter {
     grant: oneshot::Sender<Reservation>,
 }
 
+/// A wait for a reservation. If it is given up, those behind it may fit.
+struct Turn<'a> {
+    budget: &'a Arc<Budget>,
+    granted: oneshot::Receiver<Reservation>,
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.granted.close();
+        self.budget.serve_waiters(self.budget.state.lock());
+    }
+}
+
 /// The budget has no room for this client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OverBudget;
@@ -66,8 +79,20 @@ impl Budget {
     /// A budget of `limit`. While one client holds all of it, another one can still reserve `largest`.
     #[must_use]
     pub fn new(limit: u64, largest: u64) -> Arc<Self> {
+        Self::of(Shares::new(limit, largest))
+    }
+
+    /// As [`Self::new`], for a budget of which a cache may keep half. That never stands in the way of a large reservation.
+    #[must_use]
+    pub fn with_cache(limit: u64, largest: u64) -> Arc<Self> {
+        let mut shares = Shares::new(limit, largest);
+        shares.idle = limit / 2;
+        Self::of(shares)
+    }
+
+    fn of(shares: Shares) -> Arc<Self> {
         Arc::new(Self {
-            shares: Shares { limit, largest },
+            shares,
             state: Mutex::default(),
         })
     }
@@ -110,11 +135,12 @@ impl Budget {
                 Some((_, queue)) => queue.push_back(waiter),
                 None => state.waiting.push_back((client, VecDeque::from([waiter]))),
             }
-            // The first in line may have given up.
+            // Its client may be the next in line.
             self.serve_waiters(state);
         }
+        let mut turn = Turn { budget: self, granted };
         // A waiter is dropped only after its receiver, or with the budget.
-        granted.await.unwrap_or_else(|_| Reservation::new(self))
+        (&mut turn.granted).await.unwrap_or_else(|_| Reservation::new(self))
     }
 
     fn grant(self: &Arc<Self>, state: &mut State, client: Client, amount: u64) -> Reservation {

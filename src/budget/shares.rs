@@ -11,9 +11,19 @@ pub(crate) struct Shares {
     pub(crate) limit: u64,
     /// The largest reservation that a second client can count on.
     pub(crate) largest: u64,
+    /// While no more than this is held, one reservation may have any size.
+    pub(crate) idle: u64,
 }
 
 impl Shares {
+    pub(crate) fn new(limit: u64, largest: u64) -> Self {
+        Self {
+            limit,
+            largest,
+            idle: limit / RESERVE_PARTS,
+        }
+    }
+
     pub(crate) fn reserve(self) -> u64 {
         self.limit / RESERVE_PARTS
     }
@@ -33,7 +43,7 @@ impl Shares {
         let mine = own.saturating_add(wanted);
         let total = others.saturating_add(mine);
         // So anything can be reserved at some time, whatever the limit.
-        let is_nearly_idle = own + others <= self.reserve();
+        let is_nearly_idle = own + others <= self.idle;
         if total <= self.limit || is_nearly_idle {
             return true;
         }

@@ -66,6 +66,31 @@ fn oversized_reservation_needs_a_nearly_idle_budget() {
 }
 
 #[test]
+fn cache_leaves_room_for_one_large_reservation() {
+    let budget = Budget::with_cache(80, 80);
+    let mut cached = reservation(&budget, "sole");
+    cached.force(41);
+    assert_eq!(cached.another().resize(80), Err(OverBudget));
+    cached.force(40);
+    let mut large = cached.another();
+    assert_eq!(large.resize(80), Ok(()));
+    assert_eq!(cached.another().resize(1), Err(OverBudget));
+    assert_eq!(reservation(&budget, "quiet").resize(80), Ok(()));
+}
+
+#[tokio::test]
+async fn abandoned_wait_lets_the_next_one_pass() {
+    let budget = Budget::new(80, 0);
+    let _held = budget.reserve(40).await;
+    let mut large = Box::pin(Client::named("a").run(budget.reserve(80)));
+    let mut fitting = Box::pin(Client::named("b").run(budget.reserve(40)));
+    assert!(large.as_mut().now_or_never().is_none());
+    assert!(fitting.as_mut().now_or_never().is_none());
+    drop(large);
+    assert!(fitting.now_or_never().is_some());
+}
+
+#[test]
 fn expected_bytes_refuse_nothing() {
     let budget = Budget::new(10, 0);
     let mut reading = Reservation::new(&budget);

@@ -8,7 +8,7 @@ use weir_budget::Reservation;
 use crate::app::App;
 use crate::backlog::ResponsePermit;
 use crate::body::Incoming;
-use crate::limits::{OFFLOAD_JSON_BYTES, PARSED_COPIES};
+use crate::limits::{MAX_JSON_SPLITS, OFFLOAD_JSON_BYTES, PARSED_COPIES};
 use crate::problem::{Code, Problem};
 
 /// Receives a body. A client that is beyond its byte limit is refused first, so that it takes no memory from others.
@@ -28,7 +28,9 @@ pub(crate) async fn parse<T: Send + 'static>(
     if body.len() < OFFLOAD_JSON_BYTES {
         return Ok((parse(&body), reservation));
     }
-    let permit = app.budgets.parsing.reserve(PARSED_COPIES * body.len() as u64).await;
+    let budget = &app.budgets.parsing;
+    let bytes = PARSED_COPIES * body.len() as u64;
+    let permit = budget.reserve(bytes.max(budget.limit() / MAX_JSON_SPLITS)).await;
     let parsed = tokio::task::spawn_blocking(move || {
         // Permit and reservation are held until the work is done, even if the client is gone.
         let _permit = permit;

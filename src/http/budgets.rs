@@ -30,7 +30,7 @@ impl Budgets {
         Self {
             bodies: Budget::new(settings.max_inflight_body_bytes, largest),
             parsing: Budget::new(settings.max_inflight_body_bytes / 2, 0),
-            responses: Budget::new(settings.max_inflight_answer_bytes, largest),
+            responses: Budget::with_cache(settings.max_inflight_answer_bytes, largest),
             compressors: Budget::new(settings.max_inflight_answer_bytes / COMPRESSOR_SHARES, 0),
             requests: Budget::new(u64::MAX, 0),
             pressure: OnceLock::new(),

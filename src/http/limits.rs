@@ -94,6 +94,11 @@ pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const OFFLOAD_JSON_BYTES: usize = 64 * 1024;
 /// Parsing a body takes up to so many times its size.
 pub(crate) const PARSED_COPIES: u64 = 2;
+/// About so many large bodies are parsed at a time, as each takes a thread.
+pub(crate) const MAX_JSON_SPLITS: u64 = 8;
+
+/// How often a client tries a shared read that was beyond another client's share.
+pub(crate) const SHARED_READ_ATTEMPTS: usize = 3;
 
 /// While the process is short of memory, a client with more requests in flight is refused.
 pub(crate) const REQUESTS_UNDER_PRESSURE: u64 = 32;

@@ -18,6 +18,7 @@ use std::thread::available_parallelism;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
+use weir_budget::Client;
 use weir_protocol::sse::Control;
 use weir_protocol::{Incarnation, Offset, StreamName, TailEvent, cursor};
 
@@ -167,7 +168,8 @@ impl GroupMembership {
             members: Vec::new(),
             started: Instant::now(),
         };
-        tokio::spawn(broadcaster.run());
+        // Its reads count for a client of this stream, as those clients may hold them for long.
+        tokio::spawn(Client::current().run(broadcaster.run()));
         true
     }
 

@@ -11,6 +11,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::TryFutureExt as _;
 use http::Extensions;
 use moka::future::Cache;
 use parking_lot::{Mutex, MutexGuard};
@@ -24,6 +25,7 @@ use crate::backlog::ResponsePermit;
 use crate::compat::Compat;
 use crate::limits::{
     EVENT_PIECE_BYTES, LIVE_READ_BYTES, MAX_BROADCAST_BYTES, MAX_EVENT_GROWTH, READ_CACHE_BYTES, READ_CACHE_RETENTION,
+    SHARED_READ_ATTEMPTS,
 };
 use crate::live::text;
 
@@ -294,19 +296,26 @@ impl ReadCache {
         if let Some(batch) = self.recent.get(&key) {
             return Ok(batch);
         }
-        let recent_key = key.clone();
-        let read = self.after_uncached(name, incarnation, from, known_tail);
-        // Boxed, so that it does not enlarge the future of every event.
-        let batch = Box::pin(self.batches.try_get_with(key, read)).await;
-        let batch = match batch.map_err(|missing| (*missing).clone()) {
-            // The result is that of a concurrent caller, which knew only of an earlier tail.
-            Err(ReadMiss::NoData { closed: false }) if known_tail > from => {
-                return self.after_uncached(name, incarnation, from, known_tail).await;
+        let client = Client::current();
+        for _ in 0..SHARED_READ_ATTEMPTS {
+            let read = self.after_uncached(name, incarnation, from, known_tail);
+            let read = read.map_err(|miss| (miss, client));
+            // Boxed, so that it does not enlarge the future of every event.
+            let batch = Box::pin(self.batches.try_get_with(key.clone(), read)).await;
+            match batch.map_err(|missing| (*missing).clone()) {
+                Ok(batch) => {
+                    self.recent.put(key, &batch);
+                    return Ok(batch);
+                }
+                Err((ReadMiss::OverBudget, reader)) if reader != client => {}
+                // The result is that of a concurrent caller, which knew only of an earlier tail.
+                Err((ReadMiss::NoData { closed: false }, _)) if known_tail > from => {
+                    return self.after_uncached(name, incarnation, from, known_tail).await;
+                }
+                Err((miss, _)) => return Err(miss),
             }
-            result => result?,
-        };
-        self.recent.put(recent_key, &batch);
-        Ok(batch)
+        }
+        Err(ReadMiss::OverBudget)
     }
 
     /// Reads what follows `from`, without the cache. The read is charged to no connection.

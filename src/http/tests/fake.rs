@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
+use weir_budget::{Budget, hold};
 use weir_protocol::producer::{ProducerCheck, ProducerState, check};
 use weir_protocol::{
     Append, AppendError, Appended, Clock, Consistency, ContentType, Create, CreateError, CreateStreamResult, Created,
@@ -98,6 +99,21 @@ pub(crate) struct Fake {
     pub(crate) before_head: Mutex<Option<&'static str>>,
     /// If present, each watch takes a permit, or waits for one.
     pub(crate) watches: Mutex<Option<Arc<Semaphore>>>,
+    /// If present, a message beyond a read's limit waits for this memory, as in a node.
+    pub(crate) working_memory: Mutex<Option<Arc<Budget>>>,
+    /// The bytes of such messages that are in memory.
+    loaded: Arc<AtomicU64>,
+    /// The most of them at a time.
+    pub(crate) most_loaded: AtomicU64,
+}
+
+/// Counts bytes until it is dropped.
+struct Loaded(Arc<AtomicU64>, u64);
+
+impl Drop for Loaded {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::Relaxed);
+    }
 }
 
 impl Fake {
@@ -359,14 +375,25 @@ impl Streams for Fake {
         self.reads.fetch_add(1, Ordering::Relaxed);
         self.renewals.fetch_add(u64::from(read.renews), Ordering::Relaxed);
         *self.last_consistency.lock() = Some(read.consistency);
-        let entries = self.entries.lock();
-        match entries.get(name.as_str()) {
+        let mut result = match self.entries.lock().get(name.as_str()) {
             None => Err(ReadError::NotFound),
             Some(entry) if entry.is_gone => Err(ReadError::Gone),
-            Some(entry) => read_entry(entry, read).inspect(|result| {
-                self.bytes_read.fetch_add(result.stored_bytes(), Ordering::Relaxed);
-            }),
+            Some(entry) => read_entry(entry, read),
+        }?;
+        let bytes = result.stored_bytes();
+        self.bytes_read.fetch_add(bytes, Ordering::Relaxed);
+        let working_memory = self.working_memory.lock().clone();
+        if let Some(budget) = working_memory
+            && bytes > read.max_bytes.max(1024)
+        {
+            let memory = budget.reserve(bytes).await;
+            let payload = &mut result.runs[0].payload;
+            *payload = memory.lend(hold(payload.clone(), Loaded(Arc::clone(&self.loaded), bytes)));
+            let loaded = self.loaded.fetch_add(bytes, Ordering::Relaxed) + bytes;
+            self.most_loaded.fetch_max(loaded, Ordering::Relaxed);
+            tokio::task::yield_now().await;
         }
+        Ok(result)
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {

@@ -21,6 +21,7 @@ mod list;
 mod logins;
 mod logins_of_subscriptions;
 mod long_poll;
+mod neighbours;
 mod outflow;
 mod paging;
 mod read;
