@@ -27,7 +27,8 @@ pub(super) async fn fetch(
     let remote = |_| async {
         let request = fetch_to_pb(range, from, max_bytes);
         let reply: pb::FetchReply = group.ask(Method::Fetch, &request, READ_TIMEOUT).await?;
-        fetched_from_pb(reply).map_err(|_| UNREACHABLE)?
+        let fetched = fetched_from_pb(reply).map_err(|_| UNREACHABLE)??;
+        group.admit_received(fetched, max_bytes)
     };
     group.with_failover(result, Consistency::Eventual, remote).await
 }

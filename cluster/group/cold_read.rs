@@ -64,6 +64,18 @@ fn lend(mut memory: Reservation, result: &mut impl Messages) {
 }
 
 impl Group {
+    /// Reserves the memory of a message beyond `max_bytes` that another node has sent. A node sends only a few at a time.
+    ///
+    /// It does not wait: two nodes could each hold the memory that the other's read needs.
+    pub(crate) fn admit_received<T: Messages>(&self, mut result: T, max_bytes: u64) -> Result<T, ReadError> {
+        let bytes = result.runs().first().map_or(0, |run| run.payload.len() as u64);
+        if bytes > max_bytes.max(UNRESERVED_BYTES) {
+            let memory = self.context.working_memory.try_reserve(bytes);
+            lend(memory.map_err(|_| Fault::Overloaded)?, &mut result);
+        }
+        Ok(result)
+    }
+
     /// Runs a read of `max_bytes`. Repeats it with the blocks that it needs from the cold tier, and with memory for a first message
     /// that is larger.
     pub(crate) async fn read_tiered<T: Messages>(
@@ -90,6 +102,8 @@ impl Group {
                 blocks = Blocks::default();
                 let mut limits = std::iter::successors(Some(LARGE_MESSAGE_BYTES), |limit| limit.checked_mul(4));
                 max_message_bytes = limits.find(|limit| *limit > max_message_bytes).unwrap_or(u64::MAX);
+                // Otherwise a response for another node would be built, dropped for lack of room, and built again.
+                permit.acquire(max_message_bytes).await?;
                 // A message in the cold tier is in memory twice: as blocks, and as the result.
                 let copies = if first_miss.take().is_some() { 2 } else { 1 };
                 memory = Some(self.context.reserve(max_message_bytes.saturating_mul(copies)).await?);

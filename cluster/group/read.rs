@@ -61,7 +61,7 @@ impl Group {
             let Read { from, max_bytes, .. } = read;
             let read = move |storage: &dyn Storage, blocks: &Blocks| match storage.replica() {
                 Some(store) => store.read_tiered(&name, from, max_bytes, now, blocks),
-                None => storage.read_described(&name, from, max_bytes, now),
+                None => storage.read_limited(&name, from, max_bytes, now, blocks),
             };
             self.read_tiered(&local, max_bytes, permit, read).await?
         };

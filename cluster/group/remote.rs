@@ -27,7 +27,8 @@ pub(crate) const UNREACHABLE: Fault = Fault::Unavailable("no node with a replica
 impl Group {
     pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
         let reply: pb::ReadReply = self.ask(Method::Read, &read_to_pb(name, &read), READ_TIMEOUT).await?;
-        read_response_from_pb(reply).map_err(|_| UNREACHABLE)?
+        let result = read_response_from_pb(reply).map_err(|_| UNREACHABLE)??;
+        self.admit_received(result, read.max_bytes)
     }
 
     pub(super) async fn head_remote(

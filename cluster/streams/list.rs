@@ -26,6 +26,9 @@ const CONCURRENT_LOOKUPS: usize = 16;
 /// How many groups are read at a time.
 const CONCURRENT_GROUPS: u64 = 16;
 
+/// A list reads several groups at a time only within one part in so many of the working memory. It may wait long for one of them.
+const MEMORY_PARTS: u64 = 4;
+
 /// Reads a whole page from every group, and returns the first streams of all. The caller's scope keeps the page's memory.
 pub(crate) async fn page(
     router: &Router,
@@ -45,7 +48,9 @@ pub(crate) async fn page(
     let page_bytes = MAX_LISTED_BYTES.saturating_mul(request.limit.saturating_add(scanned) as u64);
     let groups = CONCURRENT_GROUPS.min(context.routing.now().groups.len() as u64);
     // One more page has the result so far.
-    let pages = (context.max_result_bytes() / page_bytes.max(1)).min(groups + 1).max(2);
+    let pages = (context.working_memory.limit() / MEMORY_PARTS / page_bytes.max(1))
+        .min(groups + 1)
+        .max(2);
     let mut memory = context
         .reserve(context.max_result_bytes().min(page_bytes.saturating_mul(pages)))
         .await?;

@@ -8,6 +8,7 @@ use weir_protocol::{
 
 use crate::replica::ReplicaStore;
 use crate::retention::{Usage, UsageQuery};
+use crate::tier::Blocks;
 use crate::{
     Applied, Batch, Damage, Entry, Erasure, ExtendedBatch, KeyRange, Moment, Op, Outcome, RulesVersion, ScrubCursor,
     Scrubbed, StorageError, provided,
@@ -103,6 +104,19 @@ pub trait Storage: Send + Sync + 'static {
         now: Moment,
     ) -> Result<Described<ReadResult>, ReadError> {
         Ok(Windowed::whole(self.read(name, from, max_bytes, now)?).into())
+    }
+
+    /// As [`Storage::read_described`], within [`Blocks::limit_message`].
+    #[doc(hidden)]
+    fn read_limited(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+        _blocks: &Blocks,
+    ) -> Result<Described<ReadResult>, ReadError> {
+        self.read_described(name, from, max_bytes, now)
     }
 
     /// As [`Storage::head`], with the stream's window and snapshot.

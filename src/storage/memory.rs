@@ -24,6 +24,7 @@ use crate::row::Row;
 use crate::rows::{Lookup, Mutations, Rows, VisitFork, VisitProducer, VisitRow, VisitStream};
 use crate::rules;
 use crate::split::Ownership;
+use crate::tier::read::{Blocks, WithBlocks};
 use crate::version::RulesVersion;
 
 /// Streams in memory.
@@ -76,6 +77,18 @@ impl Storage for MemoryStorage {
     ) -> Result<Described<ReadResult>, ReadError> {
         let tables = self.tables().map_err(weir_protocol::Fault::from)?;
         rules::read(&*tables, name, from, max_bytes, now)
+    }
+
+    fn read_limited(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+        blocks: &Blocks,
+    ) -> Result<Described<ReadResult>, ReadError> {
+        let view = &*self.tables().map_err(weir_protocol::Fault::from)?;
+        rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now)
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {

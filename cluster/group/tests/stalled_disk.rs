@@ -11,7 +11,7 @@ use weir_consensus::raft::testing::write_unless;
 use weir_consensus::raft::{RaftSettings, Replica, ReplicaOptions};
 use weir_journal::{Journal, RealDisk};
 use weir_protocol::StreamName;
-use weir_storage::{MemoryStorage, Op};
+use weir_storage::{MemoryStorage, Op, Storage};
 
 use super::remote::{CLUSTER, PATIENCE, context, journal_options};
 use crate::group::{Group, LocalReplica, StoreKind, StreamsState};
@@ -24,8 +24,8 @@ fn open_journal(dir: &std::path::Path, is_stalled: &Arc<Mutex<bool>>) -> Arc<Jou
 }
 
 /// The only replica of group 1.
-async fn open_replica(journal: Arc<Journal>) -> LocalReplica {
-    let machine = StreamsState::open(Arc::new(MemoryStorage::new()), StoreKind::Fixed, Arc::default()).unwrap();
+pub(super) async fn open_replica(journal: Arc<Journal>, store: Arc<dyn Storage>) -> LocalReplica {
+    let machine = StreamsState::open(store, StoreKind::Fixed, Arc::default()).unwrap();
     let machine = Arc::new(machine);
     let peers = Peers::new(CLUSTER.to_owned(), 1, Arc::default(), Network::Tcp, Arc::default());
     let opened = Replica::open(ReplicaOptions {
@@ -50,7 +50,7 @@ async fn write_during_disk_stall_is_logged_once() {
     let dir = tempfile::tempdir().unwrap();
     let is_stalled = Arc::new(Mutex::new(false));
     let journal = open_journal(dir.path(), &is_stalled);
-    let local = Arc::new(open_replica(Arc::clone(&journal)).await);
+    let local = Arc::new(open_replica(Arc::clone(&journal), Arc::new(MemoryStorage::new())).await);
     let group = Group::start(1, Arc::new(context(journal, Addresses::default())));
     group.set_local(Some(Arc::clone(&local)));
     let touch = || {

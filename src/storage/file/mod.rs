@@ -54,6 +54,7 @@ use crate::retention::{Usage, UsageQuery, usage};
 use crate::rows::{Lookup as _, Rows as _};
 use crate::rules;
 use crate::split::Ownership;
+use crate::tier::read::{Blocks, WithBlocks};
 use crate::version::RulesVersion;
 
 /// Options for opening a store.
@@ -193,6 +194,19 @@ impl Storage for FileStorage {
     ) -> Result<Described<ReadResult>, ReadError> {
         let tables = self.tables()?;
         rules::read(&self.view(&tables), name, from, max_bytes, now)
+    }
+
+    fn read_limited(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        now: Moment,
+        blocks: &Blocks,
+    ) -> Result<Described<ReadResult>, ReadError> {
+        let tables = self.tables()?;
+        let view = &self.view(&tables);
+        rules::read(&WithBlocks { view, blocks }, name, from, max_bytes, now)
     }
 
     fn head(&self, name: &StreamName, now: Moment) -> Result<StreamMetadata, HeadError> {
