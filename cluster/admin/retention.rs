@@ -96,7 +96,8 @@ impl Admin {
                 break;
             }
         }
-        tracing::info!(prefix, policy = ?policy.map(|state| &state.policy), "policy changed");
+        let max_subscriptions = policy.and_then(|state| state.max_subscriptions);
+        tracing::info!(prefix, policy = ?policy.map(|state| &state.policy), max_subscriptions, "policy changed");
         Ok(())
     }
 

@@ -267,7 +267,7 @@ pub enum MetaError {
     TooManyTokens,
     /// The token's name has other characters than letters, digits, `-` and `.`, or something is too long.
     #[error(
-        "a token's name has up to {MAX_TOKEN_NAME_BYTES} letters, digits, '-' and '.', and a token up to {MAX_TOKEN_GRANTS} grants"
+        "a token's name has up to {MAX_TOKEN_NAME_BYTES} letters, digits, '-' and '.', and a token up to {MAX_TOKEN_GRANTS} grants and limits"
     )]
     InvalidToken,
 }

@@ -61,6 +61,22 @@ fn copy_and_original_stop_deleting_until_the_copy_leaves() {
 }
 
 #[test]
+fn copy_without_the_originals_objects_is_refused() {
+    let s3 = S3::start();
+    declare(Injected::Damage);
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let mut copy = Cluster::start_with_variables(&flags, s3.variables());
+    create(&stream(&copy, 0, "old"), &content("old", BYTES));
+    wait_until_tiered(&copy);
+    copy.stop_all();
+    s3.bucket().objects.clear();
+    copy.start_all();
+    let refusal = command(&copy, 0, &["recover", "--as-copy", "--yes"]).unwrap_err();
+    assert!(refusal.contains("cannot copy the original's objects"), "{refusal}");
+    assert!(status(&copy, 0)["recovery"].is_null());
+}
+
+#[test]
 fn original_claims_its_folder_and_prunes_what_the_copy_has_left() {
     let s3 = S3::start();
     let (original, mut copy) = original_and_copy(&s3);
