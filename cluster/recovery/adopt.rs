@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use weir_consensus::raft::{Staged, last_entry};
 use weir_journal::{Journal, ReplicaKey};
 use weir_meta::{MetaState, recoveries};
 use weir_proto::control::{self as pb, recover_request::Request};
+use weir_proto::meta::recovered_group::Step;
 
 use super::{Recoverer, call};
-use crate::control::{Discovery, MetaGroupState};
+use crate::control::{Discovery, MetaGroupState, in_use};
 use crate::history::{Isolation, Verdict};
 use crate::repair::OldFiles;
 use crate::text;
@@ -132,6 +134,29 @@ impl Recoverer {
             self.standing().enter(&later);
         }
         Ok(())
+    }
+
+    /// Offers the state of a copy to the survivors that still have the original's id, and so cannot fetch it.
+    pub(super) async fn offer_new_id(self: Arc<Self>) {
+        let own_cluster = &self.discovery.cluster;
+        let Some(original) = self
+            .state()
+            .copied_from()
+            .filter(|original| original.to_string() != *own_cluster)
+        else {
+            return;
+        };
+        let peers = self.discovery.peers.in_cluster(original.to_string());
+        while self.state().recovery_step() == Some(Step::Slots) {
+            let request = pb::RecoverRequest {
+                request: Some(Request::Offer(self.discovery.machine.encoded())),
+                ..pb::RecoverRequest::default()
+            };
+            let others = Vec::from_iter(in_use(&self.state()).filter(|(node, _)| *node != self.discovery.node.0));
+            // Those that have the new id refuse the connection.
+            join_all(others.iter().map(|(_, address)| call(&peers, address, request.clone()))).await;
+            tokio::time::sleep(SEARCH_PAUSE).await;
+        }
     }
 
     /// Fetches the state of a later history whenever a node of one has been heard of.

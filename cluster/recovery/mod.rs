@@ -131,6 +131,7 @@ impl Recoverer {
     pub(crate) fn spawn(self: &Arc<Self>, supervisor: &Supervisor) {
         self.is_open.store(true, Ordering::Release);
         supervisor.spawn("later-history", Arc::clone(self), Self::follow_later_history);
+        supervisor.spawn("offer-copy", Arc::clone(self), Self::offer_new_id);
         supervisor.spawn("interruption", Arc::clone(self), Self::resume_after_interruption);
         supervisor.spawn("divergence", Arc::clone(self), Self::report_divergence);
         supervisor.spawn("standing", Arc::clone(self), Self::end_live_reads);
@@ -163,6 +164,8 @@ impl Recoverer {
                 Ok(())
             }
             Some(Request::Install(state)) => self.adopt(state).await,
+            Some(Request::Offer(state)) if self.standing().is_interrupted() => self.adopt(state).await,
+            Some(Request::Offer(_)) => Err("it waits for no plan".to_owned()),
             Some(Request::Fetch(_)) => {
                 reply.state = self.discovery.machine.encoded();
                 Ok(())

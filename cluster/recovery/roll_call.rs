@@ -68,7 +68,7 @@ impl Recoverer {
         } else if is_removed {
             Caller::Absent("was removed from the cluster earlier, and is left out")
         } else if recoveries(theirs) == recoveries(own) && theirs != own {
-            Caller::Absent("was recovered separately, and is left out")
+            Caller::Rival("was recovered separately. To continue from this node instead, stop that cluster first")
         } else if !Feature::Recovery.is_in(hello.newest_version) {
             Caller::Obstacle("runs a release of Weir that cannot recover: upgrade it first")
         } else if hello.node == 0 {

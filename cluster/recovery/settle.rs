@@ -127,11 +127,12 @@ impl Settler {
         let original = state.copied_from();
         match step {
             Step::Slots => {
-                if let Some(original) = original {
-                    self.tier.copy_from(original, group).await?;
-                }
+                let knows_all_objects = match original {
+                    Some(original) => self.tier.copy_from(original, group).await?,
+                    None => false,
+                };
                 let has_lost_slots = self.splitter.realign(state, group).await?;
-                tier::begin_lineage(group, state.epoch(), original.is_some()).await?;
+                tier::begin_lineage(group, state.epoch(), knows_all_objects).await?;
                 self.tier.await_report(group).await;
                 return Ok(has_lost_slots);
             }

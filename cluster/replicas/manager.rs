@@ -238,7 +238,7 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Closes the replicas of groups that a recovery has left behind with another history.
+    /// Forgets the groups that a recovery has left behind with another history.
     async fn remove_unknown_groups(&self, state: &MetaState) {
         for group in self.groups() {
             if state.group(GroupId(group.id())).is_some() {
@@ -247,7 +247,7 @@ impl ReplicaManager {
             if let Some(replica) = group.hosted().map(|local| local.replica.id()) {
                 self.remove_replica(&group, replica, state).await;
             }
-            group.set_offline(None);
+            self.groups.write().remove(&group.id());
         }
     }
 

@@ -158,9 +158,9 @@ pub(crate) async fn limit_users(node: &Node, max_bytes: u64) {
     state.policy.prefix = "users/*".to_owned();
     state.policy.max_bytes = Some(max_bytes);
     state.each_child = true;
-    node.admin().set_policy_with_options(&state).await.unwrap();
+    node.admin().set_policy_with_options(&state).await.expect("a policy");
     until("the policy is in force", || async {
-        let is_pending = node.admin().policies().await.unwrap()[0].pending;
+        let is_pending = node.admin().policies().await.expect("policies")[0].pending;
         !is_pending && node.admin().quota("users/nobody").await.is_some()
     })
     .await;
@@ -168,7 +168,7 @@ pub(crate) async fn limit_users(node: &Node, max_bytes: u64) {
 
 /// The totals by which the node enforces the quota.
 pub(crate) async fn used(node: &Node, user: &str) -> Totals {
-    node.admin().quota(user).await.unwrap().used
+    node.admin().quota(user).await.expect("a quota").used
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

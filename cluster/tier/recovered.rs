@@ -25,10 +25,10 @@ use crate::replicas::ReplicaManager;
 const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Begins the lineage of a recovered cluster in a group. `epoch` is the cluster's new one.
-pub(crate) async fn begin_lineage(group: &Group, epoch: u64, has_own_folder: bool) -> Result<(), Fault> {
+pub(crate) async fn begin_lineage(group: &Group, epoch: u64, knows_all_objects: bool) -> Result<(), Fault> {
     let mut update = Update::default();
     update.begin_lineage = Some(((epoch >> u32::BITS) as u32).max(1));
-    update.unshare = has_own_folder;
+    update.unshare = knows_all_objects;
     propose_bucket(group, update).await
 }
 
@@ -87,14 +87,19 @@ impl Tier {
         }
     }
 
-    /// Copies a group's objects from the folder of the cluster that this one is a copy of.
-    pub(crate) async fn copy_from(&self, original: ClusterId, group: &Arc<Group>) -> Result<(), TierError> {
+    /// Copies a group's objects from the folder of the cluster that this one is a copy of. Returns whether all were there.
+    pub(crate) async fn copy_from(&self, original: ClusterId, group: &Arc<Group>) -> Result<bool, TierError> {
         let Some(tier) = self.in_use_by(group).await? else {
-            return Ok(());
+            return Ok(true);
         };
         let source = Client::new(Some(Arc::clone(&tier.options.bucket)), original.to_string());
         let copies = stream::iter(tier.inventory().await?.missing()).map(|id| tier.copy_original(&source, id));
-        copies.buffer_unordered(CONCURRENT_OBJECTS).try_collect().await
+        copies.buffer_unordered(CONCURRENT_OBJECTS).try_collect::<()>().await?;
+        let has_all = tier.inventory().await?.missing().is_empty();
+        if !has_all {
+            tier.copy_foreign(&source).await?;
+        }
+        Ok(has_all)
     }
 
     /// Tells the original that this copy no longer uses its folder.
@@ -116,7 +121,25 @@ impl Tier {
 }
 
 impl GroupTier {
-    /// An object that the original has deleted is left out, and is reported as lost later.
+    /// Copies the objects to which the original may have moved this group's blocks since the two parted. As after any recovery, the
+    /// leader searches them for what it lacks.
+    async fn copy_foreign(&self, source: &Client) -> Result<(), TierError> {
+        let last_group = self.last_group()?;
+        let mut listing = source.list_all()?;
+        while let Some((folder, id)) = listing.next_with_folder().await? {
+            let may_have_blocks = folder == self.id() || folder > last_group;
+            if !may_have_blocks || self.tier.client.has_object(folder, id).await? {
+                continue;
+            }
+            let _memory = self.tier.memory.acquire().await;
+            if let Some(data) = source.get_unknown(folder, id).await? {
+                self.tier.client.put(folder, id, data).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// An object that the original has deleted is left out.
     async fn copy_original(&self, source: &Client, id: ObjectId) -> Result<(), TierError> {
         let _memory = self.tier.memory.acquire().await;
         let read = move |store: &dyn Storage| tier::object(store, id);

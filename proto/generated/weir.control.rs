@@ -654,7 +654,7 @@ pub struct RecoverRequest {
     /// Has a survey fill in `bucket_problem`.
     #[prost(bool, tag = "6")]
     pub needs_objects: bool,
-    #[prost(oneof = "recover_request::Request", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "recover_request::Request", tags = "2, 3, 4, 5, 7")]
     pub request: ::core::option::Option<recover_request::Request>,
 }
 /// Nested message and enum types in `RecoverRequest`.
@@ -673,6 +673,9 @@ pub mod recover_request {
         /// Asks for the meta group's state.
         #[prost(bool, tag = "5")]
         Fetch(bool),
+        /// As `install`, but only for a node whose attempt was interrupted.
+        #[prost(bytes, tag = "7")]
+        Offer(::prost::bytes::Bytes),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -716,6 +719,9 @@ pub struct Survivor {
     /// Why its bucket cannot be the one that has its replicas' objects.
     #[prost(string, tag = "11")]
     pub bucket_problem: ::prost::alloc::string::String,
+    /// Whether it has reported to an attempt whose outcome it does not know.
+    #[prost(bool, tag = "12")]
+    pub is_interrupted: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SurvivingReplica {

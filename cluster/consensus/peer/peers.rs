@@ -78,6 +78,18 @@ impl Peers {
         }
     }
 
+    /// Further links, on which this node introduces itself as a member of `cluster`, and says nothing about its history.
+    #[must_use]
+    pub fn in_cluster(&self, cluster: String) -> Self {
+        let Introduction {
+            node,
+            network,
+            versions,
+            ..
+        } = self.introduction.clone();
+        Self::new(cluster, node, Arc::clone(&self.addresses), network, versions)
+    }
+
     /// Limits the bytes of unanswered requests on each link.
     pub fn with_link_bytes(self, link_bytes: usize) -> Self {
         Self { link_bytes, ..self }

@@ -280,6 +280,10 @@ impl<'a> Planner<'a> {
         let mut count = recoveries(state.history());
         for survivor in survivors {
             count = count.max(recoveries(survivor.superseded_by));
+            if survivor.is_interrupted {
+                // A node that is lost may have the plan of that attempt. This one must supersede it.
+                count = count.max(recoveries(survivor.history.unwrap_or_default()) + 1);
+            }
             if !survivor.state.is_empty() {
                 let theirs = MetaState::decode(&survivor.state)?;
                 state.version = state.version.max(theirs.version);
@@ -321,6 +325,10 @@ impl<'a> Planner<'a> {
             cluster.id = id;
             state.markers = pb::Markers::default();
             state.backed_up_at = 0;
+        }
+        if !self.recovery.copied_from.is_empty() {
+            // The original may have replaced all objects that the copy knows.
+            state.markers.set_claim(pb::Claim::Any);
         }
         Ok(())
     }

@@ -175,6 +175,15 @@ fn group_of_another_history_is_named_and_its_files_stay() {
 }
 
 #[test]
+fn repeated_recovery_supersedes_the_plan_of_a_vanished_driver() {
+    let state = bootstrapped(1, 3, &[""; 3]);
+    let mut survivors = [1, 2, 3].map(|id| survivor(&state, id, (1, 9), (1, 9)));
+    let vanished = plan(&survivors).state.history();
+    survivors[1].is_interrupted = true;
+    assert!(recoveries(plan(&survivors[1..]).state.history()) > recoveries(vanished));
+}
+
+#[test]
 fn any_minority_drops_exactly_the_groups_that_it_lacks() {
     for nodes in 3..=7_u64 {
         let mut state = bootstrapped(nodes, 3, &vec![""; nodes as usize]);
