@@ -142,6 +142,7 @@ impl Admin {
         warnings.extend(self.split_warning(&state));
         warnings.extend(self.erasure_warnings());
         warnings.extend(self.recovery_warnings(&state));
+        warnings.extend(self.auth_warning());
         let differing_settings = self.differing_settings();
         for (key, values) in &differing_settings {
             warnings.push(format!(

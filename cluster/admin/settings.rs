@@ -37,6 +37,19 @@ impl Admin {
         self.requires_auth() && reports.any(|settings| !settings.has_auth)
     }
 
+    /// Warns if this node serves without authentication although its data has had it, as after a restore or as a sole survivor.
+    pub(super) fn auth_warning(&self) -> Option<String> {
+        let has_had_auth = self.requires_auth() || !self.state().tokens().is_empty();
+        let is_open = !self.settings.has_auth() && self.auth_refusal().is_none();
+        (has_had_auth && is_open).then(|| {
+            format!(
+                "node {} serves everybody, although the cluster has tokens or has had authentication: set auth = \"on\". \
+                 If that is intended, run `weir cluster auth optional`, and revoke the tokens",
+                self.node
+            )
+        })
+    }
+
     /// Why this node must serve no admin request, if it must not: it lacks the cluster's authentication.
     #[must_use]
     pub fn auth_refusal(&self) -> Option<&'static str> {

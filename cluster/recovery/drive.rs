@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use weir_consensus::raft::{Position, RECOVERY_LEADER};
 use weir_meta::plan::{self, Loss, RecoveryOptions, RecoveryPlan};
-use weir_meta::{ClusterId, MetaState, NodeId};
+use weir_meta::{ClusterId, MetaState, NodeId, recoveries};
 use weir_proto::control::{self as pb, recover_request::Request};
 use weir_proto::raft;
 use weir_protocol::Feature;
@@ -64,6 +64,12 @@ impl Recoverer {
         let is_needed = request.as_copy || !plan.lost_nodes.is_empty() || survivors.iter().any(has_left_history);
         if plan.switches_to_version.is_some() && !is_needed {
             return Err(RecoveryError::Refused(Feature::Recovery.refusal().to_owned()));
+        }
+        if !request.as_copy && are_superseded(&survivors) {
+            return Err(RecoveryError::Refused(
+                "the cluster was recovered without these nodes, and may be running. To get at their writes, add --as-copy"
+                    .to_owned(),
+            ));
         }
         if let Some(survivor) = survivors.iter().find(|survivor| !survivor.bucket_problem.is_empty()) {
             return Err(RecoveryError::Refused(format!(
@@ -122,6 +128,13 @@ impl Recoverer {
 fn has_left_history(survivor: &pb::Survivor) -> bool {
     let mut logs = survivor.replicas.iter().flat_map(|replica| &replica.log);
     survivor.is_rolled_back || logs.any(|log| !log.divergence.is_empty())
+}
+
+/// Whether a survivor knows of a later history than any of them has.
+fn are_superseded(survivors: &[pb::Survivor]) -> bool {
+    let own = survivors.iter().map(|survivor| recoveries(survivor.history()));
+    let known = survivors.iter().map(|survivor| recoveries(survivor.superseded_by));
+    known.max() > own.max()
 }
 
 /// The addresses of all nodes that any survivor knows.
@@ -295,7 +308,7 @@ impl<'a> Attempt<'a> {
         RecoveryReport {
             is_applied,
             peer_addresses: nodes.filter_map(address).collect(),
-            count: weir_meta::recoveries(plan.state.history()),
+            count: recoveries(plan.state.history()),
             dropped_groups: plan.dropped_groups(),
             plan,
             notes,

@@ -64,7 +64,7 @@ impl Recoverer {
                 "has the same identity as this one: one is a copy of the other. Cut the copy off from the original first",
             )
         } else if recoveries(theirs) > recoveries(own) {
-            Caller::Rival("has been recovered already. To continue from this node instead, stop that cluster first")
+            Caller::Rival("has been recovered already. To get at this node's writes, add --as-copy")
         } else if is_removed {
             Caller::Absent("was removed from the cluster earlier, and is left out")
         } else if recoveries(theirs) == recoveries(own) && theirs != own {

@@ -95,7 +95,8 @@ impl Tier {
         let source = Client::new(Some(Arc::clone(&tier.options.bucket)), original.to_string());
         let copies = stream::iter(tier.inventory().await?.missing()).map(|id| tier.copy_original(&source, id));
         copies.buffer_unordered(CONCURRENT_OBJECTS).try_collect::<()>().await?;
-        let has_all = tier.inventory().await?.missing().is_empty();
+        // This also has the leader search for the missing ones, and report what is lost.
+        let has_all = tier.missing().await?.is_empty();
         if !has_all {
             tier.copy_foreign(&source).await?;
         }

@@ -124,7 +124,7 @@ mod tests {
         let key = |number: usize| format!("{number:05}");
         let stored = BTreeMap::from_iter((0..6000).step_by(2).map(|number| (key(number), Bytes::from("old"))));
         // A run of removals, then additions, replacements and removals in turn.
-        let change = |number: usize| (number >= 300 && number % 9 > 0).then(|| Bytes::from("new"));
+        let change = |number: usize| (number >= 300 && !number.is_multiple_of(9)).then(|| Bytes::from("new"));
         let changed = (0..300).chain((300..7000).step_by(3));
         let changed = ChangedEntries::from_iter(changed.map(|number| (key(number), change(number))));
         let mut expected = stored.clone();
