@@ -8,6 +8,7 @@
 //! | `first_election` | the first election of a group that was bootstrapped with the cluster |
 //! | `router` | finds the group of a stream |
 //! | `write` | proposes a client's write with its precondition, and unpacks the outcome |
+//! | `totals` | reads the totals of quotas from all groups, through splits and outages |
 //! | `calls` | calls to a group's replicas, on any node |
 //!
 //! A replica's files are deleted only if the state is new enough to know the replica's id, and has no such replica.
@@ -18,6 +19,7 @@ mod first_election;
 mod manager;
 mod recovered;
 mod router;
+pub(crate) mod totals;
 pub(crate) mod write;
 
 pub(crate) use child::{building_file, built_file, first_position};

@@ -6,7 +6,6 @@
 //! | `sweep` | background work of leaders: trims the streams that are due, and applies changed policies |
 //! | `ops` | commands and reads in one group |
 //! | `policies` | reading and changing the policies, and keeping all groups' copies equal |
-//! | `totals` | reading the totals of quotas, through splits and outages |
 //!
 //! Invariants:
 //! - A change of the policies is acknowledged after every group has it. The home group decides between concurrent changes.
@@ -15,9 +14,7 @@
 mod ops;
 mod policies;
 mod sweep;
-mod totals;
 
 pub(crate) use ops::{free_unpinned, has_policy_scans, serve_child_totals, serve_policies};
 pub(crate) use policies::{Copies, follow_children, follow_policies};
 pub(crate) use sweep::spawn_sweeps;
-pub(crate) use totals::{ByGroup, Round};

@@ -9,10 +9,10 @@ use weir_protocol::{Consistency, Fault, StreamName, Timestamp};
 use weir_storage::retention::{self, Command, GroupPolicies, Sweep, Totals};
 use weir_storage::{ExtendedOp, Op, Outcome, Storage};
 
-use super::totals;
 use crate::codec::Malformed;
 use crate::group::{Group, Scope, plain_reply, unexpected_outcome};
 use crate::limits::{READ_TIMEOUT, SWEPT_PER_COMMAND};
+use crate::replicas::totals;
 use crate::replicas::write::SWITCHING;
 
 /// Proposes a command. Returns whether it installed policies.

@@ -10,10 +10,10 @@ use weir_protocol::{Consistency, Fault, Feature};
 use weir_storage::retention::{GroupPolicies, PolicyState, Totals};
 
 use super::ops::{self, install};
-use super::totals::{ByGroup, Round, SplitWatch};
 use crate::group::Group;
 use crate::limits::{HOUSEKEEPING_INTERVAL, MAINTENANCE_PAUSE, QUOTA_READ_TIMEOUT, REROUTE_PAUSE};
 use crate::replicas::Router;
+use crate::replicas::totals::{ByGroup, Round, SplitWatch};
 use crate::streams::ClusterStreams;
 
 /// Each group's copy of the policies.

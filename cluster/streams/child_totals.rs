@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use weir_storage::retention::Totals;
 
 use crate::limits::REROUTE_TIMEOUT;
-use crate::retention::{ByGroup, Round};
+use crate::replicas::totals::{ByGroup, Round};
 
 /// A write triggers a new read of its child's totals once they are this old.
 const REFRESH_AGE: Duration = Duration::from_secs(1);

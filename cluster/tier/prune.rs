@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::listing::count;
+use super::owner::UNANNOUNCED;
 use super::plan::delete::prunable;
 use super::{GroupTier, TierError, losses};
 use crate::control::newest_tiers;
@@ -23,10 +24,17 @@ impl GroupTier {
     /// Deletes the objects of other clusters, after restoring from them what the group has lost, and lets the leader
     /// delete inherited objects when they die. Returns how many it has deleted. Fails if anything stays lost.
     pub(crate) async fn prune(&self) -> Result<u64, TierError> {
-        self.await_sole_owner().await?;
+        let must_wait = match self.require_sole_owner().await {
+            Err(TierError::Group(UNANNOUNCED)) => true,
+            checked => checked.map(|()| false)?,
+        };
         // An object that appears after this listing is not deleted, and so cannot have been missed by the check.
         let listed = self.list().await?;
         let unowned = self.foreign_unowned().await?;
+        // The wait takes up to a minute, and only protects objects.
+        if must_wait && !(unowned.is_empty() && self.unknown_among(listed.clone()).await?.is_empty()) {
+            self.await_sole_owner().await?;
+        }
         self.check().await?;
         // The log remembers only the latest uploaders. An upload of an earlier one must not be published after this verdict.
         self.fence().await?;

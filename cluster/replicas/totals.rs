@@ -13,9 +13,9 @@ use weir_protocol::slot::SLOTS;
 use weir_storage::split::{self, WRONG_GROUP};
 use weir_storage::{Moment, Storage, StorageError};
 
+use super::Router;
 use crate::group::{Group, NOT_SERVING, Scope};
 use crate::limits::{QUOTA_BARRIER_TIMEOUT, QUOTA_READ_TIMEOUT, REROUTE_TIMEOUT};
-use crate::replicas::Router;
 
 /// By group: how many slots it has.
 type Slots = BTreeMap<u64, usize>;
@@ -26,7 +26,7 @@ fn covered(slots: &Slots) -> usize {
 
 /// One read of several groups.
 pub(crate) struct Round<T> {
-    pub(super) responses: Vec<(u64, T)>,
+    pub(crate) responses: Vec<(u64, T)>,
     /// The slots of the groups that have responded.
     slots: Arc<Slots>,
     /// Whether a split is known to be moving slots.
@@ -35,7 +35,7 @@ pub(crate) struct Round<T> {
 
 impl<T> Round<T> {
     /// Calls `read` with each group and the version of the routing table.
-    pub(super) async fn read<F: Future<Output = Result<T, Fault>>>(
+    pub(crate) async fn read<F: Future<Output = Result<T, Fault>>>(
         router: &Router,
         groups: &[Arc<Group>],
         read: impl Fn(Arc<Group>, u64) -> F,
@@ -140,7 +140,7 @@ impl<T: Default + PartialEq> ByGroup<T> {
 
 /// Tells rounds that a split has left incomplete from those that an outage has. Only a split is worth waiting for.
 #[derive(Default)]
-pub(super) struct SplitWatch {
+pub(crate) struct SplitWatch {
     seen: ByGroup<()>,
     /// The slots of the last round.
     last: Arc<Slots>,
@@ -150,7 +150,7 @@ pub(super) struct SplitWatch {
 
 impl SplitWatch {
     /// Whether to discard this round, and read again. A split that is stuck counts as an outage.
-    pub(super) fn must_repeat<T>(&mut self, round: &mut Round<T>, now: Instant) -> bool {
+    pub(crate) fn must_repeat<T>(&mut self, round: &mut Round<T>, now: Instant) -> bool {
         if round.slots == self.last {
             // So that the totals of all children share one copy.
             round.slots = Arc::clone(&self.last);
@@ -169,7 +169,7 @@ impl SplitWatch {
 
 /// Reads totals from the local replica: linearizably, unless the group has no leader. Fails unless the group has the slots that
 /// this version of the routing table gives it.
-pub(super) async fn read_local<T: Send + 'static>(
+pub(crate) async fn read_local<T: Send + 'static>(
     group: &Group,
     table_version: u64,
     read: impl Fn(&dyn Storage, Moment) -> Result<T, StorageError> + Clone + Send + 'static,
