@@ -31,9 +31,8 @@ async fn fetch_later(discovery: &Discovery, own: u64) -> Option<(MetaState, Byte
         .max()
         .filter(|(history, _)| recoveries(*history) > recoveries(own))?;
     let request = pb::RecoverRequest {
-        id: 0,
-        needs_objects: false,
         request: Some(Request::Fetch(true)),
+        ..pb::RecoverRequest::default()
     };
     let encoded = call(&discovery.peers, &address, request).await.ok()?.state;
     let (_, state) = MetaGroupState::decode(&encoded).ok()?;

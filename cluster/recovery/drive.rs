@@ -31,6 +31,8 @@ struct Attempt<'a> {
     call: RollCall,
     /// Whether the survivors must find their objects in their buckets, as a copy takes them along.
     needs_objects: bool,
+    /// See [`pb::RecoverRequest::log_ends`].
+    log_ends: Vec<pb::LogEnd>,
 }
 
 impl Recoverer {
@@ -98,13 +100,15 @@ impl Recoverer {
         let mut known = BTreeSet::new();
         loop {
             let mut attempt = Attempt::new(self, self.roll_call(known.clone(), request.as_copy).await?);
-            attempt.needs_objects = request.as_copy;
             let survivors = attempt.survey(false).await?;
             let count = known.len();
             known.extend(addresses_in(&survivors).difference(&self.own_addresses()).cloned());
             if known.len() > count {
                 continue;
             }
+            attempt.needs_objects = request.as_copy;
+            attempt.log_ends = log_ends(&survivors);
+            let survivors = attempt.survey(false).await?;
             let plan = plan::recovery(&survivors, options)?;
             let Some((witness, node)) = find_witness(&survivors, &plan) else {
                 return Ok((attempt, survivors, plan));
@@ -128,6 +132,18 @@ impl Recoverer {
 fn has_left_history(survivor: &pb::Survivor) -> bool {
     let mut logs = survivor.replicas.iter().flat_map(|replica| &replica.log);
     survivor.is_rolled_back || logs.any(|log| !log.divergence.is_empty())
+}
+
+fn log_ends(survivors: &[pb::Survivor]) -> Vec<pb::LogEnd> {
+    let replicas = survivors.iter().flat_map(|survivor| &survivor.replicas);
+    let end = |replica: &pb::SurvivingReplica| {
+        let index = replica.log.as_ref()?.last?.index;
+        Some(pb::LogEnd {
+            group: replica.group,
+            index,
+        })
+    };
+    replicas.filter_map(end).collect()
 }
 
 /// Whether a survivor knows of a later history than any of them has.
@@ -217,6 +233,7 @@ impl<'a> Attempt<'a> {
             id,
             call,
             needs_objects: false,
+            log_ends: Vec::new(),
         }
     }
 
@@ -224,6 +241,7 @@ impl<'a> Attempt<'a> {
     async fn ask_all(&self, request: Request) -> BTreeMap<u64, Result<pb::RecoverReply, String>> {
         let request = pb::RecoverRequest {
             id: self.id,
+            log_ends: self.log_ends.clone(),
             needs_objects: self.needs_objects && request == Request::Survey(false),
             request: Some(request),
         };

@@ -150,7 +150,7 @@ impl Recoverer {
         let mut reply = pb::RecoverReply::default();
         let result = match request.request {
             Some(Request::Survey(freezes)) => {
-                let mut survivor = self.survey(freezes.then_some(request.id)).await;
+                let mut survivor = self.survey(freezes.then_some(request.id), &request.log_ends).await;
                 if request.needs_objects
                     && let Ok(survivor) = &mut survivor
                     && let Err(error) = self.tier.require_objects(&self.manager).await

@@ -32,7 +32,7 @@ const RECENT_ENTRIES: u64 = 16;
 
 impl Recoverer {
     /// Reports what this node has. With an `attempt`, it first stops taking part in the cluster, so that the report stays true.
-    pub(super) async fn survey(&self, attempt: Option<u64>) -> Result<pb::Survivor, String> {
+    pub(super) async fn survey(&self, attempt: Option<u64>, ends: &[pb::LogEnd]) -> Result<pb::Survivor, String> {
         let is_member = self.state().node(self.discovery.node).is_some();
         if is_member && !self.is_open.load(Ordering::Acquire) {
             return Err("it is still opening its replicas".to_owned());
@@ -49,7 +49,7 @@ impl Recoverer {
             let saved = self.standing().save_standstill().await;
             saved.map_err(|error| format!("it cannot write to its data directory: {error}"))?;
         }
-        let survivor = self.survivor().await;
+        let survivor = self.survivor(ends).await;
         survivor.map_err(|error| format!("its log of the meta group cannot be read: {error}"))
     }
 
@@ -84,7 +84,7 @@ impl Recoverer {
         }
     }
 
-    async fn survivor(&self) -> io::Result<pb::Survivor> {
+    async fn survivor(&self, ends: &[pb::LogEnd]) -> io::Result<pb::Survivor> {
         let context = self.manager.context();
         let state = self.discovery.machine.with_whole_log(&self.meta).await?;
         let verdict = self.standing().verdict();
@@ -97,11 +97,11 @@ impl Recoverer {
         responding.retain(|node| context.peers.reachability().responds(*node));
         let mut replicas = vec![pb::SurvivingReplica {
             replica: self.meta.id(),
-            log: Some(self.meta.log_report().await),
+            log: Some(self.meta.log_report_with(&ends_of(0, ends)).await),
             is_healthy: true,
             ..pb::SurvivingReplica::default()
         }];
-        replicas.extend(self.replicas().await);
+        replicas.extend(self.replicas(ends).await);
         replicas.extend(self.built_replicas(&state, &replicas));
         Ok(pb::Survivor {
             node: context.node,
@@ -120,7 +120,7 @@ impl Recoverer {
     }
 
     /// The replicas that are open, or closed for a repair.
-    async fn replicas(&self) -> Vec<pb::SurvivingReplica> {
+    async fn replicas(&self, ends: &[pb::LogEnd]) -> Vec<pb::SurvivingReplica> {
         let mut reports = Vec::new();
         for group in self.manager.groups() {
             let issue = group.health_issue().map(|(_, issue)| issue);
@@ -131,7 +131,7 @@ impl Recoverer {
             };
             if let Some(local) = group.hosted() {
                 report.replica = local.replica.id();
-                report.log = Some(local.replica.log_report().await);
+                report.log = Some(local.replica.log_report_with(&ends_of(group.id(), ends)).await);
                 report.written_at = written_at(&local).await.unwrap_or_default();
                 report.dropped_slots = dropped_slots(&split::ownership(&*local.machine.store()));
             } else if let Some(offline) = group.offline() {
@@ -167,6 +167,11 @@ impl Recoverer {
         }
         built
     }
+}
+
+fn ends_of(group: u64, ends: &[pb::LogEnd]) -> Vec<u64> {
+    let of_group = ends.iter().filter(|end| end.group == group);
+    of_group.map(|end| end.index).collect()
 }
 
 /// The time of the last command in a replica's log, in milliseconds since 1970.

@@ -33,6 +33,12 @@ const OTHER_HISTORY: [&str; 3] = [
     "another cluster with this id",
 ];
 
+/// Whether an alarm says that a node waits for the outcome of a recovery.
+#[must_use]
+pub fn reports_interruption(line: &str) -> bool {
+    line.contains("a recovery that was interrupted")
+}
+
 /// Whether an alarm in a node's log says that the cluster has more than one history. No crash, full disk or repair explains that.
 #[must_use]
 pub fn reports_other_history(line: &str) -> bool {
@@ -50,6 +56,7 @@ pub(crate) fn check(view: &View<'_>) -> Check {
                 let mut earlier = history.faults.iter().filter(|(at, ..)| at < index);
                 let is_of_history = reports_other_history(line);
                 let explains = |fault: &str| match is_of_history {
+                    true if reports_interruption(line) => fault.starts_with("recover") || fault.starts_with("force"),
                     true => REWINDING.iter().any(|kind| fault.starts_with(kind)),
                     false => explains(fault, *alarm),
                 };

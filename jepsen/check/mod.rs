@@ -44,7 +44,7 @@ mod wakes;
 use serde::Serialize;
 
 use crate::history::History;
-pub use alarms::reports_other_history;
+pub use alarms::{reports_interruption, reports_other_history};
 pub use verdict::{Became, Check, Example, Verdict, WriteFate};
 use view::View;
 

@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use weir_jepsen::check::reports_other_history;
+use weir_jepsen::check::{reports_interruption, reports_other_history};
 use weir_jepsen::history::Alarm;
 
 use crate::fault::Fault;
@@ -31,6 +31,7 @@ pub(crate) struct Alarms {
     may_log_errors: bool,
     may_lose_objects: bool,
     may_be_removed: bool,
+    may_be_interrupted: bool,
     /// The reports of another history, if there may be any.
     reports: Option<Vec<String>>,
 }
@@ -49,6 +50,11 @@ impl Alarms {
     /// Allows reports of another history from now on.
     pub(crate) fn expect_other_history(&mut self) {
         self.reports.get_or_insert_default();
+    }
+
+    /// Allows nodes to wait for the outcome of a recovery from now on.
+    pub(crate) fn expect_interruption(&mut self) {
+        self.may_be_interrupted = true;
     }
 
     /// Whether such a report had these words.
@@ -78,6 +84,7 @@ impl Alarms {
             reports.extend(lines.filter(|line| reports_other_history(line)).cloned());
         }
         let is_false = |(alarm, line): &(Alarm, String)| match alarm {
+            _ if reports_interruption(line) => !self.may_be_interrupted,
             _ if reports_other_history(line) => self.reports.is_none(),
             Alarm::Error => !self.may_log_errors,
             Alarm::Repair | Alarm::Damage => !(self.may_lose_objects && line.contains("weir_cluster::tier")),
@@ -92,6 +99,7 @@ impl Alarms {
             let has_false_problem = report.problems.iter().any(|problem| match problem.kind {
                 "disk-full" | "lagging" => false,
                 "diverged" | "rolled-back" | "superseded" => self.reports.is_none(),
+                "interrupted" => !self.may_be_interrupted,
                 _ => true,
             });
             if has_false_problem || report.repaired > 0 {

@@ -646,7 +646,7 @@ pub struct SplitReply {
     pub objects_left: u64,
 }
 /// A step of `weir cluster recover`. From cluster version 7 on.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoverRequest {
     /// Identifies the attempt.
     #[prost(fixed64, tag = "1")]
@@ -654,6 +654,10 @@ pub struct RecoverRequest {
     /// Has a survey fill in `bucket_problem`.
     #[prost(bool, tag = "6")]
     pub needs_objects: bool,
+    /// Where the survivors' logs ended in the last survey. A leader that went back within its term has written other commands
+    /// under the same ids, which only checksums at the end of the shorter log are sure to show.
+    #[prost(message, repeated, tag = "8")]
+    pub log_ends: ::prost::alloc::vec::Vec<LogEnd>,
     #[prost(oneof = "recover_request::Request", tags = "2, 3, 4, 5, 7")]
     pub request: ::core::option::Option<recover_request::Request>,
 }
@@ -677,6 +681,13 @@ pub mod recover_request {
         #[prost(bytes, tag = "7")]
         Offer(::prost::bytes::Bytes),
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogEnd {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoverReply {

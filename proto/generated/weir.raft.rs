@@ -298,7 +298,7 @@ pub struct LogReport {
     /// See StoredVote.
     #[prost(string, tag = "7")]
     pub divergence: ::prost::alloc::string::String,
-    /// Of the first commands of its latest terms. A leader that went back in time may have used one term twice.
+    /// Of the first commands of its latest terms, and where other logs end. A leader that went back in time may have used one term twice.
     #[prost(message, repeated, tag = "8")]
     pub checksums: ::prost::alloc::vec::Vec<EntryChecksum>,
 }

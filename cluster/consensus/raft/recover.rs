@@ -26,14 +26,19 @@ pub const RECOVERY_LEADER: u64 = 0;
 /// The pause in which a sole voter completes its election.
 const ELECTION_PAUSE: Duration = Duration::from_millis(10);
 
-/// A report has checksums of this many entries at the start of each of this many terms.
+/// A report has checksums of this many entries at the start of each of this many terms, and at the ends of logs.
 const CHECKED_ENTRIES: u64 = 8;
 const CHECKED_TERMS: usize = 8;
 
 impl Replica {
     /// The replica's log and membership.
     pub async fn log_report(&self) -> pb::LogReport {
-        let checksums = self.checksums().await;
+        self.log_report_with(&[]).await
+    }
+
+    /// As [`Self::log_report`], with further checksums up to each of `ends`, where other replicas' logs end.
+    pub async fn log_report_with(&self, ends: &[u64]) -> pb::LogReport {
+        let checksums = self.checksums(ends).await;
         let history = self.log().history();
         let status = self.status();
         let voters = |replicas: BTreeSet<u64>| pb::Voters {
@@ -58,13 +63,15 @@ impl Replica {
     }
 
     /// See [`pb::LogReport::checksums`]. Leaves out the entries that are purged or unreadable.
-    async fn checksums(&self) -> Vec<pb::EntryChecksum> {
+    async fn checksums(&self, ends: &[u64]) -> Vec<pb::EntryChecksum> {
         let mut firsts = self.log().history().term_bounds();
         firsts.dedup_by_key(|id| id.leader);
         let (purged, last) = self.log().bounds();
         let mut checksums = Vec::new();
-        for first in firsts.iter().rev().take(CHECKED_TERMS) {
-            let range = first.index.max(purged + 1)..(first.index + CHECKED_ENTRIES).min(last + 1);
+        let of_terms = firsts.iter().rev().take(CHECKED_TERMS).map(|first| first.index);
+        let of_ends = ends.iter().map(|end| (end + 1).saturating_sub(CHECKED_ENTRIES));
+        for first in BTreeSet::from_iter(of_terms.chain(of_ends)) {
+            let range = first.max(purged + 1)..(first + CHECKED_ENTRIES).min(last + 1);
             if range.is_empty() {
                 continue;
             }

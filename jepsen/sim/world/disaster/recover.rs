@@ -11,7 +11,7 @@ use crate::disaster::ledger::{Progress, Recovery};
 use crate::invariant::{Checked, Violation, violated};
 use crate::trace;
 
-/// How long an operator repeats a command that fails. Survivors stand still for 30 s if the driver is killed.
+/// How long an operator repeats a command that fails. If the driver is killed, survivors refuse another one for 30 s.
 const RETRY_LIMIT_MS: u64 = 120_000;
 const RETRY_PAUSE_MS: u64 = 2_000;
 
@@ -121,6 +121,7 @@ impl World {
         let loses_power = self.rng.chance(40);
         trace::line(&format!("fault {} on n{victim}", STEPS[step]));
         self.count(STEPS[step], 1);
+        self.alarms.expect_interruption();
         self.end(victim - 1, loses_power);
         Ok(())
     }
