@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::full_disk::Counter;
+use super::full_disk::{Counter, open_alone, write};
 use super::initial_members::{KEY, open_journal, told};
 use super::no_peers;
 use crate::raft::{RaftSettings, Replica, ReplicaOptions};
@@ -37,5 +37,21 @@ async fn sole_voter_continues_despite_its_own_election() {
     // The log's report follows the journal, which may lack the very last entry.
     let (term, _) = replica.log_report().await.last.unwrap().leader_rank();
     assert!(term >= 49_000, "{term}");
+    replica.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn report_has_checksums_where_other_logs_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let replica = open_alone(&dir, Counter::default()).await;
+    for _ in 0..40 {
+        write(&replica).await;
+    }
+    let has_checksum = async |ends: &[u64]| {
+        let checksums = replica.log_report_with(ends).await.checksums;
+        checksums.iter().any(|entry| entry.log_id.unwrap().index == 30)
+    };
+    assert!(!has_checksum(&[]).await);
+    assert!(has_checksum(&[30, 1000]).await);
     replica.close().await.unwrap();
 }
