@@ -36,7 +36,11 @@ async fn fetch_later(discovery: &Discovery, own: u64) -> Option<(MetaState, Byte
     };
     let encoded = call(&discovery.peers, &address, request).await.ok()?.state;
     let (_, state) = MetaGroupState::decode(&encoded).ok()?;
-    (recoveries(state.history()) > recoveries(own)).then_some((state, encoded))
+    // A copy still responds with this cluster's id for a moment after it has got its own. It supersedes nobody.
+    let is_of_cluster = state
+        .cluster()
+        .is_some_and(|cluster| cluster.id.to_string() == discovery.cluster);
+    (is_of_cluster && recoveries(state.history()) > recoveries(own)).then_some((state, encoded))
 }
 
 /// The verdict on a node that the cluster has removed, if a recovery has done that.

@@ -135,6 +135,22 @@ fn recovery_after_snapshots_gives_new_incarnations() {
 }
 
 #[test]
+fn copy_of_superseded_nodes_leaves_recovered_cluster_alone() {
+    let mut cluster = start_with_orders();
+    cluster.stop(0);
+    [1, 2].into_iter().for_each(|node| cluster.pause(node));
+    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
+    [1, 2].into_iter().for_each(|node| cluster.resume(node));
+    for node in [1, 2] {
+        wait_for_problem(&cluster, node, "superseded");
+    }
+    command(&cluster, 1, &["recover", "--as-copy", "--yes"]).unwrap();
+    assert_ne!(status(&cluster, 0)["cluster"], status(&cluster, 1)["cluster"]);
+    assert_eq!(status(&cluster, 0)["problems"], Value::Array(Vec::new()));
+    assert_holds(&stream(&cluster, 0, "orders"), "early ");
+}
+
+#[test]
 fn thawed_old_majority_stops_and_says_that_it_has_more() {
     let mut cluster = start_with_orders();
     cluster.stop(0);
