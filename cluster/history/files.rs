@@ -33,6 +33,8 @@ struct Record {
     uuid: NodeUuid,
     runs: Runs,
     verdict: Option<Verdict>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    interrupted_in: Option<u64>,
     marked_history: u64,
 }
 
@@ -100,6 +102,7 @@ impl Standing {
                 state.runs = record.runs;
                 state.marked_history = record.marked_history;
                 state.verdict = record.verdict;
+                state.interrupted_in = record.interrupted_in;
             }
         });
     }
@@ -141,6 +144,10 @@ impl Standing {
             Record {
                 uuid: files.uuid,
                 runs: runs.unwrap_or(&state.runs).clone(),
+                interrupted_in: interruption
+                    .as_ref()
+                    .map(|verdict| verdict.history)
+                    .or(state.interrupted_in),
                 verdict: state.verdict.clone().or(interruption),
                 marked_history: state.marked_history,
             }

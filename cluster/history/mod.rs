@@ -136,6 +136,8 @@ struct State {
     rolled_back: BTreeMap<u64, u64>,
     /// The attempt to recover for which the node stands still.
     frozen_by: Option<u64>,
+    /// The history in which it stood still for an attempt whose outcome it does not know. A graver verdict may hide that.
+    interrupted_in: Option<u64>,
     is_recovering: bool,
     lacks_auth: bool,
 }
@@ -299,22 +301,24 @@ impl Standing {
     pub(crate) fn abandon(&self, attempt: u64) {
         self.change(|state| {
             if state.frozen_by.take_if(|frozen_by| *frozen_by == attempt).is_some() {
+                state.interrupted_in = Some(state.history.unwrap_or_default());
                 state.convict(state.interruption());
             }
         });
     }
 
     pub(crate) fn is_interrupted(&self) -> bool {
-        self.verdict()
-            .is_some_and(|verdict| verdict.isolation == Isolation::Interrupted)
+        let state = self.state.lock();
+        state.interrupted_in.is_some_and(|history| !state.is_earlier(history))
     }
 
     /// Goes on after an interrupted recovery of which no node has the plan.
     pub(crate) fn resume(&self) {
         self.change(|state| {
+            state.interrupted_in = None;
             state
                 .verdict
-                .take_if(|verdict| verdict.isolation == Isolation::Interrupted)
+                .take_if(|verdict| verdict.isolation == Isolation::Interrupted);
         });
     }
 

@@ -144,7 +144,7 @@ fn standstill_outlasts_restart_and_vanished_driver() {
 
     let node = Node::start(1, dir.path());
     assert_eq!(node.isolation(), Some(Isolation::Interrupted));
-    assert!(node.standing.freeze(9));
+    assert!(node.standing.is_interrupted() && node.standing.freeze(9));
     node.standing.thaw(9);
     assert!(node.standing.is_isolated());
     node.standing.resume();

@@ -1,5 +1,6 @@
 //! A node meets the state of a recovered cluster. It takes that state if it is part of it, and otherwise stops serving.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,9 +8,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use weir_consensus::raft::{Staged, last_entry};
 use weir_journal::{Journal, ReplicaKey};
-use weir_meta::{MetaState, recoveries};
+use weir_meta::{MetaState, NodeId, ReplicaId, recoveries};
 use weir_proto::control::{self as pb, recover_request::Request};
-use weir_proto::meta::recovered_group::Step;
+use weir_proto::raft::LogId;
 
 use super::{Recoverer, call};
 use crate::control::{Discovery, MetaGroupState, in_use};
@@ -19,6 +20,8 @@ use crate::text;
 
 /// The pause between two searches for a later history.
 const SEARCH_PAUSE: Duration = Duration::from_millis(500);
+
+const OFFER_PAUSE: Duration = Duration::from_secs(2);
 
 /// The latest history that any node reports, if it is later than `own`: its state, and that as it was received.
 async fn fetch_later(discovery: &Discovery, own: u64) -> Option<(MetaState, Bytes)> {
@@ -55,32 +58,35 @@ fn superseded(discovery: &Discovery, journal: &Journal, later: &MetaState) -> Ve
     let own = Arc::clone(&discovery.machine.states().borrow());
     // Only the last recovery is recorded.
     let is_next = recoveries(later.history()) == recoveries(own.history()) + 1;
+    let is_ahead = |group: u64, replica: ReplicaId, continued: Option<LogId>| {
+        let replica = replica.0;
+        let Some(last) = last_entry(journal, ReplicaKey { group, replica }) else {
+            return false;
+        };
+        let is_covered = continued.is_some_and(|theirs| last.index <= theirs.index && !last.conflicts_with(&theirs));
+        !is_next || !is_covered
+    };
     let mut ahead = Vec::new();
     for (group, info) in own.groups() {
-        let key = |replica: weir_meta::Replica| ReplicaKey {
-            group: group.0,
-            replica: replica.id.0,
-        };
-        let Some(last) = info
-            .replica_on(discovery.node)
-            .and_then(|replica| last_entry(journal, key(replica)))
-        else {
-            continue;
-        };
         let continued = later.recovered_group(*group).and_then(|record| record.last);
-        let is_covered = continued.is_some_and(|theirs| last.index <= theirs.index && !last.conflicts_with(&theirs));
-        if !is_next || !is_covered {
+        let replica = info.replica_on(discovery.node);
+        if replica.is_some_and(|replica| is_ahead(group.0, replica.id, continued)) {
             ahead.push(group.0);
         }
     }
+    let continued = later.recovery().and_then(|recovery| recovery.meta_last);
+    let is_meta_ahead = own
+        .node(discovery.node)
+        .is_some_and(|info| is_ahead(0, info.meta_replica, continued));
     let is_forced = later.recovery().is_some_and(|recovery| recovery.is_forced);
     let event = if is_forced {
         "a new cluster was forced"
     } else {
         "the cluster was recovered"
     };
-    let advice = if ahead.is_empty() {
-        "It has nothing that the new cluster lacks. With an empty data directory, it joins as a new node".to_owned()
+    let mut advice = if ahead.is_empty() {
+        let what = if is_meta_ahead { "no write" } else { "nothing" };
+        format!("It has {what} that the new cluster lacks. With an empty data directory, it joins as a new node")
     } else {
         format!(
             "It has MORE than the new cluster: its logs of {} go further, and may have acknowledged writes. Keep its data \
@@ -89,6 +95,10 @@ fn superseded(discovery: &Discovery, journal: &Journal, later: &MetaState) -> Ve
             text::list("group", ahead)
         )
     };
+    if is_meta_ahead {
+        advice += ". Its log of the meta group goes further, so the new cluster may accept tokens that were revoked: check \
+                   `weir token list` there";
+    }
     Verdict {
         isolation: Isolation::Superseded,
         history: later.history(),
@@ -150,15 +160,23 @@ impl Recoverer {
             return;
         };
         let peers = self.discovery.peers.in_cluster(original.to_string());
-        while self.state().recovery_step() == Some(Step::Slots) {
+        let mut waiting = BTreeMap::from_iter(in_use(&self.state()));
+        waiting.remove(&self.discovery.node.0);
+        while !waiting.is_empty() {
             let request = pb::RecoverRequest {
                 request: Some(Request::Offer(self.discovery.machine.encoded())),
                 ..pb::RecoverRequest::default()
             };
-            let others = Vec::from_iter(in_use(&self.state()).filter(|(node, _)| *node != self.discovery.node.0));
             // Those that have the new id refuse the connection.
-            join_all(others.iter().map(|(_, address)| call(&peers, address, request.clone()))).await;
-            tokio::time::sleep(SEARCH_PAUSE).await;
+            join_all(waiting.values().map(|address| call(&peers, address, request.clone()))).await;
+            for hello in self.discovery.call_all().await.into_values().flatten() {
+                if hello.cluster == *own_cluster {
+                    waiting.remove(&hello.node);
+                }
+            }
+            let state = self.state();
+            waiting.retain(|node, _| state.node(NodeId(*node)).is_some_and(|info| info.state.in_use()));
+            tokio::time::sleep(OFFER_PAUSE).await;
         }
     }
 

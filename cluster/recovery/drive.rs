@@ -321,6 +321,12 @@ impl<'a> Attempt<'a> {
                     .to_owned(),
             );
         }
+        let is_meta_whole = plan.groups.first().is_none_or(|meta| meta.loss == Loss::Nothing);
+        if !is_meta_whole && !plan.state.tokens().is_empty() {
+            notes.push(
+                "tokens that were revoked lately may be valid again: check `weir token list` afterwards".to_owned(),
+            );
+        }
         let address = |node: &u64| Some((*node, plan.state.node(NodeId(*node))?.addresses.peer.to_string()));
         let nodes = plan.survivors.iter().chain(&plan.lost_nodes);
         RecoveryReport {

@@ -110,7 +110,7 @@ impl Recoverer {
             history: self.standing().history(),
             superseded_by: history_of(Isolation::Superseded).unwrap_or_default(),
             is_rolled_back: history_of(Isolation::RolledBack).is_some(),
-            is_interrupted: history_of(Isolation::Interrupted).is_some(),
+            is_interrupted: self.standing().is_interrupted(),
             responding,
             state: state.cluster().map(|_| state.encode().into()).unwrap_or_default(),
             replicas,

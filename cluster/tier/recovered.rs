@@ -70,8 +70,15 @@ impl Tier {
         // An interrupted copy has changed its id already, and has passed this check.
         let state = Arc::clone(&self.cluster()?.states.borrow());
         let is_copying = state.recovery_step().is_some() && state.copied_from().is_some();
-        if !needs_any || is_copying || self.client.get_marker().await?.is_some() || self.evidence().await?.has_some {
+        if !needs_any || is_copying {
             return Ok(());
+        }
+        // Any object will do, as the original may have repacked all that this node knows. Folder 0 has no payload.
+        let mut listing = self.client.list_all()?;
+        while let Some((folder, _)) = listing.next_with_folder().await? {
+            if folder > 0 {
+                return Ok(());
+            }
         }
         Err(TierError::Location(
             "its bucket has none of them: give it the original's AWS_ENDPOINT_URL".to_owned(),

@@ -62,6 +62,9 @@ pub struct Recovery {
     /// Whether the groups may continue from different histories, in which one position of a stream has different bytes.
     #[prost(bool, tag = "9")]
     pub has_conflicts: bool,
+    /// The last entry of the meta group's log that it continues.
+    #[prost(message, optional, tag = "10")]
+    pub meta_last: ::core::option::Option<super::raft::LogId>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoveredGroup {

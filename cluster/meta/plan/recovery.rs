@@ -241,6 +241,7 @@ pub fn recovery(survivors: &[Survivor], options: RecoveryOptions) -> Result<Reco
         ..
     } = planner;
     recovery.has_conflicts |= plans.iter().any(|plan| !plan.set_aside.is_empty()) || survivors.iter().any(may_conflict);
+    recovery.meta_last = Some(chosen.last);
     state.recovery = Some(recovery);
     state.meta_voters = meta_voters(&state, &BTreeSet::new());
     state.check()?;
