@@ -131,7 +131,8 @@ async fn apply_continues_when_full_disk_blocks_checkpoint() {
     let is_full = Arc::clone(&machine.is_full);
     let replica = open_alone(&dir, machine).await;
     replica.checkpoint(true).await.unwrap();
-    let durable = replica.status().applied;
+    // Not from the status: openraft responds to a write before it updates its metrics.
+    let durable = replica.machine().position().unwrap().index();
     is_full.store(true, Ordering::SeqCst);
     write(&replica).await;
 
