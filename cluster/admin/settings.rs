@@ -39,7 +39,8 @@ impl Admin {
 
     /// Warns if this node serves without authentication although its data has had it, as after a restore or as a sole survivor.
     pub(super) fn auth_warning(&self) -> Option<String> {
-        let has_had_auth = self.requires_auth() || !self.state().tokens().is_empty();
+        let state = self.state();
+        let has_had_auth = matches!(state.auth(), Auth::Required | Auth::Lapsed) || !state.tokens().is_empty();
         let is_open = !self.settings.has_auth() && self.auth_refusal().is_none();
         (has_had_auth && is_open).then(|| {
             format!(
@@ -66,7 +67,7 @@ impl Admin {
         self.require(Feature::RequiredAuth)?;
         let changes = if is_optional {
             // The record may be about to be made.
-            vec![(Auth::Optional, Auth::Ending), (Auth::Required, Auth::Ending)]
+            Vec::from([Auth::Optional, Auth::Lapsed, Auth::Required].map(|from| (from, Auth::Ending)))
         } else {
             vec![(Auth::Ending, Auth::Optional)]
         };

@@ -36,6 +36,23 @@ pub struct Manifest {
     pub tokens: Vec<Token>,
 }
 
+/// What the manifest's file has beyond a [`Manifest`], which cannot get new fields. Older releases ignore it.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Extras {
+    /// Whether the cluster has required authentication of its nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) had_auth: bool,
+}
+
+#[derive(Serialize)]
+struct Contents<'a> {
+    #[serde(flatten)]
+    manifest: &'a Manifest,
+    #[serde(flatten)]
+    extras: Extras,
+}
+
 /// A token. It cannot be recreated, as only its owner knows its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
@@ -159,18 +176,22 @@ impl Manifest {
     /// # Errors
     /// [`BackupError`].
     pub fn write(&self, backup: &Path) -> Result<(), BackupError> {
+        self.write_with(backup, Extras::default())
+    }
+
+    pub(super) fn write_with(&self, backup: &Path, extras: Extras) -> Result<(), BackupError> {
         for path in (1..=self.groups.len() as u64).map(|group| group_file(backup, group)) {
             File::open(&path)
                 .and_then(|file| file.sync_all())
                 .map_err(|source| failed(&path, source))?;
         }
         let path = backup.join(FILE);
-        let text = self.text().map_err(|error| failed(&path, error.into()))?;
+        let text = self.text(extras).map_err(|error| failed(&path, error.into()))?;
         write_atomically(&RealDisk, backup, FILE, &text).map_err(|source| failed(&path, source))
     }
 
-    pub(super) fn text(&self) -> Result<Vec<u8>, serde_json::Error> {
-        let text = serde_json::to_string(self)?;
+    pub(super) fn text(&self, extras: Extras) -> Result<Vec<u8>, serde_json::Error> {
+        let text = serde_json::to_string(&Contents { manifest: self, extras })?;
         let sealed = Sealed {
             format: FORMAT,
             crc32c: crc32c::crc32c(text.as_bytes()),
@@ -192,6 +213,10 @@ impl Manifest {
     /// # Errors
     /// [`BackupError`].
     pub fn read_in(backup: &Folder) -> Result<Self, BackupError> {
+        Self::read_with_extras(backup).map(|(manifest, _)| manifest)
+    }
+
+    pub(super) fn read_with_extras(backup: &Folder) -> Result<(Self, Extras), BackupError> {
         let path = backup.path().join(FILE);
         let text = match backup.read(FILE) {
             Ok(text) => text,
@@ -214,7 +239,9 @@ impl Manifest {
         if crc32c::crc32c(sealed.backup.get().as_bytes()) != sealed.crc32c {
             return Err(damaged("its checksum is wrong".to_owned()));
         }
-        serde_json::from_str(sealed.backup.get()).map_err(unreadable)
+        let manifest = serde_json::from_str(sealed.backup.get()).map_err(unreadable)?;
+        let extras = serde_json::from_str(sealed.backup.get()).map_err(unreadable)?;
+        Ok((manifest, extras))
     }
 }
 

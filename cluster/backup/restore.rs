@@ -14,9 +14,10 @@ use weir_bucket::Folder;
 use weir_consensus::raft::SnapshotMark;
 use weir_journal::{Disk as _, RealDisk};
 use weir_meta::{
-    Address, AddressError, Addresses, Bootstrap, ClusterId, ExtendedCommand, GroupId, MetaCommand, MetaState, NewNode,
-    NodeId, NodeUuid, ReplicaId, Slot, SplitCommand, Zone,
+    Address, AddressError, Addresses, Bootstrap, ClusterId, ExtendedCommand, GroupId, HistoryCommand, MetaCommand,
+    MetaState, NewNode, NodeId, NodeUuid, ReplicaId, Slot, SplitCommand, Zone,
 };
+use weir_proto::meta::Auth;
 use weir_proto::raft as pb;
 use weir_protocol::{Feature, StreamName, Timestamp};
 use weir_storage::split::{self, Ownership, SlotSet, Step};
@@ -27,7 +28,7 @@ use weir_storage::{
 
 use super::BackupError;
 use super::forks::Forks;
-use super::manifest::{GroupReader, Manifest, failed as file_error};
+use super::manifest::{Extras, GroupReader, Manifest, failed as file_error};
 use super::subscriptions::Stores;
 use super::tier_copy::{self, TierCopy};
 use super::verify::verify_objects;
@@ -89,14 +90,14 @@ impl Restore {
     /// # Errors
     /// [`BackupError`]; then nothing is left in `data_dir`.
     pub fn run(&self, data_dir: &Path) -> Result<Restored, BackupError> {
-        let manifest = Manifest::read_in(&self.backup)?;
+        let (manifest, extras) = Manifest::read_with_extras(&self.backup)?;
         let cluster = ClusterId(uuid::Uuid::new_v4().as_u128());
         let groups = manifest.groups.len() as u64;
         let mut copy = self
             .tier
             .as_ref()
             .map(|tier| TierCopy::new(tier, data_dir, cluster.to_string(), groups));
-        let restored = fill_data_dir(self, &manifest, cluster, data_dir, &mut copy);
+        let restored = fill_data_dir(self, &manifest, extras, cluster, data_dir, &mut copy);
         if restored.is_err() {
             // The directory may not exist yet. The next attempt removes whatever is left.
             let _ = fs::remove_dir_all(data_dir.join(GROUPS_DIR));
@@ -154,6 +155,7 @@ impl Restore {
 fn fill_data_dir(
     restore: &Restore,
     manifest: &Manifest,
+    extras: Extras,
     cluster: ClusterId,
     data_dir: &Path,
     copy: &mut Option<TierCopy<'_>>,
@@ -209,6 +211,10 @@ fn fill_data_dir(
     let slots = super::slots::table(&Vec::from_iter(ownerships))
         .ok_or_else(|| unusable(super::slots::INCONSISTENT.to_owned()))?;
     let mut commands = vec![crate::streams::new_epoch().encode()];
+    if extras.had_auth {
+        bootstrap.version = bootstrap.version.max(Feature::RequiredAuth.version());
+        commands.push(ExtendedCommand::from(HistoryCommand::SetAuth(Auth::Optional, Auth::Lapsed)).encode());
+    }
     if state.cluster().is_some_and(|cluster| cluster.slots != slots) {
         let command = ExtendedCommand::from(SplitCommand::SetSlots(slots.clone()));
         commands.push(command.encode());

@@ -8,7 +8,7 @@ use std::path::Path;
 use parking_lot::Mutex;
 use weir_bucket::{FileWriter, Folder};
 
-use super::manifest::{FILE, UNFINISHED_FILE, failed, group_name, is_unfinished};
+use super::manifest::{Extras, FILE, UNFINISHED_FILE, failed, group_name, is_unfinished};
 use super::series::find_bad_file;
 use super::verify::verify;
 use super::{BackupError, GroupFile, Manifest};
@@ -19,6 +19,7 @@ const TAKEN: &str = "another backup is being written to it";
 pub struct Target {
     folder: Folder,
     claim: Claim,
+    extras: Extras,
     /// The groups whose files this backup has stored, and so may replace.
     stored: Mutex<BTreeSet<u64>>,
     /// The slots of each group whose file is verified.
@@ -43,9 +44,17 @@ impl Target {
         Ok(Self {
             folder,
             claim,
+            extras: Extras::default(),
             stored: Mutex::default(),
             ownerships: Mutex::default(),
         })
+    }
+
+    /// Records whether the cluster requires authentication. One that is restored from the backup then warns if it has none.
+    #[must_use]
+    pub fn with_auth(mut self, requires_auth: bool) -> Self {
+        self.extras.had_auth = requires_auth;
+        self
     }
 
     /// Where the backup is written.
@@ -122,7 +131,7 @@ impl Target {
         if self.folder.is_bucket() {
             return self.put_manifest(manifest).map_err(|source| self.failed(source));
         }
-        manifest.write(self.folder.path())?;
+        manifest.write_with(self.folder.path(), self.extras)?;
         // The directory's own entry must be durable before older backups are removed. Its parent may be unreadable.
         if let Some(parent) = self.folder.parent() {
             let _ = File::open(parent.path()).and_then(|parent| parent.sync_all());
@@ -143,7 +152,7 @@ impl Target {
 
     fn put_manifest(&self, manifest: &Manifest) -> io::Result<()> {
         let mut file = self.folder.create_new(FILE)?;
-        file.write_all(&manifest.text()?)?;
+        file.write_all(&manifest.text(self.extras)?)?;
         file.finish()?;
         // A backup that takes over writes its mark before it checks for a manifest, so one of the two detects the other.
         if !self.has_claim()? {

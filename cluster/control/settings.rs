@@ -94,8 +94,8 @@ pub(crate) fn differences(by_node: &BTreeMap<u64, pb::SharedSettings>) -> BTreeM
 /// How the record should change, given for each node in use whether it has authentication, if that is known.
 fn next_auth(auth: Auth, nodes: &[Option<bool>]) -> Option<Auth> {
     match auth {
-        Auth::Optional if nodes.iter().all(|has_auth| *has_auth == Some(true)) => Some(Auth::Required),
-        Auth::Required if nodes == [Some(false)] => Some(Auth::Optional),
+        Auth::Optional | Auth::Lapsed if nodes.iter().all(|has_auth| *has_auth == Some(true)) => Some(Auth::Required),
+        Auth::Required if nodes == [Some(false)] => Some(Auth::Lapsed),
         Auth::Ending if nodes.contains(&Some(false)) => Some(Auth::Optional),
         _ => None,
     }
@@ -182,7 +182,9 @@ mod tests {
             (Auth::Optional, &[on, None], None),
             (Auth::Optional, &[on, off], None),
             (Auth::Required, &[off, off], None),
-            (Auth::Required, &[off], Some(Auth::Optional)),
+            (Auth::Required, &[off], Some(Auth::Lapsed)),
+            (Auth::Lapsed, &[off, on], None),
+            (Auth::Lapsed, &[on], Some(Auth::Required)),
             (Auth::Ending, &[on, on], None),
             (Auth::Ending, &[on, off], Some(Auth::Optional)),
         ] {

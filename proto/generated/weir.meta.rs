@@ -616,6 +616,8 @@ pub enum Auth {
     Required = 1,
     /// An operator has ended the requirement, and all nodes still have authentication.
     Ending = 2,
+    /// The data has had authentication, and has come to a sole node that may have none: by a restore, or as the last one left.
+    Lapsed = 3,
 }
 impl Auth {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -627,6 +629,7 @@ impl Auth {
             Self::Optional => "OPTIONAL",
             Self::Required => "REQUIRED",
             Self::Ending => "ENDING",
+            Self::Lapsed => "LAPSED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -635,6 +638,7 @@ impl Auth {
             "OPTIONAL" => Some(Self::Optional),
             "REQUIRED" => Some(Self::Required),
             "ENDING" => Some(Self::Ending),
+            "LAPSED" => Some(Self::Lapsed),
             _ => None,
         }
     }

@@ -158,7 +158,7 @@ fn stalled_download_limits_store_growth_and_completes() {
 }
 
 /// Starts a new cluster from a backup, in place of the old one.
-fn restore_in_place(cluster: &mut Cluster, flags: &[&str]) {
+pub(super) fn restore_in_place(cluster: &mut Cluster, flags: &[&str]) {
     cluster.kill_all();
     (0..NODES).for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
     cluster.set_flags(flags);

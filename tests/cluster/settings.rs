@@ -4,6 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
+use super::backup::restore_in_place;
 use super::operator::{admin, client, command, create, metric, status, stream};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
@@ -85,6 +86,16 @@ fn auth_is_turned_on_required_and_turned_off_node_by_node() {
     );
     assert_eq!(status(&cluster)["settled"], false);
 
+    let backup = dir.path().join("backup");
+    let backup = backup.to_str().unwrap();
+    command(&cluster, 0, &["backup", backup]).unwrap();
     command(&cluster, 0, &["auth", "optional"]).unwrap();
     eventually("it serves", || read(&cluster, 2) == 200);
+
+    // The backup has no token that would show it.
+    restore_in_place(&mut cluster, &["--restore-from", backup]);
+    let is_warning = || status(&cluster)["warnings"].to_string().contains("serves everybody");
+    assert!(is_warning());
+    command(&cluster, 0, &["auth", "optional"]).unwrap();
+    assert!(!is_warning());
 }

@@ -73,6 +73,7 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
         Some(_) => series.begin(&status.cluster, now)?,
         None => (String::new(), BackupTarget::begin(series.0.clone())?),
     };
+    let target = target.with_auth(status.requires_auth);
     let mut sources = Sources::new(client, status.answered_by, &status.nodes).with_long_retries();
     let written = async {
         for pass in 1.. {
