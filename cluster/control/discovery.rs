@@ -10,7 +10,7 @@ use prost::Message as _;
 use thiserror::Error;
 use tokio::time::Instant;
 use weir_consensus::peer::{Addresses, Method, Peers};
-use weir_meta::{NodeId, NodeState, NodeUuid, recoveries};
+use weir_meta::{NodeId, NodeState, NodeUuid, is_later};
 use weir_proto::control as pb;
 
 use super::meta_group_state::MetaGroupState;
@@ -178,7 +178,7 @@ impl Discovery {
             }
             // An earlier history, or one that was recovered separately, has no say.
             let theirs = hello.history.unwrap_or(state.history());
-            let has_say = theirs == state.history() || recoveries(theirs) > recoveries(state.history());
+            let has_say = theirs == state.history() || is_later(theirs, state.history());
             (hello.removed && has_say && !knows_of_removal).then(|| DiskError::Removed(address.clone()))
         })
     }

@@ -76,16 +76,27 @@ impl Group {
         Some((local.replica.id(), issue))
     }
 
-    /// Whether other replicas could rebuild this one. Simulations run no repairs: damage there is a bug.
-    pub(crate) fn can_be_rebuilt(&self) -> bool {
-        has_threads() && !self.other_replicas().is_empty()
+    /// Whether a damaged replica is taken offline, and does not stop the node: other replicas could rebuild it, or a recovery
+    /// could go on without it. Simulations run no repairs: damage there is a bug.
+    pub(crate) fn may_go_offline(&self) -> bool {
+        has_threads() && (!self.other_replicas().is_empty() || self.context.standing.is_idle())
     }
 
     /// Whether a failure of `local` is left to the repair, and need not stop the node.
-    pub(super) fn survives_failure(&self, local: &LocalReplica) -> bool {
+    pub(crate) fn survives_failure(&self, local: &LocalReplica) -> bool {
         // A missing file may be the cause.
         local.verify_store_file();
-        local.damage().is_some() && self.can_be_rebuilt()
+        local.damage().is_some() && self.may_go_offline()
+    }
+
+    /// Has the local replica taken offline if it is damaged, and the only one.
+    pub(crate) fn stop_if_beyond_repair(&self) {
+        if let Some(local) = self.local()
+            && local.damage().is_some()
+            && self.other_replicas().is_empty()
+        {
+            local.has_failed.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Whether damage keeps the local replica from applying or storing entries.

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use weir_consensus::raft::Guards;
 use weir_journal::Journal;
-use weir_meta::{MetaState, recoveries};
+use weir_meta::{MetaState, is_later};
 use weir_proto::meta::Auth;
 use weir_proto::peer::JournalPosition;
 use weir_protocol::Fault;
@@ -148,7 +148,7 @@ impl State {
     }
 
     fn is_earlier(&self, history: u64) -> bool {
-        recoveries(history) < recoveries(self.history.unwrap_or_default())
+        is_later(self.history.unwrap_or_default(), history)
     }
 
     /// The verdict on a node that stands still, once its attempt has vanished.

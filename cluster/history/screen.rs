@@ -1,7 +1,7 @@
 //! What a node tells others with every message, and what it makes of theirs.
 
 use weir_consensus::peer::Screen;
-use weir_meta::recoveries;
+use weir_meta::is_later;
 use weir_mutant::Mutant;
 use weir_proto::peer::{JournalPosition, Sender};
 
@@ -68,7 +68,7 @@ impl Screen for Standing {
         if let Some((own, theirs)) = state.history.zip(sender.history)
             && own != theirs
         {
-            if recoveries(theirs) > recoveries(own) {
+            if is_later(theirs, own) {
                 self.met_later.notify_one();
             }
             return false;

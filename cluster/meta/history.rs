@@ -11,10 +11,16 @@ use crate::state::MetaState;
 /// How many markers are remembered besides the confirmed one. One that arrives late must not pass for another cluster's.
 const RESERVED_MARKERS: usize = 32;
 
-/// How many recoveries have led to a [history](MetaState::history). Of two histories, the one with more supersedes the other.
+/// How many recoveries have led to a [history](MetaState::history).
 #[must_use]
 pub fn recoveries(history: u64) -> u64 {
     history >> u32::BITS
+}
+
+/// Whether `history` has had more recoveries than `other`, and so supersedes it.
+#[must_use]
+pub fn is_later(history: u64, other: u64) -> bool {
+    recoveries(history) > recoveries(other)
 }
 
 /// A command of cluster version 7. Repeating one has no further effect, and one that is stale changes nothing.

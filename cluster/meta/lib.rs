@@ -46,7 +46,7 @@ pub use check::StateError;
 pub use command::{Bootstrap, BootstrapRefusal, Detail, MetaCommand, MetaError, MetaOutcome, NewNode, Reason};
 pub use encode::DecodeError;
 pub use hashing::HASH_VERSION;
-pub use history::{HistoryCommand, recoveries};
+pub use history::{HistoryCommand, is_later, recoveries};
 pub use ids::{ClusterId, GroupId, IdError, NodeId, NodeUuid, ReplicaId};
 pub use slots::{Slot, SlotTable, slot_of};
 pub use split::{ExtendedCommand, POLICIES_PATH, SPLIT_VERSION, Split, SplitCommand, SplitStage, Splits, Unsplittable};

@@ -6,11 +6,12 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use weir_consensus::blocking::blocking;
 use weir_journal::Disk;
-use weir_meta::MetaState;
+use weir_meta::{GroupId, MetaState};
 
 use super::Node;
 use super::data_directory::DataDirectory;
@@ -21,6 +22,8 @@ use crate::history::{Isolation, Standing};
 const FILE: &str = "forced-new-cluster";
 const BEGUN: &[u8] = b"begun\n";
 const DONE: &[u8] = b"done\n";
+
+const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// The marker file of a data directory.
 #[derive(Clone)]
@@ -57,16 +60,8 @@ impl ForceMarker {
     /// Continues with this node alone. Returns when it serves.
     pub(super) async fn force(&self, node: &Node) -> Result<(), OpenError> {
         self.write(BEGUN)?;
-        let failed = |cause: String| OpenError::Replica(format!("forcing a new cluster failed: {cause}"));
-        let forced = node.admin.recoverer.force().await;
-        let history = forced.map_err(|error| failed(error.to_string()))?.plan.state.history();
-        let standing = &node.manager.context().standing;
-        let mut changes = standing.changes();
-        while standing.history() != Some(history) || standing.is_idle() {
-            tokio::select! {
-                _ = changes.changed() => {}
-                failure = node.failed() => return Err(failed(failure)),
-            }
+        while !force_once(node).await? {
+            tracing::warn!("a replica has turned out to be damaged; forcing the new cluster again, without it");
         }
         self.write(DONE)?;
         tracing::warn!("this node is now a single-node cluster: others can join it with empty data directories");
@@ -103,6 +98,49 @@ impl ForceMarker {
             let _ = changes.changed().await;
         }
     }
+}
+
+/// Returns whether the recovery has finished. If not, a replica that it has relied on has gone offline.
+async fn force_once(node: &Node) -> Result<bool, OpenError> {
+    let failed = |cause: String| OpenError::Replica(format!("forcing a new cluster failed: {cause}"));
+    let forced = node.admin.recoverer.force().await;
+    let planned = forced.map_err(|error| failed(error.to_string()))?.plan.state;
+    let is_planned = |group: u64, replica: u64| {
+        let continued = planned
+            .recovered_group(GroupId(group))
+            .and_then(|record| record.replica);
+        continued.is_some_and(|continued| continued.id == replica)
+    };
+    let standing = &node.manager.context().standing;
+    while standing.history() != Some(planned.history()) || standing.is_idle() {
+        for group in node.manager.groups() {
+            if group
+                .offline()
+                .is_some_and(|offline| is_planned(group.id(), offline.replica))
+            {
+                return Ok(false);
+            }
+        }
+        tokio::select! {
+            () = tokio::time::sleep(POLL_PAUSE) => {}
+            failure = node.failed() => return Err(failed(failure)),
+        }
+    }
+    Ok(true)
+}
+
+/// Whether the cluster was recovered without this node. Forcing it would displace that cluster, which may only be down.
+pub(super) fn is_superseded(standing: &Standing) -> bool {
+    let is_superseded = standing
+        .verdict()
+        .is_some_and(|verdict| verdict.isolation == Isolation::Superseded);
+    if is_superseded {
+        tracing::warn!(
+            "force_new_cluster is ignored, because the cluster was recovered without this node. To get at its writes, run \
+             `weir cluster recover --as-copy`"
+        );
+    }
+    is_superseded
 }
 
 /// Whether this start forces a new cluster: it is requested and was not done before, or it was interrupted.

@@ -211,6 +211,9 @@ impl Opening {
         if let Some(member) = &data_dir.identity.member {
             standing.load(member.node.0, data_dir.standing_files(member));
         }
+        if force_marker.is_some() && force_new_cluster::is_superseded(standing) {
+            force_marker = None;
+        }
         let endpoint = PeerEndpoint::of(
             hello(&options, &data_dir.identity),
             &data_dir.identity,

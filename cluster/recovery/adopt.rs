@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use weir_consensus::raft::{Staged, last_entry};
 use weir_journal::{Journal, ReplicaKey};
-use weir_meta::{MetaState, NodeId, ReplicaId, recoveries};
+use weir_meta::{MetaState, NodeId, ReplicaId, is_later, recoveries};
 use weir_proto::control::{self as pb, recover_request::Request};
 use weir_proto::raft::LogId;
 
@@ -30,9 +30,7 @@ async fn fetch_later(discovery: &Discovery, own: u64) -> Option<(MetaState, Byte
         let hello = hello.ok().filter(|hello| hello.cluster == discovery.cluster)?;
         Some((hello.history?, address))
     });
-    let (_, address) = histories
-        .max()
-        .filter(|(history, _)| recoveries(*history) > recoveries(own))?;
+    let (_, address) = histories.max().filter(|(history, _)| is_later(*history, own))?;
     let request = pb::RecoverRequest {
         request: Some(Request::Fetch(true)),
         ..pb::RecoverRequest::default()
@@ -43,7 +41,7 @@ async fn fetch_later(discovery: &Discovery, own: u64) -> Option<(MetaState, Byte
     let is_of_cluster = state
         .cluster()
         .is_some_and(|cluster| cluster.id.to_string() == discovery.cluster);
-    (is_of_cluster && recoveries(state.history()) > recoveries(own)).then_some((state, encoded))
+    (is_of_cluster && is_later(state.history(), own)).then_some((state, encoded))
 }
 
 /// The verdict on a node that the cluster has removed, if a recovery has done that.
@@ -115,7 +113,7 @@ impl Recoverer {
         if later.history() == own {
             return Ok(());
         }
-        if recoveries(later.history()) <= recoveries(own) {
+        if !is_later(later.history(), own) {
             return Err("it has taken part in another recovery meanwhile".to_owned());
         }
         let info = later.node_by_uuid(self.discovery.uuid);

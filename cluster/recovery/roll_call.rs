@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_meta::{MetaState, NodeState, recoveries};
+use weir_meta::{MetaState, NodeState, is_later};
 use weir_proto::control as pb;
 use weir_protocol::Feature;
 
@@ -63,11 +63,11 @@ impl Recoverer {
             Caller::Obstacle(
                 "has the same identity as this one: one is a copy of the other. Cut the copy off from the original first",
             )
-        } else if recoveries(theirs) > recoveries(own) {
+        } else if is_later(theirs, own) {
             Caller::Rival("has been recovered already. To get at this node's writes, add --as-copy")
         } else if is_removed {
             Caller::Absent("was removed from the cluster earlier, and is left out")
-        } else if recoveries(theirs) == recoveries(own) && theirs != own {
+        } else if theirs != own && !is_later(own, theirs) {
             Caller::Rival("was recovered separately. To continue from this node instead, stop that cluster first")
         } else if !Feature::Recovery.is_in(hello.newest_version) {
             Caller::Obstacle("runs a release of Weir that cannot recover: upgrade it first")

@@ -7,18 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use weir_consensus::raft::Replica;
 use weir_meta::{ClusterId, HistoryCommand, MetaState};
 use weir_proto::meta::{self as pb, recovered_group::Step};
+use weir_protocol::Fault;
+use weir_subscription::{Code, Refusal};
 
-use crate::control::{Commands, Reminder};
+use crate::control::{CommandError, Commands, Reminder};
 use crate::group::Group;
 use crate::replicas::ReplicaManager;
-use crate::split::Splitter;
+use crate::split::{BuildError, Splitter};
 use crate::subscription::Service;
-use crate::tier::{self, Tier};
+use crate::tier::{self, Tier, TierError};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const ELECTION_PAUSE: Duration = Duration::from_millis(300);
@@ -99,6 +102,12 @@ impl Settler {
             let Err(cause) = self.try_finish(state, record).await else {
                 return;
             };
+            if cause.is_of_store() {
+                // No client is served until the step ends, and the next plan leaves out a replica that is offline.
+                for group in self.manager.groups() {
+                    group.stop_if_beyond_repair();
+                }
+            }
             if reminder.is_due() {
                 tracing::warn!(group = record.group, %cause, "a step of the recovery has not succeeded yet");
             }
@@ -109,7 +118,7 @@ impl Settler {
     async fn try_finish(&self, state: &MetaState, record: &pb::RecoveredGroup) -> Result<(), StepError> {
         let group = self.manager.group(record.group);
         let group = group.filter(|group| self.has_entered(state) && group.serving().is_some());
-        let group = group.ok_or("its replica is not open")?;
+        let group = group.ok_or(StepError::NotOpen)?;
         let finished = pb::FinishStep {
             history: state.history(),
             group: record.group,
@@ -153,7 +162,7 @@ impl Settler {
             }
             Step::Subscriptions => {
                 let restored = self.subscriptions.restore_all(group).await;
-                restored.map_err(|refusal| refusal.message)?;
+                restored.map_err(StepError::Subscriptions)?;
             }
             Step::Done => {}
         }
@@ -161,5 +170,31 @@ impl Settler {
     }
 }
 
-/// It is only logged, as every failure is retried.
-type StepError = Box<dyn std::error::Error + Send + Sync>;
+/// Why a step has failed. It is retried in any case.
+#[derive(Debug, Error)]
+enum StepError {
+    #[error("its replica is not open")]
+    NotOpen,
+    #[error(transparent)]
+    Group(#[from] Fault),
+    #[error(transparent)]
+    Slots(#[from] BuildError),
+    #[error(transparent)]
+    Tier(#[from] TierError),
+    #[error("{}", .0.message)]
+    Subscriptions(Refusal),
+    #[error(transparent)]
+    Meta(#[from] CommandError),
+}
+
+impl StepError {
+    /// Whether a damaged store may be the cause.
+    fn is_of_store(&self) -> bool {
+        match self {
+            Self::Group(fault) | Self::Slots(BuildError::Group(fault)) => matches!(fault, Fault::Damaged { .. }),
+            Self::Slots(BuildError::Store(error)) => error.damage().is_some(),
+            Self::Subscriptions(refusal) => refusal.code == Code::Internal,
+            Self::NotOpen | Self::Slots(_) | Self::Tier(_) | Self::Meta(_) => false,
+        }
+    }
+}

@@ -97,7 +97,7 @@ impl Recoverer {
         responding.retain(|node| context.peers.reachability().responds(*node));
         let mut replicas = vec![pb::SurvivingReplica {
             replica: self.meta.id(),
-            log: Some(self.meta.log_report_with(&ends_of(0, ends)).await),
+            log: Some(self.meta.log_report(&ends_of(0, ends)).await),
             is_healthy: true,
             ..pb::SurvivingReplica::default()
         }];
@@ -131,7 +131,7 @@ impl Recoverer {
             };
             if let Some(local) = group.hosted() {
                 report.replica = local.replica.id();
-                report.log = Some(local.replica.log_report_with(&ends_of(group.id(), ends)).await);
+                report.log = Some(local.replica.log_report(&ends_of(group.id(), ends)).await);
                 report.written_at = written_at(&local).await.unwrap_or_default();
                 report.dropped_slots = dropped_slots(&split::ownership(&*local.machine.store()));
             } else if let Some(offline) = group.offline() {

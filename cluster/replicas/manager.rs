@@ -225,7 +225,11 @@ impl ReplicaManager {
             let is_building = self.builds.replicas.lock().contains(&replica);
             if let Some(local) = group.hosted() {
                 let had_diverged = local.replica.has_diverged();
-                follow_recovery(&local.replica, state).await?;
+                if let Err(error) = follow_recovery(&local.replica, state).await
+                    && !group.survives_failure(&local)
+                {
+                    return Err(error);
+                }
                 if had_diverged && !local.replica.has_diverged() {
                     group.set_local(Some(local));
                 }
@@ -311,7 +315,7 @@ impl ReplicaManager {
             Ok(()) => None,
             Err(error) => {
                 let cause = match error.damage() {
-                    Some(cause) if group.can_be_rebuilt() => cause,
+                    Some(cause) if group.may_go_offline() => cause,
                     _ => return Err(error),
                 };
                 let issue = HealthIssue::Damaged(Damage::new(cause));
@@ -365,18 +369,24 @@ impl ReplicaManager {
         // Opening applies the log entries that the store lacks, so redb may panic here too.
         let unwound = AssertUnwindSafe(opening_replica).catch_unwind().await;
         let opened = unwound.map_err(|_| panicked(&dir))?;
-        let replica = opened.map_err(|error| match machine.store().damage() {
-            Some(damage) => HostError::Store {
-                path: dir,
-                source: StorageError::Damaged(damage.to_string()),
-            },
+        let store_damage = || {
+            let source = StorageError::Damaged(machine.store().damage()?.to_string());
+            let path = dir.clone();
+            Some(HostError::Store { path, source })
+        };
+        let replica = opened.map_err(|error| match store_damage() {
+            Some(damage) => damage,
             None if is_log_lost(&self.context.journal, key, &*machine) => HostError::LogLost {
                 path: self.options.dir.with_file_name(JOURNAL_DIR),
                 source: error,
             },
             None => error.into(),
         })?;
-        follow_recovery(&replica, state).await?;
+        if let Err(error) = follow_recovery(&replica, state).await {
+            // Its last checkpoint may fail as well.
+            let _ = replica.close().await;
+            return Err(store_damage().unwrap_or(error));
+        }
         tracing::info!(group = group.id(), replica = replica.id(), "hosting a replica");
         if replica.has_diverged() {
             self.context.standing.guards.diverged.notify_one();

@@ -30,6 +30,7 @@ use weir_protocol::Fault;
 use weir_storage::split::{Command, SlotSet, Step};
 use weir_storage::{ExtendedOp, Outcome};
 
+pub(crate) use self::build::BuildError;
 pub(crate) use self::drive::{PER_COMMAND, failure};
 pub(crate) use self::realign::family_slots;
 use crate::background::{Duty, Supervisor, Trigger};

@@ -55,7 +55,7 @@ impl Tier {
         }
     }
 
-    /// Fails if this node's replicas have objects, and its bucket is clearly not theirs. Needs no majority.
+    /// Fails if this node's replicas have objects, and its bucket is clearly not theirs, or takes no copies. Needs no majority.
     pub(crate) async fn require_objects(&self, manager: &ReplicaManager) -> Result<(), TierError> {
         let url = self.client.url();
         let mut needs_any = false;
@@ -73,6 +73,10 @@ impl Tier {
         if !needs_any || is_copying {
             return Ok(());
         }
+        // Not in the original's folder, which a copy may only be allowed to read.
+        let bucket = self.options.as_ref().map(|options| Arc::clone(&options.bucket));
+        let scratch = Client::new(bucket, uuid::Uuid::new_v4().to_string());
+        scratch.check(manager.context().node).await?;
         // Any object will do, as the original may have repacked all that this node knows. Folder 0 has no payload.
         let mut listing = self.client.list_all()?;
         while let Some((folder, _)) = listing.next_with_folder().await? {

@@ -174,6 +174,11 @@ fn thawed_old_majority_stops_and_says_that_it_has_more() {
     assert_eq!(cluster.start_with(1, &["--force-new-cluster", "yes"]), None);
     assert_eq!(wait_for_problem(&cluster, 1, "superseded")["node"], 2);
 
+    cluster.stop(1);
+    fs::remove_file(cluster.data_dir(1).join("forced-new-cluster")).unwrap();
+    assert_eq!(cluster.start_with(1, &["--force-new-cluster", "yes"]), None);
+    assert_eq!(wait_for_problem(&cluster, 1, "superseded")["node"], 2);
+
     // Its writes can still be had, but not under the same id.
     let refusal = command(&cluster, 1, &["recover", "--yes"]).unwrap_err();
     assert!(refusal.contains("--as-copy"), "{refusal}");

@@ -279,3 +279,29 @@ fn scrub_rewrites_deleted_store() {
         assert_holds(&stream(&cluster, 0, PATH), &data);
     }
 }
+
+/// The damaged page is first read by a step of the recovery, after the plan has counted on its replica.
+#[test]
+fn recovery_goes_on_without_replica_that_turns_out_damaged() {
+    let mut cluster = Cluster::start(&["--groups", "1"]);
+    create(&stream(&cluster, 0, "source"), "data");
+    let fork = client().put(stream(&cluster, 0, "the-only-fork"));
+    assert_eq!(
+        fork.header("Stream-Forked-From", "/v1/stream/source")
+            .send()
+            .unwrap()
+            .status(),
+        201
+    );
+    cluster.assert_replicas_equal();
+    cluster.stop_all();
+    damage(&cluster, 0, "the-only-fork");
+    assert_eq!(cluster.start_with(0, &[]), None);
+
+    let said = command(&cluster, 0, &["recover", "--yes"]).unwrap_err();
+    assert!(said.contains("the recovery cannot finish"), "{said}");
+    let said = command(&cluster, 0, &["recover", "--yes", "--drop-lost-groups"]).unwrap();
+    assert!(said.contains("ALL STREAMS"), "{said}");
+    create(&stream(&cluster, 0, "new"), "data");
+    assert!(status(&cluster, 0)["warnings"].to_string().contains("keeps the files"));
+}

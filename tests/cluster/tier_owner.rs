@@ -10,7 +10,7 @@ use super::tier_loss::content;
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
 use crate::harness::process::eventually;
-use crate::harness::s3::S3;
+use crate::harness::s3::{Fault, S3};
 
 /// Large enough not to be merged.
 const BYTES: usize = 3_000_000;
@@ -61,19 +61,31 @@ fn copy_and_original_stop_deleting_until_the_copy_leaves() {
 }
 
 #[test]
-fn copy_without_the_originals_objects_is_refused() {
+fn copy_reports_objects_that_it_cannot_take_along() {
     let s3 = S3::start();
     declare(Injected::Damage);
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
     let mut copy = Cluster::start_with_variables(&flags, s3.variables());
-    create(&stream(&copy, 0, "old"), &content("old", BYTES));
-    wait_until_tiered(&copy);
+    for name in ["old", "new"] {
+        create(&stream(&copy, 0, name), &content(name, BYTES));
+        wait_until_tiered(&copy);
+    }
+    let refusal = |copy: &Cluster| command(copy, 0, &["recover", "--as-copy", "--yes"]).unwrap_err();
+    s3.bucket().fault = Fault::OverQuota;
+    assert!(refusal(&copy).contains("cannot copy the original's objects"));
+    s3.bucket().fault = Fault::None;
+
     copy.stop_all();
-    s3.bucket().objects.clear();
+    let mut objects = std::mem::take(&mut s3.bucket().objects);
     copy.start_all();
-    let refusal = command(&copy, 0, &["recover", "--as-copy", "--yes"]).unwrap_err();
-    assert!(refusal.contains("cannot copy the original's objects"), "{refusal}");
+    assert!(refusal(&copy).contains("cannot copy the original's objects"));
     assert!(status(&copy, 0)["recovery"].is_null());
+
+    let largest = objects.iter().max_by_key(|(_, data)| data.len()).unwrap().0.clone();
+    objects.remove(&largest);
+    s3.bucket().objects = objects;
+    let said = refusal(&copy);
+    assert!(said.contains("is recovered, but its bucket lacks"), "{said}");
 }
 
 #[test]

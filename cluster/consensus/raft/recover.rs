@@ -31,13 +31,8 @@ const CHECKED_ENTRIES: u64 = 8;
 const CHECKED_TERMS: usize = 8;
 
 impl Replica {
-    /// The replica's log and membership.
-    pub async fn log_report(&self) -> pb::LogReport {
-        self.log_report_with(&[]).await
-    }
-
-    /// As [`Self::log_report`], with further checksums up to each of `ends`, where other replicas' logs end.
-    pub async fn log_report_with(&self, ends: &[u64]) -> pb::LogReport {
+    /// The replica's log and membership, with checksums up to its own end and each of `ends`, where other replicas' logs end.
+    pub async fn log_report(&self, ends: &[u64]) -> pb::LogReport {
         let checksums = self.checksums(ends).await;
         let history = self.log().history();
         let status = self.status();

@@ -7,9 +7,11 @@ use clap::Args;
 use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use weir_server::exit::Exit;
 
+use super::api::{self, Problem, Status};
 use super::show::numbers;
-use super::{api, wait};
+use super::{tier_repair, wait};
 use crate::client::{Client, ClientError, print_stderr, report};
 use crate::confirm::confirm;
 use crate::format::table;
@@ -214,14 +216,52 @@ pub(super) async fn recover(client: &Client, args: &RecoverArgs, json: bool) -> 
     for note in applied.notes.iter().filter(|note| !plan.notes.contains(note)) {
         print_stderr(format_args!("weir: {note}"));
     }
-    let pending = |(_, progress): &(Value, Progress)| match &progress.recovery {
+    let pending = |progress: &Progress| match &progress.recovery {
         Some(recovery) if recovery.count >= applied.count && recovery.is_finished => progress.refusal.clone(),
         Some(recovery) if recovery.count >= applied.count => {
             Some(format!("waiting for group {}", numbers(&recovery.waiting_groups)))
         }
         _ => Some("this node has not taken the plan yet".to_owned()),
     };
-    wait::until(|| api::get(client, PATH), pending).await?;
+    wait::until(async || progress(client, applied.count).await, pending).await?;
     let text = "the cluster is recovered, and serves again. Nodes with empty data directories can join it";
-    report(json, &value, text)
+    report(json, &value, text)?;
+    check_tier(client).await
+}
+
+/// Fails if the recovery with this count waits for a replica whose damage cannot be repaired.
+async fn progress(client: &Client, count: u64) -> Result<Progress, ClientError> {
+    let (_, progress): (_, Progress) = api::get(client, PATH).await?;
+    let is_unfinished = |recovery: &Recovery| recovery.count >= count && !recovery.is_finished;
+    if !progress.recovery.as_ref().is_some_and(is_unfinished) {
+        return Ok(progress);
+    }
+    let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
+    let is_obstacle = |problem: &&Problem| {
+        problem.is_damage() && problem.repair_error.is_some() && status.groups_without_leader.contains(&problem.group)
+    };
+    match status.problems.iter().find(is_obstacle) {
+        Some(problem) => Err(ClientError::Incomplete {
+            summary: format!("the recovery cannot finish. Repeat the command for a new plan: {problem}"),
+            exit: Exit::Failed,
+        }),
+        None => Ok(progress),
+    }
+}
+
+/// The plan knows nothing of the bucket, from which the old nodes or a copy's original may have deleted objects.
+async fn check_tier(client: &Client) -> Result<(), ClientError> {
+    match tier_repair::losses(client).await {
+        Ok(None) => Ok(()),
+        Ok(Some(losses)) => Err(ClientError::Incomplete {
+            summary: format!("the cluster is recovered, but its bucket lacks {losses}: see `weir cluster tier lost`"),
+            exit: Exit::Failed,
+        }),
+        Err(error) => {
+            print_stderr(format_args!(
+                "weir: cannot check the bucket now; run `weir cluster tier lost` later: {error}"
+            ));
+            Ok(())
+        }
+    }
 }

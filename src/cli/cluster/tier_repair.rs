@@ -129,6 +129,17 @@ impl Check {
     }
 }
 
+/// Compares the bucket with the index, and describes what is lost. `None` if nothing is, or the cluster has no tier.
+pub(super) async fn losses(client: &Client) -> Result<Option<String>, ClientError> {
+    let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
+    if status.tier.is_none() {
+        return Ok(None);
+    }
+    let (mut replicas, groups) = Replicas::of(client).await?;
+    let check = replicas.check(&groups).await?;
+    Ok((check.lost_bytes > 0).then(|| check.losses()))
+}
+
 /// Deletes the objects that were never published.
 pub(super) async fn sweep(client: &Client) -> Result<(), ClientError> {
     let (mut replicas, groups) = Replicas::of(client).await?;

@@ -35,7 +35,7 @@ async fn sole_voter_continues_despite_its_own_election() {
         continued.await.unwrap();
     }
     // The log's report follows the journal, which may lack the very last entry.
-    let (term, _) = replica.log_report().await.last.unwrap().leader_rank();
+    let (term, _) = replica.log_report(&[]).await.last.unwrap().leader_rank();
     assert!(term >= 49_000, "{term}");
     replica.close().await.unwrap();
 }
@@ -48,7 +48,7 @@ async fn report_has_checksums_where_other_logs_end() {
         write(&replica).await;
     }
     let has_checksum = async |ends: &[u64]| {
-        let checksums = replica.log_report_with(ends).await.checksums;
+        let checksums = replica.log_report(ends).await.checksums;
         checksums.iter().any(|entry| entry.log_id.unwrap().index == 30)
     };
     assert!(!has_checksum(&[]).await);
