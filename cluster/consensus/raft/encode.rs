@@ -143,7 +143,7 @@ pub(super) fn stored_from_pb(stored: &pb::StoredMembership) -> Result<StoredMemb
 }
 
 /// Encodes an entry's payload.
-pub(super) fn payload_to_bytes(payload: EntryPayload<Command, u64, Member>) -> Bytes {
+pub(super) fn payload_to_bytes(payload: EntryPayload<Command, Membership>) -> Bytes {
     match payload {
         EntryPayload::Blank => Bytes::from_static(&[BLANK]),
         EntryPayload::Normal(command) => command.0,
@@ -157,7 +157,7 @@ pub(super) fn payload_to_bytes(payload: EntryPayload<Command, u64, Member>) -> B
     }
 }
 
-pub(super) fn payload_from_bytes(bytes: Bytes) -> Result<EntryPayload<Command, u64, Member>, Malformed> {
+pub(super) fn payload_from_bytes(bytes: Bytes) -> Result<EntryPayload<Command, Membership>, Malformed> {
     match bytes.first() {
         Some(&BLANK) if bytes.len() == 1 => Ok(EntryPayload::Blank),
         Some(&(NORMAL | COMPARISON)) => Ok(EntryPayload::Normal(Command(bytes))),

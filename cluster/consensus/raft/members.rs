@@ -22,8 +22,8 @@ impl Replica {
         self.change(ChangeMembers::AddNodes(nodes), false, expected).await
     }
 
-    /// Makes exactly these members the voters, through a joint configuration, and removes members that are no longer
-    /// voters.
+    /// Makes exactly these members the voters, and removes members that are no longer voters. That takes a joint
+    /// configuration, unless every old majority overlaps every new one.
     ///
     /// A change in progress can only be completed, not replaced. From one joint configuration, two leaders could
     /// otherwise leave towards different sets of voters, which need not have a voter in common.

@@ -11,8 +11,8 @@ use futures_util::{Stream, StreamExt as _};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -148,7 +148,7 @@ impl Connection {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
         timeout: Duration,
-    ) -> impl Future<Output = Rpc<StreamAppendResult<TypeConfig>>> + use<> {
+    ) -> impl Future<Output = Rpc<AppendResult<TypeConfig>>> + use<> {
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let assumes_success = weir_mutant::is(Mutant::AnswerBeforeQuorum) && !request.entries.is_empty();
@@ -164,8 +164,7 @@ impl Connection {
             }
             let response = response.await.map_err(|error| rpc_error(&peers, node, &error))?;
             let reply = pb::AppendReply::decode(response).map_err(|error| unreachable(&error))?;
-            let response = append_reply(reply).map_err(|error| unreachable(&error))?;
-            Ok(response.into_stream_result(prev, last))
+            append_reply(reply, prev, last).map_err(|error| unreachable(&error))
         }
     }
 
@@ -195,15 +194,21 @@ fn payload_bytes(request: &AppendEntriesRequest<TypeConfig>) -> usize {
     bytes.sum()
 }
 
-fn append_reply(reply: pb::AppendReply) -> Result<AppendEntriesResponse<TypeConfig>, Malformed> {
+/// Decodes the response to a request that has the entries after `prev`, up to `last`.
+fn append_reply(
+    reply: pb::AppendReply,
+    prev: Option<LogId>,
+    last: Option<LogId>,
+) -> Result<AppendResult<TypeConfig>, Malformed> {
     use pb::append_reply::Reply;
     Ok(match reply.reply.ok_or(Malformed)? {
-        Reply::Success(_) => AppendEntriesResponse::Success,
-        Reply::PartialSuccess(matched) => {
-            AppendEntriesResponse::PartialSuccess(encode::maybe_log_id(matched.log_id.as_ref())?)
-        }
-        Reply::Conflict(_) => AppendEntriesResponse::Conflict,
-        Reply::HigherVote(vote) => AppendEntriesResponse::HigherVote(encode::vote_from_pb(Some(&vote))?),
+        Reply::Success(_) => Ok(last),
+        Reply::PartialSuccess(matched) => Ok(encode::maybe_log_id(matched.log_id.as_ref())?),
+        Reply::Conflict(_) => Err(AppendError::Conflict {
+            log_id: prev.ok_or(Malformed)?,
+            hint: None,
+        }),
+        Reply::HigherVote(vote) => Err(AppendError::HigherVote(encode::vote_from_pb(Some(&vote))?)),
     })
 }
 
@@ -211,7 +216,7 @@ fn vote_to_pb(request: &VoteRequest<TypeConfig>) -> pb::VoteRequest {
     pb::VoteRequest {
         vote: Some(encode::vote_to_pb(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(encode::log_id_to_pb),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
@@ -241,12 +246,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        let request = self.append_to_pb(rpc);
-        let reply = self
-            .call(Method::Append, self.class, &request, option.hard_ttl())
-            .await?;
-        append_reply(reply).map_err(|error| unreachable(&error))
+    ) -> Rpc<AppendResult<TypeConfig>> {
+        self.start_append(rpc, option.hard_ttl()).await
     }
 
     /// Pipelines append requests: each is sent without waiting for earlier responses.
@@ -254,16 +255,18 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        // openraft allows one heartbeat interval, which a busy disk may need for itself. Heartbeats and keep-alives
-        // detect a broken connection.
-        let timeout = option.hard_ttl().max(APPEND_TIMEOUT);
+        // openraft allows one heartbeat interval, which a busy disk may need for entries. A heartbeat must not wait longer, as
+        // the next one is sent only after it has ended.
+        let timeout = match self.class {
+            TrafficClass::Control => option.hard_ttl(),
+            _ => option.hard_ttl().max(APPEND_TIMEOUT),
+        };
         let connection = &*self;
         let requests = self.log.backlog().defer_commits(input).map(move |request| Sent {
-            has_entries: !request.entries.is_empty(),
             bytes: payload_bytes(&request),
             response: if connection.replaces_damaged_entry(&request) {
                 let error = std::io::Error::other("the next entry is damaged; a snapshot follows");

@@ -1,12 +1,4 @@
-//! Pipelines append requests to one replica, and withholds responses that openraft would misread.
-//!
-//! openraft (0.10.0-alpha.37) takes a response that matches the log up to an entry as the response to every request
-//! that ends there. That includes later requests without entries, which only carry the commit index. It then believes
-//! that the follower still followed this leader when the later request was sent.
-//!
-//! This breaks linearizable reads. Suppose that a leader is paused while another one is elected, and then finds
-//! responses from before the pause. It would believe that it still leads, and its reads would miss what the new leader
-//! acknowledged. So a response is withheld until the requests without entries behind it have their responses, too.
+//! Pipelines append requests to one replica.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -19,17 +11,14 @@ const MAX_IN_FLIGHT: usize = 32;
 
 /// A request that was sent.
 pub(super) struct Sent<F> {
-    /// Whether the request has entries.
-    pub(super) has_entries: bool,
-    /// The size of their payloads.
+    /// The size of its entries' payloads.
     pub(super) bytes: usize,
     /// Resolves to the response.
     pub(super) response: F,
 }
 
-/// The responses in order, up to the first that makes the following ones useless; see the module. A response that a
-/// later one repeats may be left out.
-pub(super) struct Responses<I, F: Future> {
+/// The responses in order, up to the first that makes the following ones useless.
+pub(super) struct Responses<I, F> {
     /// Sends a request whenever it is polled for one.
     requests: I,
     is_all_sent: bool,
@@ -37,19 +26,16 @@ pub(super) struct Responses<I, F: Future> {
     max_bytes: usize,
     /// Only the first is polled. (`FuturesOrdered` wakes its own task, which makes the runtime wake another thread.)
     in_flight: VecDeque<Sent<Pin<Box<F>>>>,
-    /// A response that is withheld until the requests without entries behind it have their responses.
-    held: Option<F::Output>,
     has_ended: bool,
 }
 
-impl<I, F: Future> Responses<I, F> {
+impl<I, F> Responses<I, F> {
     pub(super) fn new(requests: I, max_bytes: usize) -> Self {
         Self {
             requests,
             max_bytes,
             is_all_sent: false,
             in_flight: VecDeque::new(),
-            held: None,
             has_ended: false,
         }
     }
@@ -64,9 +50,6 @@ impl<I, F, R, S, E> Stream for Responses<I, F>
 where
     I: Stream<Item = Sent<F>> + Unpin,
     F: Future<Output = Result<Result<R, S>, E>>,
-    R: Unpin,
-    S: Unpin,
-    E: Unpin,
 {
     type Item = F::Output;
 
@@ -75,37 +58,27 @@ where
         if this.has_ended {
             return Poll::Ready(None);
         }
-        loop {
-            while !this.is_all_sent && this.has_room() {
-                match this.requests.poll_next_unpin(cx) {
-                    Poll::Ready(Some(sent)) => this.in_flight.push_back(Sent {
-                        has_entries: sent.has_entries,
-                        bytes: sent.bytes,
-                        response: Box::pin(sent.response),
-                    }),
-                    Poll::Ready(None) => this.is_all_sent = true,
-                    Poll::Pending => break,
-                }
+        while !this.is_all_sent && this.has_room() {
+            match this.requests.poll_next_unpin(cx) {
+                Poll::Ready(Some(sent)) => this.in_flight.push_back(Sent {
+                    bytes: sent.bytes,
+                    response: Box::pin(sent.response),
+                }),
+                Poll::Ready(None) => this.is_all_sent = true,
+                Poll::Pending => break,
             }
-            let may_release = this.in_flight.front().is_none_or(|sent| sent.has_entries);
-            if may_release && let Some(response) = this.held.take() {
-                return Poll::Ready(Some(response));
-            }
-            let Some(first) = this.in_flight.front_mut() else {
-                return if this.is_all_sent {
-                    Poll::Ready(None)
-                } else {
-                    Poll::Pending
-                };
-            };
-            let response = ready!(first.response.as_mut().poll(cx));
-            this.in_flight.pop_front();
-            if !matches!(response, Ok(Ok(_))) {
-                this.has_ended = true;
-                return Poll::Ready(Some(response));
-            }
-            this.held = Some(response);
         }
+        let Some(first) = this.in_flight.front_mut() else {
+            return if this.is_all_sent {
+                Poll::Ready(None)
+            } else {
+                Poll::Pending
+            };
+        };
+        let response = ready!(first.response.as_mut().poll(cx));
+        this.in_flight.pop_front();
+        this.has_ended = !matches!(response, Ok(Ok(_)));
+        Poll::Ready(Some(response))
     }
 }
 
@@ -133,11 +106,10 @@ mod tests {
             Self { requests, responses }
         }
 
-        fn send(&self, has_entries: bool) -> oneshot::Sender<Answer> {
+        fn send(&self) -> oneshot::Sender<Answer> {
             let (response, answered) = oneshot::channel();
             let answer_there = answered.map(|response| response.unwrap_or(Err("lost"))).boxed();
             let sent = Sent {
-                has_entries,
                 bytes: 0,
                 response: answer_there,
             };
@@ -154,8 +126,8 @@ mod tests {
     #[tokio::test]
     async fn responses_arrive_in_order_without_delay() {
         let mut other = Other::new();
-        let first = other.send(true);
-        let second = other.send(true);
+        let first = other.send();
+        let second = other.send();
         second.send(Ok(Ok(2))).unwrap();
         assert_eq!(other.told(), None);
         first.send(Ok(Ok(1))).unwrap();
@@ -165,40 +137,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn response_waits_for_later_empty_requests() {
+    async fn refusal_ends_the_responses() {
         let mut other = Other::new();
-        let sent: Vec<_> = [true, false, false, true, false]
-            .map(|has_entries| other.send(has_entries))
-            .into();
-        let told = [None, None, Some(Ok(Ok(1))), None, Some(Ok(Ok(2)))];
-        for ((response, position), expected) in sent.into_iter().zip([1, 1, 1, 2, 2]).zip(told) {
-            response.send(Ok(Ok(position))).unwrap();
-            assert_eq!(other.told(), expected);
-        }
-    }
-
-    #[tokio::test]
-    async fn ready_response_waits_for_new_empty_request() {
-        let mut other = Other::new();
-        let entries = other.send(true);
-        assert_eq!(other.told(), None);
-        // For example, both were written to the leader's sockets while it was paused.
-        entries.send(Ok(Ok(1))).unwrap();
-        let commit = other.send(false);
-        assert_eq!(other.told(), None);
-        commit.send(Ok(Ok(1))).unwrap();
-        assert_eq!(other.told(), Some(Ok(Ok(1))));
-    }
-
-    #[tokio::test]
-    async fn response_is_dropped_if_later_empty_request_fails() {
-        let mut other = Other::new();
-        let entries = other.send(true);
-        let commit = other.send(false);
-        let more = other.send(true);
-        entries.send(Ok(Ok(1))).unwrap();
-        commit.send(Ok(Err("another leads"))).unwrap();
-        more.send(Ok(Ok(2))).unwrap();
+        let refused = other.send();
+        let later = other.send();
+        refused.send(Ok(Err("another leads"))).unwrap();
+        later.send(Ok(Ok(2))).unwrap();
         assert_eq!(other.told(), Some(Ok(Err("another leads"))));
         assert_eq!(other.told(), None);
     }
@@ -206,7 +150,6 @@ mod tests {
     #[tokio::test]
     async fn stream_ends_after_last_response() {
         let sent = [1, 2].map(|position| Sent {
-            has_entries: true,
             bytes: 0,
             response: ready::<Answer>(Ok(Ok(position))),
         });
@@ -220,7 +163,6 @@ mod tests {
         let requests = futures_util::stream::repeat_with(|| {
             made.set(made.get() + 1);
             Sent {
-                has_entries: true,
                 bytes: 600,
                 response: std::future::pending::<Answer>(),
             }
@@ -232,7 +174,7 @@ mod tests {
     #[tokio::test]
     async fn dropping_responses_closes_requests() {
         let mut other = Other::new();
-        let _answer = other.send(true);
+        let _answer = other.send();
         assert_eq!(other.told(), None);
         drop(other.responses);
         // openraft takes the requests of the next stream from the same source.

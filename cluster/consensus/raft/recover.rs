@@ -151,14 +151,13 @@ impl Replica {
             }
             let response = self.gate.pass(self.raft().append_entries(request)).await;
             let response = response.map_err(io::Error::other)?.map_err(io::Error::other)?;
-            if response.is_success() && is_deposed {
-                return Ok(());
-            }
-            if response.is_success() {
-                continue;
-            }
+            let refusal = match response {
+                Ok(_) if is_deposed => return Ok(()),
+                Ok(_) => continue,
+                Err(refusal) => refusal,
+            };
             if self.status().voters != [BTreeSet::from([self.id()])] {
-                return Err(io::Error::other(format!("the replica refuses term {term}: {response}")));
+                return Err(io::Error::other(format!("the replica refuses term {term}: {refusal}")));
             }
             // A sole voter elects itself at any time after it was deposed. It must not keep its old members: a move that was under
             // way could make one of them a voter.

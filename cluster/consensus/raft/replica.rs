@@ -239,7 +239,8 @@ impl Replica {
         let created = gate
             .pass(Raft::new(replica, Arc::new(config), network, log.clone(), state))
             .await;
-        let raft = created.flatten().map_err(|error| failed(error.to_string()))?;
+        let created = created.map_err(RaftError::Fatal).flatten();
+        let raft = created.map_err(|error| failed(error.to_string()))?;
         log.omit_commands(false);
         opening.end();
         let is_alone = raft.voter_ids().eq([replica]);

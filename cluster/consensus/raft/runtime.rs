@@ -1,8 +1,8 @@
 //! openraft's runtime: tokio, with two differences. Its tasks also inherit their replica's [`Gate`].
 //!
-//! **Aligned ticks.** Each replica's ticks, several per heartbeat, would start at a random moment. With many replicas,
-//! they would wake an idle CPU hundreds of times a second, and heartbeats of different groups would never share a
-//! message. Here, all ticks of a node happen at the same moments.
+//! **Aligned timers.** Each replica's heartbeats and election timeouts would be due at moments of their own. With many
+//! replicas, they would wake an idle CPU hundreds of times a second, and heartbeats of different groups would never share a
+//! message. Here, they wait for the node's next tick.
 //!
 //! **Short waits.** openraft waits for a microsecond to gather notifications from the log. tokio would turn that into a
 //! millisecond, its shortest wait.
@@ -27,12 +27,9 @@ static TICK_INTERVAL_MS: AtomicU64 = AtomicU64::new(0);
 static BEGIN: OnceLock<TokioInstant> = OnceLock::new();
 
 /// Shorter waits return at once, as tokio would make them much longer. This is for openraft's wait of one microsecond.
-/// Ticks must not return early, however soon they are due: the next tick would be due at the same moment, and would
-/// return early again.
 const SHORTEST_WAIT: Duration = Duration::from_micros(2);
 
-/// Sets the interval of ticks to half of the heartbeat interval. openraft's default is a fifth, but each tick wakes
-/// every replica.
+/// Sets the interval of ticks to half of the heartbeat interval.
 pub(super) fn set_tick_interval(heartbeat: Duration) {
     let interval_ms = u64::try_from(heartbeat.as_millis() / 2).unwrap_or_default();
     TICK_INTERVAL_MS.store(interval_ms, Ordering::Relaxed);
@@ -77,7 +74,11 @@ pub fn rest(interval: Duration) -> tokio::time::Sleep {
     tokio::time::sleep_until(next_round(interval))
 }
 
-/// tokio's runtime with aligned ticks and short waits: see the module.
+fn time_until(deadline: <Runtime as AsyncRuntime>::Instant) -> Duration {
+    openraft::Instant::saturating_duration_since(&deadline, openraft::Instant::now())
+}
+
+/// tokio's runtime with aligned timers and short waits: see the module.
 #[derive(Debug)]
 pub(super) struct Runtime(TokioRuntime);
 
@@ -106,27 +107,26 @@ impl AsyncRuntime for Runtime {
         Either::Left(TokioRuntime::sleep(duration))
     }
 
-    /// openraft calls this for its ticks, and to gather notifications from the log.
+    /// openraft calls this to gather notifications from the log.
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        let now = <Self::Instant as openraft::Instant>::now();
-        let wait = openraft::Instant::saturating_duration_since(&deadline, now);
-        if wait < SHORTEST_WAIT {
-            return if has_threads() {
-                Either::Right(ready(()))
-            } else {
-                // In a simulation, time advances only while every task waits.
-                Either::Left(tokio::time::sleep(wait))
-            };
+        // In a simulation, time advances only while every task waits.
+        if time_until(deadline) < SHORTEST_WAIT && has_threads() {
+            return Either::Right(ready(()));
         }
-        Either::Left(tokio::time::sleep_until(tick_after(wait)))
+        Either::Left(TokioRuntime::sleep_until(deadline))
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
         TokioRuntime::timeout(duration, future)
     }
 
+    /// openraft calls this for its timers.
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout_at(deadline, future)
+        let wait = time_until(deadline);
+        if wait.is_zero() {
+            return TokioRuntime::timeout_at(deadline, future);
+        }
+        tokio::time::timeout_at(tick_after(wait), future)
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
@@ -168,7 +168,9 @@ mod tests {
         for wait_us in [20, 300, 600] {
             type Instant = <Runtime as AsyncRuntime>::Instant;
             let due = <Instant as openraft::Instant>::now() + Duration::from_micros(wait_us);
-            Runtime::sleep_until(due).await;
+            Runtime::timeout_at(due, std::future::pending::<()>())
+                .await
+                .unwrap_err();
             assert!(<Instant as openraft::Instant>::now() >= due, "{wait_us} us");
         }
     }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use openraft::errors::RaftError;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -241,14 +241,14 @@ fn append_request(request: pb::AppendRequest) -> Result<AppendEntriesRequest<Typ
 
 /// Encodes the response. It has the last index at which the logs match, which after a full success is the last one
 /// sent.
-fn append_reply(result: StreamAppendResult<TypeConfig>) -> Bytes {
+fn append_reply(result: AppendResult<TypeConfig>) -> Bytes {
     use pb::append_reply::Reply;
     let reply = match result {
         Ok(log_id) => Reply::PartialSuccess(pb::Matched {
             log_id: log_id.as_ref().map(encode::log_id_to_pb),
         }),
-        Err(StreamAppendError::Conflict(_)) => Reply::Conflict(pb::Blank {}),
-        Err(StreamAppendError::HigherVote(vote)) => Reply::HigherVote(encode::vote_to_pb(&vote)),
+        Err(AppendError::Conflict { .. }) => Reply::Conflict(pb::Blank {}),
+        Err(AppendError::HigherVote(vote)) => Reply::HigherVote(encode::vote_to_pb(&vote)),
     };
     pb::AppendReply { reply: Some(reply) }.encode_to_vec().into()
 }
@@ -298,10 +298,16 @@ impl Replica {
         if self.log().history().is_obsolete(last_term) {
             return Ok(OTHER_HISTORY);
         }
+        // The request does not say which leader has allowed the transfer. No read rests on a lease, so any one may be overridden.
+        let mut leadership_transfer_from = None;
+        if request.leadership_transfer {
+            let own_vote = self.raft().with_raft_state(|state| *state.vote_ref());
+            leadership_transfer_from = self.gate.pass(own_vote).await.flatten().ok();
+        }
         let request = VoteRequest {
             vote: encode::vote_from_pb(request.vote.as_ref())?,
             last_log_id: encode::maybe_log_id(request.last_log_id.as_ref())?,
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer_from,
         };
         let response = if is_pre_vote {
             self.gate.pass(self.raft().pre_vote(request)).await

@@ -247,7 +247,8 @@ async fn read_is_not_confirmed_by_earlier_requests() {
     let told = timeout(Duration::from_millis(500), &mut read).await;
     assert!(told.is_err(), "confirmed by an answer from before the read: {told:?}");
 
-    commit.response().await;
+    is_holding.store(false, Ordering::SeqCst);
+    replica.raft().trigger().heartbeat().await.unwrap();
     timeout(PATIENCE, read).await.unwrap().unwrap().unwrap();
     replica.close().await.unwrap();
 }

@@ -115,7 +115,7 @@ async fn joint_configuration_needs_both_majorities() {
         assert_eq!(leader.read_index(Some(second.current_vote())).await, Ok(2));
     };
     tokio::select! {
-        changed = leader.set_voters(BTreeSet::from([1, 2]), membership(leader)) => panic!("{changed:?}"),
+        changed = leader.set_voters(BTreeSet::from([2]), membership(leader)) => panic!("{changed:?}"),
         () = soon(check) => {}
     }
     trio.close().await;

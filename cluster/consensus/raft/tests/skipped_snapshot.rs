@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::timeout;
@@ -98,7 +98,7 @@ async fn skipped_snapshot_is_acknowledged_only_when_durable() {
     };
     // The vote must be on the disk before anything is taken from this leader.
     let first = replica.raft().append_entries(append(1..=1)).await.unwrap();
-    assert!(matches!(first, AppendEntriesResponse::Success), "{first:?}");
+    assert!(first.is_ok(), "{first:?}");
     *is_stalled.lock() = true;
     let (raft, request) = (replica.raft().clone(), append(1..=LAST));
     let appended = tokio::spawn(async move { raft.append_entries(request).await });
@@ -136,6 +136,6 @@ async fn skipped_snapshot_is_acknowledged_only_when_durable() {
 
     *is_stalled.lock() = false;
     timeout(PATIENCE, sent).await.unwrap().unwrap();
-    timeout(PATIENCE, appended).await.unwrap().unwrap().unwrap();
+    assert!(timeout(PATIENCE, appended).await.unwrap().unwrap().unwrap().is_ok());
     replica.close().await.unwrap();
 }

@@ -127,7 +127,8 @@ async fn unanswered_heartbeats_leave_room_for_others() {
     );
     let mut heartbeats = Vec::new();
     for _ in 0..500 {
-        heartbeats.push(tokio::spawn(send(TrafficClass::Control, append(HEARTBEAT))));
+        // Its response vouches for the entries before it.
+        heartbeats.push(tokio::spawn(send(TrafficClass::Control, append(4..4))));
         // Each reaches openraft before the next one is sent, as long as openraft takes any.
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
