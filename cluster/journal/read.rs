@@ -63,6 +63,16 @@ impl Journal {
         }
     }
 
+    /// The size of the payload of the entry at `index`, if the replica has it. Never reads from the disk.
+    pub fn payload_bytes(&self, key: ReplicaKey, index: u64) -> Option<u64> {
+        let log = self.context.log(key)?;
+        let inner = log.lock();
+        match inner.submitted.cached(index) {
+            Some(entry) => Some(entry.payload.len() as u64),
+            None => inner.disk.index.get(index).map(|(location, _)| location.length.into()),
+        }
+    }
+
     /// The leader that proposed the entry at `index`, if the replica has it. Never reads from the disk.
     pub fn leader_at(&self, key: ReplicaKey, index: u64) -> Option<Leader> {
         self.context.log(key)?.lock().leader_at(index)

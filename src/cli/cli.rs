@@ -18,12 +18,12 @@ use crate::cert::{CertArgs, CertError};
 use crate::client::{ClientError, StreamArgs};
 use crate::cluster::ClusterArgs;
 use crate::dev::{DevArgs, DevError};
-use crate::help;
 use crate::policy::PolicyArgs;
 use crate::serve::ServeArgs;
 use crate::subscription::SubscriptionArgs;
 use crate::token::TokensArgs;
 use crate::usage::UsageArgs;
+use crate::{allocator, help};
 
 /// Durable Streams on one node or many.
 #[derive(Debug, Parser)]
@@ -90,10 +90,12 @@ impl Cli {
         match self.command {
             Command::Dev(args) => {
                 let (config, _) = args.config.load()?;
+                allocator::fit_to(&config);
                 block_on(Builder::new_multi_thread(), args.run(&config))?;
             }
             Command::Serve(args) => {
                 let (config, _) = args.config.load()?;
+                allocator::fit_to(&config);
                 block_on(Builder::new_multi_thread(), args.run(&config))?;
             }
             Command::Cluster(args) => block_on(Builder::new_current_thread(), args.run())?,

@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `cli` | the command line |
+//! | `allocator`, `malloc_conf.c` | the memory allocator and its options |
 //! | `arguments` | cleaning up the arguments before they are parsed, and the messages about them |
 //! | `help`, `examples.txt` | help pages, `weir completions` and `weir man` |
 //! | `confirm` | the confirmation prompt before data is dropped |
@@ -24,6 +25,7 @@
 //! - stdout has only the results of a command; logs and errors go to stderr, without secrets.
 //! - The process always ends with a documented exit code. If that is not 0, the last line on stderr says why.
 
+mod allocator;
 mod arguments;
 mod bench;
 mod cert;
@@ -45,12 +47,6 @@ mod usage;
 use std::process::ExitCode;
 
 use weir_server::exit::Exit;
-
-/// jemalloc. Under load, the system's allocator and mimalloc are slower by a quarter and an eighth, as one thread frees what
-/// another has allocated. Its background threads also return free memory while the server is idle. They do not work on macOS.
-#[cfg(all(feature = "jemalloc", target_os = "linux"))]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     #[cfg(any(test, feature = "mutants"))]

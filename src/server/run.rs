@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tower::util::BoxCloneService;
+use weir_budget::Pressure;
 use weir_cluster::{
     Node, NodeOptions, OpenError, PeerListener, Platform, SharedSettings, StorageKind, Supervisor, SystemClock,
     Versions,
@@ -353,6 +354,7 @@ impl<'a> Process<'a> {
         let (network, peer_listener) = peer_tls::open(config, peer_listener)?;
         let mut options = node_options(config, mode, peer_listener, advertised);
         options.platform.network = network;
+        Pressure::new(config.pressure_bytes()).install();
         let options = options.with_memory(config.announce_memory());
         let options = options.with_shared_settings(self.shared_settings());
         let options = options.with_discover(config.discover.clone());

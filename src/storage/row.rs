@@ -14,6 +14,9 @@ use crate::retention::ranges;
 /// Flag of a stored row that begins inside a message.
 const CONTINUES: u8 = 1;
 
+/// Up to this many lengths, spare capacity costs less than shrinking it.
+const SHRINK_THRESHOLD_LENGTHS: usize = 1024;
+
 /// Consecutive bytes of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Row {
@@ -260,6 +263,10 @@ impl Packer {
             }
             joined.freeze()
         };
+        // A row of tiny messages has more lengths than payload, and stays in a memtable.
+        if self.lengths.len() > SHRINK_THRESHOLD_LENGTHS {
+            self.lengths.shrink_to_fit();
+        }
         let row = Row {
             start: self.start,
             continues: self.continues,

@@ -16,6 +16,7 @@ use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::oneshot;
+use weir_budget::{Room, room_for};
 use weir_journal::{Callback, Journal, ReadError, ReplicaKey, SpaceStatus, SubmitError};
 use weir_mutant::Mutant;
 use weir_proto::raft as pb;
@@ -30,6 +31,9 @@ use crate::blocking::blocking;
 
 /// Most payload bytes read from the log at once.
 pub(super) const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
+
+/// Applying an entry takes up to this many times its size: the lengths of tiny messages and the names of links are unpacked.
+const COPIES_TO_APPLY: u64 = 3;
 
 /// Pause before a refused append is retried on a full disk.
 const DISK_FULL_PAUSE: Duration = Duration::from_millis(100);
@@ -92,19 +96,30 @@ impl LogStore {
         self.omits_commands.store(omits, Ordering::Relaxed);
     }
 
-    /// The entries of `range`, read a few MiB at a time.
+    /// Waits for memory if the entry at `index` is too large to be read with others.
+    async fn room_to_read(&self, index: u64, copies: u64) -> Option<Room<'static>> {
+        let bytes = self.journal.payload_bytes(self.key, index)?;
+        if bytes <= MAX_READ_BYTES {
+            return None;
+        }
+        Box::pin(room_for(bytes * copies)).await
+    }
+
+    /// The entries of `range`, read a few MiB at a time. The room for a large one lasts until the next one is asked for.
     fn entries(&self, range: Range<u64>) -> impl Stream<Item = io::Result<Entry>> + Send + use<> {
-        let batches = stream::try_unfold((self.clone(), range), |(log, range)| async move {
+        let batches = stream::try_unfold((self.clone(), range, None), |(log, range, last_room)| async move {
+            drop(last_room);
             if range.is_empty() {
                 return Ok(None);
             }
+            let room = log.room_to_read(range.start, COPIES_TO_APPLY).await;
             let entries = log.read(range.clone(), MAX_READ_BYTES).await?;
             let Some(last) = entries.last() else {
                 return Ok(None);
             };
             let rest = last.log_id.index + 1..range.end;
             let batch = stream::iter(entries.into_iter().map(Ok));
-            io::Result::Ok(Some((batch, (log, rest))))
+            io::Result::Ok(Some((batch, (log, rest, room))))
         });
         batches.try_flatten()
     }
@@ -305,6 +320,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 .committed
                 .is_some_and(|id| id.index >= start)
         };
+        let _room = self.room_to_read(start, 1).await;
         match self.read_stored(start..end, MAX_READ_BYTES).await? {
             Ok(entries) => self.decode(entries),
             Err(ReadError::Damaged(_) | ReadError::Io { .. }) if is_committed() => {

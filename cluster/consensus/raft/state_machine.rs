@@ -24,7 +24,7 @@ use super::types::{Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, TypeC
 use crate::blocking::{blocking, has_threads};
 
 /// Entries are applied in chunks, limited by payload bytes and by number.
-const MAX_CHUNK_BYTES: usize = 16 * 1024 * 1024;
+const MAX_CHUNK_BYTES: usize = MAX_READ_BYTES as usize;
 const MAX_CHUNK_ENTRIES: usize = 4096;
 
 /// Pause before checking for disk space again.
