@@ -158,7 +158,7 @@ pub(crate) const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(60);
 /// before the fork is proposed.
 pub(crate) const NEAR_SUB_OFFSET: u64 = 1024;
 
-/// Concurrent reads of stores on this node. They share tokio's 512 blocking threads with the work of applying entries.
+/// Concurrent reads of stores on a node with much memory. They share tokio's 512 blocking threads with the work of applying entries.
 pub(crate) const READS_IN_FLIGHT: usize = 128;
 
 /// Estimated size of one stream in a list.

@@ -163,12 +163,7 @@ fn needs_room(proposal: &pb::Proposal) -> bool {
         Some(Op::Conditional(conditional)) => conditional.write.as_deref().is_some_and(needs_room),
         Some(Op::Create(_) | Op::Append(_) | Op::Retain(_)) => true,
         // Until a recovery has restored the subscriptions, nobody can delete anything.
-        Some(Op::Subscription(command)) => {
-            let action = weir_subscription::Command::decode(command.clone())
-                .ok()
-                .and_then(|command| command.action);
-            !matches!(action, Some(weir_subscription::Action::Restore(_)))
-        }
+        Some(Op::Subscription(command)) => !weir_subscription::Command::is_restore(command),
         Some(Op::Delete(_) | Op::Touch(_) | Op::Expire(_) | Op::Release(_) | Op::Acknowledge(_) | Op::Probe(_)) => {
             false
         }

@@ -6,7 +6,7 @@
 
 use weir_consensus::limits::{MAX_RESPONSE_BYTES, MAX_WAITING_FRAME_BYTES};
 
-use crate::limits::JOURNAL_CACHE_BYTES;
+use crate::limits::{JOURNAL_CACHE_BYTES, READS_IN_FLIGHT};
 
 const MIB: u64 = 1 << 20;
 
@@ -85,6 +85,11 @@ impl MemoryBudget {
     /// For one kind of responses to one peer.
     pub(super) fn peer_response_bytes(self) -> u32 {
         self.share(64, MAX_RESPONSE_BYTES.into()) as u32
+    }
+
+    /// Each read has a thread, with its stack and its allocator's cache.
+    pub(super) fn reads_in_flight(self) -> usize {
+        (self.bytes / (16 * MIB)).clamp(16, READS_IN_FLIGHT as u64) as usize
     }
 
     fn share(self, parts: u64, ceiling_bytes: u64) -> u64 {

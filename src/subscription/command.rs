@@ -30,6 +30,19 @@ pub struct Command {
     pub action: Option<Action>,
 }
 
+impl Command {
+    /// Whether an encoded command is an [`Action::Restore`]. Copies nothing, as a command may name megabytes of streams.
+    #[must_use]
+    pub fn is_restore(encoded: &[u8]) -> bool {
+        #[derive(prost::Message)]
+        struct OnlyRestore {
+            #[prost(message, optional, tag = "23")]
+            restore: Option<Nothing>,
+        }
+        <OnlyRestore as prost::Message>::decode(encoded).is_ok_and(|command| command.restore.is_some())
+    }
+}
+
 /// The action of a command.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum Action {
@@ -90,7 +103,7 @@ pub enum Action {
     /// Take the step of the rotation that is due.
     #[prost(message, tag = "22")]
     TurnKeys(Nothing),
-    /// Reset links to their positions in a restored backup. Never in a log: only the restore runs it.
+    /// Reset links to their positions in a restored backup. A recovery proposes it too.
     #[prost(message, tag = "23")]
     Restore(StreamPositions),
     /// Replaces `Watching`. This and all later actions need cluster version 5.
@@ -453,6 +466,28 @@ impl FromIterator<(String, StreamPosition)> for StreamPositions {
             streams,
             seen,
             spellings: BTreeMap::new(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn restore_is_recognized_without_decoding() {
+        let positions = StreamPositions::from_iter([("a".to_owned(), StreamPosition::default())]);
+        for (action, is_restore) in [
+            (Action::Restore(positions.clone()), true),
+            (Action::Link(positions), false),
+        ] {
+            let command = Command {
+                action: Some(action),
+                ..Command::default()
+            };
+            assert_eq!(Command::is_restore(&command.encode_to_vec()), is_restore);
         }
     }
 }
