@@ -89,11 +89,10 @@ impl Group {
         local.damage().is_some() && self.may_go_offline()
     }
 
-    /// Has the local replica taken offline if it is damaged, and the only one.
-    pub(crate) fn stop_if_beyond_repair(&self) {
+    /// Has the local replica taken offline if it is damaged.
+    pub(crate) fn stop_if_damaged(&self) {
         if let Some(local) = self.local()
             && local.damage().is_some()
-            && self.other_replicas().is_empty()
         {
             local.has_failed.store(true, Ordering::Relaxed);
         }

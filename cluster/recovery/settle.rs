@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use thiserror::Error;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use weir_consensus::raft::Replica;
 use weir_meta::{ClusterId, HistoryCommand, MetaState};
 use weir_proto::meta::{self as pb, recovered_group::Step};
@@ -25,6 +25,9 @@ use crate::tier::{self, Tier, TierError};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const ELECTION_PAUSE: Duration = Duration::from_millis(300);
+
+/// How long a step may fail on damage before its replica is taken offline. A repair may still bring it back.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes the steps that fall to this node.
 #[derive(Clone)]
@@ -98,15 +101,17 @@ impl Settler {
     /// Takes a group through the current step, unless it is beyond that.
     async fn finish(&self, state: &MetaState, record: &pb::RecoveredGroup) {
         let mut reminder = Reminder::new();
+        let mut damaged_since = None;
         while Some(record.step()) == state.recovery_step() {
             let Err(cause) = self.try_finish(state, record).await else {
                 return;
             };
-            if cause.is_of_store() {
-                // No client is served until the step ends, and the next plan leaves out a replica that is offline.
-                for group in self.manager.groups() {
-                    group.stop_if_beyond_repair();
-                }
+            // No client is served until the step ends. The next plan leaves out a replica that is offline.
+            if cause.is_damage()
+                && damaged_since.get_or_insert_with(Instant::now).elapsed() >= REPAIR_TIMEOUT
+                && let Some(group) = self.manager.group(record.group)
+            {
+                group.stop_if_damaged();
             }
             if reminder.is_due() {
                 tracing::warn!(group = record.group, %cause, "a step of the recovery has not succeeded yet");
@@ -188,10 +193,14 @@ enum StepError {
 }
 
 impl StepError {
-    /// Whether a damaged store may be the cause.
-    fn is_of_store(&self) -> bool {
+    /// Whether the group's own store may be damaged.
+    fn is_damage(&self) -> bool {
         match self {
-            Self::Group(fault) | Self::Slots(BuildError::Group(fault)) => matches!(fault, Fault::Damaged { .. }),
+            Self::Group(fault)
+            | Self::Tier(TierError::Group(fault))
+            | Self::Slots(BuildError::Group(fault) | BuildError::Tier(TierError::Group(fault))) => {
+                matches!(fault, Fault::Damaged { .. })
+            }
             Self::Slots(BuildError::Store(error)) => error.damage().is_some(),
             Self::Subscriptions(refusal) => refusal.code == Code::Internal,
             Self::NotOpen | Self::Slots(_) | Self::Tier(_) | Self::Meta(_) => false,

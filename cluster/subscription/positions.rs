@@ -24,6 +24,8 @@ pub(crate) fn seen(metadata: &StreamMetadata) -> StreamPosition {
 pub(super) enum Policy {
     /// Fail. The positions are in the order of the streams.
     Required,
+    /// Like `Required`, but leave out the streams whose records are damaged.
+    Intact,
     /// Leave their streams out, after a short wait.
     BestEffort,
     /// Like `BestEffort`, but also skip groups that timed out recently: other subscriptions wait for the same round.
@@ -50,8 +52,12 @@ impl Service {
         policy: Policy,
     ) -> Result<StreamPositions, Refusal> {
         let fetch = |stream| self.position(stream, linked_to);
-        if policy == Policy::Required {
+        if matches!(policy, Policy::Required | Policy::Intact) {
+            let is_left_out = |result: &Result<_, Refusal>| {
+                policy == Policy::Intact && result.as_ref().is_err_and(|refusal| refusal.code == Code::Internal)
+            };
             let fetched = stream::iter(streams).map(fetch).buffered(SUBSCRIPTION_STEPS_IN_FLIGHT);
+            let fetched = fetched.filter(|result| std::future::ready(!is_left_out(result)));
             return Ok(fetched.try_collect::<Vec<_>>().await?.into_iter().collect());
         }
         if policy == Policy::Background {

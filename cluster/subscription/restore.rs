@@ -31,7 +31,7 @@ impl Service {
             let last = streams.last().cloned();
             // A subscription without links may still have a pattern to scan for, and workers to fence.
             if is_first || last.is_some() {
-                let positions = self.positions(streams, None, Policy::Required).await?;
+                let positions = self.positions(streams, None, Policy::Intact).await?;
                 self.propose(group, id, Action::Restore(positions)).await?;
             }
             let Some(last) = last else { return Ok(()) };

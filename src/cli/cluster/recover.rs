@@ -1,12 +1,13 @@
 //! `weir cluster recover`: continues with the nodes that respond.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use clap::Args;
 use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 use weir_server::exit::Exit;
 
 use super::api::{self, Problem, Status};
@@ -17,6 +18,11 @@ use crate::confirm::confirm;
 use crate::format::table;
 
 const PATH: &str = "/v1/cluster/recover";
+
+/// For this long, the status may still show the problem of a replica that the plan has dropped.
+const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Continue with the nodes that respond, after the loss of a majority or a restore from snapshots.
 #[derive(Debug, Args)]
@@ -223,14 +229,16 @@ pub(super) async fn recover(client: &Client, args: &RecoverArgs, json: bool) -> 
         }
         _ => Some("this node has not taken the plan yet".to_owned()),
     };
-    wait::until(async || progress(client, applied.count).await, pending).await?;
+    let mut stuck_since = None;
+    let poll = async || progress(client, applied.count, &mut stuck_since).await;
+    wait::until(poll, pending).await?;
     let text = "the cluster is recovered, and serves again. Nodes with empty data directories can join it";
     report(json, &value, text)?;
     check_tier(client).await
 }
 
 /// Fails if the recovery with this count waits for a replica whose damage cannot be repaired.
-async fn progress(client: &Client, count: u64) -> Result<Progress, ClientError> {
+async fn progress(client: &Client, count: u64, stuck_since: &mut Option<Instant>) -> Result<Progress, ClientError> {
     let (_, progress): (_, Progress) = api::get(client, PATH).await?;
     let is_unfinished = |recovery: &Recovery| recovery.count >= count && !recovery.is_finished;
     if !progress.recovery.as_ref().is_some_and(is_unfinished) {
@@ -240,28 +248,41 @@ async fn progress(client: &Client, count: u64) -> Result<Progress, ClientError> 
     let is_obstacle = |problem: &&Problem| {
         problem.is_damage() && problem.repair_error.is_some() && status.groups_without_leader.contains(&problem.group)
     };
-    match status.problems.iter().find(is_obstacle) {
-        Some(problem) => Err(ClientError::Incomplete {
-            summary: format!("the recovery cannot finish. Repeat the command for a new plan: {problem}"),
-            exit: Exit::Failed,
-        }),
-        None => Ok(progress),
+    let Some(problem) = status.problems.iter().find(is_obstacle) else {
+        *stuck_since = None;
+        return Ok(progress);
+    };
+    if stuck_since.get_or_insert_with(Instant::now).elapsed() < STUCK_TIMEOUT {
+        return Ok(progress);
     }
+    Err(ClientError::Incomplete {
+        summary: format!("the recovery cannot finish. Repeat the command for a new plan: {problem}"),
+        exit: Exit::Failed,
+    })
 }
 
 /// The plan knows nothing of the bucket, from which the old nodes or a copy's original may have deleted objects.
 async fn check_tier(client: &Client) -> Result<(), ClientError> {
-    match tier_repair::losses(client).await {
-        Ok(None) => Ok(()),
-        Ok(Some(losses)) => Err(ClientError::Incomplete {
-            summary: format!("the cluster is recovered, but its bucket lacks {losses}: see `weir cluster tier lost`"),
-            exit: Exit::Failed,
-        }),
-        Err(error) => {
-            print_stderr(format_args!(
-                "weir: cannot check the bucket now; run `weir cluster tier lost` later: {error}"
-            ));
-            Ok(())
-        }
+    let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
+    if status.tier.is_none() {
+        return Ok(());
     }
+    print_stderr(format_args!("weir: checking the bucket"));
+    let cause = match timeout(CHECK_TIMEOUT, tier_repair::losses(client)).await {
+        Ok(Ok(None)) => return Ok(()),
+        Ok(Ok(Some(losses))) => {
+            return Err(ClientError::Incomplete {
+                summary: format!(
+                    "the cluster is recovered, but its bucket lacks {losses}: see `weir cluster tier lost`"
+                ),
+                exit: Exit::Failed,
+            });
+        }
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "it takes too long".to_owned(),
+    };
+    print_stderr(format_args!(
+        "weir: cannot check the bucket now; run `weir cluster tier lost` later: {cause}"
+    ));
+    Ok(())
 }

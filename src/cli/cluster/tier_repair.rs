@@ -129,12 +129,8 @@ impl Check {
     }
 }
 
-/// Compares the bucket with the index, and describes what is lost. `None` if nothing is, or the cluster has no tier.
+/// Compares the bucket with the index, and describes what is lost. `None` if nothing is.
 pub(super) async fn losses(client: &Client) -> Result<Option<String>, ClientError> {
-    let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
-    if status.tier.is_none() {
-        return Ok(None);
-    }
     let (mut replicas, groups) = Replicas::of(client).await?;
     let check = replicas.check(&groups).await?;
     Ok((check.lost_bytes > 0).then(|| check.losses()))
