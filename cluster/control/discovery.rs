@@ -1,5 +1,5 @@
-//! Finds out which nodes respond at the known addresses. These are the addresses in the settings, and the former addresses of
-//! nodes, which another node may have taken over.
+//! Finds out which nodes respond at the known addresses. These are the addresses in the settings, those of nodes that have
+//! refused this one, and the former addresses of nodes, which another node may have taken over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use weir_meta::{NodeId, NodeState, NodeUuid, is_later};
 use weir_proto::control as pb;
 
 use super::meta_group_state::MetaGroupState;
+use crate::history::Standing;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -34,6 +35,7 @@ pub(crate) struct Discovery {
     pub(crate) node: NodeId,
     pub(crate) uuid: NodeUuid,
     pub(crate) process: Process,
+    pub(crate) standing: Arc<Standing>,
     /// Peer addresses from the node's settings, including its own.
     pub(crate) listed: Vec<String>,
 }
@@ -72,6 +74,7 @@ impl Discovery {
     pub(crate) async fn call_all_and(&self, mut next: BTreeSet<String>) -> BTreeMap<String, HelloResult> {
         next.extend(self.listed.iter().map(|address| address.to_ascii_lowercase()));
         next.extend(self.addresses.all());
+        next.extend(self.standing.callers());
         {
             let state = Arc::clone(&self.machine.states().borrow());
             let in_use = state.nodes().values().filter(|info| info.state.in_use());

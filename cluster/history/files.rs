@@ -32,6 +32,10 @@ struct Record {
     /// A node that has rejoined has another one, and inherits nothing.
     uuid: NodeUuid,
     runs: Runs,
+    #[serde(default)]
+    led_in_run: u64,
+    #[serde(default)]
+    has_own_writes: bool,
     verdict: Option<Verdict>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     interrupted_in: Option<u64>,
@@ -100,6 +104,8 @@ impl Standing {
             state.seen = seen.nodes.into_iter().collect();
             if let Some(record) = record {
                 state.runs = record.runs;
+                state.led_in_run = record.led_in_run;
+                state.has_own_writes = record.has_own_writes;
                 state.marked_history = record.marked_history;
                 state.verdict = record.verdict;
                 state.interrupted_in = record.interrupted_in;
@@ -120,7 +126,7 @@ impl Standing {
             }
             state.journal = Some(Arc::downgrade(journal));
             for (node, seen) in state.told.clone() {
-                state.check(node, &seen);
+                state.check(node, &seen, &self.guards);
             }
         });
     }
@@ -138,12 +144,15 @@ impl Standing {
         };
         let mut saved = files.saved.lock();
         let record = {
-            let state = self.state.lock();
+            let mut state = self.state.lock();
+            state.note_writes(&self.guards);
             // A restart must not end a standstill.
             let interruption = state.frozen_by.map(|_| state.interruption());
             Record {
                 uuid: files.uuid,
                 runs: runs.unwrap_or(&state.runs).clone(),
+                led_in_run: state.led_in_run,
+                has_own_writes: state.has_own_writes,
                 interrupted_in: interruption
                     .as_ref()
                     .map(|verdict| verdict.history)
@@ -193,6 +202,7 @@ impl Standing {
                 biased;
                 _ = changes.changed() => {}
                 () = self.unsaved.notified() => {}
+                () = self.guards.first_proposal.notified() => {}
             }
         }
     }

@@ -17,7 +17,7 @@ mod screen;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -33,6 +33,7 @@ use weir_protocol::Fault;
 
 pub(crate) use self::files::Files;
 use self::runs::Runs;
+pub(crate) use self::runs::run_id;
 
 /// The way out of everything that this module finds.
 pub(crate) const RECOVER: &str = "run `weir cluster recover --dry-run`";
@@ -120,9 +121,15 @@ pub(crate) struct Standing {
 struct State {
     /// 0 until the node belongs to a cluster.
     node: u64,
+    /// Its peer address.
+    address: String,
     /// `None` until it has the meta group's state.
     history: Option<u64>,
     runs: Runs,
+    /// The last run in which it has accepted a write as a leader.
+    led_in_run: u64,
+    /// Whether it has done that after it went back in time.
+    has_own_writes: bool,
     /// Set once this run has begun.
     journal: Option<Weak<Journal>>,
     verdict: Option<Verdict>,
@@ -134,6 +141,10 @@ struct State {
     told: BTreeMap<u64, JournalPosition>,
     /// By node: its run for which `met_rollback` was notified.
     rolled_back: BTreeMap<u64, u64>,
+    /// The nodes whose last message it has not admitted.
+    refused: BTreeSet<u64>,
+    /// By node: the address of one that has refused this one.
+    callers: BTreeMap<u64, String>,
     /// The attempt to recover for which the node stands still.
     frozen_by: Option<u64>,
     /// The history in which it stood still for an attempt whose outcome it does not know. A graver verdict may hide that.
@@ -149,6 +160,12 @@ impl State {
 
     fn is_earlier(&self, history: u64) -> bool {
         is_later(self.history.unwrap_or_default(), history)
+    }
+
+    fn note_writes(&mut self, guards: &Guards) {
+        if guards.has_proposed() {
+            self.led_in_run = self.runs.current().unwrap_or_default();
+        }
     }
 
     /// The verdict on a node that stands still, once its attempt has vanished.
@@ -174,6 +191,23 @@ impl State {
 }
 
 impl Standing {
+    /// The standing of the node with this peer address.
+    pub(crate) fn at(address: String) -> Self {
+        let standing = Self::default();
+        standing.state.lock().address = address;
+        standing
+    }
+
+    /// The addresses of nodes that have refused this one. Its state may be older than they are.
+    pub(crate) fn callers(&self) -> Vec<String> {
+        self.state.lock().callers.values().cloned().collect()
+    }
+
+    /// Whether the node went back in time, and has accepted writes before that was noticed.
+    pub(crate) fn has_own_writes(&self) -> bool {
+        self.state.lock().has_own_writes
+    }
+
     /// Changes the state, and publishes the result.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
@@ -273,6 +307,7 @@ impl Standing {
                 .is_some_and(|verdict| state.is_earlier(verdict.history))
             {
                 state.verdict = None;
+                state.has_own_writes = false;
             }
         });
     }

@@ -4,9 +4,16 @@
 
 use serde::{Deserialize, Serialize};
 use weir_proto::peer::JournalPosition;
+use weir_protocol::Timestamp;
 
 /// How many runs a node remembers.
 const MAX_RUNS: usize = 64;
+
+/// The id of a run that begins at this time. Its lower bits are random.
+pub(crate) fn run_id(now: Timestamp, random: u64) -> u64 {
+    const RANDOM_BITS: u32 = 20;
+    (now.as_millis() << RANDOM_BITS) | (random >> (u64::BITS - RANDOM_BITS))
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Run {

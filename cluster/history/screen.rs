@@ -1,6 +1,7 @@
 //! What a node tells others with every message, and what it makes of theirs.
 
 use weir_consensus::peer::Screen;
+use weir_consensus::raft::Guards;
 use weir_meta::is_later;
 use weir_mutant::Mutant;
 use weir_proto::peer::{JournalPosition, Sender};
@@ -26,7 +27,7 @@ impl State {
     }
 
     /// Checks how far `node` has seen this one. Returns whether that has led to a verdict.
-    pub(super) fn check(&mut self, node: u64, seen: &JournalPosition) -> bool {
+    pub(super) fn check(&mut self, node: u64, seen: &JournalPosition, guards: &Guards) -> bool {
         let Some(own) = self.position() else {
             return false;
         };
@@ -34,14 +35,21 @@ impl State {
         if kept >= seen.frame || weir_mutant::is(Mutant::IgnoreRollback) {
             return false;
         }
+        let mut cause = format!(
+            "it went back in time, as from a snapshot of its volume: node {node} has seen frame {} of its journal, which it no \
+             longer has",
+            seen.frame
+        );
+        self.note_writes(guards);
+        let has_own_writes = self.led_in_run > seen.run || self.led_in_run == own.run;
+        if has_own_writes {
+            cause += ". Since then it has accepted writes that the cluster lacks, so its files will be kept";
+        }
+        self.has_own_writes |= has_own_writes;
         self.convict(Verdict {
             isolation: Isolation::RolledBack,
             history: seen.history,
-            cause: format!(
-                "it went back in time, as from a snapshot of its volume: node {node} has seen frame {} of its journal, which \
-                 it no longer has",
-                seen.frame
-            ),
+            cause,
         })
     }
 }
@@ -57,6 +65,11 @@ impl Screen for Standing {
             position,
             seen: state.seen.get(&node).copied(),
             checked: position.and(state.told.get(&node).copied()),
+            address: if state.refused.contains(&node) {
+                state.address.clone()
+            } else {
+                String::new()
+            },
         })
     }
 
@@ -65,6 +78,25 @@ impl Screen for Standing {
         let Some(sender) = sender else {
             return !state.is_isolated();
         };
+        if !sender.address.is_empty() {
+            state.callers.insert(sender.node, sender.address.clone());
+        }
+        let is_admitted = self.screen(&mut state, sender);
+        if is_admitted {
+            state.refused.remove(&sender.node);
+        } else {
+            state.refused.insert(sender.node);
+        }
+        is_admitted
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.is_idle() && self.state.lock().is_isolated()
+    }
+}
+
+impl Standing {
+    fn screen(&self, state: &mut State, sender: &Sender) -> bool {
         if let Some((own, theirs)) = state.history.zip(sender.history)
             && own != theirs
         {
@@ -75,9 +107,9 @@ impl Screen for Standing {
         }
         if let Some(seen) = sender.seen
             && state.told.insert(sender.node, seen) != Some(seen)
-            && state.check(sender.node, &seen)
+            && state.check(sender.node, &seen, &self.guards)
         {
-            self.publish(&state);
+            self.publish(state);
         }
         if sender.is_isolated {
             if state.note_rollback(sender) {
@@ -103,9 +135,5 @@ impl Screen for Standing {
             }
         }
         !state.is_isolated()
-    }
-
-    fn is_isolated(&self) -> bool {
-        self.is_idle() && self.state.lock().is_isolated()
     }
 }

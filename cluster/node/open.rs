@@ -36,9 +36,8 @@ use crate::control::{
 use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
 use crate::erasure::Eraser;
 use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
-use crate::history::Standing;
+use crate::history::{Standing, run_id};
 use crate::lease::Leases;
-use crate::limits::READS_IN_FLIGHT;
 use crate::recovery::{Recoverer, superseded_at_start};
 use crate::repair::{NodeFiles, RepairOptions, Repairs};
 use crate::replicas::{
@@ -277,6 +276,7 @@ impl Opening {
             node: member.node,
             uuid: data_dir.identity.uuid,
             process: self.node_state.process,
+            standing: Arc::clone(standing),
             listed: listed.chain([&self.peer_address]).cloned().collect(),
         });
         let checked = async {
@@ -311,7 +311,8 @@ impl Opening {
         if self.force_marker.is_some() {
             discovery.check_alone().await?;
         }
-        standing.begin_run(self.node_state.process.id, &journal);
+        let run = run_id(self.node_state.time.system_time(), self.node_state.process.id);
+        standing.begin_run(run, &journal);
         let until_stopped = self.supervisor.until(self.stop.subscribe());
         until_stopped.spawn("standing-files", Arc::clone(standing), Standing::keep_saved);
         let meta = Meta::open(&self.stores, &data_dir.dir, member, machine, &journal, peers).await?;
@@ -357,7 +358,7 @@ impl Opening {
             // Never 0, which stands for no client.
             client: uuid::Uuid::new_v4().as_u64_pair().0 | 1,
             blocking_reads: !self.data_dir.in_memory,
-            reads: Arc::new(Semaphore::new(READS_IN_FLIGHT)),
+            reads: Arc::new(Semaphore::new(self.memory.reads_in_flight())),
             working_memory: Budget::new(self.memory.working_bytes(), 0),
             large_writes: Budget::new(self.memory.body_bytes(), 0),
             webhook_memory: Budget::new(self.memory.webhook_bytes(), self.memory.webhook_bytes()),
@@ -501,7 +502,6 @@ impl Opening {
         if has_threads() {
             let rejoiner = Rejoiner {
                 discovery: Arc::clone(&recovered.discovery),
-                standing: Arc::clone(standing),
                 own: self.description.node.clone(),
                 disk: Arc::clone(&self.data_dir.disk),
                 dir: self.data_dir.dir.clone(),

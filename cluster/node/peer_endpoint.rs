@@ -45,7 +45,7 @@ impl NodeState {
             time: Arc::new(ClusterTime::new(Arc::clone(&options.clock))),
             fitness: Arc::default(),
             process: Process::default(),
-            standing: Arc::default(),
+            standing: Arc::new(Standing::at(options.peer_address.clone())),
             settings,
         }
     }

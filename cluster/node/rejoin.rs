@@ -54,6 +54,9 @@ pub(super) struct Intent {
     pub(super) cause: String,
     /// Peer addresses at which other nodes may be.
     peers: BTreeSet<String>,
+    /// Whether the old files have writes that the cluster lacks, and so are never deleted.
+    #[serde(default)]
+    has_own_writes: bool,
     #[serde(skip)]
     is_recorded: bool,
 }
@@ -126,6 +129,7 @@ impl Intent {
             // That advice is wrong for a node that waits: its directory may have the last copy.
             cause: cause.to_string().replace(&format!(". {ADVICE}"), ""),
             peers,
+            has_own_writes: false,
             is_recorded: false,
         })
     }
@@ -162,6 +166,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     let node_state = NodeState::of(&options, settings);
     let versions = Arc::clone(&node_state.versions);
     let client = Client {
+        standing: Arc::clone(&node_state.standing),
         successor: describe_node(&options, false, &data_dir.identity)?.node,
         peers: Arc::new(Peers::new(
             intent.cluster.to_string(),
@@ -201,9 +206,12 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     let node = member.node;
     data_dir.identity.member = Some(member);
     let replace_files = blocking(move || {
-        let kept = old_files
-            .set_aside()
-            .and_then(|()| old_files.keep_if_room(&data_dir.space()));
+        old_files.set_aside().map_err(file_error(old_files.path()))?;
+        let kept = if intent.has_own_writes {
+            old_files.keep().map(|()| true)
+        } else {
+            old_files.keep_if_room(&data_dir.space())
+        };
         let is_kept = kept.map_err(file_error(old_files.path()))?;
         data_dir.save()?;
         let removed = data_dir.disk.remove(&intent_path);
@@ -220,7 +228,6 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
 #[derive(Clone)]
 pub(super) struct Rejoiner {
     pub(super) discovery: Arc<Discovery>,
-    pub(super) standing: Arc<Standing>,
     pub(super) own: NewNode,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
@@ -229,15 +236,15 @@ pub(super) struct Rejoiner {
 
 impl Rejoiner {
     pub(super) async fn run(self) {
-        let mut changes = self.standing.changes();
+        let mut changes = self.discovery.standing.changes();
         loop {
-            let verdict = self.standing.verdict();
+            let verdict = self.discovery.standing.verdict();
             let Some(verdict) = verdict.filter(|verdict| verdict.isolation == Isolation::RolledBack) else {
                 let _ = changes.changed().await;
                 continue;
             };
             let has_ended = async {
-                while self.standing.verdict().as_ref() == Some(&verdict) {
+                while self.discovery.standing.verdict().as_ref() == Some(&verdict) {
                     let _ = changes.changed().await;
                 }
             };
@@ -262,6 +269,7 @@ impl Rejoiner {
                 ..self.own.clone()
             },
             peers: Arc::clone(&self.discovery.peers),
+            standing: Arc::clone(&self.discovery.standing),
         };
         let intent = state.cluster().map(|cluster| Intent {
             cluster: cluster.id,
@@ -269,6 +277,7 @@ impl Rejoiner {
             successor,
             cause,
             peers,
+            has_own_writes: self.discovery.standing.has_own_writes(),
             is_recorded: false,
         });
         if let Some(mut intent) = intent
@@ -288,6 +297,7 @@ struct Client {
     successor: NewNode,
     /// Its calls carry the cluster's id, so the nodes of any other cluster refuse them.
     peers: Arc<Peers>,
+    standing: Arc<Standing>,
 }
 
 impl Client {
@@ -301,6 +311,7 @@ impl Client {
         let body = Bytes::from(request.encode_to_vec());
         let mut reminder = Reminder::new();
         loop {
+            intent.peers.extend(self.standing.callers());
             let calls = intent
                 .peers
                 .iter()

@@ -15,7 +15,7 @@ use weir_proto::control::replica_problem::Kind;
 use super::Repairs;
 use crate::control::{IDENTITY_FILE, in_use};
 use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR};
-use crate::replicas::{GROUPS_DIR, store_file};
+use crate::replicas::{GROUPS_DIR, is_marked_as_kept, mark_as_kept, store_file};
 
 /// Has a subdirectory for each former node, named by its UUID.
 const DIR: &str = "damaged";
@@ -54,16 +54,19 @@ impl OldFiles {
         fs::read_dir(&dir).ok()?.next().map(|_| dir)
     }
 
-    /// Renames the files of all former nodes so that they are never deleted. A recovery removes those nodes without a
-    /// rebuild, so the files may be the last copy of a group.
+    /// Keeps the files of all former nodes. A recovery removes those nodes without a rebuild, so the files may be the last copy
+    /// of a group.
     pub(crate) fn keep_all(data_dir: &Path) -> io::Result<()> {
-        for files in Self::all(data_dir) {
-            let path = files.path.with_extension("kept");
-            fs::rename(&files.path, &path)?;
-            File::open(data_dir.join(DIR))?.sync_all()?;
-            tracing::warn!(path = %path.display(), "keeping a damaged node's files: they may have data that the new cluster lacks");
-        }
-        Ok(())
+        Self::all(data_dir).iter().try_for_each(Self::keep)
+    }
+
+    /// Marks the files, so that only an operator deletes them.
+    pub(crate) fn keep(&self) -> io::Result<()> {
+        mark_as_kept(&RealDisk, &self.path)
+    }
+
+    fn is_kept(&self) -> bool {
+        is_marked_as_kept(&RealDisk, &self.path)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -149,6 +152,9 @@ impl OldFiles {
     }
 
     fn delete(&self, reason: &str) -> io::Result<()> {
+        if self.is_kept() {
+            return Ok(());
+        }
         self.delete_elsewhere()?;
         fs::remove_dir_all(&self.path)?;
         // Fails if the files of another former node are left.
@@ -191,6 +197,7 @@ impl Repairs {
         let all = blocking(move || OldFiles::all(&data_dir)).await;
         let deletions = all.unwrap_or_default().into_iter().map(|files| async move {
             let reason = tokio::select! {
+                () = self.until_kept(&files) => return,
                 () = self.until_rebuilt(files.uuid) => "the rebuild is verified",
                 () = self.until_room_is_needed(files.uuid) => NO_ROOM,
             };
@@ -200,6 +207,13 @@ impl Repairs {
             }
         });
         futures_util::future::join_all(deletions.collect::<Vec<_>>()).await;
+    }
+
+    /// Waits until the files are marked as kept. From then on the status names them.
+    async fn until_kept(&self, files: &OldFiles) {
+        while !self.manager.kept.is_kept(&files.path) {
+            sleep(ROUND_PAUSE).await;
+        }
     }
 
     /// Waits until other replicas have replaced all of the former node's, and this node's stores have passed a scrub.

@@ -27,4 +27,5 @@ pub use manager::StorageKind;
 pub(crate) use manager::{
     GROUPS_DIR, HostError, ReplicaManager, StoreOptions, addresses, replica_dir, routing_table, store_file,
 };
+pub(crate) use recovered::{is_marked_as_kept, mark_as_kept};
 pub(crate) use router::{NO_GROUP, RerouteDeadline, Router};

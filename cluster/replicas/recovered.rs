@@ -14,10 +14,20 @@ use weir_proto::meta::recovered_group::{Source, Step};
 use super::HostError;
 use crate::disk::write_atomically;
 
-/// A replica's directory with this file is never deleted.
+/// A directory with this file is never deleted.
 const KEPT_FILE: &str = "KEPT";
-const KEPT_TEXT: &str =
-    "This replica has left its group, and may have writes that the group lacks. Weir does not use it.\n";
+const KEPT_TEXT: &str = "These files may have writes that the cluster lacks. Weir neither uses nor deletes them.\n";
+
+pub(crate) fn mark_as_kept(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    write_atomically(disk, dir, KEPT_FILE, KEPT_TEXT.as_bytes())?;
+    tracing::warn!(path = %dir.display(), "keeping the files of replicas that may have writes which their groups lack");
+    Ok(())
+}
+
+pub(crate) fn is_marked_as_kept(disk: &dyn Disk, dir: &Path) -> bool {
+    let opened = disk.open(&dir.join(KEPT_FILE));
+    !opened.is_err_and(|error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory))
+}
 
 /// Has a replica enter the history of the last recovery. If its group continues from it, it begins that history.
 pub(super) async fn follow_recovery(replica: &Replica, state: &MetaState) -> Result<(), HostError> {
@@ -62,29 +72,23 @@ impl KeptReplicas {
     }
 
     pub(super) fn keep(&self, dir: &Path) -> io::Result<()> {
-        write_atomically(&*self.disk, dir, KEPT_FILE, KEPT_TEXT.as_bytes())?;
-        tracing::warn!(path = %dir.display(), "keeping the files of a replica that may have writes which its group lacks");
+        mark_as_kept(&*self.disk, dir)?;
         self.known.lock().insert(dir.to_owned());
         Ok(())
     }
 
-    pub(super) fn is_kept(&self, dir: &Path) -> bool {
-        let is_kept = self.has_marker(dir);
+    pub(crate) fn is_kept(&self, dir: &Path) -> bool {
+        let is_kept = is_marked_as_kept(&*self.disk, dir);
         if is_kept {
             self.known.lock().insert(dir.to_owned());
         }
         is_kept
     }
 
-    fn has_marker(&self, dir: &Path) -> bool {
-        let opened = self.disk.open(&dir.join(KEPT_FILE));
-        !opened.is_err_and(|error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory))
-    }
-
     /// Those that the operator has not deleted yet.
     pub(crate) fn paths(&self) -> Vec<String> {
         let mut known = self.known.lock();
-        known.retain(|dir| self.has_marker(dir));
+        known.retain(|dir| is_marked_as_kept(&*self.disk, dir));
         known.iter().map(|dir| dir.display().to_string()).collect()
     }
 }

@@ -21,7 +21,7 @@ pub struct Piece {
     pub total_bytes: u64,
 }
 /// What a node says about itself with every message: see `cluster/history`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Sender {
     #[prost(uint64, tag = "1")]
     pub node: u64,
@@ -39,10 +39,13 @@ pub struct Sender {
     /// The last `seen` that it has got from the receiver, and has checked.
     #[prost(message, optional, tag = "6")]
     pub checked: ::core::option::Option<JournalPosition>,
+    /// Its peer address, if it has refused the receiver's last message. A receiver that went back in time may not know it.
+    #[prost(string, tag = "7")]
+    pub address: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JournalPosition {
-    /// The random id of a run of the node's process.
+    /// The id of a run of the node's process. Later runs have higher ones, unless the clock was set back.
     #[prost(fixed64, tag = "1")]
     pub run: u64,
     /// The last frame of its journal that was synced.

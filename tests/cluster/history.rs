@@ -69,8 +69,44 @@ fn node_that_went_back_rejoins_by_itself() {
     cluster.wait_until_settled();
     assert!(log_of(&cluster, 2).contains("went back in time"));
     assert_eq!(metric(&cluster, 2, "weir_rejoins_total"), 1);
+    assert!(!log_of(&cluster, 2).contains("keeping the files"));
     assert_holds(&stream(&cluster, 2, "orders"), &expected);
     command(&cluster, 0, &["groups", "--hash"]).unwrap();
+}
+
+/// The snapshot is of a cluster of one, which knows no other node, and serves at once.
+#[test]
+fn node_that_has_served_after_going_back_finds_its_peers_and_keeps_its_files() {
+    let snapshot = scratch();
+    let mut cluster = start_with_orders();
+    cluster.kill_all();
+    [1, 2]
+        .into_iter()
+        .for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
+    assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
+    cluster.stop(0);
+    copy_dir(cluster.data_dir(0), snapshot.path());
+    cluster.start_all();
+    cluster.wait_until_settled();
+    let expected = format!("early {}", append_many(&cluster, 1, "later "));
+    command(&cluster, 1, &["groups", "--hash"]).unwrap();
+    cluster.kill_all();
+    copy_dir(snapshot.path(), cluster.data_dir(0));
+
+    declare(Injected::Damage);
+    assert_eq!(cluster.start_with(0, &[]), None);
+    append(&stream(&cluster, 0, "orders"), "alone ");
+    cluster.stop(0);
+    assert_eq!(cluster.start_with(0, &[]), None);
+    cluster.move_away(&[1, 2]);
+    [1, 2].into_iter().for_each(|node| cluster.spawn(node));
+    cluster.wait_until_serving(1);
+    eventually("the status names its files", || {
+        status(&cluster, 1)["warnings"].to_string().contains("keeps the files")
+    });
+    cluster.wait_until_settled();
+    assert_holds(&stream(&cluster, 0, "orders"), &expected);
+    assert!(log_of(&cluster, 0).contains("it has accepted writes that the cluster lacks"));
 }
 
 /// No running node has seen the snapshot's node further on, so two nodes go on without acknowledged writes.

@@ -270,8 +270,13 @@ fn forced_cluster_keeps_files_of_former_node() {
 
     declare(Injected::Fault);
     assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
-    assert!(has_logged(&cluster, 0, &["keeping a damaged node's files", uuid]));
-    assert_eq!(files_in(&damaged), [damaged.join(format!("{uuid}.kept/store"))]);
+    assert!(has_logged(&cluster, 0, &["keeping the files of replicas", uuid]));
+    let mut kept = files_in(&damaged);
+    kept.sort();
+    assert_eq!(
+        kept,
+        ["KEPT", "store"].map(|name| damaged.join(format!("{uuid}/{name}")))
+    );
 }
 
 #[test]

@@ -20,6 +20,22 @@ pub struct Guards {
     pub diverged: Notify,
     /// Held while a state is hashed.
     pub hashing: Semaphore,
+    /// Notified when [`Self::has_proposed`] becomes true.
+    pub first_proposal: Notify,
+    has_proposed: AtomicBool,
+}
+
+impl Guards {
+    /// Whether any replica has proposed a command as a leader.
+    pub fn has_proposed(&self) -> bool {
+        self.has_proposed.load(Ordering::Relaxed)
+    }
+
+    /// Records that.
+    pub fn note_proposal(&self) {
+        self.has_proposed.store(true, Ordering::Relaxed);
+        self.first_proposal.notify_one();
+    }
 }
 
 impl Default for Guards {
@@ -27,6 +43,8 @@ impl Default for Guards {
         Self {
             diverged: Notify::new(),
             hashing: Semaphore::new(1),
+            first_proposal: Notify::new(),
+            has_proposed: AtomicBool::new(false),
         }
     }
 }

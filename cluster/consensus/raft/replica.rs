@@ -425,6 +425,9 @@ impl Replica {
         command: &M,
         rounds: Option<&Rounds>,
     ) -> Result<impl Future<Output = WriteOutcome> + Send + use<M>, WriteError> {
+        if !self.guards.has_proposed() && self.is_leader() {
+            self.guards.note_proposal();
+        }
         let command = encode::command(command).await;
         let command = command.map_err(|error| WriteError::Refused(error.to_string()))?;
         self.propose_encoded(leader, command, rounds).await
