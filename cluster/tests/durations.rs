@@ -97,12 +97,16 @@ impl Cluster {
     /// Waits until a node has caught up with the group of `stream`, and returns whether that exists.
     async fn has(&self, at: usize, stream: &str) -> bool {
         let (streams, stream) = (self.node(at).streams(), name(stream));
-        let head = async || streams.head(&stream, Consistency::Linearizable).await;
+        // After a partition, the failure detector may still refuse a read that follows a successful one.
+        let last = std::sync::Mutex::new(None);
         until("the node serves reads", || async {
-            !matches!(head().await, Err(HeadError::Fault(_)))
+            let head = streams.head(&stream, Consistency::Linearizable).await;
+            let is_served = !matches!(head, Err(HeadError::Fault(_)));
+            *last.lock().unwrap() = Some(head);
+            is_served
         })
         .await;
-        match head().await {
+        match last.into_inner().unwrap().unwrap() {
             Ok(_) => true,
             Err(HeadError::NotFound) => false,
             Err(error) => panic!("{error}"),
