@@ -57,6 +57,8 @@ struct Known {
     was_accepted: bool,
     /// Since when a copy of the cluster can have noticed this process.
     announced_at: Option<Instant>,
+    /// Whether it has deleted the marker after a recall, and has written none since, as a sweep may.
+    is_released: bool,
     problem: Option<Problem>,
 }
 
@@ -133,7 +135,6 @@ pub(super) async fn watch_marker((tier, manager): (Arc<Tier>, Arc<ReplicaManager
     let context = manager.context();
     // A marker that other nodes write from now on spares this one a write.
     let _ = tier.started_at().await;
-    let mut is_released = false;
     loop {
         rest(MIN_INTERVAL).await;
         let (reports, _) = tier.reports();
@@ -143,7 +144,12 @@ pub(super) async fn watch_marker((tier, manager): (Arc<Tier>, Arc<ReplicaManager
         }
         let has_objects = groups.values().any(|group| group.objects > 0);
         let is_recalled = !has_objects && !groups.is_empty() && groups.values().all(|group| group.recalls);
-        is_released = is_recalled && (is_released || tier.release().await.is_ok());
+        if is_recalled {
+            // The next round tries again.
+            let _ = tier.release().await;
+        } else {
+            tier.owner.known.lock().is_released = false;
+        }
         if has_objects || (tier.owner.problem().is_some() && !is_recalled) {
             let uploaded_at = tier.owner.known.lock().uploaded_at;
             // It has recorded what operators need to know.
@@ -251,11 +257,16 @@ impl Tier {
     /// Deletes this cluster's marker, which is all that is left after a recall.
     async fn release(&self) -> Result<(), TierError> {
         let _checking = self.owner.checking.lock().await;
+        if self.owner.known.lock().is_released {
+            return Ok(());
+        }
         if matches!(self.read_marker().await?, (_, Finding::Current(_))) {
             self.client.delete_marker().await?;
         }
         self.owner.withdraw();
-        self.owner.known.lock().problem = None;
+        let mut known = self.owner.known.lock();
+        known.problem = None;
+        known.is_released = true;
         Ok(())
     }
 
@@ -363,6 +374,7 @@ impl Tier {
             return Err(MARKER_CHANGED.into());
         }
         let stored = Stored { marker, flag };
+        self.owner.known.lock().is_released = false;
         self.client.put_marker(stored).await?;
         Ok(stored)
     }

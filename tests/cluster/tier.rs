@@ -188,6 +188,9 @@ fn responses_are_identical_from_bucket_and_after_recall() {
     cluster.start_all();
     command(&cluster, 2, &["tier", "recall", "--wait"]).unwrap();
     eventually("the bucket is empty", || s3.all_keys("tier").is_empty());
+    // Its sweep writes a marker again.
+    command(&cluster, 2, &["tier", "recall", "--wait"]).unwrap();
+    eventually("the bucket is empty again", || s3.all_keys("tier").is_empty());
     restart_all(&mut cluster, &[]);
     s3.bucket().fault = Fault::Down;
     (0..NODES).for_each(|node| assert_same(&cluster, node));
