@@ -1,21 +1,48 @@
 //! jemalloc. Under load, the system's allocator and mimalloc are slower by a quarter and an eighth, as one thread frees what
 //! another has allocated. Its background threads also return free memory while the server is idle. They do not work on macOS.
 
-use weir_server::config::Config;
+use std::env;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
 
 #[cfg(all(feature = "jemalloc", target_os = "linux"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Has the allocator return large blocks to the system at once, if the node has little memory.
-///
-/// With background threads, jemalloc keeps what was freed for up to 10 s, which after a few large writes is more than a small
-/// node has. Without them it does not keep blocks of `oversize_threshold` or more: see `malloc_conf.c`.
-pub(crate) fn fit_to(config: &Config) {
-    const SMALL_BYTES: u64 = 1 << 30;
-    if config.memory_budget_bytes() < SMALL_BYTES {
-        // It fails only where there are no such threads.
-        #[cfg(all(feature = "jemalloc", target_os = "linux"))]
-        let _ = tikv_jemalloc_ctl::background_thread::write(false);
+/// Adds to the options in `malloc_conf.c`.
+const OPTIONS_VARIABLE: &str = "_RJEM_MALLOC_CONF";
+
+/// For how many milliseconds the allocator may keep freed memory under this limit. `None`: its default of 10 s, in which a few
+/// large writes free more than a small container has.
+fn decay_ms(limit_bytes: u64) -> Option<u64> {
+    let limit_mib = limit_bytes >> 20;
+    (limit_mib < 2048).then(|| limit_mib.saturating_sub(256))
+}
+
+/// In a small container, replaces this process by one whose allocator returns memory sooner. Its options are read only at the
+/// start, and changing them later would take `unsafe`. Must precede reading any input, which may be a pipe.
+pub(crate) fn fit_to_memory_limit() {
+    if !cfg!(all(feature = "jemalloc", target_os = "linux")) || env::var_os(OPTIONS_VARIABLE).is_some() {
+        return;
+    }
+    if let Some(decay_ms) = weir_server::config::memory_limit().and_then(decay_ms)
+        && let Ok(program) = env::current_exe()
+    {
+        let mut command = Command::new(program);
+        command.args(env::args_os().skip(1));
+        command.env(OPTIONS_VARIABLE, format!("dirty_decay_ms:{decay_ms}"));
+        // After a failure, this process goes on as it is.
+        let _ = command.exec();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_limits_shorten_the_decay() {
+        let decays = [128, 256, 512, 2047, 2048].map(|mib| decay_ms(mib << 20));
+        assert_eq!(decays, [Some(0), Some(0), Some(256), Some(1791), None]);
     }
 }

@@ -89,13 +89,13 @@ impl Cli {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self.command {
             Command::Dev(args) => {
+                allocator::fit_to_memory_limit();
                 let (config, _) = args.config.load()?;
-                allocator::fit_to(&config);
                 block_on(Builder::new_multi_thread(), args.run(&config))?;
             }
             Command::Serve(args) => {
+                allocator::fit_to_memory_limit();
                 let (config, _) = args.config.load()?;
-                allocator::fit_to(&config);
                 block_on(Builder::new_multi_thread(), args.run(&config))?;
             }
             Command::Cluster(args) => block_on(Builder::new_current_thread(), args.run())?,

@@ -10,7 +10,7 @@ pub(super) const MIN_MEMORY_BYTES: u64 = 128 << 20;
 /// The budget for a value of `memory_bytes`.
 fn budget(memory_bytes: u64) -> MemoryBudget {
     let bytes = match memory_bytes {
-        0 => memory_limit::detect(),
+        0 => memory_limit(),
         bytes => Some(bytes),
     };
     bytes.map_or(MemoryBudget::UNLIMITED, MemoryBudget::new)
@@ -43,15 +43,9 @@ pub(super) fn apply_budget(settings: &mut Settings) {
 }
 
 impl Config {
-    /// The memory for which the node sizes its caches and queues. [`u64::MAX`] if that is not known.
-    #[must_use]
-    pub fn memory_budget_bytes(&self) -> u64 {
-        budget(self.memory_bytes).bytes()
-    }
-
     /// From how much memory on the node is short of it. The rest must hold the requests that it has admitted.
     pub(crate) fn pressure_bytes(&self) -> u64 {
-        self.memory_budget_bytes() / 4 * 3
+        budget(self.memory_bytes).bytes() / 4 * 3
     }
 
     /// The node's budget. Also reports it in the log and the metrics.

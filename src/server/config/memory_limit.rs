@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-/// The limit in bytes. `None` on a system without `/proc`.
-pub(super) fn detect() -> Option<u64> {
+/// The memory limit of the process's container, or else of its machine, in bytes. `None` on a system without `/proc`.
+#[must_use]
+pub fn memory_limit() -> Option<u64> {
     // Any mount's path may be invalid UTF-8.
     detect_in(&|path| Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned()))
 }
