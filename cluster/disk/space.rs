@@ -1,8 +1,8 @@
 //! Admission control on a nearly full disk.
 //!
 //! Writes are refused while some space is still free ([`DiskSpace::has_room`]). Writes accepted earlier still have to
-//! reach the stores, and redb copies pages to change them. So what memtables hold counts as used already. The journal
-//! allocates no segments from this reserve either ([`SparingDisk`]).
+//! reach the stores, and redb copies pages to change them. So what memtables hold counts as used already, and so do
+//! the entries that wait to be applied. The journal allocates no segments from this reserve either ([`SparingDisk`]).
 //!
 //! Other programs may fill the disk all the same. The node then deletes a file that holds no data, so that the stores can
 //! write out what was acknowledged, even during a start. If that is not enough, a store waits for space.
@@ -49,6 +49,8 @@ const SCARCE_BYTES: u64 = 4 << 30;
 /// With more free space than [`SCARCE_BYTES`], the reserve file is not created before the memtables hold this much.
 const BUSY_MEMTABLE_BYTES: u64 = 1 << 20;
 
+type Counter = OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>;
+
 /// The disk of a node's data directory.
 #[derive(Default)]
 pub(crate) struct DiskSpace {
@@ -61,7 +63,9 @@ pub(crate) struct DiskSpace {
     /// Whether there was room at the last check, and when that was.
     last_check: Mutex<Option<(Instant, bool)>>,
     /// Returns how much the stores' memtables hold.
-    memtable_bytes: OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>,
+    memtable_bytes: Counter,
+    /// Returns how much of their logs the replicas have yet to apply.
+    unapplied_bytes: Counter,
     /// Held while a store is being shrunk, which needs extra space for a moment.
     pub(crate) shrinking: tokio::sync::Mutex<()>,
 }
@@ -84,6 +88,7 @@ impl DiskSpace {
             cannot_preallocate: AtomicBool::default(),
             last_check: Mutex::default(),
             memtable_bytes: OnceLock::new(),
+            unapplied_bytes: OnceLock::new(),
             shrinking: tokio::sync::Mutex::default(),
         }
     }
@@ -92,6 +97,11 @@ impl DiskSpace {
     pub(crate) fn count_memtables(&self, memtable_bytes: impl Fn() -> u64 + Send + Sync + 'static) {
         // There is one replica manager for each disk.
         let _ = self.memtable_bytes.set(Box::new(memtable_bytes));
+    }
+
+    /// As [`Self::count_memtables`], for the entries that wait to be applied.
+    pub(crate) fn count_unapplied(&self, unapplied_bytes: impl Fn() -> u64 + Send + Sync + 'static) {
+        let _ = self.unapplied_bytes.set(Box::new(unapplied_bytes));
     }
 
     /// A file on this disk that has no name, so that a crash leaves nothing behind.
@@ -130,7 +140,7 @@ impl DiskSpace {
         match *last_check {
             Some((at, has_room)) if at.elapsed() < ROOM_CACHE_TIME => has_room,
             _ => {
-                let has_room = self.has_room_for(0);
+                let has_room = self.room().is_none_or(|room| self.fits_more_entries(room));
                 *last_check = Some((Instant::now(), has_room));
                 has_room
             }
@@ -144,7 +154,7 @@ impl DiskSpace {
             reserved_bytes: room.reserved_bytes / 2,
             ..room
         };
-        self.has_room() || self.room().is_none_or(|room| self.fits(halved(room), 0))
+        self.has_room() || self.room().is_none_or(|room| self.fits_more_entries(halved(room)))
     }
 
     /// Whether enough space is left for other nodes to take over the work that needs it before the disk is full. The journal
@@ -157,6 +167,12 @@ impl DiskSpace {
     /// If the file system does not report free space, writes are accepted, and fail when the disk is full.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
         self.room().is_none_or(|room| self.fits(room, bytes))
+    }
+
+    /// A replica that applies slowly could otherwise take more into its log than its store has room for.
+    fn fits_more_entries(&self, room: Room) -> bool {
+        let unapplied_bytes = self.unapplied_bytes.get().map_or(0, |count| count());
+        self.fits(room, unapplied_bytes.saturating_mul(FILE_BYTES_PER_BYTE))
     }
 
     /// Whether `bytes` are free in addition to the reserve and to the space that the memtables will need.
@@ -271,5 +287,25 @@ impl Disk for SparingDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.disk.sync_dir(dir)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unapplied_entries_count_as_used() {
+        let room = |free: u64| Room {
+            total_bytes: u64::MAX,
+            free_bytes: free << 20,
+            reserved_bytes: 32 << 20,
+        };
+        let space = DiskSpace::default();
+        space.count_memtables(|| 4 << 20);
+        assert!(space.fits_more_entries(room(40)));
+        space.count_unapplied(|| 10 << 20);
+        assert!(!space.fits_more_entries(room(59)));
+        assert!(space.fits_more_entries(room(60)));
     }
 }

@@ -369,6 +369,9 @@ impl Opening {
         let manager = Arc::new(ReplicaManager::new(Arc::new(context), self.stores.clone()));
         let memtables = Arc::clone(&self.stores.memtables);
         self.space.count_memtables(move || memtables.used_bytes());
+        let weak_manager = Arc::downgrade(&manager);
+        self.space
+            .count_unapplied(move || weak_manager.upgrade().map_or(0, |manager| manager.unapplied_bytes()));
         let flush = flush_memtables(Arc::clone(&manager), Arc::clone(&self.flush_requested));
         self.until_stopped().spawn_critical("flush", flush);
         let streams = Arc::new(ClusterStreams::new(Router::new(routing, Arc::clone(&manager))));

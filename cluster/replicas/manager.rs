@@ -200,6 +200,12 @@ impl ReplicaManager {
         groups.values().cloned().collect()
     }
 
+    /// About how much of their logs the replicas have yet to apply.
+    pub(crate) fn unapplied_bytes(&self) -> u64 {
+        let locals = self.groups().into_iter().filter_map(|group| group.local());
+        locals.map(|local| local.replica.unapplied_bytes()).sum()
+    }
+
     /// Opens the replicas that the state has on this node, and removes those that it no longer has.
     pub(crate) async fn follow(&self, state: &MetaState) -> Result<(), HostError> {
         let is_ended = self.is_ended.lock().await;

@@ -35,6 +35,9 @@ pub(super) const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 /// Applying an entry takes up to this many times its size: the lengths of tiny messages and the names of links are unpacked.
 const COPIES_TO_APPLY: u64 = 3;
 
+/// See [`LogStore::bytes_after`].
+const MAX_COUNTED_ENTRIES: usize = 256;
+
 /// Pause before a refused append is retried on a full disk.
 const DISK_FULL_PAUSE: Duration = Duration::from_millis(100);
 
@@ -94,6 +97,14 @@ impl LogStore {
     /// the log for memberships 64 entries at a time, however large they are.
     pub(super) fn omit_commands(&self, omits: bool) {
         self.omits_commands.store(omits, Ordering::Relaxed);
+    }
+
+    /// The size of the first entries after `index`. Later ones are not counted, so that a long replay costs nothing.
+    pub(super) fn bytes_after(&self, index: u64) -> u64 {
+        let indexes = (index + 1..).take(MAX_COUNTED_ENTRIES);
+        indexes
+            .map_while(|index| self.journal.payload_bytes(self.key, index))
+            .sum()
     }
 
     /// Waits for memory if the entry at `index` is too large to be read with others.

@@ -560,6 +560,12 @@ impl Replica {
         }
     }
 
+    /// About how many bytes of its log the replica has yet to apply.
+    pub fn unapplied_bytes(&self) -> u64 {
+        let applied = self.data_metrics.borrow_watched().last_applied;
+        self.log.bytes_after(applied.map_or(0, |id| id.index))
+    }
+
     /// The replica's vote, role and position.
     pub fn view(&self) -> ReplicaView {
         let metrics = self.raft.metrics();
