@@ -166,6 +166,19 @@ impl Discovery {
         }
     }
 
+    /// Whether another process has this isolated node's identity, and the better claim to it.
+    pub(crate) async fn is_displaced(&self) -> bool {
+        let responses = self.call_all().await;
+        let mut twins = responses.values().flatten().filter(|hello| self.is_twin(hello));
+        twins.any(|twin| !twin.is_isolated || twin.running_ms >= self.process.running_ms())
+    }
+
+    /// Whether another process runs on a copy of this node's disk, or on the original of which this is a copy.
+    fn is_twin(&self, hello: &pb::HelloReply) -> bool {
+        let is_other_process = hello.process != 0 && hello.process != self.process.id;
+        is_other_process && hello.cluster == self.cluster && hello.uuid == self.uuid.to_string()
+    }
+
     fn find_conflict(&self, responses: &BTreeMap<String, HelloResult>) -> Option<DiskError> {
         let running_ms = self.process.running_ms();
         let state = Arc::clone(&self.machine.states().borrow());
@@ -174,10 +187,10 @@ impl Discovery {
             .is_some_and(|info| info.state == NodeState::Removed);
         responses.iter().find_map(|(address, response)| {
             let hello = response.as_ref().ok().filter(|hello| hello.cluster == self.cluster)?;
-            let is_other_process = hello.process != 0 && hello.process != self.process.id;
             if hello.uuid == self.uuid.to_string() {
                 // The process that started first keeps running.
-                return (is_other_process && hello.running_ms >= running_ms).then(|| DiskError::Copy(address.clone()));
+                let is_first = self.is_twin(hello) && hello.running_ms >= running_ms;
+                return is_first.then(|| DiskError::Copy(address.clone()));
             }
             // An earlier history, or one that was recovered separately, has no say.
             let theirs = hello.history.unwrap_or(state.history());

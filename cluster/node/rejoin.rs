@@ -252,8 +252,19 @@ impl Rejoiner {
                 biased;
                 () = has_ended => {}
                 () = self.ask(verdict.cause.clone()) => {}
+                () = self.yield_to_twin() => {}
             }
         }
+    }
+
+    /// Restarts the node if it is a copy of one that runs, as peers could take it for that one. The start then refuses the
+    /// directory. Never returns.
+    async fn yield_to_twin(&self) {
+        while !self.discovery.is_displaced().await {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        self.restart.request("another process has its identity");
+        std::future::pending().await
     }
 
     /// Never returns.

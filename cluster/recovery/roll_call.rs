@@ -23,11 +23,19 @@ impl Recoverer {
         let responses: BTreeMap<String, HelloResult> = self.discovery.call_all_and(more).await;
         let state = self.state();
         let mut call = RollCall::default();
+        let mut survivors: BTreeMap<u64, &pb::HelloReply> = BTreeMap::new();
         for (address, hello) in &responses {
             let Ok(hello) = hello else { continue };
             match self.classify(hello, &state) {
                 Caller::Own | Caller::Stranger => {}
                 Caller::Survivor => {
+                    let first = *survivors.entry(hello.node).or_insert(hello);
+                    if first.process != hello.process {
+                        return Err(RecoveryError::Refused(format!(
+                            "node {} runs at {} and at {}: one directory is a copy of the other. Stop the copy first",
+                            hello.node, first.peer_address, hello.peer_address
+                        )));
+                    }
                     let known = call.others.entry(hello.node).or_insert_with(|| address.clone());
                     // Another address may be that of a service, which leads to any node.
                     if hello.peer_address == *address {

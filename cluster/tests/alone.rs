@@ -115,3 +115,30 @@ async fn copied_data_directory_is_refused() {
     }
     replicas_are_equal(&nodes).await;
 }
+
+/// The copy starts first, and the original knows nobody who could tell it of the copy.
+#[tokio::test(flavor = "multi_thread")]
+async fn stale_copy_ends_when_original_returns() {
+    let (mut places, mut nodes) = three().await;
+    nodes.remove(2).close().await.unwrap();
+    let mut elsewhere = Place::new().await;
+    copy(places[2].dir.path(), elsewhere.dir.path());
+    nodes.push(places[2].open(|_| {}).await.unwrap());
+    write_everywhere(&nodes[2]).await;
+    replicas_are_equal(&nodes).await;
+    crash(nodes).await;
+
+    elsewhere.expect_damage();
+    let stale = elsewhere.open(|_| {}).await.unwrap();
+    let mut nodes = Vec::new();
+    for place in places.iter_mut().rev() {
+        nodes.push(place.open(|_| {}).await.unwrap());
+    }
+    until("the copy ends", || async { stale.wants_restart() }).await;
+    crash(vec![stale]).await;
+    let refused = elsewhere.open(|_| {}).await;
+    assert!(matches!(refused, Err(OpenError::Disk(DiskError::Copy(_)))));
+    until_led(&nodes[0]).await;
+    append(&nodes[0], "s1", "+").await;
+    replicas_are_equal(&nodes).await;
+}

@@ -87,6 +87,11 @@ impl Place {
         self.alarms.expect_errors();
     }
 
+    /// The node is about to open files that it must not use.
+    pub(crate) fn expect_damage(&self) {
+        self.alarms.expect_damage();
+    }
+
     /// Keeps the address, with an empty disk.
     pub(crate) fn wipe(&mut self) {
         self.alarms.expect_errors();
