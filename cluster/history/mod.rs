@@ -29,7 +29,7 @@ use weir_journal::Journal;
 use weir_meta::{MetaState, is_later};
 use weir_proto::meta::Auth;
 use weir_proto::peer::JournalPosition;
-use weir_protocol::Fault;
+use weir_protocol::{Fault, Feature};
 
 pub(crate) use self::files::Files;
 use self::runs::Runs;
@@ -108,8 +108,6 @@ pub(crate) struct Standing {
     changed: watch::Sender<()>,
     /// Notified when a node of a later history has been heard of.
     pub(crate) met_later: Notify,
-    /// Notified when another node has isolated itself after a restart, as it does if it went back in time.
-    pub(crate) met_rollback: Notify,
     /// Notified when `seen` has changed.
     unsaved: Notify,
     /// Unset on a node that keeps everything in memory.
@@ -139,8 +137,6 @@ struct State {
     seen: BTreeMap<u64, JournalPosition>,
     /// By node: how far it has seen this one. All of them are checked once the run has begun.
     told: BTreeMap<u64, JournalPosition>,
-    /// By node: its run for which `met_rollback` was notified.
-    rolled_back: BTreeMap<u64, u64>,
     /// The nodes whose last message it has not admitted.
     refused: BTreeSet<u64>,
     /// By node: the address of one that has refused this one.
@@ -151,6 +147,8 @@ struct State {
     interrupted_in: Option<u64>,
     is_recovering: bool,
     lacks_auth: bool,
+    /// Whether all nodes understand the tags in leaders' ids.
+    tags_leaders: bool,
 }
 
 impl State {
@@ -160,6 +158,14 @@ impl State {
 
     fn is_earlier(&self, history: u64) -> bool {
         is_later(self.history.unwrap_or_default(), history)
+    }
+
+    /// The lower half of the run's id, most of which is random.
+    fn leader_tag(&self) -> u32 {
+        match self.runs.current() {
+            Some(run) if self.tags_leaders => u32::try_from(run & u64::from(u32::MAX)).unwrap_or_default(),
+            _ => 0,
+        }
     }
 
     fn note_writes(&mut self, guards: &Guards) {
@@ -221,6 +227,7 @@ impl Standing {
         self.is_idle.store(is_idle, Ordering::Release);
         self.refuses_clients
             .store(is_idle || state.lacks_auth, Ordering::Release);
+        self.guards.set_leader_tag(state.leader_tag());
         self.changed.send_replace(());
     }
 
@@ -288,6 +295,7 @@ impl Standing {
                 tracing::error!(cause = LACKS_AUTH, "this node serves no client and no admin request");
             }
             state.lacks_auth = lacks_auth;
+            state.tags_leaders = meta.has(Feature::Recovery);
             state.is_recovering = meta.recovery_step().is_some();
         });
     }

@@ -18,14 +18,6 @@ impl State {
         })
     }
 
-    /// Whether an isolated node has just been found in a run that this one has never admitted.
-    fn note_rollback(&mut self, sender: &Sender) -> bool {
-        let Some((position, seen)) = sender.position.zip(self.seen.get(&sender.node)) else {
-            return false;
-        };
-        position.run != seen.run && self.rolled_back.insert(sender.node, position.run) != Some(position.run)
-    }
-
     /// Checks how far `node` has seen this one. Returns whether that has led to a verdict.
     pub(super) fn check(&mut self, node: u64, seen: &JournalPosition, guards: &Guards) -> bool {
         let Some(own) = self.position() else {
@@ -112,9 +104,6 @@ impl Standing {
             self.publish(state);
         }
         if sender.is_isolated {
-            if state.note_rollback(sender) {
-                self.met_rollback.notify_one();
-            }
             return false;
         }
         if let Some(position) = sender.position

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::process::Command;
 
-use futures_util::FutureExt as _;
 use tempfile::TempDir;
 use weir_consensus::peer::Screen as _;
 use weir_journal::{Identity, Options, RealDisk, ReplicaKey};
@@ -97,14 +96,8 @@ async fn rollback_is_found_before_the_first_admitted_message() {
     let restored = Node::start(1, snapshot.path());
     let witness = Node::start(2, witness_dir.path());
     restored.write(50).await;
-    let has_met_rollback = || witness.standing.met_rollback.notified().now_or_never().is_some();
     assert!(!restored.send(&witness));
-    assert!(!has_met_rollback());
     assert!(!witness.send(&restored));
-    for is_first in [true, false] {
-        assert!(!restored.send(&witness));
-        assert_eq!(has_met_rollback(), is_first);
-    }
     assert_eq!(restored.isolation(), Some(Isolation::RolledBack));
     assert!(!restored.send(&witness) && restored.standing.require_serving().is_err());
     restored.stop().await;
@@ -149,4 +142,17 @@ fn standstill_outlasts_restart_and_vanished_driver() {
     assert!(node.standing.is_isolated());
     node.standing.resume();
     assert!(!node.standing.is_isolated());
+}
+
+#[tokio::test]
+async fn each_run_has_its_own_leader_tag_once_all_nodes_understand_tags() {
+    let [dir, ..] = dirs();
+    let mut tags = BTreeSet::new();
+    for _ in 0..3 {
+        let node = Node::start(1, dir.path());
+        assert_eq!(node.standing.state.lock().leader_tag(), 0);
+        node.standing.change(|state| state.tags_leaders = true);
+        assert!(tags.insert(node.standing.state.lock().leader_tag()));
+        node.stop().await;
+    }
 }

@@ -1,6 +1,5 @@
 //! Compares a replica with the others of its group. A replica that differs takes itself out.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,21 +14,6 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(8);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 impl Repairs {
-    /// Compares all replicas whenever another node turns out to have gone back in time. It may have led one term twice, so that
-    /// logs have different commands under one id, which Raft cannot tell apart.
-    pub(super) async fn compare_after_rollbacks(&self) {
-        loop {
-            self.manager.context().standing.met_rollback.notified().await;
-            let groups = self.manager.groups().into_iter().map(Some);
-            let mut pending = VecDeque::from_iter(groups.chain([None]));
-            while let Some(group) = pending.pop_front() {
-                if !self.compare(group.as_deref(), Duration::ZERO).await {
-                    pending.push_back(group);
-                }
-            }
-        }
-    }
-
     /// Compares this node's replica of `group`, or of the meta group, unless that was done within `max_age`. Returns `false` if
     /// that failed. A replica that has a problem already is left out.
     pub(crate) async fn compare(&self, group: Option<&Group>, max_age: Duration) -> bool {

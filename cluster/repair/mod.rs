@@ -165,9 +165,6 @@ impl Repairs {
         supervisor.spawn("node-files", Arc::clone(self), async |repairs| {
             repairs.maintain_node_files().await
         });
-        supervisor.spawn("compare", Arc::clone(self), async |repairs| {
-            repairs.compare_after_rollbacks().await
-        });
         // A repair closes a replica and replaces its files.
         let repairs = Arc::clone(self);
         supervisor.spawn_critical("repair", async move { repairs.run_repairs().await });

@@ -654,8 +654,8 @@ pub struct RecoverRequest {
     /// Has a survey fill in `bucket_problem`.
     #[prost(bool, tag = "6")]
     pub needs_objects: bool,
-    /// Where the survivors' logs ended in the last survey. A leader that went back within its term has written other commands
-    /// under the same ids, which only checksums at the end of the shorter log are sure to show.
+    /// Where the survivors' logs ended in the last survey. A leader that was put back with its memory has written other
+    /// commands under the same ids, which only checksums at the end of the shorter log show.
     #[prost(message, repeated, tag = "8")]
     pub log_ends: ::prost::alloc::vec::Vec<LogEnd>,
     #[prost(oneof = "recover_request::Request", tags = "2, 3, 4, 5, 7")]

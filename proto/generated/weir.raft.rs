@@ -3,6 +3,7 @@
 pub struct LeaderId {
     #[prost(uint64, tag = "1")]
     pub term: u64,
+    /// From cluster version 7, an elected leader has its id in the upper half, and a tag of its run in the lower one.
     #[prost(uint64, tag = "2")]
     pub replica: u64,
 }
@@ -298,7 +299,7 @@ pub struct LogReport {
     /// See StoredVote.
     #[prost(string, tag = "7")]
     pub divergence: ::prost::alloc::string::String,
-    /// Of the first commands of its latest terms, and where other logs end. A leader that went back in time may have used one term twice.
+    /// Of the commands where the survivors' logs end. See RecoverRequest.log_ends.
     #[prost(message, repeated, tag = "8")]
     pub checksums: ::prost::alloc::vec::Vec<EntryChecksum>,
 }

@@ -58,12 +58,12 @@ pub(super) fn body_of(command: &Command) -> Option<Bytes> {
 pub(super) fn leader_to_pb(leader: &LeaderId) -> pb::LeaderId {
     pb::LeaderId {
         term: leader.term(),
-        replica: *leader.node_id(),
+        replica: leader.tagged_replica(),
     }
 }
 
 fn leader_from_pb(leader: &pb::LeaderId) -> LeaderId {
-    LeaderId::new(leader.term, leader.replica)
+    LeaderId::decode(leader.term, leader.replica)
 }
 
 pub(super) fn log_id_to_pb(log_id: &LogId) -> pb::LogId {

@@ -14,6 +14,7 @@ use std::task::Poll;
 use openraft::errors::Fatal;
 use parking_lot::RwLock;
 
+use super::history::Guards;
 use super::types::TypeConfig;
 
 thread_local! {
@@ -30,6 +31,7 @@ struct Shared {
     is_closed: AtomicBool,
     /// Held for reading during each poll.
     polls: RwLock<()>,
+    guards: Arc<Guards>,
 }
 
 /// Restores [`CURRENT`], also after a panic.
@@ -42,6 +44,19 @@ impl Drop for Restore {
 }
 
 impl Gate {
+    pub(super) fn new(guards: Arc<Guards>) -> Self {
+        Self(Arc::new(Shared {
+            is_closed: AtomicBool::new(false),
+            polls: RwLock::default(),
+            guards,
+        }))
+    }
+
+    /// The tag of the replica whose task is being polled. openraft passes no context when it makes a leader's id.
+    pub(super) fn leader_tag() -> u32 {
+        CURRENT.with_borrow(|gate| gate.as_ref().map_or(0, |gate| gate.0.guards.leader_tag()))
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         self.0.is_closed.load(Ordering::SeqCst)
     }

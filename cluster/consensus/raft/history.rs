@@ -5,7 +5,7 @@
 //! The bounds of recent terms outlive their entries, so that a snapshot can be checked too. They are stored with the vote.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -23,6 +23,7 @@ pub struct Guards {
     /// Notified when [`Self::has_proposed`] becomes true.
     pub first_proposal: Notify,
     has_proposed: AtomicBool,
+    leader_tag: AtomicU32,
 }
 
 impl Guards {
@@ -36,6 +37,15 @@ impl Guards {
         self.has_proposed.store(true, Ordering::Relaxed);
         self.first_proposal.notify_one();
     }
+
+    /// Sets what tells this run's leaders from those of other runs. It must be 0 until all nodes understand tags.
+    pub fn set_leader_tag(&self, tag: u32) {
+        self.leader_tag.store(tag, Ordering::Relaxed);
+    }
+
+    pub(super) fn leader_tag(&self) -> u32 {
+        self.leader_tag.load(Ordering::Relaxed)
+    }
 }
 
 impl Default for Guards {
@@ -45,6 +55,7 @@ impl Default for Guards {
             hashing: Semaphore::new(1),
             first_proposal: Notify::new(),
             has_proposed: AtomicBool::new(false),
+            leader_tag: AtomicU32::new(0),
         }
     }
 }
@@ -146,7 +157,7 @@ impl History {
         self.save(change, done)
     }
 
-    /// The term and the replica that this one has voted for.
+    /// The term and the tagged replica that this one has voted for.
     pub(super) fn voted_for(&self) -> (u64, u64) {
         let leader = self.stored.lock().leader.unwrap_or_default();
         (leader.term, leader.replica)
@@ -243,7 +254,8 @@ impl History {
         let (own_term, _) = committed.leader_rank();
         let (other_term, _) = other.leader_rank();
         Some(format!(
-            "it has applied entry {} of term {own_term}, which its leader lacks: that has entry {} of term {other_term}",
+            "it has applied entry {} of term {own_term}, which its leader lacks: that has entry {} from another leader, of \
+             term {other_term}",
             committed.index, other.index
         ))
     }

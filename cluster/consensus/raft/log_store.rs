@@ -182,7 +182,7 @@ impl LogStore {
     }
 
     fn log_id(&self, id: weir_journal::LogId) -> LogId {
-        LogId::new(LeaderId::new(id.leader.term, id.leader.node), id.index)
+        LogId::new(LeaderId::decode(id.leader.term, id.leader.node), id.index)
     }
 
     /// Reads entries that the replica needs to keep running. Records the damage if that fails.
@@ -255,7 +255,7 @@ impl LogStore {
 }
 
 fn journal_id(log_id: &LogId) -> weir_journal::LogId {
-    weir_journal::LogId::new(log_id.leader_id.term(), *log_id.leader_id.node_id(), log_id.index)
+    weir_journal::LogId::new(log_id.leader_id.term(), log_id.leader_id.tagged_replica(), log_id.index)
 }
 
 fn submit_error(error: SubmitError) -> io::Error {

@@ -9,6 +9,7 @@
 //! | `read_index` | confirming that a leader still leads, for linearizable reads |
 //! | `members` | membership changes |
 //! | `history` | notices a leader whose log conflicts with what the replica has applied |
+//! | `leader_id` | tells apart two runs of a node that lead the same term |
 //! | `compare` | compares the states of a group's replicas |
 //! | `recover` | continuing without a majority |
 //! | `replicated_state` | the trait for what a replica replicates |
@@ -36,6 +37,7 @@ mod compare;
 mod encode;
 mod gate;
 mod history;
+mod leader_id;
 mod log_damage;
 mod log_store;
 mod mark;

@@ -26,12 +26,11 @@ pub const RECOVERY_LEADER: u64 = 0;
 /// The pause in which a sole voter completes its election.
 const ELECTION_PAUSE: Duration = Duration::from_millis(10);
 
-/// A report has checksums of this many entries at the start of each of this many terms, and at the ends of logs.
+/// A report has checksums of this many entries at the end of each log.
 const CHECKED_ENTRIES: u64 = 8;
-const CHECKED_TERMS: usize = 8;
 
 impl Replica {
-    /// The replica's log and membership, with checksums up to its own end and each of `ends`, where other replicas' logs end.
+    /// The replica's log and membership, with checksums up to each of `ends`, where the survivors' logs end.
     pub async fn log_report(&self, ends: &[u64]) -> pb::LogReport {
         let checksums = self.checksums(ends).await;
         let history = self.log().history();
@@ -59,13 +58,10 @@ impl Replica {
 
     /// See [`pb::LogReport::checksums`]. Leaves out the entries that are purged or unreadable.
     async fn checksums(&self, ends: &[u64]) -> Vec<pb::EntryChecksum> {
-        let mut firsts = self.log().history().term_bounds();
-        firsts.dedup_by_key(|id| id.leader);
         let (purged, last) = self.log().bounds();
         let mut checksums = Vec::new();
-        let of_terms = firsts.iter().rev().take(CHECKED_TERMS).map(|first| first.index);
-        let of_ends = ends.iter().map(|end| (end + 1).saturating_sub(CHECKED_ENTRIES));
-        for first in BTreeSet::from_iter(of_terms.chain(of_ends)) {
+        let firsts = ends.iter().map(|end| (end + 1).saturating_sub(CHECKED_ENTRIES));
+        for first in BTreeSet::from_iter(firsts) {
             let range = first.max(purged + 1)..(first + CHECKED_ENTRIES).min(last + 1);
             if range.is_empty() {
                 continue;
@@ -129,7 +125,7 @@ impl Replica {
         loop {
             let last = self.last_log_id().await?;
             self.log().history().set_divergence(String::new());
-            let leader_id = LeaderId::new(term, RECOVERY_LEADER);
+            let leader_id = LeaderId::decode(term, RECOVERY_LEADER);
             let vote = Vote {
                 leader_id,
                 committed: true,
@@ -193,7 +189,7 @@ impl Replica {
         let mut leader_id = last.leader_id;
         if *leader_id.node_id() == self.id() {
             // This replica has led that term, and has gone back in time since. It must not lead it again.
-            leader_id = LeaderId::new(leader_id.term() + 1, RECOVERY_LEADER);
+            leader_id = LeaderId::decode(leader_id.term() + 1, RECOVERY_LEADER);
         }
         let vote = Vote {
             leader_id,

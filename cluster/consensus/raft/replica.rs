@@ -219,7 +219,7 @@ impl Replica {
         state.catch_up().await.map_err(|error| failed(error.to_string()))?;
         let (_, log_end) = log.bounds();
         let was_initialized = log_end > 0 || state.index() > 0 || options.initial_members.is_some();
-        let gate = Gate::default();
+        let gate = Gate::new(Arc::clone(&options.guards));
         let network = Network {
             gate: gate.clone(),
             log: log.clone(),
@@ -441,7 +441,7 @@ impl Replica {
     ) -> Result<impl Future<Output = WriteOutcome> + Send + use<>, WriteError> {
         let (responder, committed, applied) = openraft::impls::ProgressResponder::new();
         let proposal = Proposal {
-            leader: leader.map(|leader| LeaderId::new(leader.term, leader.node)),
+            leader: leader.map(|leader| LeaderId::decode(leader.term, leader.node)),
             command,
             responder,
         };
@@ -671,7 +671,7 @@ pub type WriteOutcome = Result<ApplyResult, WriteError>;
 pub(super) fn journal_leader(id: &LeaderId) -> Leader {
     Leader {
         term: id.term(),
-        node: *id.node_id(),
+        node: id.tagged_replica(),
     }
 }
 

@@ -125,7 +125,7 @@ fn to_log_entry(position: &mut Position, entry: Entry) -> LogEntry {
 /// When the entry is malformed.
 pub fn advance(position: &mut Position, id: weir_journal::LogId, payload: bytes::Bytes) -> io::Result<LogEntry> {
     let entry = Entry {
-        log_id: LogId::new(LeaderId::new(id.leader.term, id.leader.node), id.index),
+        log_id: LogId::new(LeaderId::decode(id.leader.term, id.leader.node), id.index),
         payload: encode::payload_from_bytes(payload)?,
     };
     Ok(to_log_entry(position, entry))

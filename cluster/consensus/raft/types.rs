@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+pub(super) use super::leader_id::LeaderId;
 use super::replicated_state::ApplyResult;
 
 openraft::declare_raft_types!(
@@ -13,11 +14,11 @@ openraft::declare_raft_types!(
         R = ApplyResult,
         NodeId = u64,
         Node = Member,
+        LeaderId = LeaderId,
         AsyncRuntime = super::runtime::Runtime,
 );
 
 pub(super) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
-pub(super) type LeaderId = openraft::type_config::alias::LeaderIdOf<TypeConfig>;
 pub(super) type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 pub(super) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 pub(super) type Membership = openraft::Membership<u64, Member>;

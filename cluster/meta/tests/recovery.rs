@@ -118,7 +118,7 @@ fn node_that_went_back_does_not_count_for_a_majority() {
     assert!(plan(&survivors).state.recovery().unwrap().has_conflicts);
 }
 
-/// Node 3 has led term 2 twice: for node 1, and after its volume went back, for node 2.
+/// Node 3 has led term 2 twice: for node 1, and after it was put back with its memory, for node 2.
 #[test]
 fn replicas_with_other_commands_under_one_id_are_set_aside() {
     let state = bootstrapped(1, 3, &[""; 3]);

@@ -88,9 +88,5 @@ impl Disaster {
         plan.load = Duration::from_millis(load_ms);
         plan.faults = faults(rng, nodes, load_ms, plan.latency_ms.1);
         plan.upgrade = None;
-        if disaster == Self::Divergence {
-            // Once the start of a term is purged, a recovery cannot tell that a leader has used it twice.
-            plan.cluster.keep_log_bytes = 64 << 20;
-        }
     }
 }

@@ -175,6 +175,11 @@ impl Plan {
         if let Some(version) = self.switches_to_version {
             lines.push(format!("version       switches to {version}"));
         }
+        if self.groups.iter().any(|group| !group.set_aside.is_empty()) {
+            lines.push(
+                "conflicts     the other side's files are kept; --prefer NODE continues from that node".to_owned(),
+            );
+        }
         if as_copy {
             lines.push("cluster       gets a new id, and copies its objects to a folder of its own".to_owned());
         }

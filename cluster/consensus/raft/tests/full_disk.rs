@@ -17,7 +17,7 @@ use super::confirmation::{KEY, PATIENCE};
 use super::initial_members::open_journal;
 use super::no_peers;
 use crate::raft::{
-    ApplyResult, LogEntry, PendingCheckpoint, Position, RaftSettings, Replica, ReplicaOptions, ReplicatedState,
+    ApplyResult, Guards, LogEntry, PendingCheckpoint, Position, RaftSettings, Replica, ReplicaOptions, ReplicatedState,
     SnapshotSink, SnapshotSource, Staged, StateHash,
 };
 
@@ -99,8 +99,12 @@ impl ReplicatedState for Counter {
 
 /// Opens the only replica of a group, and waits until it leads.
 pub(crate) async fn open_alone(dir: &TempDir, machine: Counter) -> Arc<Replica> {
+    open_guarded(dir, machine, Arc::default()).await
+}
+
+pub(super) async fn open_guarded(dir: &TempDir, machine: Counter, guards: Arc<Guards>) -> Arc<Replica> {
     let opened = Replica::open(ReplicaOptions {
-        guards: Default::default(),
+        guards,
         group: KEY.group,
         replica: KEY.replica,
         journal: open_journal(dir),

@@ -100,6 +100,6 @@ async fn copied_state_keeps_log_only_if_entry_matches() {
         let mut log = opened.await.unwrap().log().clone();
         assert_eq!(log.bounds(), bounds, "term {term}");
         let vote = openraft::RaftLogReader::read_vote(&mut log).await.unwrap().unwrap();
-        assert_eq!(vote.leader_id.term, 1);
+        assert_eq!(openraft::vote::RaftLeaderId::term(&vote.leader_id), 1);
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::full_disk::{Counter, open_alone, write};
+use super::full_disk::{Counter, open_alone, open_guarded, write};
 use super::initial_members::{KEY, open_journal, told};
 use super::no_peers;
-use crate::raft::{RaftSettings, Replica, ReplicaOptions};
+use crate::raft::{Guards, RaftSettings, Replica, ReplicaOptions};
 
 /// Ticks follow each other so closely that the replica often elects itself between the two requests.
 #[tokio::test(flavor = "multi_thread")]
@@ -54,4 +54,25 @@ async fn report_has_checksums_where_other_logs_end() {
     assert!(!has_checksum(&[]).await);
     assert!(has_checksum(&[30, 1000]).await);
     replica.close().await.unwrap();
+}
+
+/// Each run begins with an empty log, as after a rollback to the same snapshot.
+#[tokio::test(flavor = "multi_thread")]
+async fn runs_that_lead_one_term_have_conflicting_logs() {
+    let last_entry_of_run = async |tag: u32| {
+        let dir = tempfile::tempdir().unwrap();
+        let guards = Arc::new(Guards::default());
+        guards.set_leader_tag(tag);
+        let replica = open_guarded(&dir, Counter::default(), guards).await;
+        assert_eq!(replica.status().leader, Some(KEY.replica));
+        let last = replica.log_report(&[]).await.last.unwrap();
+        replica.close().await.unwrap();
+        last
+    };
+    let untagged = last_entry_of_run(0).await;
+    assert_eq!(untagged.leader_rank(), (1, KEY.replica));
+    let first = last_entry_of_run(7).await;
+    let second = last_entry_of_run(8).await;
+    assert_eq!(first.leader.unwrap().term, second.leader.unwrap().term);
+    assert!(first.conflicts_with(&second) && first.conflicts_with(&untagged));
 }
