@@ -24,6 +24,7 @@ use crate::{
     watermark::Watermark,
     writer::{Plan, Step, Writer},
 };
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 /// A node's journal. All methods may be called from any thread. [`Journal::close`] closes it, as does dropping it.
@@ -260,6 +261,7 @@ fn resume(context: &Arc<Context>, loaded: Loaded, watermark: Option<Watermark>) 
         backlog: VecDeque::new(),
         synced_entries: 0,
         frame: Vec::new(),
+        tail: Bytes::new(),
         needs_gc_check: true,
         plan: Plan::default(),
         last_write_time: Duration::ZERO,

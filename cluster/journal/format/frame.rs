@@ -23,17 +23,27 @@ pub(crate) struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// Writes the header into the first bytes of `frame`, which are reserved for it. The records follow them.
-    pub(crate) fn seal(frame: &mut [u8], segment_seed: u32, offset: u64, number: u64, oldest: u64, count: u32) {
+    /// Writes the header into the first bytes of `frame`, which are reserved for it. The records follow them, and end with `tail`.
+    pub(crate) fn seal(
+        frame: &mut [u8],
+        tail: &[u8],
+        segment_seed: u32,
+        offset: u64,
+        number: u64,
+        oldest: u64,
+        count: u32,
+    ) {
         let seed = position_seed(segment_seed, offset);
-        let length = frame.len() as u32;
+        let length = (frame.len() + tail.len()) as u32;
         let (header, body) = frame.split_at_mut(FRAME_HEADER_BYTES);
         header[0..4].copy_from_slice(&MAGIC.to_le_bytes());
         header[4..8].copy_from_slice(&length.to_le_bytes());
         header[8..16].copy_from_slice(&number.to_le_bytes());
         header[16..24].copy_from_slice(&oldest.to_le_bytes());
         header[24..28].copy_from_slice(&count.to_le_bytes());
-        header[28..32].copy_from_slice(&crc32c::crc32c_append(seed, body).to_le_bytes());
+        let body_crc = crc32c::crc32c_append(seed, body);
+        let body_crc = crc32c::crc32c_append(body_crc, tail);
+        header[28..32].copy_from_slice(&body_crc.to_le_bytes());
         header[32..36].fill(0);
         let crc = crc32c::crc32c_append(seed, &header[..36]);
         header[36..40].copy_from_slice(&crc.to_le_bytes());

@@ -75,6 +75,18 @@ pub(crate) struct Record<'a> {
 
 /// Appends a record to `frame`, which will be written at `frame_offset` of the segment.
 pub(crate) fn encode(frame: &mut Vec<u8>, frame_offset: u64, segment_seed: u32, header: &RecordHeader, payload: &[u8]) {
+    encode_header(frame, frame_offset, segment_seed, header, payload);
+    frame.extend_from_slice(payload);
+}
+
+/// As [`encode`], but leaves it to the caller to write the payload behind the frame.
+pub(crate) fn encode_header(
+    frame: &mut Vec<u8>,
+    frame_offset: u64,
+    segment_seed: u32,
+    header: &RecordHeader,
+    payload: &[u8],
+) {
     let start = frame.len();
     frame.extend_from_slice(&[0; 4]);
     frame.extend_from_slice(&(payload.len() as u32).to_le_bytes());
@@ -88,9 +100,9 @@ pub(crate) fn encode(frame: &mut Vec<u8>, frame_offset: u64, segment_seed: u32, 
     ] {
         frame.extend_from_slice(&word.to_le_bytes());
     }
-    frame.extend_from_slice(payload);
     let seed = position_seed(segment_seed, frame_offset + start as u64);
     let crc = crc32c::crc32c_append(seed, &frame[start + 4..]);
+    let crc = crc32c::crc32c_append(crc, payload);
     frame[start..start + 4].copy_from_slice(&crc.to_le_bytes());
 }
 

@@ -183,7 +183,7 @@ mod tests {
         };
         let mut frame = vec![0; FRAME_HEADER_BYTES];
         record::encode(&mut frame, offset, SEED, &header, &vec![1; payload_bytes]);
-        FrameHeader::seal(&mut frame, SEED, offset, number, 0, 1);
+        FrameHeader::seal(&mut frame, &[], SEED, offset, number, 0, 1);
         frame
     }
 

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::{
     format::{
         frame::FRAME_HEADER_BYTES,
@@ -43,6 +45,7 @@ impl Writer {
     /// Fills `self.frame` with as much as fits.
     pub(super) fn build(&mut self, starving: bool) -> BuiltFrame {
         self.frame.clear();
+        self.tail = Bytes::new();
         self.frame.resize(FRAME_HEADER_BYTES, 0);
         let mut built = BuiltFrame::default();
         let room = self.current.bytes - self.offset;
@@ -64,7 +67,7 @@ impl Writer {
                 }
                 inner.disk.meta.clone()
             };
-            if self.frame.len() as u64 + record_bytes(meta.encoded_bytes()) > room {
+            if self.frame_bytes() + record_bytes(meta.encoded_bytes()) > room {
                 later.push(log);
                 continue;
             }
@@ -87,7 +90,7 @@ impl Writer {
             if live != Some((moving.from, moving.id.leader)) {
                 continue;
             }
-            if self.frame.len() as u64 + record_bytes(moving.payload.len()) > room {
+            if self.frame_bytes() + record_bytes(moving.payload.len()) > room {
                 later.push(moving);
                 continue;
             }
@@ -108,7 +111,7 @@ impl Writer {
         let backlog = std::mem::take(&mut self.backlog);
         let mut from = self.synced_entries;
         for submission in &backlog {
-            let offset = self.offset + self.frame.len() as u64;
+            let offset = self.offset + self.frame_bytes();
             let mut placed = PlacedSubmission {
                 upto: 0,
                 offset,
@@ -127,7 +130,7 @@ impl Writer {
                             key: submission.log.key,
                             id: entry.id,
                         };
-                        self.encode(built, &header, &entry.payload);
+                        self.encode_entry(built, &header, &entry.payload);
                         placed.upto += 1;
                     }
                     placed.complete = placed.upto == entries.len();
@@ -155,16 +158,31 @@ impl Writer {
     }
 
     fn fits(&self, built: &BuiltFrame, bytes: u64, room: u64) -> bool {
-        let length = self.frame.len() as u64 + bytes;
+        let length = self.frame_bytes() + bytes;
         length <= room && (length <= self.context.options.frame_bytes || built.records == 0)
     }
 
     /// Appends a record to the frame. Returns its offset in the segment.
     fn encode(&mut self, built: &mut BuiltFrame, header: &RecordHeader, payload: &[u8]) -> u64 {
-        let offset = self.offset + self.frame.len() as u64;
+        let offset = self.offset + self.frame_bytes();
         record::encode(&mut self.frame, self.offset, self.current.seed, header, payload);
         built.records += 1;
         offset
+    }
+
+    /// An entry that exceeds the size of a frame is alone in its frame, and is not copied.
+    fn encode_entry(&mut self, built: &mut BuiltFrame, header: &RecordHeader, payload: &Bytes) {
+        if self.frame_bytes() + record_bytes(payload.len()) <= self.context.options.frame_bytes {
+            self.encode(built, header, payload);
+            return;
+        }
+        record::encode_header(&mut self.frame, self.offset, self.current.seed, header, payload);
+        self.tail = payload.clone();
+        built.records += 1;
+    }
+
+    pub(super) fn frame_bytes(&self) -> u64 {
+        (self.frame.len() + self.tail.len()) as u64
     }
 
     pub(super) fn location(&self, offset: u64, payload: usize) -> RecordLocation {

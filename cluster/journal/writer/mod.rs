@@ -61,6 +61,8 @@ pub(crate) struct Writer {
     /// Number of entries of the first submission in the backlog that are already synced.
     pub(crate) synced_entries: usize,
     pub(crate) frame: Vec<u8>,
+    /// The rest of the frame: the payload of a large entry.
+    pub(crate) tail: Bytes,
     /// The frame again, laid out in pages for direct I/O.
     pub(crate) pages: Pages,
     /// Direct I/O has not been refused so far. Once it was, laying out pages is wasted work.
@@ -164,7 +166,7 @@ impl Writer {
                 return self.rotate();
             }
         }
-        if self.offset + self.frame.len() as u64 > self.current.bytes {
+        if self.offset + self.frame_bytes() > self.current.bytes {
             // Only a frame without records gets here: not even the header fits.
             return self.rotate();
         }
@@ -182,6 +184,7 @@ impl Writer {
         match written {
             Ok(()) => {
                 self.complete(built);
+                self.tail = Bytes::new();
                 if self.frame.len() as u64 > self.context.options.frame_bytes {
                     // It has grown for one large entry.
                     self.frame = Vec::new();
@@ -313,7 +316,7 @@ impl Writer {
         if !self.context.queue().close() {
             return Step::Worked;
         }
-        if self.frame.len() as u64 <= self.current.bytes - self.offset && self.next_frame > 1 {
+        if self.frame_bytes() <= self.current.bytes - self.offset && self.next_frame > 1 {
             self.plan.forces_frame = true;
             // The marker is optional: the journal is complete without it.
             let _ = self.write(&BuiltFrame::default());

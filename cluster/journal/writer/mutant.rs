@@ -14,7 +14,7 @@ impl Writer {
         }
         self.seal(built);
         let began = Instant::now();
-        let written = self.current.file.write_at(&self.frame, self.offset);
+        let written = self.write_to_page_cache();
         written.map_err(|error| self.write_error(&error))?;
         self.advance(began);
         Ok(())

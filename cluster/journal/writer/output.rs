@@ -48,6 +48,7 @@ impl Writer {
         let oldest = u64::from(self.oldest);
         FrameHeader::seal(
             &mut self.frame,
+            &self.tail,
             seed,
             self.offset,
             self.next_frame,
@@ -60,7 +61,7 @@ impl Writer {
     fn write_frame(&mut self) -> io::Result<Written> {
         let segment = &self.current;
         let next = self.next_offset();
-        if self.uses_direct_io && self.frame.len() <= MAX_DIRECT_BYTES {
+        if self.uses_direct_io && self.tail.is_empty() && self.frame.len() <= MAX_DIRECT_BYTES {
             match self.pages.lay_out(segment, self.offset, &self.frame) {
                 Ok((pages, from)) if from + pages.len() as u64 <= segment.bytes => {
                     self.uses_direct_io = segment.file.write_through(pages, from)?;
@@ -77,8 +78,17 @@ impl Writer {
                 }
             }
         }
-        segment.file.write_at(&self.frame, self.offset)?;
+        self.write_to_page_cache()?;
         Ok(Written::PageCache)
+    }
+
+    pub(super) fn write_to_page_cache(&self) -> io::Result<()> {
+        let file = &self.current.file;
+        file.write_at(&self.frame, self.offset)?;
+        if !self.tail.is_empty() {
+            file.write_at(&self.tail, self.offset + self.frame.len() as u64)?;
+        }
+        Ok(())
     }
 
     pub(super) fn write_error(&self, error: &io::Error) -> WriteError {
@@ -108,10 +118,10 @@ impl Writer {
         self.current.synced_bytes.store(self.offset, Ordering::Release);
         self.context
             .counters
-            .record_frame(self.frame.len() as u64, self.last_write_time);
+            .record_frame(self.frame_bytes(), self.last_write_time);
     }
 
     fn next_offset(&self) -> u64 {
-        align(self.offset + self.frame.len() as u64).min(self.current.bytes)
+        align(self.offset + self.frame_bytes()).min(self.current.bytes)
     }
 }
