@@ -7,15 +7,13 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
+use weir_protocol::Lengths;
 
 use crate::limits::MAX_ROW_BYTES;
 use crate::retention::ranges;
 
 /// Flag of a stored row that begins inside a message.
 const CONTINUES: u8 = 1;
-
-/// Up to this many lengths, spare capacity costs less than shrinking it.
-const SHRINK_THRESHOLD_LENGTHS: usize = 1024;
 
 /// Consecutive bytes of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,8 +23,8 @@ pub(crate) struct Row {
     /// Whether it begins inside a message.
     pub(crate) continues: bool,
     /// Lengths of the messages that end in this row, counting only their bytes in this row. Bytes after the last of these
-    /// messages belong to one that continues in the next row.
-    pub(crate) lengths: Vec<u32>,
+    /// messages belong to one that continues in the next row. Unpacked, those of tiny messages would outweigh the payload.
+    pub(crate) lengths: Lengths,
     /// The bytes; never empty.
     pub(crate) payload: Bytes,
 }
@@ -37,13 +35,16 @@ impl Row {
         self.start + self.payload.len() as u64
     }
 
+    /// The memory of its payload and its lengths.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        (self.payload.len() + self.lengths.packed().len()) as u64
+    }
+
     /// Appends the part that is stored before the payload: flags (1), count (varint), count x length (varint).
     pub(crate) fn encode_head(&self, buffer: &mut Vec<u8>) {
         buffer.put_u8(if self.continues { CONTINUES } else { 0 });
         encode_varint(self.lengths.len() as u64, buffer);
-        for length in &self.lengths {
-            encode_varint(u64::from(*length), buffer);
-        }
+        buffer.put_slice(self.lengths.packed());
     }
 
     /// A view of this row that shares its payload.
@@ -51,7 +52,7 @@ impl Row {
         RowRef {
             start: self.start,
             continues: self.continues,
-            lengths: self.lengths.clone(),
+            lengths: self.lengths.to_vec(),
             payload: PayloadRef::Shared(&self.payload),
         }
     }
@@ -125,7 +126,7 @@ impl RowRef<'_> {
         Row {
             start: positions.start,
             continues,
-            lengths,
+            lengths: lengths.into_iter().collect(),
             payload: self.payload.take(from as usize..until as usize),
         }
     }
@@ -263,14 +264,10 @@ impl Packer {
             }
             joined.freeze()
         };
-        // A row of tiny messages has more lengths than payload, and stays in a memtable.
-        if self.lengths.len() > SHRINK_THRESHOLD_LENGTHS {
-            self.lengths.shrink_to_fit();
-        }
         let row = Row {
             start: self.start,
             continues: self.continues,
-            lengths: std::mem::take(&mut self.lengths),
+            lengths: self.lengths.drain(..).collect(),
             payload,
         };
         self.start = row.end();
@@ -358,15 +355,15 @@ mod tests {
             assert_eq!(row.start, at);
             assert_eq!(row.payload, bytes(at, row.payload.len()));
             assert_eq!(row.continues, begun > 0);
-            assert!(!row.payload.is_empty() && !row.lengths.contains(&0));
+            assert!(!row.payload.is_empty() && !row.lengths.to_vec().contains(&0));
             let mut stored = Vec::new();
             row.encode_head(&mut stored);
             assert!(4 + stored.len() + row.payload.len() <= MAX_ROW_BYTES);
-            for length in &row.lengths {
+            for length in &row.lengths.to_vec() {
                 messages.push(begun + length);
                 begun = 0;
             }
-            begun += u32::try_from(row.payload.len() - sum(&row.lengths)).unwrap();
+            begun += u32::try_from(row.payload.len() - sum(&row.lengths.to_vec())).unwrap();
             at = row.end();
         }
         assert_eq!(begun, 0, "the last message ends");
@@ -410,7 +407,7 @@ mod tests {
                 .collect();
             let mut packer = Packer::default();
             for row in &small {
-                packer.add(row.start, row.continues, row.lengths.iter().copied(), &row.payload);
+                packer.add(row.start, row.continues, row.lengths.iter(), &row.payload);
             }
             let rows = packer.finish();
             prop_assert!(rows.len() <= small.len());
@@ -440,13 +437,13 @@ mod tests {
 
         #[test]
         fn row_head_round_trips(continues: bool, lengths in lengths(), rest in 1_usize..10) {
-            let row = Row { start: 0, continues, payload: bytes(0, sum(&lengths) + rest), lengths };
+            let row = Row { start: 0, continues, payload: bytes(0, sum(&lengths) + rest), lengths: lengths.into_iter().collect() };
             let mut stored = Vec::new();
             row.encode_head(&mut stored);
             let bytes = stored.len();
             stored.extend_from_slice(&row.payload);
             let head = RowHead::decode(&stored);
-            prop_assert_eq!(head, Some(RowHead { continues, lengths: row.lengths.clone(), bytes }));
+            prop_assert_eq!(head, Some(RowHead { continues, lengths: row.lengths.to_vec(), bytes }));
             let without_payload = RowHead::decode(&stored[..bytes]);
             prop_assert_eq!(without_payload, None);
         }

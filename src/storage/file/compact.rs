@@ -189,7 +189,7 @@ impl Copier {
             }
             let row = frame.row().ok_or_else(|| damaged(self.id, at))?;
             for part in row.as_ref().without(&freed) {
-                packer.add(part.start, part.continues, part.lengths, &part.payload);
+                packer.add(part.start, part.continues, part.lengths.iter(), &part.payload);
             }
             packed_bytes += frame.bytes();
             if packed_bytes >= COPIED_PER_WRITE {

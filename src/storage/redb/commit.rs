@@ -60,7 +60,7 @@ pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Resu
         let mut packer = Packer::default();
         for (id, rows) in page_filling(memtable.rows.iter()) {
             for row in rows.values() {
-                packer.add(row.start, row.continues, row.lengths.iter().copied(), &row.payload);
+                packer.add(row.start, row.continues, row.lengths.iter(), &row.payload);
                 // Packing copies the payload. Writing each row at once keeps that copy small, and in the CPU's cache.
                 insert_rows(&mut table, *id, &packer.take_full())?;
             }

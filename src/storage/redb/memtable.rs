@@ -71,7 +71,7 @@ impl Memtable {
                     copies.extend_from_slice(&row.payload);
                     row.payload = copies.split().freeze();
                 }
-                self.bytes += OVERHEAD_BYTES + row.payload.len() as u64;
+                self.bytes += OVERHEAD_BYTES + row.memory_bytes();
                 self.payload_bytes += row.payload.len() as u64;
                 stream_rows.insert(row.start, Arc::new(row));
             }
@@ -110,7 +110,7 @@ impl Memtable {
             *start = range.start.min(*start);
         }
         for (id, row) in mutations.recalled.iter() {
-            self.bytes += OVERHEAD_BYTES + row.payload.len() as u64;
+            self.bytes += OVERHEAD_BYTES + row.memory_bytes();
             self.payload_bytes += row.payload.len() as u64;
             self.recalled.insert(id, Arc::clone(row));
         }

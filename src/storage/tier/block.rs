@@ -55,7 +55,7 @@ impl Block {
             let row = Row {
                 start,
                 continues: head.continues,
-                lengths: head.lengths,
+                lengths: head.lengths.into_iter().collect(),
                 payload: row.split_off(head.bytes),
             };
             start = row.end();
