@@ -24,6 +24,7 @@ use weir_proto::raft as pb;
 use super::backlog::Backlog;
 use super::encode;
 use super::history::{self, History};
+use super::large_entries::LargeEntries;
 use super::log_damage::LogDamage;
 use super::read_index::VoteAndCommit;
 use super::types::{Entry, LeaderId, LogId, Member, Membership, TypeConfig, Vote};
@@ -57,6 +58,7 @@ pub(super) struct LogStore {
     backlog: Arc<Backlog>,
     damage: Arc<LogDamage>,
     history: Arc<History>,
+    large_entries: Arc<LargeEntries>,
 }
 
 impl LogStore {
@@ -70,6 +72,7 @@ impl LogStore {
             vote_and_commit: Arc::default(),
             backlog: Arc::default(),
             damage: Arc::default(),
+            large_entries: Arc::default(),
         }
     }
 
@@ -200,6 +203,29 @@ impl LogStore {
         if let Some(cached) = self.journal.read_cached(self.key, range.clone(), max_bytes).transpose() {
             return Ok(cached);
         }
+        let is_large = self.journal.payload_bytes(self.key, range.start) > Some(MAX_READ_BYTES);
+        if range.is_empty() || !is_large {
+            return self.read_from_disk(range, max_bytes).await;
+        }
+        let _reading = self.large_entries.reading.lock().await;
+        let index = range.start;
+        if let Some(leader) = self.journal.leader_at(self.key, index)
+            && let Some(entry) = self.large_entries.get(weir_journal::LogId { leader, index })
+        {
+            return Ok(Ok(vec![entry]));
+        }
+        let mut read = self.read_from_disk(index..index + 1, 0).await?;
+        for entry in read.iter_mut().flatten() {
+            self.large_entries.share(entry);
+        }
+        Ok(read)
+    }
+
+    async fn read_from_disk(
+        &self,
+        range: Range<u64>,
+        max_bytes: u64,
+    ) -> io::Result<Result<Vec<weir_journal::Entry>, ReadError>> {
         let journal = Arc::clone(&self.journal);
         let key = self.key;
         let read = move |max_bytes| journal.read(key, range.clone(), max_bytes);
@@ -405,6 +431,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             && weir_mutant::take(Mutant::DropLastOnTruncate, self.key.group)
         {
             last.payload = encode::payload_to_bytes(EntryPayload::Blank);
+        }
+        for entry in &mut remaining {
+            if entry.payload.len() as u64 > MAX_READ_BYTES {
+                self.large_entries.share(entry);
+            }
         }
         let last = remaining.last().map(|entry| entry.id.index);
         while let Some(rest) = self.split_off_excess(&mut remaining) {

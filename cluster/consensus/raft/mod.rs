@@ -16,6 +16,7 @@
 //! | `state_machine` | openraft's adapter: feeds committed entries to a [`ReplicatedState`] |
 //! | `log_damage` | entries of the log that cannot be read |
 //! | `log_store` | the replica's log, in the node's journal |
+//! | `large_entries` | one copy of a large entry for all its readers |
 //! | `network` | messages to other replicas |
 //! | `pipeline` | append requests in flight to one replica, and the order of their responses |
 //! | `serve` | messages from other replicas |
@@ -37,6 +38,7 @@ mod compare;
 mod encode;
 mod gate;
 mod history;
+mod large_entries;
 mod leader_id;
 mod log_damage;
 mod log_store;
