@@ -67,3 +67,6 @@ pub(crate) const FULL_RETRY_PAUSE: Duration = Duration::from_secs(4);
 /// A node that has not responded for this long counts as gone. Requests to a group fail at once when a majority of its
 /// nodes is gone. When only the leader is gone, they wait for the next one.
 pub(crate) const SILENCE_TIMEOUT: Duration = Duration::from_millis(2200);
+
+/// A leader has a write in memory this many times at once: as its entry, and as it has arrived or in a frame of the journal.
+pub const COPIES_OF_WRITE: u64 = 2;

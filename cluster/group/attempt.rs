@@ -74,13 +74,12 @@ impl Group {
                 let time_left = batch.deadline.saturating_duration_since(Instant::now());
                 let peers = &self.context.peers;
                 let spans = batch.spans.forward(&address);
-                let call = peers.start(
-                    address,
-                    TrafficClass::Client,
-                    Method::Propose,
-                    spans.inject(body),
-                    time_left,
-                );
+                let class = if batch.is_large_write {
+                    TrafficClass::LargeWrite
+                } else {
+                    TrafficClass::Client
+                };
+                let call = peers.start(address, class, Method::Propose, spans.inject(body), time_left);
                 Attempt::Remote(replica, spans.during(Box::pin(call)))
             }
             _ => Attempt::Ended(AttemptError::NotLeader(LeaderHint::default())),

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use weir_budget::Reservation;
+use weir_budget::{ADMITTED_FROM_BYTES, Reservation};
 use weir_proto::entry as pb;
 use weir_protocol::{Fault, Payload};
 use weir_storage::{ExtendedOp, Op, Outcome, tier};
@@ -90,8 +90,18 @@ pub(super) struct Batch {
     pub(super) responses: Vec<oneshot::Sender<Result<Outcome, Fault>>>,
     /// Size of all payloads.
     pub(super) bytes: u64,
+    /// Whether it is a single write that needs admission.
+    pub(super) is_large_write: bool,
     pub(super) deadline: Instant,
     pub(super) spans: Spans,
+}
+
+impl Batch {
+    /// Its size, if it counts among the batches in flight. Large writes have a budget of their own, and must not take the places of
+    /// others while they wait.
+    pub(super) fn counted_bytes(&self) -> Option<u64> {
+        (!self.is_large_write).then_some(self.bytes)
+    }
 }
 
 /// Limits of a batch.
@@ -112,6 +122,12 @@ pub(super) fn gather(
 ) -> (Batch, Option<Box<Proposal>>) {
     // `None` if the batch may mix commands that need disk space with those that do not.
     let first_needs_room = limits.one_kind.then(|| needs_room(&first.message));
+    // A large write may wait for its leader's memory, and no other one should wait with it.
+    let is_large_write = first.bytes >= ADMITTED_FROM_BYTES;
+    let may_join = |candidate: &Proposal| {
+        let is_other_kind = first_needs_room.is_some_and(|first| first != needs_room(&candidate.message));
+        !is_other_kind && !is_large_write && candidate.bytes < ADMITTED_FROM_BYTES
+    };
     let mut bytes = 0;
     let deadline = first.deadline;
     // Proposals are large, and more arrive meanwhile. So they stay in their boxes until their number is known.
@@ -123,8 +139,7 @@ pub(super) fn gather(
         let has_room = taken.len() < MAX_BATCH_COMMANDS && bytes < limits.max_bytes;
         next = if has_room { next_awaited(queue) } else { None };
         if let Some(candidate) = &next
-            && let Some(first_needs_room) = first_needs_room
-            && needs_room(&candidate.message) != first_needs_room
+            && !may_join(candidate)
         {
             break;
         }
@@ -137,6 +152,7 @@ pub(super) fn gather(
         },
         responses: Vec::with_capacity(taken.len()),
         bytes,
+        is_large_write,
         deadline,
         spans: Spans::default(),
     };
@@ -211,30 +227,31 @@ fn payload_bytes(payload: &Payload) -> u64 {
     payload.stored_bytes() + payload.lengths().packed().len() as u64
 }
 
-/// The batches in flight, with the payload size of each. There are so few that all are polled whenever one wakes the task.
+/// The batches in flight, each with its payload size unless it is a large write. There are so few that all are polled whenever
+/// one wakes the task.
 /// (`FuturesUnordered` wakes its own task after it has polled all its futures, and the runtime wakes another thread for a
 /// task that is woken while it runs.)
 #[derive(Default)]
-pub(super) struct Batches(Vec<(BoxFuture<'static, ()>, u64)>);
+pub(super) struct Batches(Vec<(BoxFuture<'static, ()>, Option<u64>)>);
 
 impl Batches {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Adds a batch with `bytes` of payload.
-    pub(super) fn push(&mut self, drive: impl Future<Output = ()> + Send + 'static, bytes: u64) {
+    /// Adds a batch with [`Batch::counted_bytes`].
+    pub(super) fn push(&mut self, drive: impl Future<Output = ()> + Send + 'static, bytes: Option<u64>) {
         self.0.push((Box::pin(drive), bytes));
     }
 
     /// Whether another batch may start.
     pub(super) fn can_start_another(&self) -> bool {
-        let bytes: u64 = self.0.iter().map(|(_, bytes)| bytes).sum();
-        let limit = match bytes {
+        let counted = || self.0.iter().filter_map(|(_, bytes)| *bytes);
+        let limit = match counted().sum() {
             ..MAX_BATCH_BYTES => BATCHES_IN_FLIGHT,
             _ => LARGE_BATCHES_IN_FLIGHT,
         };
-        self.0.len() < limit
+        counted().count() < limit
     }
 
     /// Waits for `work`, and polls the batches meanwhile. One of them may hold a lock that `work` needs, such as the one for

@@ -24,8 +24,8 @@ impl NodeContext {
     /// Waits for working memory. Ends the reservation that the caller's scope keeps.
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<Reservation, Fault> {
         weir_budget::release_kept();
-        let reserved = timeout(READ_TIMEOUT, self.working_memory.reserve(bytes)).await;
-        reserved.map_err(|_| Fault::Overloaded)
+        let reserved = async { self.working_memory.reserve(bytes).await.admitted(bytes).await };
+        timeout(READ_TIMEOUT, reserved).await.map_err(|_| Fault::Overloaded)
     }
 
     /// The most memory for one result. It leaves room for small ones.

@@ -9,8 +9,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch as signal};
 use tokio::time::{Instant, timeout};
-use weir_budget::Budget;
-use weir_consensus::limits::LEADER_CHECK_INTERVAL;
+use weir_budget::{Budget, Reservation};
+use weir_consensus::limits::{COPIES_OF_WRITE, LEADER_CHECK_INTERVAL};
 use weir_consensus::peer::is_large;
 use weir_protocol::{Fault, Timestamp};
 use weir_storage::{ExtendedOp, Outcome, RulesVersion, split};
@@ -56,7 +56,7 @@ impl Group {
         let bytes = encoded_bytes(op);
         // A write is copied on its way, also on other nodes. It waits here, where it holds up no small one.
         let _in_flight = if is_large(bytes as usize) {
-            let reserved = Box::pin(timeout(WRITE_TIMEOUT, self.context.large_writes.reserve(bytes)));
+            let reserved = Box::pin(timeout(WRITE_TIMEOUT, self.reserve_for_write(bytes)));
             Some(reserved.await.map_err(|_| Fault::Overloaded)?)
         } else {
             None
@@ -67,6 +67,16 @@ impl Group {
             Ok(result) => result,
             // The task ended while it had this write.
             Err(_) => Err(Fault::OutcomeUnknown),
+        }
+    }
+
+    /// A write needs admission only at its leader. Two nodes would otherwise wait for each other's.
+    async fn reserve_for_write(&self, bytes: u64) -> Reservation {
+        let reservation = self.context.large_writes.reserve(bytes).await;
+        if self.local().is_some_and(|local| local.replica.is_leader()) {
+            reservation.admitted(bytes * COPIES_OF_WRITE).await
+        } else {
+            reservation
         }
     }
 
@@ -190,7 +200,7 @@ pub(super) async fn run(group: Weak<Group>, proposals: Proposals) {
         // Awaited here, so that batches reach the leader in the order in which they were built.
         let attempt = in_flight.poll_during(group.attempt(&mut batch, &request_ids)).await;
         let request_ids = Arc::clone(&request_ids);
-        let bytes = batch.bytes;
+        let bytes = batch.counted_bytes();
         let drive = async move { group.drive(batch, attempt, &request_ids).await };
         in_flight.push(drive, bytes);
     }

@@ -10,6 +10,9 @@ use crate::limits::{JOURNAL_CACHE_BYTES, READS_IN_FLIGHT};
 
 const MIB: u64 = 1 << 20;
 
+/// For the copies of the largest entries, which do not shrink with the budget.
+const FIXED_BYTES: u64 = 128 * MIB;
+
 /// The memory of one node, whatever its number of groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryBudget {
@@ -32,10 +35,17 @@ impl MemoryBudget {
         self.bytes
     }
 
+    /// From how much memory on the node is short of it. The rest must hold the requests that it has admitted, and the entries
+    /// that other nodes send.
+    #[must_use]
+    pub fn pressure_bytes(self) -> u64 {
+        self.beyond_fixed().bytes.min(self.bytes / 4 * 3)
+    }
+
     /// The share for [`NodeOptions::cache_bytes`](super::NodeOptions::cache_bytes).
     #[must_use]
     pub fn cache_bytes(self) -> u64 {
-        self.share(8, 256 * MIB)
+        self.beyond_fixed().share(8, 256 * MIB)
     }
 
     /// The share for request bodies. It is small because a body is copied into a log entry and into messages to peers.
@@ -51,7 +61,7 @@ impl MemoryBudget {
     }
 
     pub(super) fn memtable_bytes(self) -> u64 {
-        self.share(8, 256 * MIB)
+        self.beyond_fixed().share(8, 256 * MIB)
     }
 
     /// For large messages, lists and subscriptions, while they are read. The ceiling has room for 100,000 links.
@@ -90,6 +100,11 @@ impl MemoryBudget {
     /// Each read has a thread, with its stack and its allocator's cache.
     pub(super) fn reads_in_flight(self) -> usize {
         (self.bytes / (16 * MIB)).clamp(16, READS_IN_FLIGHT as u64) as usize
+    }
+
+    /// What is left beside [`FIXED_BYTES`], or half of the budget.
+    fn beyond_fixed(self) -> Self {
+        Self::new(self.bytes - FIXED_BYTES.min(self.bytes / 2))
     }
 
     fn share(self, parts: u64, ceiling_bytes: u64) -> u64 {

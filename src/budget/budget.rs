@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use crate::client::Client;
+use crate::pressure::{Room, admission};
 use crate::shares::Shares;
 
 /// An amount that clients share: bytes, or places in a queue.
@@ -150,6 +151,7 @@ impl Budget {
             client,
             amount,
             is_expected: false,
+            room: None,
         }
     }
 
@@ -186,6 +188,7 @@ pub struct Reservation {
     client: Client,
     amount: u64,
     is_expected: bool,
+    room: Option<Box<Room<'static>>>,
 }
 
 impl Reservation {
@@ -203,7 +206,14 @@ impl Reservation {
             client,
             amount: 0,
             is_expected: false,
+            room: None,
         }
+    }
+
+    /// Also waits for [`admission`] of `bytes`, which lasts as long as the reservation.
+    pub async fn admitted(mut self, bytes: u64) -> Self {
+        self.room = admission(bytes).await.map(Box::new);
+        self
     }
 
     /// An empty reservation of the same client, in the same budget.

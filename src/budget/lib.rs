@@ -8,7 +8,7 @@
 //! | `client` | whom a task works for, and the reservations that end with that work |
 //! | `shares` | how much one client may take beside the others |
 //! | `budget` | reservations, and the queue of those that wait |
-//! | `pressure` | whether the process as a whole is short of memory, and the steps that wait for that to end |
+//! | `pressure` | whether the process as a whole is short of memory, and the large work that waits for that to end |
 //!
 //! Invariants:
 //! - Whatever one client holds, another one can make the largest reservation, and the rest can make small ones.
@@ -23,4 +23,4 @@ mod tests;
 
 pub use budget::{Budget, OverBudget, Reservation, hold};
 pub use client::{Client, release_kept};
-pub use pressure::{Pressure, Room, room_for};
+pub use pressure::{ADMITTED_FROM_BYTES, Pressure, Room, admission, room_for};

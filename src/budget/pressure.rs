@@ -3,6 +3,8 @@
 //! Budgets cannot count what libraries allocate, such as the buffers of connections. Nor can they refuse what a node must do
 //! whoever has asked for it: a committed entry is applied and replicated, and may take several times its size meanwhile. Such
 //! steps wait for [`room_for`], so that they run one at a time while memory is short.
+//!
+//! Nor do the budgets fit into a small node if all are full. So large work that may be refused waits for [`admission`].
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,6 +23,9 @@ const PATIENCE: Duration = Duration::from_millis(100);
 /// How long it then waits for its turn. The step before it may itself be waiting, as for disk space.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Less than this needs no admission. The budgets bound it well enough.
+pub const ADMITTED_FROM_BYTES: u64 = 4 << 20;
+
 static OF_PROCESS: OnceLock<Pressure> = OnceLock::new();
 
 /// Compares the process's memory with a threshold. It is never high outside Linux.
@@ -29,18 +34,23 @@ pub struct Pressure {
     threshold_bytes: u64,
     measure: fn() -> Option<u64>,
     last: Mutex<Option<(Instant, u64)>>,
-    /// What the steps in progress may still take.
+    /// What the steps and the admitted work in progress may still take.
     promised_bytes: AtomicU64,
     /// Held by the one step that may exceed the threshold.
     overdraft: Semaphore,
+    /// Held by the first of those that wait for admission.
+    admitting: Semaphore,
+    /// How much admitted work is in progress.
+    admitted: AtomicU64,
 }
 
-/// The memory of a step, until it is dropped.
+/// The memory of a step or of admitted work, until it is dropped.
 #[derive(Debug)]
 pub struct Room<'a> {
     pressure: &'a Pressure,
     bytes: u64,
-    _overdraft: Option<SemaphorePermit<'a>>,
+    overdraft: Option<SemaphorePermit<'a>>,
+    is_admitted: bool,
 }
 
 impl Drop for Room<'_> {
@@ -48,12 +58,24 @@ impl Drop for Room<'_> {
         // The next step must see what this one has kept.
         *self.pressure.last.lock() = None;
         self.pressure.promised_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        if self.is_admitted {
+            self.pressure.admitted.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
 /// Waits until the process has room for a step that takes `bytes`. Returns at once unless a [`Pressure`] is installed.
 pub async fn room_for(bytes: u64) -> Option<Room<'static>> {
     Some(OF_PROCESS.get()?.room_for(bytes).await)
+}
+
+/// Waits until the process has room for new work that takes `bytes`, or until no other such work is in progress. The work
+/// must not wait for a client, or for admission at another node.
+pub async fn admission(bytes: u64) -> Option<Room<'static>> {
+    if bytes < ADMITTED_FROM_BYTES {
+        return None;
+    }
+    Some(Box::pin(OF_PROCESS.get()?.admit(bytes)).await)
 }
 
 impl Pressure {
@@ -70,6 +92,8 @@ impl Pressure {
             last: Mutex::default(),
             promised_bytes: AtomicU64::new(0),
             overdraft: Semaphore::new(1),
+            admitting: Semaphore::new(1),
+            admitted: AtomicU64::new(0),
         }
     }
 
@@ -113,10 +137,33 @@ impl Pressure {
                 permit
             }
         };
+        self.room(bytes, overdraft)
+    }
+
+    async fn admit(&self, bytes: u64) -> Room<'_> {
+        let _first = self.admitting.acquire().await;
+        let mut room = loop {
+            if self.try_promise(bytes) {
+                break self.room(bytes, None);
+            }
+            if self.admitted.load(Ordering::Relaxed) == 0 {
+                break self.room_for(bytes).await;
+            }
+            sleep(MAX_AGE).await;
+        };
+        // The work will wait for steps, which need the overdraft.
+        room.overdraft = None;
+        room.is_admitted = true;
+        self.admitted.fetch_add(1, Ordering::Relaxed);
+        room
+    }
+
+    fn room<'a>(&'a self, bytes: u64, overdraft: Option<SemaphorePermit<'a>>) -> Room<'a> {
         Room {
             pressure: self,
             bytes,
-            _overdraft: overdraft,
+            overdraft,
+            is_admitted: false,
         }
     }
 
@@ -157,6 +204,20 @@ mod tests {
         drop(overdrawn);
         drop(next.now_or_never().unwrap());
         assert!(pressure.room_for(40).now_or_never().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_work_that_does_not_fit_waits_for_other_work_and_takes_turns_with_steps() {
+        let pressure = Pressure::measured_by(100, || Some(60));
+        let fitting = pressure.admit(20).now_or_never().unwrap();
+        let step = pressure.room_for(50).await;
+        let mut large = Box::pin(pressure.admit(50));
+        assert!(timeout(TURN_TIMEOUT * 2, &mut large).await.is_err());
+        drop(fitting);
+        assert!(timeout(TURN_TIMEOUT / 2, &mut large).await.is_err());
+        drop(step);
+        let _admitted = large.now_or_never().unwrap();
+        timeout(PATIENCE * 2, pressure.room_for(50)).await.unwrap();
     }
 
     #[tokio::test(start_paused = true)]

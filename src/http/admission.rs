@@ -31,6 +31,7 @@ pub(crate) async fn parse<T: Send + 'static>(
     let budget = &app.budgets.parsing;
     let bytes = PARSED_COPIES * body.len() as u64;
     let permit = budget.reserve(bytes.max(budget.limit() / MAX_JSON_SPLITS)).await;
+    let permit = permit.admitted(bytes).await;
     let parsed = tokio::task::spawn_blocking(move || {
         // Permit and reservation are held until the work is done, even if the client is gone.
         let _permit = permit;

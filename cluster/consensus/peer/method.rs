@@ -175,6 +175,8 @@ pub enum TrafficClass {
     Bulk,
     /// Clients' writes.
     Client,
+    /// The largest of those. The receiver takes each only when it has the memory.
+    LargeWrite,
     /// Clients' reads. Their responses may be many and large, and must not delay those of writes.
     Read,
     /// Long polls, which get their response when a stream changes.
@@ -184,10 +186,11 @@ pub enum TrafficClass {
 }
 
 impl TrafficClass {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Control,
         Self::Bulk,
         Self::Client,
+        Self::LargeWrite,
         Self::Read,
         Self::Watch,
         Self::Snapshot,
@@ -202,6 +205,7 @@ impl TrafficClass {
             Self::Control => "control",
             Self::Bulk => "bulk",
             Self::Client => "client",
+            Self::LargeWrite => "large-write",
             Self::Read => "read",
             Self::Watch => "watch",
             Self::Snapshot => "snapshot",
@@ -213,7 +217,7 @@ impl TrafficClass {
         match self {
             Self::Read => MAX_READS_IN_FLIGHT,
             Self::Watch => MAX_WATCHES_IN_FLIGHT,
-            Self::Control | Self::Bulk | Self::Client | Self::Snapshot => MAX_FRAMES_IN_FLIGHT,
+            Self::Control | Self::Bulk | Self::Client | Self::LargeWrite | Self::Snapshot => MAX_FRAMES_IN_FLIGHT,
         }
     }
 }

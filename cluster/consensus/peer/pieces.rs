@@ -71,6 +71,12 @@ pub(super) struct Joiner(BytesMut);
 pub(super) struct TooLarge;
 
 impl Joiner {
+    /// The size of the body whose first piece `message` is. One that is too large is left to [`Self::join`].
+    pub(super) fn begun_by(&self, message: &Frames) -> Option<u64> {
+        let total_bytes = message.piece.as_ref()?.total_bytes;
+        (self.0.is_empty() && total_bytes <= MAX_MESSAGE_BYTES as u64).then_some(total_bytes)
+    }
+
     /// Returns the message once it is whole.
     pub(super) fn join(&mut self, mut message: Frames) -> Result<Option<Frames>, TooLarge> {
         let Some(Piece { data, total_bytes }) = message.piece.take() else {

@@ -12,6 +12,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Streaming};
+use weir_budget::Room;
 use weir_proto::peer::peer_server::{Peer, PeerServer};
 use weir_proto::peer::{Frame, Frames, Sender};
 
@@ -22,7 +23,7 @@ use super::method::{Method, Status, TrafficClass};
 use super::pieces::{self, Joiner, Packed};
 use super::screen::{self, Screen, no_screen};
 use crate::limits::{
-    KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES,
+    COPIES_OF_WRITE, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES,
     MAX_WAITING_REFUSALS,
 };
 use crate::peer::PeerListener;
@@ -65,6 +66,8 @@ pub struct Reply {
     /// The response queue, and the slot of this request. `None` once the response is sent.
     queue: Option<(mpsc::Sender<QueuedReply>, OwnedSemaphorePermit)>,
     permit: MemoryPermit,
+    /// The memory of a large write.
+    room: Option<Box<Room<'static>>>,
 }
 
 impl Drop for Reply {
@@ -214,7 +217,7 @@ impl<D: Dispatch> Peer for Service<D> {
             tokio::select! {
                 biased;
                 _ = stopped.wait_for(|stopped| *stopped) => {}
-                () = receive(request.into_inner(), incoming, admission, caller) => {}
+                () = receive(request.into_inner(), class, incoming, admission, caller) => {}
             }
         });
         // The transport takes messages here, one at a time, as fast as it can send them.
@@ -298,6 +301,7 @@ impl Admission {
             id: frame.id,
             queue: Some((self.responses.clone(), slot)),
             permit,
+            room: None,
         };
         if let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() {
             let method = Method::from_number(frame.method);
@@ -315,12 +319,20 @@ impl Admission {
 /// Receives requests until the stream ends.
 async fn receive(
     mut requests: Streaming<Frames>,
+    class: TrafficClass,
     mut incoming: Box<dyn Incoming>,
     admission: Admission,
     caller: Caller,
 ) {
     let mut joiner = Joiner::default();
+    let mut room = None;
     while let Ok(Some(message)) = requests.message().await {
+        if class == TrafficClass::LargeWrite
+            && let Some(bytes) = joiner.begun_by(&message)
+        {
+            // Flow control keeps the other pieces at the sender meanwhile.
+            room = weir_budget::admission(bytes * COPIES_OF_WRITE).await.map(Box::new);
+        }
         let message = match joiner.join(message) {
             Ok(Some(message)) => message,
             Ok(None) => continue,
@@ -329,9 +341,10 @@ async fn receive(
         let is_member = caller.is_member();
         let is_screened = is_member && !caller.screen.admits(message.sender.as_ref());
         for frame in message.frames {
-            let Some(reply) = admission.admit(&frame).await else {
+            let Some(mut reply) = admission.admit(&frame).await else {
                 continue;
             };
+            reply.room = room.take();
             match Method::from_number(frame.method) {
                 Some(method) if is_screened && !method.passes_screens() => {
                     reply.send(Status::WrongReplica, Bytes::new()).await;

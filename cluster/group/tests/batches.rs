@@ -1,12 +1,15 @@
-//! A batch in flight holds a lock that the next batch needs.
+//! What batches in flight do to the next one.
 
 use std::sync::Arc;
 
-use tokio::sync::Mutex;
-use tokio::time::timeout;
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::time::{Instant, timeout};
+use weir_budget::{ADMITTED_FROM_BYTES, Budget, Reservation};
 
 use super::remote::PATIENCE;
-use crate::group::batch::Batches;
+use crate::group::batch::{Batches, Limits, Proposal, gather};
+use crate::group::trace::Spans;
+use crate::limits::{BATCHES_IN_FLIGHT, MAX_BATCH_BYTES};
 
 #[tokio::test]
 async fn batch_releases_lock_while_next_one_waits() {
@@ -17,8 +20,47 @@ async fn batch_releases_lock_while_next_one_waits() {
         tokio::task::yield_now().await;
         drop(held);
     };
-    batches.push(switches, 0);
+    batches.push(switches, Some(0));
     let next = timeout(PATIENCE, batches.poll_during(turn.lock())).await;
     assert!(next.is_ok(), "it waits for ever");
     assert!(batches.is_empty());
+}
+
+#[tokio::test]
+async fn large_writes_are_alone_in_their_batches_and_take_no_places() {
+    const LARGE: u64 = ADMITTED_FROM_BYTES;
+    let (sender, mut queue) = mpsc::channel(16);
+    let mut callers = Vec::new();
+    for bytes in [1, 2, LARGE, LARGE, 3, LARGE - 1, 1] {
+        let (response, caller) = oneshot::channel();
+        callers.push(caller);
+        let proposal = Proposal {
+            message: Default::default(),
+            bytes,
+            response,
+            deadline: Instant::now() + PATIENCE,
+            spans: Spans::default(),
+            _place: Reservation::new(&Budget::new(1, 0)),
+        };
+        assert!(sender.try_send(Box::new(proposal)).is_ok());
+    }
+    let request_ids = Default::default();
+    let mut next = queue.try_recv().ok();
+    let mut counted = Vec::new();
+    while let Some(first) = next {
+        let limits = Limits {
+            max_bytes: MAX_BATCH_BYTES,
+            one_kind: false,
+        };
+        let (batch, leftover) = gather(first, &mut queue, &request_ids, 1, limits);
+        counted.push(batch.counted_bytes());
+        next = leftover;
+    }
+    assert_eq!(counted, [Some(3), None, None, Some(LARGE + 3)]);
+
+    let mut batches = Batches::default();
+    for _ in 0..BATCHES_IN_FLIGHT {
+        batches.push(std::future::pending(), None);
+    }
+    assert!(batches.can_start_another());
 }

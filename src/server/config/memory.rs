@@ -43,9 +43,9 @@ pub(super) fn apply_budget(settings: &mut Settings) {
 }
 
 impl Config {
-    /// From how much memory on the node is short of it. The rest must hold the requests that it has admitted.
+    /// See [`MemoryBudget::pressure_bytes`].
     pub(crate) fn pressure_bytes(&self) -> u64 {
-        budget(self.memory_bytes).bytes() / 4 * 3
+        budget(self.memory_bytes).pressure_bytes()
     }
 
     /// The node's budget. Also reports it in the log and the metrics.
@@ -93,11 +93,11 @@ mod tests {
     #[test]
     fn defaults_follow_budget_and_explicit_values_win() {
         let small = ("memory_bytes", "512MiB");
-        assert_eq!(shares(&[small]).unwrap(), [64, 32, 32]);
+        assert_eq!(shares(&[small]).unwrap(), [48, 32, 32]);
         assert_eq!(shares(&[("memory_bytes", "64GiB")]).unwrap(), [256, 512, 512]);
         assert_eq!(shares(&[small, ("cache_bytes", "256MiB")]).unwrap(), [256, 32, 32]);
         let large_messages = [small, ("max_body_bytes", "40MiB"), ("max_read_bytes", "64MiB")];
-        assert_eq!(shares(&large_messages).unwrap(), [64, 40, 64]);
+        assert_eq!(shares(&large_messages).unwrap(), [48, 40, 64]);
     }
 
     #[test]
