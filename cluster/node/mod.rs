@@ -6,6 +6,7 @@
 //! | `open` | Opens a node, step by step |
 //! | `data_directory` | The data directory, and the node's identity in it |
 //! | `peer_endpoint` | The endpoint for other nodes |
+//! | `peer_links` | The connections to other nodes |
 //! | `dispatch` | Passes their requests to the groups, the features and the control plane |
 //! | `bootstrap` | Bootstraps a cluster, or waits until an existing one registers the node |
 //! | `rejoin` | Rejoins as a new node when the files are damaged |
@@ -13,6 +14,7 @@
 //! | `readmit` | Decides whether another damaged node may rejoin |
 //! | `attempts` | Lets a node start again on the same peer port |
 //! | `journal` | Opens the journal |
+//! | `meta_replica` | Opens the replica of the meta group |
 //! | `memory` | Divides the node's memory among caches and queues |
 //! | `flush` | Flushes memtables in the background |
 //! | `tasks` | Background tasks |
@@ -29,9 +31,11 @@ mod flush;
 mod force_new_cluster;
 mod journal;
 mod memory;
+mod meta_replica;
 mod open;
 mod options;
 mod peer_endpoint;
+mod peer_links;
 mod platform;
 mod probe;
 mod readmit;

@@ -1,6 +1,5 @@
 //! Opens a node, step by step: its data directory, its cluster, its journal, the meta group, the streams.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +7,8 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore, watch as signal};
 use weir_budget::Budget;
 use weir_consensus::blocking::{blocking, has_threads, stay_on_this_thread};
-use weir_consensus::peer::{Addresses, Network, Peers, Screen};
-use weir_consensus::raft::{Guards, RaftSettings, Replica, ReplicaOptions, Rounds};
-use weir_journal::{Journal, ReplicaKey};
+use weir_consensus::raft::{RaftSettings, Rounds};
+use weir_journal::Journal;
 use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
 
@@ -22,18 +20,17 @@ use super::flush::flush_memtables;
 use super::force_new_cluster::ForceMarker;
 use super::journal::open_journal;
 use super::memory::MemoryBudget;
+use super::meta_replica::{Meta, open_machine};
 use super::options::{Failure, NodeOptions, NodeSetup, OpenError};
 use super::peer_endpoint::{NodeState, PeerEndpoint, hello};
+use super::peer_links::PeerLinks;
 use super::rejoin::{Intent, Rejoiner, rejoin};
 use super::restart::Restart;
 use super::tasks::{Tasks, first_failure};
 use super::{Node, Threads, force_new_cluster};
 use crate::background::Supervisor;
-use crate::control::{
-    Commands, Discovery, DiskError, Locator, Member, MetaGroupState, NodeDescription, SplitOptions, StateFile, Survey,
-    in_use,
-};
-use crate::disk::{DiskSpace, JOURNAL_DIR, META_DIR, is_damage, is_log_lost};
+use crate::control::{Discovery, DiskError, Locator, Member, NodeDescription, SplitOptions, Survey, in_use};
+use crate::disk::DiskSpace;
 use crate::erasure::Eraser;
 use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
 use crate::history::{Standing, run_id};
@@ -594,109 +591,5 @@ fn store_options(
         versions: options.versions,
         disk: Arc::clone(&data_dir.disk),
         files: Arc::clone(&options.platform.files),
-    }
-}
-
-/// The connections to other nodes.
-struct PeerLinks {
-    peers: Arc<Peers>,
-    addresses: Arc<Addresses>,
-    guards: Arc<Guards>,
-}
-
-impl PeerLinks {
-    fn with(member: &Member, network: &Network, state: &NodeState, memory: MemoryBudget) -> Self {
-        let addresses = Arc::new(Addresses::default());
-        addresses.update(member.peers.clone());
-        let cluster = member.cluster.to_string();
-        Self {
-            peers: Arc::new(
-                Peers::new(
-                    cluster,
-                    member.node.0,
-                    Arc::clone(&addresses),
-                    network.clone(),
-                    Arc::clone(&state.versions),
-                )
-                .with_screen(Arc::clone(&state.standing) as Arc<dyn Screen>)
-                .with_link_bytes(memory.peer_request_bytes()),
-            ),
-            addresses,
-            guards: Arc::clone(&state.standing.guards),
-        }
-    }
-}
-
-fn meta_file(member: &Member) -> String {
-    format!("{}.state", member.meta_replica.0)
-}
-
-async fn open_machine(
-    stores: &StoreOptions,
-    data_dir: &DataDirectory,
-    member: &Member,
-) -> Result<Arc<MetaGroupState>, Failure> {
-    let dir = data_dir.dir.join(META_DIR);
-    let file = meta_file(member);
-    let path = dir.join(&file);
-    let disk = Arc::clone(&data_dir.disk);
-    let state_file = (!data_dir.in_memory).then_some(StateFile { disk, dir, file });
-    let versions = stores.versions;
-    let machine = blocking(move || MetaGroupState::open(state_file)?.with_versions(versions)).await;
-    let machine = machine.map_err(OpenError::Thread)?;
-    let failed = |error| Failure::new(format!("{}: {error}", path.display()), is_damage(&error));
-    machine.map(Arc::new).map_err(failed)
-}
-
-/// This node's replica of the meta group.
-struct Meta {
-    replica: Arc<Replica>,
-    machine: Arc<MetaGroupState>,
-    commands: Arc<Commands>,
-}
-
-impl Meta {
-    async fn open(
-        stores: &StoreOptions,
-        dir: &Path,
-        member: &Member,
-        machine: Arc<MetaGroupState>,
-        journal: &Arc<Journal>,
-        links: &PeerLinks,
-    ) -> Result<Self, Failure> {
-        let peers = &links.peers;
-        let number = member.meta_replica.0;
-        let replica = Replica::open(ReplicaOptions {
-            group: 0,
-            replica: number,
-            journal: Arc::clone(journal),
-            peers: Arc::clone(peers),
-            machine: Arc::clone(&machine) as Arc<dyn weir_consensus::raft::ReplicatedState>,
-            settings: stores.settings,
-            keep_log_bytes: stores.keep_log_bytes,
-            guards: Arc::clone(&links.guards),
-            // The first node starts the meta group as its only member, and then adds the others.
-            initial_members: (!member.bootstrap.is_empty()).then(|| [(number, member.node.0)].into_iter().collect()),
-        });
-        let replica = replica.await.map_err(|error| {
-            let key = ReplicaKey {
-                group: 0,
-                replica: number,
-            };
-            let damaged = if error.is_state_lost {
-                dir.join(META_DIR).join(meta_file(member))
-            } else if is_log_lost(journal, key, &*machine) {
-                dir.join(JOURNAL_DIR)
-            } else {
-                return Failure::new(error.to_string(), false);
-            };
-            Failure::new(format!("{}: {error}", damaged.display()), true)
-        })?;
-        let commands = Arc::new(Commands::new(Arc::clone(&replica), Arc::clone(peers), member.node.0));
-        Ok(Self {
-            replica,
-            machine,
-            commands,
-        })
     }
 }
