@@ -97,9 +97,14 @@ impl Pressure {
         }
     }
 
-    /// Makes this the pressure of [`room_for`], unless the process has one already.
+    /// Makes this the pressure of the process, unless that has one already.
     pub fn install(self) {
         OF_PROCESS.get_or_init(|| self);
+    }
+
+    /// The pressure that was installed.
+    pub fn of_process() -> Option<&'static Self> {
+        OF_PROCESS.get()
     }
 
     /// Whether the memory that the system cannot reclaim has reached the threshold.

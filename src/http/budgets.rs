@@ -1,6 +1,6 @@
 //! What all requests of a node share, on both of its ports.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use weir_budget::{Budget, Client, Pressure, Reservation};
 
@@ -18,8 +18,6 @@ pub(crate) struct Budgets {
     pub(crate) compressors: Arc<Budget>,
     /// Only counts the requests in flight.
     requests: Arc<Budget>,
-    /// Unset if the node's memory is not known.
-    pub(crate) pressure: OnceLock<Pressure>,
     pub(crate) refusals: Refusals,
 }
 
@@ -33,7 +31,6 @@ impl Budgets {
             responses: Budget::with_cache(settings.max_inflight_answer_bytes, largest),
             compressors: Budget::new(settings.max_inflight_answer_bytes / COMPRESSOR_SHARES, 0),
             requests: Budget::new(u64::MAX, 0),
-            pressure: OnceLock::new(),
             refusals: Refusals::default(),
         }
     }
@@ -41,7 +38,7 @@ impl Budgets {
     /// Counts a request for as long as the result exists. While memory is short, refuses a client that has many: each takes a
     /// connection or a stream, whose buffers no budget covers.
     pub(crate) fn begin_request(&self, client: Client) -> Result<Option<Reservation>, Problem> {
-        let Some(pressure) = self.pressure.get() else {
+        let Some(pressure) = Pressure::of_process() else {
             return Ok(None);
         };
         let mut request = Reservation::of(client, &self.requests);

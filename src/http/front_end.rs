@@ -16,7 +16,6 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use tower::Service;
-use weir_budget::Pressure;
 use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_protocol::{Clock, Fault, Streams, headers};
 use weir_subscription::Subscriptions;
@@ -68,13 +67,6 @@ impl FrontEnd {
             app: self.app.sibling(settings),
             logins: None,
         }
-    }
-
-    /// Refuses clients with many requests in flight while the process has at least this much memory.
-    #[must_use]
-    pub fn with_pressure_from(self, bytes: u64) -> Self {
-        let _ = self.app.budgets.pressure.set(Pressure::new(bytes));
-        self
     }
 
     /// Up to `limit` of the clients that were refused most in the last minute, by this front end or a sibling.

@@ -425,7 +425,6 @@ impl<'a> Process<'a> {
         // One limiter and one set of budgets for both ports, so that a client cannot double its share.
         let logins = logins::for_clients(self.logins.as_deref(), config.limits());
         let front_end = FrontEnd::new(node.streams(), node.clock(), config.http(), shutdown.clone());
-        let front_end = front_end.with_pressure_from(config.pressure_bytes());
         let on_admin_port = front_end.sibling(config.admin_http(client_url));
         self.readiness
             .serve_streams(self.equip(node, on_admin_port, logins.clone()));
