@@ -1,11 +1,10 @@
 //! Finds out which nodes respond at the known addresses. These are the addresses in the settings, those of nodes that have
-//! refused this one, and the former addresses of nodes, which another node may have taken over.
+//! searched for this one or refused it, and the former addresses of nodes, which another node may have taken over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use prost::Message as _;
 use thiserror::Error;
 use tokio::time::Instant;
@@ -103,7 +102,12 @@ impl Discovery {
     }
 
     async fn call(&self, address: &str) -> HelloResult {
-        let response = self.peers.call_at(address, Method::Hello, Bytes::new(), CALL_TIMEOUT);
+        let request = pb::HelloRequest {
+            wants_settings: false,
+            caller_address: self.standing.address(),
+        };
+        let body = request.encode_to_vec().into();
+        let response = self.peers.call_at(address, Method::Hello, body, CALL_TIMEOUT);
         let body = response.await.map_err(|error| error.to_string())?;
         pb::HelloReply::decode(body).map_err(|error| error.to_string())
     }

@@ -132,7 +132,10 @@ impl Survey {
         let calls = others.into_iter().map(|(node, address)| async move {
             let asked_at = self.time.system_time();
             let began = Instant::now();
-            let request = pb::HelloRequest { wants_settings: true };
+            let request = pb::HelloRequest {
+                wants_settings: true,
+                ..pb::HelloRequest::default()
+            };
             let body = Bytes::from(request.encode_to_vec());
             let response = self.peers.call_at(&address, Method::Hello, body, SURVEY_TIMEOUT);
             let hello = pb::HelloReply::decode(response.await.ok()?).ok()?;

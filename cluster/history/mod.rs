@@ -17,7 +17,7 @@ mod screen;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -93,6 +93,9 @@ impl Verdict {
 /// In place of an attempt's id, which is random.
 const ADOPTING: u64 = 0;
 
+/// How many addresses of callers a node remembers.
+const MAX_CALLERS: usize = 64;
+
 const RECOVERING: &str = "the cluster is being recovered";
 pub(crate) const LACKS_AUTH: &str =
     "this node has no authentication, but its cluster has: give it the other nodes' auth settings";
@@ -139,8 +142,8 @@ struct State {
     told: BTreeMap<u64, JournalPosition>,
     /// The nodes whose last message it has not admitted.
     refused: BTreeSet<u64>,
-    /// By node: the address of one that has refused this one.
-    callers: BTreeMap<u64, String>,
+    /// See [`Standing::callers`]. The latest is last. A node and a copy of it have different ones.
+    callers: VecDeque<String>,
     /// The attempt to recover for which the node stands still.
     frozen_by: Option<u64>,
     /// The history in which it stood still for an attempt whose outcome it does not know. A graver verdict may hide that.
@@ -166,6 +169,17 @@ impl State {
             Some(run) if self.tags_leaders => u32::try_from(run & u64::from(u32::MAX)).unwrap_or_default(),
             _ => 0,
         }
+    }
+
+    fn note_caller(&mut self, address: &str) {
+        if address.is_empty() {
+            return;
+        }
+        self.callers.retain(|known| known != address);
+        if self.callers.len() == MAX_CALLERS {
+            self.callers.pop_front();
+        }
+        self.callers.push_back(address.to_owned());
     }
 
     fn note_writes(&mut self, guards: &Guards) {
@@ -204,9 +218,17 @@ impl Standing {
         standing
     }
 
-    /// The addresses of nodes that have refused this one. Its state may be older than they are.
+    pub(crate) fn address(&self) -> String {
+        self.state.lock().address.clone()
+    }
+
+    /// The addresses of nodes that have searched for this one, or have refused it. Its state may not have them.
     pub(crate) fn callers(&self) -> Vec<String> {
-        self.state.lock().callers.values().cloned().collect()
+        self.state.lock().callers.iter().cloned().collect()
+    }
+
+    pub(crate) fn note_caller(&self, address: &str) {
+        self.state.lock().note_caller(address);
     }
 
     /// Whether the node went back in time, and has accepted writes before that was noticed.

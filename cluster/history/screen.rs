@@ -70,9 +70,7 @@ impl Screen for Standing {
         let Some(sender) = sender else {
             return !state.is_isolated();
         };
-        if !sender.address.is_empty() {
-            state.callers.insert(sender.node, sender.address.clone());
-        }
+        state.note_caller(&sender.address);
         let is_admitted = self.screen(&mut state, sender);
         if is_admitted {
             state.refused.remove(&sender.node);

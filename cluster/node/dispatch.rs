@@ -159,6 +159,9 @@ impl Incoming for Stream {
             let (status, body) = match method {
                 Method::Hello => {
                     let request = pb::HelloRequest::decode(frame.body).unwrap_or_default();
+                    if node != 0 {
+                        dispatcher.standing.note_caller(&request.caller_address);
+                    }
                     let hello = dispatcher.hello(node, request.wants_settings);
                     (Status::Done, hello.encode_to_vec().into())
                 }

@@ -27,6 +27,20 @@ async fn lose(places: &mut [Place], nodes: &mut Vec<Node>, survivors: usize) {
     places[survivors..].iter_mut().for_each(Place::wipe);
 }
 
+async fn five() -> (Vec<Place>, Vec<Node>) {
+    let (mut places, addresses) = places(5).await;
+    let opened = places.iter_mut().map(|place| {
+        place.open(|options| {
+            options.nodes = addresses.clone();
+            options.groups = 5;
+        })
+    });
+    let nodes = futures_util::future::join_all(opened).await;
+    let nodes: Vec<Node> = nodes.into_iter().map(Result::unwrap).collect();
+    until("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    (places, nodes)
+}
+
 async fn plan(node: &Node) -> RecoveryReport {
     let mut request = RecoveryRequest::default();
     request.dry_run = true;
@@ -40,16 +54,7 @@ async fn until_recovered(nodes: &[Node]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_survivors_of_five_keep_every_group_that_either_has() {
-    let (mut places, addresses) = places(5).await;
-    let opened = places.iter_mut().map(|place| {
-        place.open(|options| {
-            options.nodes = addresses.clone();
-            options.groups = 5;
-        })
-    });
-    let nodes = futures_util::future::join_all(opened).await;
-    let nodes: Vec<Node> = nodes.into_iter().map(Result::unwrap).collect();
-    until("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    let (mut places, nodes) = five().await;
     write_streams(&nodes[0]).await;
     replicas_are_equal(&nodes).await;
     // The second survivor has all groups that the first lacks.
@@ -125,4 +130,18 @@ async fn group_without_replica_is_dropped_only_with_consent() {
     let dropped = Vec::from_iter(status.dropped_groups.iter().map(|dropped| dropped.group));
     assert_eq!((status.count, dropped), (2, planned.dropped_groups));
     assert!(health.warnings.iter().any(|warning| warning.contains("has dropped")));
+}
+
+/// Without a leader, it cannot announce its address.
+#[tokio::test(flavor = "multi_thread")]
+async fn survivor_at_a_new_address_is_not_lost() {
+    let (mut places, mut nodes) = five().await;
+    lose(&mut places, &mut nodes, 2).await;
+    let survivors = plan(&nodes[0]).await.plan.survivors;
+    nodes.remove(1).close().await.unwrap();
+    let mut moved = Place::new().await;
+    std::mem::swap(&mut moved.dir, &mut places[1].dir);
+    let join = vec![places[0].address.clone()];
+    let _moved_node = moved.open(move |options| options.join = join).await.unwrap();
+    assert_eq!(plan(&nodes[0]).await.plan.survivors, survivors);
 }

@@ -21,10 +21,13 @@ pub mod meta_reply {
     }
 }
 /// Older programs send and expect an empty one.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HelloRequest {
     #[prost(bool, tag = "1")]
     pub wants_settings: bool,
+    /// The peer address of a node that searches for the others. Without a leader, it cannot announce a new one.
+    #[prost(string, tag = "2")]
+    pub caller_address: ::prost::alloc::string::String,
 }
 /// A node's identity and state.
 #[derive(Clone, PartialEq, ::prost::Message)]

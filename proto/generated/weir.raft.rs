@@ -299,7 +299,8 @@ pub struct LogReport {
     /// See StoredVote.
     #[prost(string, tag = "7")]
     pub divergence: ::prost::alloc::string::String,
-    /// Of the commands where the survivors' logs end. See RecoverRequest.log_ends.
+    /// Of the first commands of its latest terms, as a leader without a tag may have won one twice. And of those where the survivors'
+    /// logs end: see RecoverRequest.log_ends.
     #[prost(message, repeated, tag = "8")]
     pub checksums: ::prost::alloc::vec::Vec<EntryChecksum>,
 }

@@ -26,8 +26,9 @@ pub const RECOVERY_LEADER: u64 = 0;
 /// The pause in which a sole voter completes its election.
 const ELECTION_PAUSE: Duration = Duration::from_millis(10);
 
-/// A report has checksums of this many entries at the end of each log.
+/// A report has checksums of this many entries at the start of each of this many terms, and at the ends of logs.
 const CHECKED_ENTRIES: u64 = 8;
+const CHECKED_TERMS: usize = 8;
 
 impl Replica {
     /// The replica's log and membership, with checksums up to each of `ends`, where the survivors' logs end.
@@ -58,10 +59,13 @@ impl Replica {
 
     /// See [`pb::LogReport::checksums`]. Leaves out the entries that are purged or unreadable.
     async fn checksums(&self, ends: &[u64]) -> Vec<pb::EntryChecksum> {
+        let mut firsts = self.log().history().term_bounds();
+        firsts.dedup_by_key(|id| id.leader);
         let (purged, last) = self.log().bounds();
         let mut checksums = Vec::new();
-        let firsts = ends.iter().map(|end| (end + 1).saturating_sub(CHECKED_ENTRIES));
-        for first in BTreeSet::from_iter(firsts) {
+        let of_terms = firsts.iter().rev().take(CHECKED_TERMS).map(|first| first.index);
+        let of_ends = ends.iter().map(|end| (end + 1).saturating_sub(CHECKED_ENTRIES));
+        for first in BTreeSet::from_iter(of_terms.chain(of_ends)) {
             let range = first.max(purged + 1)..(first + CHECKED_ENTRIES).min(last + 1);
             if range.is_empty() {
                 continue;

@@ -41,7 +41,7 @@ async fn sole_voter_continues_despite_its_own_election() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn report_has_checksums_where_other_logs_end() {
+async fn report_has_checksums_where_terms_begin_and_other_logs_end() {
     let dir = tempfile::tempdir().unwrap();
     let replica = open_alone(&dir, Counter::default()).await;
     for _ in 0..40 {
@@ -51,6 +51,7 @@ async fn report_has_checksums_where_other_logs_end() {
         let checksums = replica.log_report(ends).await.checksums;
         checksums.iter().any(|entry| entry.log_id.unwrap().index == 30)
     };
+    assert!(!replica.log_report(&[]).await.checksums.is_empty());
     assert!(!has_checksum(&[]).await);
     assert!(has_checksum(&[30, 1000]).await);
     replica.close().await.unwrap();
