@@ -280,6 +280,7 @@ impl Dispatcher {
             | Method::CurrentVote
             | Method::TransferLeader
             | Method::Snapshot
+            | Method::CommittedBounds
             | Method::Compare => match self.replica(&frame) {
                 Some(replica) => replica.handle(method, frame.body).await,
                 None => (Status::WrongReplica, EMPTY_BODY),

@@ -484,7 +484,7 @@ impl Opening {
     }
 
     /// Starts the tasks that prepare the data directory for the next start.
-    fn watch_identity(&self, recovered: &Recovered, restart: &Restart) {
+    fn watch_identity(&self, recovered: &Recovered, services: &Services, restart: &Restart) {
         let Some(marker) = ForceMarker::of(&self.data_dir) else {
             return;
         };
@@ -502,6 +502,7 @@ impl Opening {
         if has_threads() {
             let rejoiner = Rejoiner {
                 discovery: Arc::clone(&recovered.discovery),
+                manager: Arc::clone(&services.manager),
                 own: self.description.node.clone(),
                 disk: Arc::clone(&self.data_dir.disk),
                 dir: self.data_dir.dir.clone(),
@@ -527,7 +528,7 @@ impl Opening {
             services.repairs.include(files);
         }
         let restart = Restart::new(self.supervisor.failed().clone());
-        self.watch_identity(&recovered, &restart);
+        self.watch_identity(&recovered, &services, &restart);
         let Recovered { journal, meta, .. } = recovered;
         let Services { manager, streams, .. } = services;
         let subscriptions = Arc::new(Service::new(Arc::clone(&streams), meta.machine.states()));

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use prost::Message as _;
 use weir_meta::{MetaCommand, MetaState, NewNode, NodeId, NodeState, NodeUuid};
 use weir_mutant::Mutant;
@@ -13,7 +14,7 @@ use weir_protocol::Feature;
 
 use super::dispatch::MemberParts;
 use crate::control::{CommandError, StillNeeded};
-use crate::replicas::addresses;
+use crate::replicas::{Inclusion, addresses, inclusion};
 
 /// Timeout for a majority to confirm that this node leads the meta group.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,7 +34,13 @@ pub(super) async fn serve(parts: &MemberParts, body: bytes::Bytes) -> Option<pb:
         return None;
     };
     let uuid = request.uuid.parse().ok()?;
-    let verdict = match decide(parts, uuid, successor, request.commit).await {
+    let mut has_own_writes = false;
+    let decided = async {
+        let joined = decide(parts, uuid, successor, request.commit).await?;
+        has_own_writes = lacks_any(parts, &request).await?;
+        Ok(joined)
+    };
+    let verdict = match decided.await {
         Ok(joined) => Verdict::Granted(joined),
         Err(Objection::Wait(reason)) => Verdict::Wait(reason),
         Err(Objection::Refuse(reason)) => Verdict::Refused(reason),
@@ -41,7 +48,23 @@ pub(super) async fn serve(parts: &MemberParts, body: bytes::Bytes) -> Option<pb:
     Some(pb::RejoinReply {
         verdict: Some(verdict),
         peers: addresses(&parts.state()).map(|(_, address)| address).collect(),
+        has_own_writes,
     })
+}
+
+/// Whether a group lacks an entry that the node knows to be committed.
+async fn lacks_any(parts: &MemberParts, request: &pb::RejoinRequest) -> Result<bool, Objection> {
+    let state = parts.state();
+    let peers = &parts.manager.context().peers;
+    let entries = request.committed.iter();
+    let found = join_all(entries.map(|(group, committed)| inclusion(peers, &state, *group, *committed))).await;
+    let is_lacking = found.contains(&Inclusion::Lacking);
+    if !is_lacking && found.contains(&Inclusion::Unknown) {
+        return Err(Objection::Wait(
+            "a group has not shown that it has the node's writes".to_owned(),
+        ));
+    }
+    Ok(is_lacking)
 }
 
 async fn decide(

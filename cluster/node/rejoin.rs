@@ -7,7 +7,7 @@
 //! 4. The node sets the old files aside (`repair/old_files`), and writes its new identity.
 //! 5. It deletes the intent, before it creates a journal. So the intent's UUID is never that of a node which has voted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use weir_journal::Disk;
 use weir_meta::{ClusterId, MetaCommand, NewNode, NodeUuid};
 use weir_mutant::Mutant;
 use weir_proto::control::{self as pb, rejoin_reply::Verdict};
+use weir_proto::raft::LogId;
 
 use super::bootstrap::describe_node;
 use super::data_directory::{DataDirectory, stored_state};
@@ -37,7 +38,7 @@ use crate::control::{Discovery, Identity, Member, Reminder};
 use crate::disk::{JOURNAL_DIR, read, seal, unseal, write_atomically};
 use crate::history::{Isolation, Standing};
 use crate::repair::OldFiles;
-use crate::replicas::addresses;
+use crate::replicas::{ReplicaManager, addresses};
 
 const INTENT_FILE: &str = "rejoin.json";
 
@@ -167,6 +168,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     let versions = Arc::clone(&node_state.versions);
     let client = Client {
         standing: Arc::clone(&node_state.standing),
+        committed: BTreeMap::new(),
         successor: describe_node(&options, false, &data_dir.identity)?.node,
         peers: Arc::new(Peers::new(
             intent.cluster.to_string(),
@@ -228,6 +230,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
 #[derive(Clone)]
 pub(super) struct Rejoiner {
     pub(super) discovery: Arc<Discovery>,
+    pub(super) manager: Arc<ReplicaManager>,
     pub(super) own: NewNode,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
@@ -281,6 +284,7 @@ impl Rejoiner {
             },
             peers: Arc::clone(&self.discovery.peers),
             standing: Arc::clone(&self.discovery.standing),
+            committed: self.manager.committed(),
         };
         let intent = state.cluster().map(|cluster| Intent {
             cluster: cluster.id,
@@ -309,6 +313,8 @@ struct Client {
     /// Its calls carry the cluster's id, so the nodes of any other cluster refuse them.
     peers: Arc<Peers>,
     standing: Arc<Standing>,
+    /// See [`pb::RejoinRequest::committed`].
+    committed: BTreeMap<u64, LogId>,
 }
 
 impl Client {
@@ -318,6 +324,7 @@ impl Client {
             uuid: intent.uuid.to_string(),
             successor: MetaCommand::RegisterNode(self.successor.clone()).encode().into(),
             commit,
+            committed: self.committed.clone().into_iter().collect(),
         };
         let body = Bytes::from(request.encode_to_vec());
         let mut reminder = Reminder::new();
@@ -332,6 +339,7 @@ impl Client {
             let mut refusal = None;
             while let Some((address, reply)) = calls.next().await {
                 intent.peers.extend(reply.peers);
+                intent.has_own_writes |= reply.has_own_writes;
                 match reply.verdict {
                     Some(Verdict::Granted(joined)) => return Some(joined),
                     Some(Verdict::Wait(reason)) => reasons.push(format!("{address}: {reason}")),
@@ -367,7 +375,7 @@ impl Client {
         };
         let reply = pb::RejoinReply {
             verdict: Some(verdict),
-            peers: Vec::new(),
+            ..pb::RejoinReply::default()
         };
         (address, reply)
     }

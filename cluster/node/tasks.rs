@@ -205,6 +205,7 @@ impl Follower {
                 biased;
                 changed = self.states.changed() => if changed.is_err() { return },
                 () = self.manager.build_ended() => {}
+                () = self.manager.sweep_due() => {}
             }
             let state = Arc::clone(&self.states.borrow_and_update());
             let standing = &self.manager.context().standing;

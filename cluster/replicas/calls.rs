@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use weir_consensus::peer::{Address, CallError, Method, Peers, TrafficClass};
 use weir_consensus::raft::ReplicaStatus;
-use weir_proto::control as pb;
+use weir_proto::{control as pb, raft};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Two majorities commit a membership change, one after the other.
@@ -75,6 +75,25 @@ pub(crate) async fn group_status(peers: &Arc<Peers>, group: u64, replica: u64, n
     );
     let reply = pb::GroupStatusReply::decode(call.await.ok()?).ok()?;
     Some(status_from_pb(reply))
+}
+
+/// See [`raft::CommittedBounds`]. `None` if the replica does not respond.
+pub(super) async fn committed_bounds(
+    peers: &Arc<Peers>,
+    group: u64,
+    replica: u64,
+    node: u64,
+) -> Option<Vec<raft::LogId>> {
+    let address = address_of(group, replica, node);
+    let call = peers.call(
+        address,
+        TrafficClass::Control,
+        Method::CommittedBounds,
+        Bytes::new(),
+        STATUS_TIMEOUT,
+    );
+    let reply = raft::CommittedBounds::decode(call.await.ok()?).ok()?;
+    Some(reply.entries)
 }
 
 /// Whether the replica leads, confirmed by a majority.

@@ -3,30 +3,39 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use parking_lot::RwLock;
 use thiserror::Error;
 use tokio::sync::oneshot;
 use weir_consensus::blocking::{has_threads, on_its_own_thread};
-use weir_consensus::raft::{ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, has_diverged};
+use weir_consensus::raft::{
+    ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, has_diverged, last_committed,
+};
 use weir_consensus::version::Versions;
 use weir_journal::{Disk, ReplicaKey, SubmitError};
 use weir_meta::{GroupId, MetaState, NodeId};
+use weir_proto::raft::LogId;
 use weir_storage::{
     Damage, FileOptions, FileStorage, MemoryStorage, MemtableBudget, RedbOptions, RedbStorage, Storage, StorageError,
     StoreFiles,
 };
 
 use super::first_election::first_election;
+use super::inclusion::{Inclusion, inclusion};
 use super::recovered::{KeptReplicas, awaits_parent, follow_recovery};
 use crate::disk::{JOURNAL_DIR, is_log_lost};
 use crate::group::{Group, HealthIssue, LocalReplica, NodeContext, Offline, RoutingTable, StoreKind, StreamsState};
 
 /// How long to wait until the journal has removed a replica's log, before its files are deleted.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause before the groups of former replicas are asked again.
+const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 
 /// Where in a data directory the replicas have their directories.
 pub(crate) const GROUPS_DIR: &str = "groups";
@@ -122,6 +131,7 @@ pub(crate) struct ReplicaManager {
     groups: RwLock<BTreeMap<u64, Arc<Group>>>,
     /// Locked while replicas are opened or removed. True once the node shuts down, and no replica may change any more.
     is_ended: tokio::sync::Mutex<bool>,
+    is_sweep_postponed: AtomicBool,
     builds: Arc<Builds>,
     pub(crate) kept: KeptReplicas,
 }
@@ -177,6 +187,7 @@ impl ReplicaManager {
             options,
             groups: RwLock::default(),
             is_ended: tokio::sync::Mutex::default(),
+            is_sweep_postponed: AtomicBool::new(false),
             builds: Arc::default(),
         }
     }
@@ -206,6 +217,18 @@ impl ReplicaManager {
         locals.map(|local| local.replica.unapplied_bytes()).sum()
     }
 
+    /// By group: the last entry that this node's replica knows to be committed.
+    pub(crate) fn committed(&self) -> BTreeMap<u64, LogId> {
+        let committed = |group: Arc<Group>| {
+            let key = ReplicaKey {
+                group: group.id(),
+                replica: group.hosted()?.replica.id(),
+            };
+            Some((key.group, last_committed(&self.context.journal, key)?))
+        };
+        self.groups().into_iter().filter_map(committed).collect()
+    }
+
     /// Opens the replicas that the state has on this node, and removes those that it no longer has.
     pub(crate) async fn follow(&self, state: &MetaState) -> Result<(), HostError> {
         let is_ended = self.is_ended.lock().await;
@@ -221,7 +244,7 @@ impl ReplicaManager {
             if let Some(hosted) = hosted
                 && assigned != Some(hosted)
             {
-                self.remove_replica(&group, hosted, state).await;
+                self.close_replica(&group).await;
             }
             let offline = group.offline().filter(|offline| assigned == Some(offline.replica));
             group.set_offline(offline);
@@ -254,9 +277,7 @@ impl ReplicaManager {
             if state.group(GroupId(group.id())).is_some() {
                 continue;
             }
-            if let Some(replica) = group.hosted().map(|local| local.replica.id()) {
-                self.remove_replica(&group, replica, state).await;
-            }
+            self.close_replica(&group).await;
             self.groups.write().remove(&group.id());
         }
     }
@@ -410,30 +431,38 @@ impl ReplicaManager {
         Ok(())
     }
 
-    async fn remove_replica(&self, group: &Arc<Group>, replica: u64, state: &MetaState) {
+    /// Leaves its files to [`Self::sweep`].
+    async fn close_replica(&self, group: &Group) {
         let Some(local) = group.hosted() else {
             return;
         };
-        tracing::info!(group = group.id(), replica, "removing a replica");
+        tracing::info!(group = group.id(), replica = local.replica.id(), "removing a replica");
         group.set_local(None);
         group.watchers().end_all();
         let _ = local.replica.close().await;
-        drop(local);
-        let key = ReplicaKey {
-            group: group.id(),
-            replica,
-        };
-        self.remove(key, &self.replica_dir(group.id(), replica), state).await;
+    }
+
+    /// Whether its group has all that a former replica has acknowledged.
+    async fn inclusion_of(&self, key: ReplicaKey, state: &MetaState) -> Inclusion {
+        let context = &self.context;
+        let kept_replicas = state.recovery().map(|recovery| recovery.kept_replicas.as_slice());
+        if kept_replicas.unwrap_or_default().contains(&key.replica) || has_diverged(&context.journal, key) {
+            return Inclusion::Lacking;
+        }
+        match last_committed(&context.journal, key) {
+            // The plan of a recovery has compared the logs.
+            Some(committed) if state.recovery_step().is_none() => {
+                inclusion(&context.peers, state, key.group, committed).await
+            }
+            _ => Inclusion::Included,
+        }
     }
 
     /// Removes a replica's log, and deletes its files once that is durable. The other order could leave a log without its
     /// state, which the next start would refuse. If this fails, the next sweep tries again.
     ///
-    /// The files stay if they may have writes that the group lacks.
-    async fn remove(&self, key: ReplicaKey, dir: &Path, state: &MetaState) {
-        let kept_replicas = state.recovery().map(|recovery| recovery.kept_replicas.as_slice());
-        let is_kept =
-            kept_replicas.unwrap_or_default().contains(&key.replica) || has_diverged(&self.context.journal, key);
+    /// With `is_kept`, the files stay.
+    async fn remove(&self, key: ReplicaKey, dir: &Path, is_kept: bool) {
         if is_kept && let Err(error) = self.kept.keep(dir) {
             tracing::warn!(path = %dir.display(), %error, "marking a replica's files as kept failed");
             return;
@@ -462,13 +491,26 @@ impl ReplicaManager {
         }
     }
 
-    /// Removes replicas that this node lost while it was down.
+    /// Removes the replicas that this node has lost, also while it was down.
     async fn sweep(&self, state: &MetaState) {
-        for (key, dir) in self.former_replicas(state) {
-            if !self.kept.is_kept(&dir) {
-                self.remove(key, &dir, state).await;
+        let mut former = self.former_replicas(state);
+        former.retain(|(_, dir)| !self.kept.is_kept(dir));
+        let inclusions = join_all(former.iter().map(|(key, _)| self.inclusion_of(*key, state))).await;
+        self.is_sweep_postponed
+            .store(inclusions.contains(&Inclusion::Unknown), Ordering::Relaxed);
+        for ((key, dir), inclusion) in former.into_iter().zip(inclusions) {
+            if inclusion != Inclusion::Unknown {
+                self.remove(key, &dir, inclusion == Inclusion::Lacking).await;
             }
         }
+    }
+
+    /// Waits until a sweep that had to leave a replica should be repeated.
+    pub(crate) async fn sweep_due(&self) {
+        if !self.is_sweep_postponed.load(Ordering::Relaxed) {
+            std::future::pending::<()>().await;
+        }
+        tokio::time::sleep(SWEEP_PAUSE).await;
     }
 
     /// The replicas that still have a directory here, but are not in the state. Ignores ids that are newer than the state.

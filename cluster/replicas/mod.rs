@@ -5,6 +5,7 @@
 //! | `manager` | opens and removes this node's replicas, as the meta group's state says |
 //! | `child` | the files of a replica that a split has built |
 //! | `recovered` | what the last recovery means for them |
+//! | `inclusion` | whether a group has all that a former replica has committed |
 //! | `first_election` | the first election of a group that was bootstrapped with the cluster |
 //! | `router` | finds the group of a stream |
 //! | `write` | proposes a client's write with its precondition, and unpacks the outcome |
@@ -16,6 +17,7 @@
 pub(crate) mod calls;
 mod child;
 mod first_election;
+mod inclusion;
 mod manager;
 mod recovered;
 mod router;
@@ -23,6 +25,7 @@ pub(crate) mod totals;
 pub(crate) mod write;
 
 pub(crate) use child::{building_file, built_file, first_position};
+pub(crate) use inclusion::{Inclusion, inclusion};
 pub use manager::StorageKind;
 pub(crate) use manager::{
     GROUPS_DIR, HostError, ReplicaManager, StoreOptions, addresses, replica_dir, routing_table, store_file,

@@ -1,11 +1,13 @@
 //! Forcing a new cluster, and disks that must not be used.
 
+use futures_util::future::join_all;
+use weir_cluster::meta::{MetaCommand, NodeId};
 use weir_cluster::{DiskError, Node, OpenError};
 
-use crate::support::{Place, append, create_text, name, read_all, replicas_are_equal, three, until, until_led};
+use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led};
 
 async fn crash(nodes: Vec<Node>) {
-    for closed in futures_util::future::join_all(nodes.iter().map(Node::close)).await {
+    for closed in join_all(nodes.iter().map(Node::close)).await {
         closed.unwrap();
     }
 }
@@ -141,4 +143,50 @@ async fn stale_copy_ends_when_original_returns() {
     until_led(&nodes[0]).await;
     append(&nodes[0], "s1", "+").await;
     replicas_are_equal(&nodes).await;
+}
+
+/// Only the first node has the late write. It is replaced while it is down, so no leader's request shows it the conflict.
+#[tokio::test(flavor = "multi_thread")]
+async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
+    let (mut places, addresses) = places(3).await;
+    let opened = places.iter_mut().map(|place| {
+        place.open(|options| {
+            options.nodes = addresses.clone();
+            options.groups = 1;
+        })
+    });
+    let mut nodes = Vec::from_iter(join_all(opened).await.into_iter().map(Result::unwrap));
+    until("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    nodes[0].streams().create(&name("s"), create_text()).await.unwrap();
+    places[0].expect_damage();
+    let snapshot = tempfile::tempdir().unwrap();
+    nodes.remove(1).close().await.unwrap();
+    copy(places[1].dir.path(), snapshot.path());
+    let second = places[1].open(|_| {}).await.unwrap();
+    nodes.remove(1).close().await.unwrap();
+    append(&nodes[0], "s", "late").await;
+    second.close().await.unwrap();
+    let first = NodeId(nodes[0].admin().status().await.answered_by);
+    crash(nodes).await;
+    drop(second);
+
+    places[1].dir = snapshot;
+    let mut spare = Place::new().await;
+    let join = vec![places[2].address.clone()];
+    let _second = places[1].open(|_| {}).await.unwrap();
+    let third = places[2].open(|_| {}).await.unwrap();
+    let _spare = spare.open(move |options| options.join = join).await.unwrap();
+    third.admin().run(&MetaCommand::SetDraining(first)).await.unwrap();
+    until("the first node is replaced", || async {
+        let group = third.admin().groups().await.remove(0);
+        group.change.is_none() && group.replicas.iter().all(|replica| replica.node != first.0)
+    })
+    .await;
+
+    let _first = places[0].open(|_| {}).await.unwrap();
+    until("the status names its files", || async {
+        let warnings = third.admin().health().await.warnings;
+        warnings.concat().contains(&format!("node {first} keeps the files"))
+    })
+    .await;
 }

@@ -518,7 +518,7 @@ pub struct ScrubReply {
     pub bucket_error: ::prost::alloc::string::String,
 }
 /// A node with a damaged journal, identity or meta state asks to return as a new node. Needs cluster version 6.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RejoinRequest {
     /// The damaged node.
     #[prost(string, tag = "1")]
@@ -529,12 +529,18 @@ pub struct RejoinRequest {
     /// Whether to run that command. Otherwise the cluster only checks.
     #[prost(bool, tag = "3")]
     pub commit: bool,
+    /// By group: the last entry that the node knows to be committed, if its journal is intact.
+    #[prost(map = "uint64, message", tag = "4")]
+    pub committed: ::std::collections::HashMap<u64, super::raft::LogId>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RejoinReply {
     /// The peer addresses of the nodes in use, one of which leads the meta group.
     #[prost(string, repeated, tag = "4")]
     pub peers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// With `granted`: whether a group lacks its entry in RejoinRequest.committed.
+    #[prost(bool, tag = "5")]
+    pub has_own_writes: bool,
     #[prost(oneof = "rejoin_reply::Verdict", tags = "1, 2, 3")]
     pub verdict: ::core::option::Option<rejoin_reply::Verdict>,
 }

@@ -278,6 +278,12 @@ pub mod compare_reply {
         }
     }
 }
+/// The first and the last committed entry of a replica's latest terms, in order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommittedBounds {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<LogId>,
+}
 /// A replica's log, as a recovery needs to know it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogReport {

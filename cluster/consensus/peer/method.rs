@@ -79,6 +79,8 @@ pub enum Method {
     Compare = 45,
     /// A step of a recovery.
     Recover = 46,
+    /// The bounds of the terms that a replica knows to be committed.
+    CommittedBounds = 47,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -126,6 +128,7 @@ impl Method {
             44 => Self::PendingDrops,
             45 => Self::Compare,
             46 => Self::Recover,
+            47 => Self::CommittedBounds,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,

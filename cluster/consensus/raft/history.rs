@@ -100,6 +100,13 @@ pub fn last_entry(journal: &Journal, key: ReplicaKey) -> Option<pb::LogId> {
     journal.state(key).last.map(log_id)
 }
 
+/// The last entry that a replica knows to be committed, whether or not it is open.
+pub fn last_committed(journal: &Journal, key: ReplicaKey) -> Option<pb::LogId> {
+    let state = journal.state(key);
+    let known = [state.committed, state.last_purged].into_iter().flatten();
+    known.max_by_key(|id| id.index).map(log_id)
+}
+
 /// Sorts entries of one log, and keeps the first and the last of each leader.
 fn bounds_of(mut ids: Vec<pb::LogId>) -> Vec<pb::LogId> {
     ids.sort_by_key(|id| id.index);
@@ -236,6 +243,14 @@ impl History {
         known.extend(state.last_purged.map(log_id));
         known.extend(self.stored.lock().term_bounds.iter());
         bounds_of(known)
+    }
+
+    pub(super) fn committed_bounds(&self) -> pb::CommittedBounds {
+        let committed = self.committed();
+        let mut entries = self.term_bounds();
+        entries.retain(|id| committed.is_some_and(|committed| id.index < committed.index));
+        entries.extend(committed);
+        pb::CommittedBounds { entries }
     }
 
     /// Checks a request of a leader, with some entries of that leader's log. Returns why the replica has diverged, if it has.

@@ -63,7 +63,7 @@ mod tests;
 mod types;
 
 pub use encode::command_of;
-pub use history::{Guards, has_diverged, last_entry};
+pub use history::{Guards, has_diverged, last_committed, last_entry};
 pub use mark::SnapshotMark;
 pub use members::ExpectedMembership;
 pub use recover::RECOVERY_LEADER;

@@ -282,6 +282,7 @@ impl Replica {
             _ if history.has_diverged() => Ok(OTHER_HISTORY),
             Method::CurrentVote if history.is_obsolete(term) => Ok(OTHER_HISTORY),
             Method::Compare => self.respond_to_compare(body).await,
+            Method::CommittedBounds => Ok((Status::Done, history.committed_bounds().encode_to_vec().into())),
             Method::Vote => self.respond_to_vote(body, false).await,
             Method::PreVote => self.respond_to_vote(body, true).await,
             Method::CurrentVote => Ok((Status::Done, self.current_vote().encode_to_vec().into())),
