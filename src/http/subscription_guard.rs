@@ -47,6 +47,28 @@ impl SubscriptionGuard {
             .iter()
             .try_for_each(|stream| self.session.require(Right::Read, stream))
     }
+
+    /// Checks all streams that were linked by name, also those that the description has left out.
+    async fn require_links(&self, described: Subscription) -> Result<(), Refusal> {
+        let require_page = |page: Subscription| {
+            let explicit_links = page.links.into_iter().filter(|(_, link)| link.explicit);
+            self.require_streams(&Vec::from_iter(explicit_links.map(|(stream, _)| stream)))
+        };
+        if described.links_apart == 0 {
+            return Ok(require_page(described)?);
+        }
+        let id = described.id.clone();
+        drop(described);
+        let mut after = String::new();
+        loop {
+            let page = self.subscriptions.page_of_links(&id, &after).await?;
+            let Some(last) = page.links.keys().next_back() else {
+                return Ok(());
+            };
+            after.clone_from(last);
+            require_page(page)?;
+        }
+    }
 }
 
 /// The owner that a subscription records for a login. Operators' logins are part of the nodes' configuration, and never revoked.
@@ -86,9 +108,7 @@ impl Subscriptions for SubscriptionGuard {
     async fn update(&self, id: &str, update: Update) -> Result<Subscription, Refusal> {
         let current = self.get(id).await?;
         self.require_reach(id, &current.config)?;
-        let explicit_links = current.links.into_iter().filter(|(_, link)| link.explicit);
-        let streams: Vec<_> = explicit_links.map(|(stream, _)| stream).collect();
-        self.require_streams(&streams)?;
+        self.require_links(current).await?;
         let login = owner(&self.session.login().principal);
         self.subscriptions.update(id, Update { login, ..update }).await
     }

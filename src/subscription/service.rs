@@ -80,6 +80,14 @@ pub trait Subscriptions: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// The subscription with one page of its links, those after this stream by name. It has none after the last.
+    async fn page_of_links(&self, _id: &str, _after: &str) -> Result<Subscription, Refusal> {
+        Err(Refusal::new(
+            Code::NotSupported,
+            "these subscriptions have no pages of links",
+        ))
+    }
+
     /// Changes how wakes are delivered, and returns the subscription. Links and cursors stay.
     async fn update(&self, _id: &str, _update: Update) -> Result<Subscription, Refusal> {
         Err(Refusal::new(

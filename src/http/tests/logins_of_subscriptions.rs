@@ -52,8 +52,20 @@ impl Subscriptions for Fake {
     async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
         match id {
             "none" => Err(Refusal::new(Code::NotFound, "there is none")),
+            "many" => Ok(Subscription {
+                links_apart: 2,
+                ..subscription(id)
+            }),
             id => Ok(subscription(id)),
         }
+    }
+
+    async fn page_of_links(&self, id: &str, after: &str) -> Result<Subscription, Refusal> {
+        let mut page = subscription(id);
+        if let Some(stream) = ["a/first", "b/second"].into_iter().find(|stream| *stream > after) {
+            page.links.entry(stream.to_owned()).or_default().explicit = true;
+        }
+        Ok(page)
     }
 
     async fn update(&self, id: &str, _: Update) -> Result<Subscription, Refusal> {
@@ -258,6 +270,16 @@ async fn subscription_covers_only_streams_owner_may_read() {
     assert_eq!(created["created_by"], json!({"token": "0"}));
     assert_eq!(link("chat/b").await, 204);
     assert_eq!(link("other").await, 403);
+}
+
+#[tokio::test]
+async fn update_needs_rights_on_links_that_description_leaves_out() {
+    for (grant, status) in [("read:b/other", 403), ("read:b/second", 200)] {
+        let front = front(&[&format!("subscribe:many,read:a,{grant}")]).await;
+        let body = json!({"pending_only": true});
+        let updated = send(&front, "POST", "subscriptions/many/update", &bearer(0), &body).await;
+        assert_eq!(updated.status, status, "{grant}");
+    }
 }
 
 #[tokio::test]
