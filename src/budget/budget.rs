@@ -210,10 +210,15 @@ impl Reservation {
         }
     }
 
-    /// Also waits for [`admission`] of `bytes`, which lasts as long as the reservation.
+    /// Also waits for [`admission`] of `bytes`, which lasts until the reservation is dropped, kept or lent.
     pub async fn admitted(mut self, bytes: u64) -> Self {
         self.room = admission(bytes).await.map(Box::new);
         self
+    }
+
+    /// The memory is taken by now, and so is measured. Its scope may go on to work that needs admission again.
+    pub(crate) fn end_admission(&mut self) {
+        self.room = None;
     }
 
     /// An empty reservation of the same client, in the same budget.

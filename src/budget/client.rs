@@ -66,14 +66,16 @@ impl Client {
 impl Reservation {
     /// Keeps the reservation until the current scope ends, for a result that the caller has yet to turn into a response. A
     /// scope keeps only its latest one.
-    pub fn keep(self) {
+    pub fn keep(mut self) {
+        self.end_admission();
         // Without a scope, no request waits for the result.
         let _ = SCOPE.try_with(|scope| scope.kept.set(Some(self)));
     }
 
     /// Keeps the reservation until `bytes` are dropped or the current scope ends. Whoever keeps them beyond that must count them.
     #[must_use]
-    pub fn lend(self, bytes: Bytes) -> Bytes {
+    pub fn lend(mut self, bytes: Bytes) -> Bytes {
+        self.end_admission();
         let loan = Arc::new(Mutex::new(Some(self)));
         let _ = SCOPE.try_with(|scope| {
             let mut loans = scope.loans.borrow_mut();
