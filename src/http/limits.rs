@@ -102,6 +102,8 @@ pub(crate) const SHARED_READ_ATTEMPTS: usize = 3;
 
 /// While the process is short of memory, a client with more requests in flight is refused.
 pub(crate) const REQUESTS_UNDER_PRESSURE: u64 = 32;
+/// With more connections on a port, none is then kept alive.
+pub(crate) const CONNECTIONS_UNDER_PRESSURE: usize = 256;
 
 /// A client gets one refusal per interval, and those of one burst at once. Further ones wait, but no longer than the last.
 pub(crate) const REFUSAL_INTERVAL: Duration = Duration::from_millis(20);

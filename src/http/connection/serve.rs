@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
-use http::{Method, Request, Version};
+use futures_util::TryFutureExt as _;
+use http::header::CONNECTION;
+use http::{HeaderValue, Method, Request, Version};
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -19,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
 use tower::Service;
+use weir_budget::Pressure;
 use weir_tls::ClientsTls;
 
 use crate::client::ClientAddress;
@@ -29,9 +32,9 @@ use crate::connection::head_timer::HeadTimer;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::connection::socket::Socket;
 use crate::limits::{
-    ACCEPT_RETRY_PAUSE, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL, H2_PING_TIMEOUT, H2_STREAM_WINDOW_BYTES,
-    HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES, MAX_H2_STREAMS, MAX_HEAD_BYTES,
-    MAX_HEADER_FIELDS, MAX_REFUSALS, REFUSAL_TIMEOUT,
+    ACCEPT_RETRY_PAUSE, CONNECTIONS_UNDER_PRESSURE, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL, H2_PING_TIMEOUT,
+    H2_STREAM_WINDOW_BYTES, HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES,
+    MAX_H2_STREAMS, MAX_HEAD_BYTES, MAX_HEADER_FIELDS, MAX_REFUSALS, REFUSAL_TIMEOUT,
 };
 
 /// Limits of connections.
@@ -91,6 +94,7 @@ where
             service,
             shutdown: shutdown.clone(),
             limits,
+            open: Arc::default(),
         },
         tls,
         connection_permits: Arc::new(Semaphore::new(limits.max_connections.min(Semaphore::MAX_PERMITS))),
@@ -214,6 +218,8 @@ struct Http<S> {
     service: S,
     shutdown: ShutdownSignal,
     limits: ConnectionLimits,
+    /// Has a reference for each connection.
+    open: Arc<()>,
 }
 
 impl<S> Http<S>
@@ -247,6 +253,7 @@ where
         let request_backlog = Arc::clone(&backlog);
         let service = TowerToHyperService::new(self.service.clone());
         let request_arrival = Arc::clone(&arrival);
+        let open = Arc::clone(&self.open);
         // Handlers of reads may bypass hyper and write to the socket themselves, if theirs is the only response on the
         // connection and it is sent in chunks. Appends do not need this, and avoid its cost.
         let service = service_fn(move |mut request: Request<Incoming>| {
@@ -267,7 +274,19 @@ where
             if is_excess {
                 request.extensions_mut().insert(Excess);
             }
-            service.call(request)
+            let is_last = is_crowded(Arc::strong_count(&open));
+            let is_http2 = request.version() == Version::HTTP_2;
+            if is_last && is_http2 {
+                request_arrival.go_away();
+            }
+            service.call(request).map_ok(move |mut response| {
+                if is_last && !is_http2 {
+                    response
+                        .headers_mut()
+                        .insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                response
+            })
         });
         let mut builder = self.builder.clone();
         builder.http1().timer(HeadTimer::default());
@@ -287,6 +306,11 @@ where
             }
         }
     }
+}
+
+/// Whether connections end with their request. An idle one keeps its buffers, which no budget covers.
+fn is_crowded(open: usize) -> bool {
+    open > CONNECTIONS_UNDER_PRESSURE && Pressure::of_process().is_some_and(Pressure::is_high)
 }
 
 /// Disables Nagle's algorithm: a client waits for each of the small responses.
