@@ -104,6 +104,8 @@ pub(crate) const OPTIONAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const NOTIFICATIONS_PER_ROUND: usize = 64;
 /// See [`NOTIFICATIONS_PER_ROUND`].
 pub(crate) const WATCHERS_PER_NOTIFICATION: usize = 256;
+/// With long names and patterns, a round has fewer watchers.
+pub(crate) const NOTIFIED_BYTES_PER_ROUND: usize = 256 * 1024;
 
 /// Subscriptions that a group notifies at a time.
 pub(crate) const NOTIFIES_IN_FLIGHT: usize = 1024;

@@ -20,9 +20,16 @@ impl Service {
     ) -> Result<Created, Refusal> {
         let spellings = std::mem::take(&mut config.spellings);
         let lints = config.lints.take().unwrap_or_default();
+        self.require_memory_for(&config.streams, &spellings)?;
         let existing = self.find(id, Selection::Active).await?;
         if existing.is_none() {
             lints.check()?;
+        }
+        // A delete may overtake a confirmation, which then creates the subscription. So that is checked too, and counted.
+        if existing
+            .as_ref()
+            .is_none_or(|existing| existing.config.webhook_url != config.webhook_url)
+        {
             self.check_url(config.webhook_url.as_deref()).await?;
         }
         if config.pending_only || config.webhook_headers.is_some() {
@@ -37,10 +44,8 @@ impl Service {
             Some(_) => StreamPositions::default(),
             None => self.positions(config.streams.clone(), None, Policy::Required).await?,
         };
-        let admitted = match existing {
-            Some(_) => None,
-            None => self.admit(id).await?,
-        };
+        drop(existing);
+        let admitted = self.admit(id).await?;
         let create = Create {
             config,
             base_url_is_node: self.node_at(&base_url).is_some(),

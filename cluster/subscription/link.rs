@@ -1,15 +1,39 @@
 //! Adds and removes explicit links.
 
+use std::collections::BTreeMap;
+
 use weir_protocol::StreamName;
 use weir_storage::subscriptions::Selection;
-use weir_subscription::{Action, Linked, Refusal, StreamPositions, Unlink};
+use weir_subscription::{Action, Code, Linked, Refusal, StreamPositions, Unlink};
 
 use super::Service;
 use super::positions::Policy;
 
+/// A command's names may take one part in so many of a node's working memory. Every replica holds several copies to apply it.
+const MEMORY_PARTS_FOR_NAMES: u64 = 3;
+
 impl Service {
+    /// Refuses a request whose command the nodes could not apply within their memory.
+    pub(super) fn require_memory_for(
+        &self,
+        streams: &[String],
+        spellings: &BTreeMap<String, String>,
+    ) -> Result<(), Refusal> {
+        let names = streams.iter().chain(spellings.keys()).chain(spellings.values());
+        let bytes: u64 = names.map(|name| name.len() as u64).sum();
+        let max_bytes = self.router().context().working_memory.limit() / MEMORY_PARTS_FOR_NAMES;
+        if bytes <= max_bytes {
+            return Ok(());
+        }
+        let text = format!(
+            "the names take {bytes} bytes, and this node's memory allows {max_bytes} in one request: link them in several"
+        );
+        Err(Refusal::new(Code::TooLarge, text))
+    }
+
     pub(super) async fn link(&self, id: &str, requested: StreamPositions) -> Result<(), Refusal> {
         self.check(id)?;
+        self.require_memory_for(&requested.streams, &requested.spellings)?;
         let link = StreamPositions {
             spellings: requested.spellings,
             ..self.positions(requested.streams, None, Policy::Required).await?

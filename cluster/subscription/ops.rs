@@ -19,7 +19,9 @@ use weir_subscription::{
 use super::Service;
 use crate::codec::Malformed;
 use crate::group::{Bounded, Group, Scope, UNREACHABLE, plain_reply, unexpected_outcome};
-use crate::limits::{COUNT_PAGE_ENTRIES, READ_TIMEOUT};
+use crate::limits::{
+    COUNT_PAGE_ENTRIES, NOTIFICATIONS_PER_ROUND, NOTIFIED_BYTES_PER_ROUND, READ_TIMEOUT, WATCHERS_PER_NOTIFICATION,
+};
 
 /// Holds commands back, in simulations.
 pub(super) type CommandDelay = OnceLock<fn(&Command) -> Option<Duration>>;
@@ -400,14 +402,21 @@ pub(super) async fn queued(
         .await
 }
 
-/// Changed streams of the local replica, with the subscriptions to notify: see [`subscriptions::notes`].
+/// Changed streams of the local replica, with the subscriptions to notify: see [`subscriptions::notes_from`].
 pub(super) async fn notifications(
     group: &Group,
-    limit: usize,
-    watchers: usize,
+    first: String,
     may_notify: impl Fn(&str) -> bool + Send + 'static,
 ) -> Result<Vec<Notification>, Fault> {
-    group
-        .read_store(move |storage| subscriptions::notes(storage, limit, watchers, may_notify))
-        .await
+    let read = move |storage: &dyn Storage| {
+        subscriptions::notes_from(
+            storage,
+            &first,
+            NOTIFICATIONS_PER_ROUND,
+            WATCHERS_PER_NOTIFICATION,
+            NOTIFIED_BYTES_PER_ROUND,
+            may_notify,
+        )
+    };
+    group.read_store(read).await
 }

@@ -10,9 +10,7 @@ use weir_subscription::{Action, Notification, Notify, Pattern, Refusal, Watcher}
 use super::pattern::is_gone;
 use super::{Service, ops};
 use crate::group::Group;
-use crate::limits::{
-    NOTIFICATIONS_PER_ROUND, NOTIFIES_IN_FLIGHT, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE, WATCHERS_PER_NOTIFICATION,
-};
+use crate::limits::{NOTIFICATIONS_PER_ROUND, NOTIFIES_IN_FLIGHT, SUBSCRIPTION_INTERVAL, SUBSCRIPTION_PAUSE};
 
 impl Service {
     /// Delivers the group's notifications, except to groups that are backing off. Returns the delay until the next
@@ -25,10 +23,16 @@ impl Service {
                 .control_group(id)
                 .is_some_and(|group| backoffs.is_waiting(&group))
         };
-        let notifications =
-            ops::notifications(group, NOTIFICATIONS_PER_ROUND, WATCHERS_PER_NOTIFICATION, may_notify).await?;
-        let is_full = |notification: &Notification| notification.watchers.len() == WATCHERS_PER_NOTIFICATION;
-        let more = notifications.len() == NOTIFICATIONS_PER_ROUND || notifications.iter().any(is_full);
+        // Streams take turns. Otherwise a backlog would hold up all streams with later names.
+        let first = self.relay_cursors.lock().remove(&group.id());
+        let began_midway = first.is_some();
+        let notifications = ops::notifications(group, first.unwrap_or_default(), may_notify).await?;
+        let last_of_full_round = notifications.get(NOTIFICATIONS_PER_ROUND - 1);
+        if let Some(last) = last_of_full_round {
+            self.relay_cursors.lock().insert(group.id(), last.stream.clone());
+        }
+        let is_cut = |notification: &Notification| !notification.is_whole && !notification.watchers.is_empty();
+        let more = began_midway || last_of_full_round.is_some() || notifications.iter().any(is_cut);
         let concurrency = NOTIFIES_IN_FLIGHT / notifications.len().max(1);
         let deliveries = notifications
             .into_iter()

@@ -50,6 +50,8 @@ pub(crate) struct Service {
     /// Subscriptions for whose pattern this node lists streams in the background.
     pub(super) scanning: Arc<Mutex<BTreeSet<String>>>,
     pub(super) create_locks: CreateLocks,
+    /// By group: the stream at which the next round of notifications begins, unless that is the first.
+    pub(super) relay_cursors: Mutex<BTreeMap<u64, String>>,
 }
 
 pub(super) fn subscription_of(response: Response) -> Result<Subscription, Refusal> {
@@ -92,6 +94,7 @@ impl Service {
             upkeep_backoffs: Arc::new(Backoffs::new("subscription upkeep", LONGEST_SUBSCRIPTION_PAUSE)),
             scanning: Arc::default(),
             create_locks: CreateLocks::default(),
+            relay_cursors: Mutex::default(),
         }
     }
 
@@ -213,6 +216,10 @@ impl Subscriptions for Service {
     async fn pending(&self, id: &str) -> Result<Option<Pending>, Refusal> {
         let found = self.find_with_totals(id, &Selection::Head).await?;
         Ok(found.and_then(|(_, pending)| pending))
+    }
+
+    async fn page_of_links(&self, id: &str, after: &str) -> Result<Subscription, Refusal> {
+        self.load(id, Selection::After(after.to_owned())).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {

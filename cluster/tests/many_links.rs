@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use weir_cluster::{Node, PolicyState};
 use weir_protocol::Offset;
-use weir_subscription::{Acknowledgement, Action, Code, Config, MAX_WAKE_STREAMS};
+use weir_subscription::{Acknowledgement, Action, Code, Config, MAX_WAKE_STREAMS, StreamPositions};
 
 use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
 use crate::support::{Place, name, scattered, until, until_led};
@@ -99,6 +99,29 @@ async fn delete_and_create_with_many_links() {
         REMOVALS.load(Ordering::Relaxed) >= 2
     })
     .await;
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn names_beyond_memory_are_refused_and_change_nothing() {
+    let mut place = Place::new().await;
+    let node = place.open_with_memory(128 << 20).await;
+    until_led(&node).await;
+    let subscriptions = node.subscriptions();
+    let streams = Vec::from_iter((0..6000).map(|number| format!("{number:01000}")));
+    let large = Config {
+        streams: streams.clone(),
+        ..pull("in/*")
+    };
+    let refusal = subscriptions.create("a", large, BASE_URL).await.unwrap_err();
+    assert_eq!(refusal.code, Code::TooLarge);
+    assert_eq!(create(&node, "a").await, Ok(true));
+    let named = StreamPositions {
+        streams,
+        ..StreamPositions::default()
+    };
+    assert_eq!(subscriptions.link("a", named).await.unwrap_err().code, Code::TooLarge);
+    assert_eq!(subscriptions.get("a").await.unwrap().link_count(), 0);
     node.close().await.unwrap();
 }
 

@@ -133,6 +133,12 @@ impl Place {
         Node::open(setup.with_splits(splits)).await.unwrap()
     }
 
+    pub(crate) async fn open_with_memory(&mut self, bytes: u64) -> Node {
+        let options = self.options(|_| {}).await;
+        let setup = options.with_memory(weir_cluster::MemoryBudget::new(bytes));
+        Node::open(setup).await.unwrap()
+    }
+
     /// Opens a node that has these lists as `nodes` and `discover`. One that is not in `nodes` joins them, as in a server.
     pub(crate) async fn open_discovering(&mut self, nodes: &[String], discover: &[String]) -> Node {
         let mut options = self.options(|options| options.nodes = nodes.to_vec()).await;

@@ -50,6 +50,9 @@ pub(crate) const SPARE_PENDING_LINKS: usize = 16;
 /// Patterns that one command compares with a new stream's name.
 pub(crate) const EXAMINED_PATTERNS: usize = 256;
 
+/// It stops sooner once the matches have this many bytes, as an entry may have a thousand such commands.
+pub(crate) const MATCHED_BYTES: usize = 8 * 1024;
+
 /// Subscriptions that one step of a repair covers, and quiet links of each. Both are part of the rules.
 pub(crate) const REPAIRED_SUBSCRIPTIONS: usize = 16;
 /// See [`REPAIRED_SUBSCRIPTIONS`].

@@ -35,7 +35,7 @@ pub use indexed::STILL_DELETING;
 pub use key::Queue;
 pub use read::{
     Links, Place, QueueEntry, Registrations, conditions, get, has_work, linked, list, list_linked, load, notes,
-    notes_for, queued, registrations, secrets, watches, without_quiet_links,
+    notes_for, notes_from, queued, registrations, secrets, watches, without_quiet_links,
 };
 pub use repair::REPAIR_ID;
 pub(crate) use repair::{is_repairing, upgrade};

@@ -302,11 +302,27 @@ pub fn notes(
     watchers: usize,
     may_notify: impl Fn(&str) -> bool,
 ) -> Result<Vec<Notification>, StorageError> {
+    notes_from(storage, "", limit, watchers, usize::MAX, may_notify)
+}
+
+/// As [`notes`], from the stream `first` on. The notifications share about `max_bytes`, but each may have one watcher.
+pub fn notes_from(
+    storage: &dyn Storage,
+    first: &str,
+    limit: usize,
+    watchers: usize,
+    max_bytes: usize,
+    may_notify: impl Fn(&str) -> bool,
+) -> Result<Vec<Notification>, StorageError> {
     let (mut from, until) = Kind::Notification.range();
+    if !first.is_empty() {
+        from = EntryKey::Notification { stream: first }.encode();
+    }
     let mut notes = Vec::new();
     let ownership = ownership(storage);
     loop {
         let page = storage.entries(&from, &until, limit)?;
+        let share_bytes = max_bytes / (notes.len() + page.len()).max(1);
         for (key, value) in &page {
             let EntryKey::Notification { stream } = EntryKey::decode(key)? else {
                 continue;
@@ -316,7 +332,14 @@ pub fn notes(
             }
             // Before the watchers are read: a notification must not count as whole while patterns may add more of them.
             let is_matching = !scan(storage, &entry::only(EntryKey::Matching { stream }.encode()), 1)?.is_empty();
-            let mut notification = notification(storage, stream, entry::decode(value)?, watchers, &may_notify)?;
+            let mut notification = notification(
+                storage,
+                stream,
+                entry::decode(value)?,
+                watchers,
+                share_bytes,
+                &may_notify,
+            )?;
             notification.is_whole &= !is_matching;
             if is_matching || notification.is_whole || !notification.watchers.is_empty() {
                 notes.push(notification);
@@ -332,12 +355,13 @@ pub fn notes(
     }
 }
 
-/// Builds a notification with at most `limit` watchers, all of which `may_notify` accepts.
+/// Builds a notification with at most `limit` watchers and about `max_bytes`, all of which `may_notify` accepts.
 fn notification(
     storage: &dyn Storage,
     stream: &str,
     seen: StreamPosition,
     limit: usize,
+    max_bytes: usize,
     may_notify: impl Fn(&str) -> bool,
 ) -> Result<Notification, StorageError> {
     let mut notification = Notification {
@@ -347,6 +371,7 @@ fn notification(
     };
     let (mut from, until) = Kind::Watch.range_of(stream);
     let mut is_whole = true;
+    let mut bytes = 0;
     // Watchers that were notified may already have set a new watch, so keep paging past them.
     loop {
         let page = storage.entries(&from, &until, WATCHERS_PER_READ)?;
@@ -359,9 +384,11 @@ fn notification(
                 is_whole = false;
                 continue;
             }
-            if notification.watchers.len() == limit {
+            if notification.watchers.len() == limit || bytes > max_bytes {
                 return Ok(notification);
             }
+            // Each watcher gets a command with the stream's name.
+            bytes += stream.len() + value.len();
             notification.watchers.push(watcher);
         }
         match next_page_key(&page, WATCHERS_PER_READ) {

@@ -240,29 +240,39 @@ fn first_command_after_upgrade_indexes_one_page() {
     assert_eq!(some, many);
 }
 
+/// Creates a stream that all of `count` patterns of this form match.
+fn create_matched(count: usize, pattern: &str, stream: &str) -> Cost {
+    let mut store = Counting::new(RulesVersion::NEWEST);
+    for number in 0..count {
+        store.run(Action::SetPattern(Pattern {
+            id: number.to_string(),
+            number: NUMBER,
+            pattern: pattern.to_owned(),
+            wake_stream: None,
+        }));
+    }
+    let create = CreateStream {
+        content_type: None,
+        lifetime: Lifetime::Forever,
+        payload: Payload::empty(),
+        closed: false,
+        fork: None,
+    };
+    store.apply(Op::Create(StreamName::new(stream).unwrap(), create))
+}
+
 #[test]
 fn create_stream_examines_one_page_of_patterns() {
-    let [some, many] = [2, 8].map(|pages| {
-        let mut store = Counting::new(RulesVersion::NEWEST);
-        for number in 0..pages * EXAMINED_PATTERNS {
-            store.run(Action::SetPattern(Pattern {
-                id: number.to_string(),
-                number: NUMBER,
-                pattern: "**".to_owned(),
-                wake_stream: None,
-            }));
-        }
-        let create = CreateStream {
-            content_type: None,
-            lifetime: Lifetime::Forever,
-            payload: Payload::empty(),
-            closed: false,
-            fork: None,
-        };
-        store.apply(Op::Create(StreamName::new("a").unwrap(), create))
-    });
+    let [some, many] = [2, 8].map(|pages| create_matched(pages * EXAMINED_PATTERNS, "**", "a"));
     assert_eq!(some, many);
     assert_eq!(many.written, EXAMINED_PATTERNS + 2);
+}
+
+#[test]
+fn create_stream_writes_few_watches_with_long_names() {
+    let long = "d".repeat(950);
+    let counts = create_matched(EXAMINED_PATTERNS, &format!("{long}/*"), &format!("{long}/a"));
+    assert_eq!(counts.written, 5 + 2);
 }
 
 #[test]

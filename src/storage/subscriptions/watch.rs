@@ -8,7 +8,7 @@ use super::key::{EntryKey, Kind};
 use super::stored::value;
 use crate::entry;
 use crate::error::StorageError;
-use crate::limits::EXAMINED_PATTERNS;
+use crate::limits::{EXAMINED_PATTERNS, MATCHED_BYTES};
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{State, StreamRecord};
@@ -212,12 +212,9 @@ fn match_patterns<R: Rows>(overlay: &mut Overlay<'_, R>, stream: &str, first: &s
     if overlay.entries(&start, &end, 1)?.is_empty() {
         return Ok(false);
     }
-    let mut left = if overlay.rules().has(Feature::IndexedLinks) {
-        EXAMINED_PATTERNS
-    } else {
-        usize::MAX
-    };
-    let mut has_match = false;
+    let is_paged = overlay.rules().has(Feature::IndexedLinks);
+    let mut left = if is_paged { EXAMINED_PATTERNS } else { usize::MAX };
+    let mut matched_bytes = 0;
     let ends = stream.match_indices('/').map(|(at, _)| at);
     for end in [0].into_iter().chain(ends).chain([stream.len()]) {
         let (from, until) = Kind::Pattern.range_of(&stream[..end]);
@@ -225,7 +222,7 @@ fn match_patterns<R: Rows>(overlay: &mut Overlay<'_, R>, stream: &str, first: &s
             continue;
         }
         for (key, value) in overlay.entries(first.max(&from), &until, left.saturating_add(1))? {
-            if left == 0 {
+            if left == 0 || (is_paged && matched_bytes >= MATCHED_BYTES) {
                 overlay.put_entry(EntryKey::Matching { stream }.encode(), entry::encode(&key));
                 return Ok(true);
             }
@@ -234,7 +231,7 @@ fn match_patterns<R: Rows>(overlay: &mut Overlay<'_, R>, stream: &str, first: &s
             if !pattern.matches(stream) {
                 continue;
             }
-            has_match = true;
+            matched_bytes += stream.len() + value.len();
             let watcher = Watcher {
                 matched: Some(pattern.pattern),
                 id: pattern.id,
@@ -244,5 +241,5 @@ fn match_patterns<R: Rows>(overlay: &mut Overlay<'_, R>, stream: &str, first: &s
             put_watch(overlay, stream, &watcher)?;
         }
     }
-    Ok(has_match)
+    Ok(matched_bytes > 0)
 }

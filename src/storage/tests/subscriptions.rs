@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weir_protocol::{Lifetime, Payload};
-use weir_storage::subscriptions::{Queue, get, notes, queued, secrets};
+use weir_storage::subscriptions::{Queue, get, notes, notes_from, queued, secrets};
 use weir_storage::{Batch, Op, Outcome, RulesVersion};
 use weir_subscription::{
     Action, Code, Command, Config, Create, Nothing, Notify, Pattern, Refusal, Response, Secrets, Seen, SeenStreams,
@@ -16,6 +16,7 @@ crate::suite! {
     subscriptions_are_refused_before_version_3,
     append_stores_one_notification_for_all_watchers,
     many_watchers_are_each_notified_once,
+    notifications_share_their_bytes_from_any_stream_on,
     create_notifies_matching_patterns,
     expiry_and_recreate_notify_watchers,
     watch_treats_renewable_stream_as_existing,
@@ -137,6 +138,25 @@ fn many_watchers_are_each_notified_once(store: &mut Store) {
         assert!(told.len() <= 1100, "some are told again");
     }
     assert!(ids.eq(told));
+}
+
+fn notifications_share_their_bytes_from_any_stream_on(store: &mut Store) {
+    upgrade(store);
+    for stream in ["x", "y", "z"] {
+        store.created(stream, text_stream());
+        let before = seen(store, stream);
+        for number in 0..20 {
+            run(store, stream, watcher(&format!("{number:0500}"), before)).unwrap();
+        }
+        store.append(stream, text("one")).unwrap();
+    }
+    let sizes = |first: &str, max_bytes: usize| {
+        let notes = notes_from(&**store.storage(), first, 10, 100, max_bytes, |_| true).unwrap();
+        Vec::from_iter(notes.iter().map(|note| (note.watchers.len(), note.is_whole)))
+    };
+    assert_eq!(sizes("", usize::MAX), [(20, true); 3]);
+    assert_eq!(sizes("", 0), [(1, false); 3]);
+    assert_eq!(sizes("y", 4000), [(4, false); 2]);
 }
 
 fn create_notifies_matching_patterns(store: &mut Store) {
