@@ -185,7 +185,7 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
 
     let _first = places[0].open(|_| {}).await.unwrap();
     until("the status names its files", || async {
-        let warnings = third.admin().health().await.warnings;
+        let warnings = third.admin().health().warnings;
         warnings.concat().contains(&format!("node {first} keeps the files"))
     })
     .await;
