@@ -172,7 +172,7 @@ impl State {
     }
 
     fn note_caller(&mut self, address: &str) {
-        if address.is_empty() {
+        if address.is_empty() || address == self.address {
             return;
         }
         self.callers.retain(|known| known != address);

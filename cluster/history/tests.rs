@@ -156,3 +156,13 @@ async fn each_run_has_its_own_leader_tag_once_all_nodes_understand_tags() {
         node.stop().await;
     }
 }
+
+/// It calls its own address, too. Its outdated state would refuse its own request to rejoin.
+#[test]
+fn node_is_not_among_its_callers() {
+    let standing = Standing::at("own:1".to_owned());
+    for address in ["a:1", "own:1", "", "b:1", "a:1"] {
+        standing.note_caller(address);
+    }
+    assert_eq!(standing.callers(), ["b:1", "a:1"]);
+}

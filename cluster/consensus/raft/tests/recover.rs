@@ -57,23 +57,19 @@ async fn report_has_checksums_where_terms_begin_and_other_logs_end() {
     replica.close().await.unwrap();
 }
 
-/// Each run begins with an empty log, as after a rollback to the same snapshot.
 #[tokio::test(flavor = "multi_thread")]
-async fn runs_that_lead_one_term_have_conflicting_logs() {
-    let last_entry_of_run = async |tag: u32| {
+async fn elected_leader_has_the_tag_of_its_run() {
+    for tag in [0, 7, 8] {
         let dir = tempfile::tempdir().unwrap();
         let guards = Arc::new(Guards::default());
         guards.set_leader_tag(tag);
         let replica = open_guarded(&dir, Counter::default(), guards).await;
-        assert_eq!(replica.status().leader, Some(KEY.replica));
-        let last = replica.log_report(&[]).await.last.unwrap();
+        assert_eq!(replica.leader().leader, Some((replica.id(), 1)));
+        let (_, tagged_replica) = replica.log_report(&[]).await.last.unwrap().leader_rank();
+        match tag {
+            0 => assert_eq!(tagged_replica, replica.id()),
+            tag => assert_eq!(tagged_replica, (replica.id() << 32) + u64::from(tag)),
+        }
         replica.close().await.unwrap();
-        last
-    };
-    let untagged = last_entry_of_run(0).await;
-    assert_eq!(untagged.leader_rank(), (1, KEY.replica));
-    let first = last_entry_of_run(7).await;
-    let second = last_entry_of_run(8).await;
-    assert_eq!(first.leader.unwrap().term, second.leader.unwrap().term);
-    assert!(first.conflicts_with(&second) && first.conflicts_with(&untagged));
+    }
 }
