@@ -65,8 +65,12 @@ impl OldFiles {
         mark_as_kept(&RealDisk, &self.path)
     }
 
+    /// The node may have kept a replica's files before it was damaged.
     fn is_kept(&self) -> bool {
+        let groups = self.path.join(GROUPS_DIR);
+        let mut replicas = RealDisk.list(&groups).unwrap_or_default().into_iter();
         is_marked_as_kept(&RealDisk, &self.path)
+            || replicas.any(|name| is_marked_as_kept(&RealDisk, &groups.join(name)))
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -298,5 +302,17 @@ mod tests {
         let left = links.map(|(name, _)| RealDisk.list(&data_dir.path().join(name)).unwrap());
         assert_eq!(left, [vec!["2026-12"], vec!["notes.txt"], vec![]]);
         assert_eq!(OldFiles::remaining(data_dir.path()), None);
+    }
+
+    #[test]
+    fn replica_that_was_kept_outlives_a_rejoin() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let replica = data_dir.path().join("groups/1-4");
+        fs::create_dir_all(&replica).unwrap();
+        mark_as_kept(&RealDisk, &replica).unwrap();
+        let files = OldFiles::of(data_dir.path(), uuid::Uuid::new_v4().to_string().parse().unwrap());
+        files.set_aside().unwrap();
+        files.delete("of a test").unwrap();
+        assert!(is_marked_as_kept(&RealDisk, &files.path().join("groups/1-4")));
     }
 }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use weir_consensus::peer::Peers;
-use weir_meta::{GroupId, MetaState};
+use weir_meta::{GroupId, MetaState, Replica};
 use weir_proto::raft::LogId;
 use weir_protocol::Feature;
 
-use super::calls::committed_bounds;
+use super::calls::{committed_bounds, leads};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Inclusion {
@@ -31,16 +31,35 @@ pub(crate) async fn inclusion(peers: &Arc<Peers>, state: &MetaState, group: u64,
     if term == 0 || !state.has(Feature::Recovery) {
         return Inclusion::Included;
     }
-    let replicas = info.replicas.iter();
-    let calls = replicas.map(|replica| committed_bounds(peers, group, replica.id.0, replica.node.0));
+    let calls = info
+        .replicas
+        .iter()
+        .map(|replica| ask(peers, group, *replica, committed));
     let mut calls = FuturesUnordered::from_iter(calls);
-    while let Some(bounds) = calls.next().await {
-        let found = judge(&committed, &bounds.unwrap_or_default());
-        if found != Inclusion::Unknown {
+    while let Some(response) = calls.next().await {
+        if let Some(found) = response {
             return found;
         }
     }
     Inclusion::Unknown
+}
+
+/// `None` if this replica cannot tell.
+async fn ask(peers: &Arc<Peers>, group: u64, replica: Replica, committed: LogId) -> Option<Inclusion> {
+    let id = replica.id.0;
+    let node = replica.node.0;
+    let found = judge(&committed, &committed_bounds(peers, group, id, node).await?);
+    if found != Inclusion::Unknown {
+        return Some(found);
+    }
+    if !leads(peers, group, id, node).await {
+        return None;
+    }
+    // A confirmed leader knows of every entry that its group has committed.
+    match judge(&committed, &committed_bounds(peers, group, id, node).await?) {
+        Inclusion::Unknown => Some(Inclusion::Lacking),
+        found => Some(found),
+    }
 }
 
 fn judge(committed: &LogId, bounds: &[LogId]) -> Inclusion {

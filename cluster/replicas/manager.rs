@@ -450,11 +450,8 @@ impl ReplicaManager {
             return Inclusion::Lacking;
         }
         match last_committed(&context.journal, key) {
-            // The plan of a recovery has compared the logs.
-            Some(committed) if state.recovery_step().is_none() => {
-                inclusion(&context.peers, state, key.group, committed).await
-            }
-            _ => Inclusion::Included,
+            Some(committed) => inclusion(&context.peers, state, key.group, committed).await,
+            None => Inclusion::Included,
         }
     }
 
