@@ -69,6 +69,8 @@ fn each_cluster_node_passes_official_suite() {
     cluster.assert_replicas_equal();
 }
 
+const REQUESTS_PER_SPLIT: usize = 25;
+
 /// The proxy distributes requests round-robin.
 #[test]
 fn splitting_cluster_behind_proxy_passes_official_suite() {
@@ -82,9 +84,17 @@ fn splitting_cluster_behind_proxy_passes_official_suite() {
             .ok()
             .filter(|_| output.status.success())
     };
-    // The suite ends long before these splits do.
-    eventually("the splits are accepted", || split(&["--to", "1024"]).is_some());
-    passes_at("nginx-over-3", &proxy.url());
+    eventually("the splits are accepted", || split(&["--to", "8"]).is_some());
+    // The splits keep pace with the suite. By the clock, a busy machine would get more groups, and so get busier.
+    let url = proxy.url();
+    std::thread::scope(|scope| {
+        let suite = scope.spawn(|| passes_at("nginx-over-3", &url));
+        while !suite.is_finished() {
+            let requests: usize = proxy.requests().values().sum();
+            split(&["--to", &(8 + requests / REQUESTS_PER_SPLIT).to_string()]);
+            std::thread::sleep(std::time::Duration::from_secs(1));
+        }
+    });
     let groups = split(&["--cancel", "--wait"]).unwrap();
     announce(groups.trim());
     assert_ne!(groups, "the cluster has 3 groups\n");
