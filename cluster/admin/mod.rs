@@ -17,11 +17,9 @@
 //! | `tier` | the cold tier's status; recalling its payload |
 //! | `tier_repair` | data that the bucket has lost, and objects that are not in the cluster's index |
 //! | `readiness` | whether this node is ready |
-//! | `freshness` | whether this node's copy of the control plane's state is up to date |
 //! | `shutdown` | transferring leadership before this node shuts down |
 
 mod erase;
-mod freshness;
 mod health;
 mod job;
 mod readiness;
@@ -246,6 +244,12 @@ impl Admin {
     #[must_use]
     pub fn states(&self) -> watch::Receiver<Arc<MetaState>> {
         self.machine.states()
+    }
+
+    /// Whether [`Self::states`] has every command that was acknowledged before this call. This needs a majority of the meta
+    /// group, but no leader.
+    pub async fn confirm_state(&self) -> bool {
+        self.commands.confirm_state().await
     }
 
     /// Runs a command on the control plane.

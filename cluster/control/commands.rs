@@ -32,7 +32,7 @@ pub enum CommandError {
 /// The client of the meta group.
 pub(crate) struct Commands {
     replica: Arc<Replica>,
-    peers: Arc<Peers>,
+    pub(super) peers: Arc<Peers>,
     node: u64,
 }
 

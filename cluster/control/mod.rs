@@ -16,6 +16,7 @@
 //! | `failure_detector` | which nodes respond, and which groups have a leader |
 //! | `survey` | asks all nodes for their versions, clocks and fitness |
 //! | `settings` | the settings that nodes compare; the record that they have authentication |
+//! | `freshness` | whether this node's copy of the control plane's state is up to date |
 //! | `fitness` | whether this node should lead groups |
 //! | `upgrade` | raising the cluster version |
 //!
@@ -29,6 +30,7 @@ mod commands;
 mod discovery;
 mod failure_detector;
 mod fitness;
+mod freshness;
 mod identity;
 mod locate;
 mod majority;

@@ -436,11 +436,16 @@ impl Dispatcher {
             };
             return (Status::Done, reply.encode_to_vec().into());
         }
-        let command = match MetaCommand::decode(&body) {
-            Ok(command @ MetaCommand::RegisterNode(_)) => command,
-            _ => return (Status::Malformed, EMPTY_BODY),
+        let Ok(MetaCommand::RegisterNode(new)) = MetaCommand::decode(&body) else {
+            return (Status::Malformed, EMPTY_BODY);
         };
-        let reply = match parts.commands.run(&command).await {
+        // The holder of the address would be marked as lost. Without a majority, the command would take effect only when that
+        // returns, which may be this very holder with its own disk.
+        let has_holder = parts.state().node_at(&new.addresses.peer).is_some();
+        if has_holder && !parts.commands.confirm_state().await {
+            return (Status::Unavailable, EMPTY_BODY);
+        }
+        let reply = match parts.commands.run(&MetaCommand::RegisterNode(new)).await {
             Ok(outcome) => match parts.joined(&outcome.detail) {
                 Some(reply) => reply,
                 None => return (Status::Unavailable, EMPTY_BODY),

@@ -279,3 +279,27 @@ async fn rejoin_spares_newer_copied_and_foreign_files() {
     assert_eq!(std::fs::read(identity(&stranger)).unwrap(), damaged);
     assert_eq!(nodes[0].admin().nodes().len(), 3);
 }
+
+/// Two nodes start without their volumes, and are restarted with them.
+#[tokio::test(flavor = "multi_thread")]
+async fn abandoned_joins_without_a_majority_replace_nobody() {
+    let (mut places, mut nodes) = three().await;
+    places[0].expect_errors();
+    let addresses = Vec::from_iter(places.iter().map(|place| place.address.clone()));
+    for node in nodes.split_off(1) {
+        node.close().await.unwrap();
+    }
+    let mut volumes = Vec::new();
+    for place in &mut places[1..] {
+        volumes.push(std::mem::replace(&mut place.dir, tempfile::tempdir().unwrap()));
+    }
+    let unmounted = places[1..].iter_mut();
+    let joins = join_all(unmounted.map(|place| place.open(|options| options.nodes = addresses.clone())));
+    assert!(tokio::time::timeout(Duration::from_secs(2), joins).await.is_err());
+    for (place, volume) in places[1..].iter_mut().zip(volumes) {
+        place.dir = volume;
+        nodes.push(place.open(|_| {}).await.unwrap());
+    }
+    until("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    assert_eq!(nodes[0].admin().status().await.nodes.len(), 3);
+}

@@ -7,19 +7,19 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
-use super::Admin;
+use super::Commands;
 use crate::replicas::calls::group_status;
 
 /// How long this node may take to apply a voter's log. That may never happen, if the entries were not committed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Admin {
-    /// Whether [`Admin::states`] has every command that was acknowledged before this call.
+impl Commands {
+    /// Whether this node's state has every command that was acknowledged before this call.
     ///
     /// Such a command is in the logs of a majority of the meta group. So it is enough to have applied as many entries as any
     /// majority has logged. Unlike a read index, this needs no leader, and so works during an election.
-    pub async fn confirm_state(&self) -> bool {
-        let replica = self.commands.replica();
+    pub(crate) async fn confirm_state(&self) -> bool {
+        let replica = self.replica();
         let status = &replica.status();
         let voters: BTreeSet<u64> = status.voters.iter().flatten().copied().collect();
         let mut confirmations = FuturesUnordered::new();
