@@ -130,7 +130,7 @@ impl Discovery {
         (node.0 != 0 && state.node(node).is_none()).then_some(node)
     }
 
-    /// The other nodes of this cluster that responded at their own address.
+    /// The other nodes of this cluster that responded at their own address. Leaves out an isolated copy of one.
     pub(crate) fn members<'a>(
         &'a self,
         responses: &'a BTreeMap<String, HelloResult>,
@@ -138,7 +138,9 @@ impl Discovery {
         responses.iter().filter_map(|(address, response)| {
             let hello = response.as_ref().ok()?;
             let node = self.member(hello).filter(|node| *node != self.node)?;
-            (hello.peer_address == *address).then_some((node, address.as_str()))
+            let mut others = responses.values().flatten();
+            let is_displaced = hello.is_isolated && others.any(|other| other.uuid == hello.uuid && !other.is_isolated);
+            (hello.peer_address == *address && !is_displaced).then_some((node, address.as_str()))
         })
     }
 

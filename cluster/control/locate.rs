@@ -42,6 +42,11 @@ impl Locator {
                     tracing::info!("the meta group has a leader again");
                 }
                 pause = PAUSE_WITH_LEADER;
+                // A node that has moved is about to announce that. But the address may be that of a copy, which has ended since.
+                if self.discovery.addresses.has_unrecorded() {
+                    self.record_addresses(&self.discovery.call_all().await);
+                    pause = PAUSE_WITHOUT_LEADER;
+                }
                 continue;
             }
             pause = PAUSE_WITHOUT_LEADER;

@@ -164,6 +164,8 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
     copy(places[1].dir.path(), snapshot.path());
     let second = places[1].open(|_| {}).await.unwrap();
     nodes.remove(1).close().await.unwrap();
+    // As if the third node had been down before the second one started.
+    let _ = std::fs::remove_file(places[2].dir.path().join("seen"));
     append(&nodes[0], "s", "late").await;
     second.close().await.unwrap();
     let first = NodeId(nodes[0].admin().status().await.answered_by);
@@ -175,6 +177,7 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
     let join = vec![places[2].address.clone()];
     let _second = places[1].open(|_| {}).await.unwrap();
     let third = places[2].open(|_| {}).await.unwrap();
+    until_led(&third).await;
     let _spare = spare.open(move |options| options.join = join).await.unwrap();
     third.admin().run(&MetaCommand::SetDraining(first)).await.unwrap();
     until("the first node is replaced", || async {

@@ -46,6 +46,13 @@ impl Addresses {
         }
     }
 
+    /// Whether any node has responded at another address than the meta group has.
+    pub fn has_unrecorded(&self) -> bool {
+        let table = self.0.read();
+        let mut reported = table.reported.iter();
+        reported.any(|(node, address)| table.recorded.get(node) != Some(address))
+    }
+
     /// Records that a node responded at this address. Returns whether the address is new.
     pub fn find(&self, node: u64, address: &str) -> bool {
         let mut table = self.0.write();
