@@ -132,8 +132,13 @@ async fn stale_copy_ends_when_original_returns() {
 
     elsewhere.expect_damage();
     let stale = elsewhere.open(|_| {}).await.unwrap();
-    let mut nodes = Vec::new();
-    for place in places.iter_mut().rev() {
+    // The copy's search may reach the original just as that starts, which then gives way.
+    let mut original = places[2].open(|_| {}).await;
+    if matches!(original, Err(OpenError::Disk(DiskError::Copy(_)))) {
+        original = places[2].open(|_| {}).await;
+    }
+    let mut nodes = vec![original.unwrap()];
+    for place in &mut places[..2] {
         nodes.push(place.open(|_| {}).await.unwrap());
     }
     until("the copy ends", || async { stale.wants_restart() }).await;
