@@ -69,7 +69,7 @@ fn each_cluster_node_passes_official_suite() {
     cluster.assert_replicas_equal();
 }
 
-const REQUESTS_PER_SPLIT: usize = 25;
+const REQUESTS_PER_SPLIT: usize = 60;
 
 /// The proxy distributes requests round-robin.
 #[test]
