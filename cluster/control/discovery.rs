@@ -112,6 +112,17 @@ impl Discovery {
         pb::HelloReply::decode(body).map_err(|error| error.to_string())
     }
 
+    /// Describes the addresses whose calls failed although a process runs there. Such a node is not lost.
+    pub(crate) async fn tls_failures(&self, responses: &BTreeMap<String, HelloResult>) -> Vec<String> {
+        let failed = responses.iter().filter(|(_, response)| response.is_err());
+        let probes = failed.map(|(address, _)| async move {
+            let responds = self.peers.responds_to_handshake(address).await;
+            responds.then(|| format!("a node at {address} with another peer_tls or an unusable certificate"))
+        });
+        let probes = futures_util::future::join_all(probes).await;
+        probes.into_iter().flatten().collect()
+    }
+
     /// The node of this cluster that responded, identified by its disk's UUID. If the state does not know the UUID, the
     /// node is newer than the state, and its own id counts.
     fn member(&self, hello: &pb::HelloReply) -> Option<NodeId> {
@@ -213,7 +224,8 @@ impl Discovery {
             let node = self.member(hello).filter(|node| *node != self.node)?;
             Some(format!("node {node} at {address}"))
         });
-        let others: Vec<String> = others.collect();
+        let mut others: Vec<String> = others.collect();
+        others.extend(self.tls_failures(&responses).await);
         if others.is_empty() {
             Ok(())
         } else {

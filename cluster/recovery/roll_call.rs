@@ -21,6 +21,11 @@ impl Recoverer {
     /// Calls all known addresses, and those in `more`. A copy leaves out the nodes that were recovered without it.
     pub(super) async fn roll_call(&self, more: BTreeSet<String>, as_copy: bool) -> Result<RollCall, RecoveryError> {
         let responses: BTreeMap<String, HelloResult> = self.discovery.call_all_and(more).await;
+        if let Some(node) = self.discovery.tls_failures(&responses).await.first() {
+            return Err(RecoveryError::Refused(format!(
+                "there is {node}, which is not lost. The logs say what fails. Correct that, or stop that node"
+            )));
+        }
         let state = self.state();
         let mut call = RollCall::default();
         let mut survivors: BTreeMap<u64, &pb::HelloReply> = BTreeMap::new();

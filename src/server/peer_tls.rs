@@ -86,6 +86,21 @@ impl Connect for Dialer {
             }
         })
     }
+
+    fn responds_to_handshake(&self, address: &str) -> BoxFuture<'static, bool> {
+        let tls = self.tls.clone();
+        let address = address.to_owned();
+        Box::pin(async move {
+            let Ok(stream) = TcpStream::connect(&address).await else {
+                return false;
+            };
+            match tls.connect(stream).await {
+                Ok(_) => true,
+                // A proxy in front of a node that is gone closes the connection instead.
+                Err(error) => error.kind() == io::ErrorKind::InvalidData,
+            }
+        })
+    }
 }
 
 /// A connection with another node. It fails once that node's certificate is no longer trusted.

@@ -16,6 +16,7 @@ use crate::harness::process::{Process, eventually, program};
 use crate::harness::{http, scratch};
 
 use super::load::Load;
+use super::operator::command;
 
 /// Longer than nodes take to see that files have changed.
 const RELOAD: Duration = Duration::from_secs(8);
@@ -205,4 +206,26 @@ fn untrusted_nodes_cannot_join() {
         assert_eq!(cluster.nodes(), NODES, "{who}");
     }
     cluster.wait_until_settled();
+}
+
+#[test]
+fn recovery_is_refused_while_only_tls_separates_nodes() {
+    let files = Files::new(&Authority::new());
+    let mut cluster = Cluster::start(&["--groups", "1"]);
+    cluster.declare(Injected::Fault);
+    let assert_refused = |cluster: &Cluster, node| {
+        let refusal = || command(cluster, node, &["recover", "--yes"]).unwrap_err();
+        eventually("a refusal", || refusal().contains("another peer_tls"));
+    };
+    let flags = files.flags("require");
+    cluster.stop(2);
+    assert_eq!(
+        cluster.start_with(2, &Vec::from_iter(flags.iter().map(String::as_str))),
+        None
+    );
+    assert_refused(&cluster, 2);
+    assert_refused(&cluster, 0);
+
+    cluster.stop(2);
+    command(&cluster, 0, &["recover", "--dry-run"]).unwrap();
 }

@@ -5,8 +5,13 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::limits::CONNECT_TIMEOUT;
+
+/// The first byte of a TLS alert, with which a server that requires TLS responds to anything else.
+const TLS_ALERT: u8 = 21;
 
 /// How to reach other nodes.
 #[derive(Clone)]
@@ -17,10 +22,34 @@ pub enum Network {
     Other(Arc<dyn Connect>),
 }
 
+impl Network {
+    /// After a failed call: whether a process at `address` responds all the same, so that TLS may be all that is in the way.
+    pub(super) async fn responds_to_handshake(&self, address: &str) -> bool {
+        let probe = async {
+            match self {
+                Self::Tcp => requires_tls(address).await.unwrap_or(false),
+                Self::Other(network) => network.responds_to_handshake(address).await,
+            }
+        };
+        tokio::time::timeout(CONNECT_TIMEOUT, probe).await.unwrap_or(false)
+    }
+}
+
+async fn requires_tls(address: &str) -> io::Result<bool> {
+    let mut stream = TcpStream::connect(address).await?;
+    stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await?;
+    Ok(stream.read_u8().await? == TLS_ALERT)
+}
+
 /// Opens connections.
 pub trait Connect: Send + Sync + 'static {
     /// Connects to `address`, given as `host:port`.
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Connection>>>;
+
+    /// Whether a process at `address` responds to a TLS handshake in any way, even by refusing it. The caller sets a deadline.
+    fn responds_to_handshake(&self, _address: &str) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
+    }
 }
 
 /// A connection between two nodes.

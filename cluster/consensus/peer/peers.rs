@@ -185,6 +185,12 @@ impl Peers {
         finish(self.link(location, TrafficClass::Control).start(frame), timeout).await
     }
 
+    /// After a failed call: whether a process at this address responds all the same, so that TLS may be all that is in the way.
+    #[doc(hidden)]
+    pub async fn responds_to_handshake(&self, location: &str) -> bool {
+        self.introduction.network.responds_to_handshake(location).await
+    }
+
     /// Links are keyed by address, so a node that moved gets new ones.
     fn link(&self, location: &str, class: TrafficClass) -> Arc<Link> {
         let mut links = self.links.lock();

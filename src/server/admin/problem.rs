@@ -129,7 +129,10 @@ impl Problem {
 
     /// The node cannot serve requests yet.
     pub(super) fn starting() -> Self {
-        Self::new(Code::Unavailable, "this node is recovering, or waiting for other nodes")
+        Self::new(
+            Code::Unavailable,
+            "this node is recovering, or waiting for other nodes; its log says why",
+        )
     }
 
     /// The token does not exist. Clients expect the same problem type as for an unknown node. The detail leaves out
