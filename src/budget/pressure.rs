@@ -107,6 +107,11 @@ impl Pressure {
         OF_PROCESS.get()
     }
 
+    /// The memory from which it is high.
+    pub fn threshold_bytes(&self) -> u64 {
+        self.threshold_bytes
+    }
+
     /// Whether the memory that the system cannot reclaim has reached the threshold.
     pub fn is_high(&self) -> bool {
         self.used_bytes() >= self.threshold_bytes

@@ -35,6 +35,11 @@ impl Backlog {
         self.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
+    /// Whether no response waits for the client.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.unsent_responses.load(Ordering::Relaxed) == 0
+    }
+
     /// Returns once unsent responses have waited for a full `interval` while the client read less than
     /// [`MIN_PROGRESS_BYTES`]. It checks once per interval, so it may notice after nearly two. HTTP/2 needs this: a client
     /// may read none of its responses and still reply to pings.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use weir_budget::{Budget, Client, Pressure, Reservation};
 
 use crate::client::ClientName;
-use crate::limits::{COMPRESSOR_SHARES, REQUESTS_UNDER_PRESSURE};
+use crate::limits::{COMPRESSOR_SHARES, MIN_REQUESTS_UNDER_PRESSURE, THRESHOLD_BYTES_PER_REQUEST};
 use crate::problem::{Code, Problem};
 use crate::refused::{Reason, Refusals};
 use crate::settings::Settings;
@@ -18,7 +18,15 @@ pub(crate) struct Budgets {
     pub(crate) compressors: Arc<Budget>,
     /// Only counts the requests in flight.
     requests: Arc<Budget>,
+    /// Has a reference for each of those that began while memory was short.
+    under_pressure: Arc<()>,
     pub(crate) refusals: Refusals,
+}
+
+/// A request that [`Budgets::begin_request`] counts.
+pub(crate) struct InFlight {
+    counted: Reservation,
+    under_pressure: Option<Arc<()>>,
 }
 
 impl Budgets {
@@ -31,32 +39,42 @@ impl Budgets {
             responses: Budget::with_cache(settings.max_inflight_answer_bytes, largest),
             compressors: Budget::new(settings.max_inflight_answer_bytes / COMPRESSOR_SHARES, 0),
             requests: Budget::new(u64::MAX, 0),
+            under_pressure: Arc::default(),
             refusals: Refusals::default(),
         }
     }
 
-    /// Counts a request for as long as the result exists. While memory is short, refuses a client that has many: each takes a
-    /// connection or a stream, whose buffers no budget covers.
-    pub(crate) fn begin_request(&self, client: Client) -> Result<Option<Reservation>, Problem> {
+    /// Counts a request for as long as the result exists. Each takes a connection or a stream, whose buffers no budget covers.
+    /// So only so many begin while memory is short, and a client must leave as many of those to others as it has in flight.
+    pub(crate) fn begin_request(&self, client: Client) -> Result<Option<InFlight>, Problem> {
         let Some(pressure) = Pressure::of_process() else {
             return Ok(None);
         };
-        let mut request = Reservation::of(client, &self.requests);
-        request.force(1);
-        if request.held_by_client() > REQUESTS_UNDER_PRESSURE && pressure.is_high() {
+        let mut request = InFlight {
+            counted: Reservation::of(client, &self.requests),
+            under_pressure: None,
+        };
+        request.counted.force(1);
+        let own = request.counted.held_by_client();
+        if own <= MIN_REQUESTS_UNDER_PRESSURE || !pressure.is_high() {
+            return Ok(Some(request));
+        }
+        let margin = pressure.threshold_bytes() / THRESHOLD_BYTES_PER_REQUEST;
+        if own + Arc::strong_count(&self.under_pressure) as u64 > margin {
             let detail = "the node is short of memory, and this client has many requests in flight";
             return Err(Problem::new(Code::Overloaded, detail)
                 .because(Reason::Memory)
                 .retry_later());
         }
+        request.under_pressure = Some(Arc::clone(&self.under_pressure));
         Ok(Some(request))
     }
 
     /// Records a refusal, and holds it back if its client retries without a pause.
     pub(crate) async fn pace(&self, client: ClientName<'_>, reason: Reason) {
         let delay = self.refusals.record(client.to_string(), reason);
-        // That refusal closes its connection, which frees memory.
-        if !delay.is_zero() && reason != Reason::Memory {
+        // These refusals close their connections, which makes room.
+        if !delay.is_zero() && !matches!(reason, Reason::Memory | Reason::Connections) {
             Box::pin(tokio::time::sleep(delay)).await;
         }
     }

@@ -16,11 +16,15 @@ pub(crate) struct Network(Option<IpAddr>);
 
 impl Network {
     pub(crate) fn of(extensions: &Extensions) -> Self {
-        let network = |address: &ClientAddress| match address.0.to_canonical() {
+        Self::at(extensions.get().copied())
+    }
+
+    pub(crate) fn at(address: Option<ClientAddress>) -> Self {
+        let network = |address: ClientAddress| match address.0.to_canonical() {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
             address => address,
         };
-        Self(extensions.get().map(network))
+        Self(address.map(network))
     }
 }
 

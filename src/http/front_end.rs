@@ -16,6 +16,7 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use tower::Service;
+use weir_budget::Client;
 use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_protocol::{Clock, Fault, Streams, headers};
 use weir_subscription::Subscriptions;
@@ -27,11 +28,12 @@ use crate::catch_up::ResponseLimit;
 use crate::client::{ClientName, Network};
 use crate::compat::Compat;
 use crate::connection::shutdown::ShutdownSignal;
+use crate::connection::table::Connection;
 use crate::envelope::ControlError;
 use crate::login::{self, Caller, Logins, Session};
 use crate::observe::note_login;
 use crate::problem::{Code, Problem};
-use crate::refused::Refused;
+use crate::refused::{Reason, Refused};
 use crate::route::{Access, Route};
 use crate::settings::Settings;
 use crate::token_lease::TokenLease;
@@ -144,8 +146,17 @@ impl FrontEnd {
             Some(_) => ClientName::Caller(&name),
             None => ClientName::Address(Network::of(&parts.extensions)),
         };
+        let is_stranger = self.logins.is_some() && matches!(caller, Err(_) | Ok(Caller::Public));
         let handle = |request| self.serve_caller(route, caller, &name, request);
-        serve_for(&self.app, client, route, Request::from_parts(parts, body), handle).await
+        serve_for(
+            &self.app,
+            client,
+            is_stranger,
+            route,
+            Request::from_parts(parts, body),
+            handle,
+        )
+        .await
     }
 
     async fn serve_caller(
@@ -251,12 +262,14 @@ impl FrontEnd {
 async fn serve_for<F: Future<Output = Response>>(
     app: &App,
     name: ClientName<'_>,
+    is_stranger: bool,
     route: &Route,
     mut request: Request,
     handle: impl FnOnce(Request) -> F,
 ) -> Response {
     let client = name.client();
-    let response = match app.budgets.begin_request(client) {
+    let claimed = claim_connection(&request, client, is_stranger);
+    let response = match claimed.and_then(|()| app.budgets.begin_request(client)) {
         Ok(mut in_flight) => {
             // A response that goes on reading keeps the request's extensions.
             if matches!(route, Route::Read)
@@ -274,12 +287,25 @@ async fn serve_for<F: Future<Output = Response>>(
             route.refuse(problem.closing_connection(parts.version))
         }
     };
-    if response.status().is_client_error()
-        && let Some(reason) = response.extensions().get().copied()
+    if let Some(reason) = response.extensions().get().copied()
+        && (response.status().is_client_error() || reason == Reason::Connections)
     {
         app.budgets.pace(name, reason).await;
     }
     response
+}
+
+/// Counts the request's connection for its client. One that has not logged in displaces nobody.
+fn claim_connection(request: &Request, client: Client, is_stranger: bool) -> Result<(), Problem> {
+    let Some(connection) = request.extensions().get::<Arc<Connection>>() else {
+        return Ok(());
+    };
+    let may_claim = !is_stranger || connection.is_admitted();
+    if may_claim && connection.claim(client).is_ok() {
+        return Ok(());
+    }
+    let problem = Problem::new(Code::Unavailable, "this node has reached max_connections");
+    Err(problem.because(Reason::Connections).retry_later())
 }
 
 /// Calls the handler of `route`.
@@ -359,7 +385,7 @@ impl FrontEnd {
             return Box::pin(async move {
                 let client = ClientName::Address(Network::of(request.extensions()));
                 let handle = |request| append::handle(&app, request);
-                let inner = |request| serve_for(&app, client, &Route::Append, request, handle);
+                let inner = |request| serve_for(&app, client, false, &Route::Append, request, handle);
                 Ok(middleware::pass(&app, request, inner).await)
             });
         }

@@ -71,7 +71,7 @@ pub(crate) const LAST_REQUEST_PAUSE: Duration = Duration::from_millis(5);
 /// After the drain timeout, the time to refuse requests whose bodies are still arriving.
 pub(crate) const LAST_REFUSALS_TIME: Duration = Duration::from_secs(2);
 
-/// Connections beyond the maximum that stay open to refuse their requests, and for how long.
+/// Connections beyond the maximum that stay open for a first request, and for how long.
 pub(crate) const MAX_REFUSALS: usize = 32;
 pub(crate) const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -97,13 +97,28 @@ pub(crate) const PARSED_COPIES: u64 = 2;
 /// About so many large bodies are parsed at a time, as each takes a thread.
 pub(crate) const MAX_JSON_SPLITS: u64 = 8;
 
+/// A stream's name in a subscription's request takes so many times its length, and so many bytes for its position and its link.
+pub(crate) const COPIES_OF_NAME: u64 = 3;
+pub(crate) const BYTES_PER_NAME: u64 = 400;
+
 /// How often a client tries a shared read that was beyond another client's share.
 pub(crate) const SHARED_READ_ATTEMPTS: usize = 3;
 
-/// While the process is short of memory, a client with more requests in flight is refused.
-pub(crate) const REQUESTS_UNDER_PRESSURE: u64 = 32;
-/// With more connections on a port, none is then kept alive.
-pub(crate) const CONNECTIONS_UNDER_PRESSURE: usize = 256;
+/// While the process is short of memory, clients share one more request in flight per so many bytes of the threshold.
+pub(crate) const THRESHOLD_BYTES_PER_REQUEST: u64 = 256 * 1024;
+/// Any client may have so many in flight, even then.
+pub(crate) const MIN_REQUESTS_UNDER_PRESSURE: u64 = 32;
+
+/// The memory of a new connection, and of one whose buffers have grown to their limit, in bytes.
+pub(crate) const CONNECTION_BYTES: u64 = 24 * 1024;
+pub(crate) const MAX_CONNECTION_BYTES: u64 = 128 * 1024;
+/// A connection reports what it has received in steps of this size, in bytes.
+pub(crate) const RECEIVED_STEP_BYTES: u64 = 8 * 1024;
+/// What the idle connections of a port may take while the process is short of memory, in bytes.
+pub(crate) const IDLE_BYTES_UNDER_PRESSURE: u64 = 24 * 1024 * 1024;
+/// The shortest interval between two checks of that. A check looks at every connection.
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const SWEEP_INTERVAL_PER_CONNECTION: Duration = Duration::from_micros(2);
 
 /// A client gets one refusal per interval, and those of one burst at once. Further ones wait, but no longer than the last.
 pub(crate) const REFUSAL_INTERVAL: Duration = Duration::from_millis(20);

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use crate::app::App;
 use crate::body::Incoming;
 use crate::connection::fragment::FragmentDropped;
-use crate::connection::serve::Excess;
 use crate::limits::MAX_TARGET_BYTES;
 use crate::problem::{Code, Problem};
 use crate::request_metrics::Operation;
@@ -66,10 +65,6 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
 
 /// Checks that apply to every operation.
 fn refuse(request: &Request) -> Option<Problem> {
-    if request.extensions().get::<Excess>().is_some() {
-        let problem = Problem::new(Code::Unavailable, "this node has reached max_connections");
-        return Some(problem.closing_connection(request.version()).retry_later());
-    }
     let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
     if target > MAX_TARGET_BYTES {
         let detail = format!("path and query may have at most {MAX_TARGET_BYTES} bytes together");

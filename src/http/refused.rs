@@ -24,6 +24,7 @@ pub(crate) enum Reason {
     Responses,
     Queue,
     Memory,
+    Connections,
 }
 
 impl Reason {
@@ -38,6 +39,7 @@ impl Reason {
             Self::Responses => "responses",
             Self::Queue => "queue",
             Self::Memory => "memory",
+            Self::Connections => "max_connections",
         }
     }
 }

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use hyper_util::server::graceful::GracefulConnection;
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::connection::shutdown::ShutdownSignal;
@@ -25,7 +24,6 @@ pub(crate) struct Arrival {
     has_begun: AtomicBool,
     /// Absent with TLS, where unread bytes need not be a request.
     socket: Option<Arc<SocketWriter>>,
-    going_away: Notify,
 }
 
 impl Arrival {
@@ -33,7 +31,6 @@ impl Arrival {
         Self {
             has_begun: AtomicBool::new(true),
             socket,
-            going_away: Notify::new(),
         }
     }
 
@@ -45,11 +42,6 @@ impl Arrival {
     /// Records that the request has arrived, or that the protocol has its own graceful shutdown.
     pub(crate) fn end(&self) {
         self.has_begun.store(false, Ordering::Relaxed);
-    }
-
-    /// Shuts only this connection down.
-    pub(crate) fn go_away(&self) {
-        self.going_away.notify_one();
     }
 
     fn is_expected(&self) -> bool {
@@ -66,9 +58,7 @@ pub(crate) async fn drive<C: GracefulConnection>(
     abort: impl Future<Output = ()>,
 ) -> Option<Result<(), C::Error>> {
     let abort = pin!(abort);
-    let shutdown = pin!(shutdown.fired());
-    let going_away = pin!(arrival.going_away.notified());
-    let fired = select(shutdown, going_away);
+    let fired = pin!(shutdown.fired());
     // The set polls these two only when they have been woken, and not whenever the connection is.
     let mut interruption = FuturesUnordered::from_iter([select(abort, fired)]);
     let abort = match select(&mut connection, interruption.next()).await {

@@ -13,11 +13,12 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use crate::backlog::Backlog;
 use crate::connection::arrival::Arrival;
 use crate::connection::fragment::{Fragments, Scanner};
 use crate::connection::half_close::HalfClose;
 use crate::connection::socket::Socket;
+use crate::connection::table::Connection;
+use crate::limits::RECEIVED_STEP_BYTES;
 use crate::live::socket_writer::SocketWriter;
 
 const H2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -29,7 +30,9 @@ const SHORT_BYTES: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct GuardedIo {
     socket: Socket,
-    backlog: Arc<Backlog>,
+    connection: Arc<Connection>,
+    /// What has arrived since `connection` was last told.
+    unreported_bytes: u64,
     half_close: Arc<HalfClose>,
     fragments: Arc<Fragments>,
     arrival: Arc<Arrival>,
@@ -75,12 +78,18 @@ impl Opening {
 }
 
 impl GuardedIo {
-    pub(crate) fn new(socket: Socket, opening_timeout: Duration, stall_timeout: Duration) -> Self {
+    pub(crate) fn new(
+        socket: Socket,
+        connection: Arc<Connection>,
+        opening_timeout: Duration,
+        stall_timeout: Duration,
+    ) -> Self {
         Self {
             arrival: Arc::new(Arrival::new(socket.writer())),
             has_responded: false,
             socket,
-            backlog: Arc::default(),
+            connection,
+            unreported_bytes: 0,
             half_close: Arc::default(),
             fragments: Arc::default(),
             scanner: Some(Scanner::default()),
@@ -96,11 +105,6 @@ impl GuardedIo {
     /// The write half, which broadcasts use beside hyper. An encrypted connection has none.
     pub(crate) fn writer(&self) -> Option<Arc<SocketWriter>> {
         self.socket.writer()
-    }
-
-    /// The connection's unsent responses.
-    pub(crate) fn backlog(&self) -> Arc<Backlog> {
-        Arc::clone(&self.backlog)
     }
 
     /// Reports when the client closes its sending side.
@@ -126,10 +130,18 @@ impl GuardedIo {
         }
     }
 
+    fn count_received(&mut self, bytes: usize) {
+        self.unreported_bytes += bytes as u64;
+        if self.unreported_bytes >= RECEIVED_STEP_BYTES {
+            self.connection
+                .record_received(std::mem::take(&mut self.unreported_bytes));
+        }
+    }
+
     fn count_written(&mut self, written: &Poll<io::Result<usize>>) {
         if let Poll::Ready(Ok(bytes)) = written {
             self.has_responded = true;
-            self.backlog.record_written(*bytes);
+            self.connection.backlog.record_written(*bytes);
         }
     }
 
@@ -167,6 +179,7 @@ impl AsyncRead for GuardedIo {
         } else {
             ready!(this.socket.poll_read(cx, buf))?;
         }
+        this.count_received(buf.filled().len() - before);
         if let Some(scanner) = &mut this.scanner {
             scanner.scan(&buf.filled()[before..], &this.fragments);
             if this.has_responded && buf.filled().len() > before {

@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `serve` | HTTP/1.1 and HTTP/2 on one port, and graceful shutdown |
+//! | `table`, `busy_body` | whose connections are open, and which to close when there are too many |
 //! | `socket` | a client's connection, with or without TLS |
 //! | `guarded_io` | the connection's deadlines that hyper lacks: the first bytes, and a stalled reader |
 //! | `accept_queue`, `arrival` | graceful shutdown: connections not accepted yet, and requests still arriving |
@@ -14,6 +15,7 @@
 
 mod accept_queue;
 mod arrival;
+mod busy_body;
 pub(crate) mod drain;
 pub(crate) mod fragment;
 mod guarded_io;
@@ -22,3 +24,4 @@ mod head_timer;
 pub(crate) mod serve;
 pub(crate) mod shutdown;
 mod socket;
+pub(crate) mod table;

@@ -8,40 +8,39 @@ use std::time::Duration;
 
 use axum::response::Response;
 use futures_util::TryFutureExt as _;
-use http::header::CONNECTION;
-use http::{HeaderValue, Method, Request, Version};
+use http::{Method, Request, Version};
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
 use tower::Service;
-use weir_budget::Pressure;
 use weir_tls::ClientsTls;
 
-use crate::client::ClientAddress;
+use crate::client::{ClientAddress, ClientName, Network};
 use crate::connection::accept_queue::AcceptQueue;
 use crate::connection::arrival::drive;
+use crate::connection::busy_body::BusyBody;
 use crate::connection::guarded_io::GuardedIo;
 use crate::connection::head_timer::HeadTimer;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::connection::socket::Socket;
+use crate::connection::table::{Connection, ConnectionTable, Open};
 use crate::limits::{
-    ACCEPT_RETRY_PAUSE, CONNECTIONS_UNDER_PRESSURE, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL, H2_PING_TIMEOUT,
-    H2_STREAM_WINDOW_BYTES, HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES,
-    MAX_H2_STREAMS, MAX_HEAD_BYTES, MAX_HEADER_FIELDS, MAX_REFUSALS, REFUSAL_TIMEOUT,
+    ACCEPT_RETRY_PAUSE, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL, H2_PING_TIMEOUT, H2_STREAM_WINDOW_BYTES,
+    HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES, MAX_H2_STREAMS, MAX_HEAD_BYTES,
+    MAX_HEADER_FIELDS, REFUSAL_TIMEOUT,
 };
 
 /// Limits of connections.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionLimits {
-    /// The most open connections. A few dozen more may open for a moment, and the service refuses their requests. Any
-    /// others are closed at once.
+    /// The most open connections. A few dozen more may open for a moment. The service refuses their requests, unless
+    /// it closes a connection of a client that has more.
     pub max_connections: usize,
     /// How long the head of an HTTP/1.1 request may take to arrive, and how long a connection may be idle. Then the
     /// connection is closed without a response.
@@ -54,10 +53,6 @@ pub struct ConnectionLimits {
     /// Whether requests carry their client's address. Without it, all clients that do not log in count as one.
     pub tells_address: bool,
 }
-
-/// Marks a request on a connection beyond the maximum.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Excess;
 
 /// [`serve`] for the client port. It is not generic, so that this crate compiles it, at the same time as the cluster's.
 pub fn serve_clients(
@@ -94,11 +89,9 @@ where
             service,
             shutdown: shutdown.clone(),
             limits,
-            open: Arc::default(),
         },
         tls,
-        connection_permits: Arc::new(Semaphore::new(limits.max_connections.min(Semaphore::MAX_PERMITS))),
-        refusal_permits: Arc::new(Semaphore::new(MAX_REFUSALS)),
+        table: ConnectionTable::new(limits.max_connections),
         shutdown,
         open: JoinSet::new(),
     };
@@ -127,8 +120,7 @@ async fn join_all(open: &mut JoinSet<()>) {
 struct Connections<S> {
     http: Http<S>,
     tls: Option<ClientsTls>,
-    connection_permits: Arc<Semaphore>,
-    refusal_permits: Arc<Semaphore>,
+    table: Arc<ConnectionTable>,
     shutdown: ShutdownSignal,
     open: JoinSet<()>,
 }
@@ -159,49 +151,51 @@ where
     }
 
     fn serve(&mut self, stream: TcpStream) {
-        let (permit, is_excess) = match Arc::clone(&self.connection_permits).try_acquire_owned() {
-            Ok(permit) => (permit, false),
-            Err(_) => match Arc::clone(&self.refusal_permits).try_acquire_owned() {
-                Ok(permit) => (permit, true),
-                Err(_) => return,
-            },
+        let address = self.http.client_address(&stream);
+        let Some(open) = self.table.open(ClientName::Address(Network::at(address)).client()) else {
+            return;
         };
         set_nodelay(&stream);
-        let client = self.http.client_address(&stream);
         let Some(tls) = self.tls.clone() else {
-            let connection = self.http.connection(stream.into(), client, is_excess);
-            self.open.spawn(async move {
-                let _permit = permit;
-                connection.await;
-            });
+            self.open.spawn(self.http.connection(stream.into(), address, open));
             return;
         };
         let http = self.http.clone();
         let shutdown = self.shutdown.clone();
         self.open.spawn(async move {
-            let _permit = permit;
             let shutdown_deadline = async {
                 shutdown.fired().await;
                 sleep(LAST_REQUEST_TIME).await;
             };
             let stream = tokio::select! {
-                stream = tls_handshake(&tls, stream, is_excess) => stream,
+                stream = tls_handshake(&tls, stream) => stream,
+                () = closing(&open.0) => None,
                 () = shutdown_deadline => None,
             };
             let Some(stream) = stream else { return };
             tokio::select! {
                 biased;
                 reason = tls.distrusted(&stream) => tracing::debug!(reason, "a client's connection was closed"),
-                () = http.connection(stream.into(), client, is_excess) => {}
+                () = http.connection(stream.into(), address, open) => {}
             }
         });
     }
 }
 
+/// Completes when the table closes a connection, or when it has stayed beyond the maximum for too long.
+async fn closing(connection: &Connection) {
+    if !connection.is_admitted() {
+        let is_closing = timeout(REFUSAL_TIMEOUT, connection.closing()).await.is_ok();
+        if is_closing || !connection.is_admitted() {
+            return;
+        }
+    }
+    connection.closing().await;
+}
+
 /// Does the handshake of a new connection, within its deadline.
-async fn tls_handshake(tls: &ClientsTls, stream: TcpStream, is_excess: bool) -> Option<TlsStream<TcpStream>> {
-    let deadline = if is_excess { REFUSAL_TIMEOUT } else { HANDSHAKE_TIMEOUT };
-    let accepted = timeout(deadline, tls.accept(stream)).await;
+async fn tls_handshake(tls: &ClientsTls, stream: TcpStream) -> Option<TlsStream<TcpStream>> {
+    let accepted = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await;
     match accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(stream) => Some(stream),
         Err(error) => {
@@ -218,8 +212,6 @@ struct Http<S> {
     service: S,
     shutdown: ShutdownSignal,
     limits: ConnectionLimits,
-    /// Has a reference for each connection.
-    open: Arc<()>,
 }
 
 impl<S> Http<S>
@@ -241,25 +233,23 @@ where
         &self,
         socket: Socket,
         address: Option<ClientAddress>,
-        is_excess: bool,
+        open: Open,
     ) -> impl Future<Output = ()> + Send + use<S> {
         let limits = self.limits;
-        let io = GuardedIo::new(socket, limits.header_timeout, limits.stall_timeout);
+        let io = GuardedIo::new(socket, Arc::clone(&open.0), limits.header_timeout, limits.stall_timeout);
         let writer = io.writer();
-        let backlog = io.backlog();
         let half_close = io.half_close();
         let fragments = io.fragments();
         let arrival = io.arrival();
-        let request_backlog = Arc::clone(&backlog);
         let service = TowerToHyperService::new(self.service.clone());
         let request_arrival = Arc::clone(&arrival);
-        let open = Arc::clone(&self.open);
+        let connection = Arc::clone(&open.0);
         // Handlers of reads may bypass hyper and write to the socket themselves, if theirs is the only response on the
         // connection and it is sent in chunks. Appends do not need this, and avoid its cost.
         let service = service_fn(move |mut request: Request<Incoming>| {
             request_arrival.end();
             if request.method() == Method::GET {
-                request.extensions_mut().insert(Arc::clone(&request_backlog));
+                request.extensions_mut().insert(Arc::clone(&connection.backlog));
                 if request.version() == Version::HTTP_11 {
                     if let Some(writer) = &writer {
                         request.extensions_mut().insert(Arc::clone(writer));
@@ -271,33 +261,20 @@ where
                 request.extensions_mut().insert(address);
             }
             fragments.mark(&mut request);
-            if is_excess {
-                request.extensions_mut().insert(Excess);
-            }
-            let is_last = is_crowded(Arc::strong_count(&open));
-            let is_http2 = request.version() == Version::HTTP_2;
-            if is_last && is_http2 {
-                request_arrival.go_away();
-            }
-            service.call(request).map_ok(move |mut response| {
-                if is_last && !is_http2 {
-                    response
-                        .headers_mut()
-                        .insert(CONNECTION, HeaderValue::from_static("close"));
-                }
-                response
-            })
+            request.extensions_mut().insert(Arc::clone(&connection));
+            let busy = connection.begin_request();
+            let respond = |response: Response| response.map(|body| BusyBody { body, _busy: busy });
+            service.call(request).map_ok(respond)
         });
         let mut builder = self.builder.clone();
         builder.http1().timer(HeadTimer::default());
         let connection = builder.serve_connection(TokioIo::new(io), service).into_owned();
         let abort = async move {
-            if is_excess {
-                sleep(REFUSAL_TIMEOUT).await;
-            } else {
-                backlog.stalled(limits.stall_timeout).await;
-                tracing::debug!("a client stopped reading");
+            tokio::select! {
+                () = closing(&open.0) => tracing::debug!("a connection gave way to others"),
+                () = open.0.backlog.stalled(limits.stall_timeout) => tracing::debug!("a client stopped reading"),
             }
+            drop(open);
         };
         let connection = drive(Box::pin(connection), self.shutdown.clone(), arrival, abort);
         async move {
@@ -306,11 +283,6 @@ where
             }
         }
     }
-}
-
-/// Whether connections end with their request. An idle one keeps its buffers, which no budget covers.
-fn is_crowded(open: usize) -> bool {
-    open > CONNECTIONS_UNDER_PRESSURE && Pressure::of_process().is_some_and(Pressure::is_high)
 }
 
 /// Disables Nagle's algorithm: a client waits for each of the small responses.

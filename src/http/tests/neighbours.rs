@@ -16,6 +16,7 @@ use weir_budget::Budget;
 use weir_http::{Logins, Settings};
 
 use crate::logins::{bearer, policy};
+use crate::socket::Server;
 use crate::support::{Front, fed, offset, path};
 
 /// The largest message. It is beyond what live readers share as one event.
@@ -216,4 +217,33 @@ async fn refusals_are_paced_for_client_that_retries_at_once() {
         (&*most.client, &*most.reason, most.requests),
         ("token 0", "max_bytes", refusals)
     );
+}
+
+#[tokio::test]
+async fn client_at_max_connections_gives_way_to_another() {
+    let server = Server::crowded(front(Limits::default()).await, 4).await;
+    let follow = async |authorization: &str| {
+        let mut client = server.connect().await;
+        let target = format!("{}?offset=-1&live=sse", path("s"));
+        client
+            .request("GET", &target, &format!("authorization: {authorization}\r\n"), "")
+            .await;
+        (client.head().await.status.as_u16(), client)
+    };
+    let mut noisy = Vec::new();
+    for _ in 0..4 {
+        noisy.push(follow(&bearer(NOISY)).await);
+    }
+    assert!(noisy.iter().all(|(status, _)| *status == 200));
+    assert_eq!(follow(&bearer(NOISY)).await.0, 503);
+    assert_eq!(follow("Bearer wrong").await.0, 503);
+
+    let quiet = [follow(&bearer(QUIET)).await, follow(&bearer(QUIET)).await];
+    assert!(quiet.iter().all(|(status, _)| *status == 200));
+    for (_, oldest) in &mut noisy[..2] {
+        oldest.rest().await;
+    }
+    assert_eq!(follow(&bearer(NOISY)).await.0, 503);
+    let refused = server.front.front_end.refused(1);
+    assert_eq!((&*refused[0].reason, refused[0].requests), ("max_connections", 2));
 }

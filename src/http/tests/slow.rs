@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::{Instant, sleep};
+use weir_http::Settings;
 
 use crate::broadcast::silent;
 use crate::socket::{HURRIED, PATIENCE, Server};
-use crate::support::path;
+use crate::support::{Front, path};
 
 const POST: &str = "POST /v1/stream/s HTTP/1.1\r\nhost: h\r\ncontent-type: text/plain\r\n";
 
@@ -176,7 +177,7 @@ async fn slow_head_closes_connection() {
 
 #[tokio::test]
 async fn excess_connections_get_error_and_are_closed() {
-    let server = Server::crowded(2).await;
+    let server = Server::crowded(Front::with(Settings::default()), 2).await;
     let mut held = Vec::new();
     for _ in 0..2 {
         let mut client = server.connect().await;

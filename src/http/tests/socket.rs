@@ -56,7 +56,7 @@ impl Server {
     }
 
     /// A server with few connections.
-    pub(crate) async fn crowded(max_connections: usize) -> Self {
+    pub(crate) async fn crowded(front: Front, max_connections: usize) -> Self {
         let limits = ConnectionLimits {
             max_connections,
             header_timeout: PATIENCE * 2,
@@ -64,7 +64,8 @@ impl Server {
             drain_timeout: PATIENCE,
             tells_address: true,
         };
-        Self::limited(Settings::default(), limits).await
+        let front_end = front.front_end.clone();
+        Self::serve(front, front_end, limits).await
     }
 
     /// A server that soon cuts clients that do not read.

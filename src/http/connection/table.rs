@@ -1,0 +1,296 @@
+//! The open connections of a port, and which of them to close when there are too many.
+//!
+//! A connection counts for the client of its latest request, and before its first one for its address. So one client may use
+//! the whole port, but gives way to others:
+//!
+//! - At the maximum, a client's new connection displaces one of the client that has the most.
+//! - While memory is short, the clients with the most idle connections lose some. No budget covers their buffers.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use weir_budget::{Client, Pressure};
+
+use crate::backlog::Backlog;
+use crate::limits::{
+    CONNECTION_BYTES, IDLE_BYTES_UNDER_PRESSURE, MAX_CONNECTION_BYTES, MAX_REFUSALS, SWEEP_INTERVAL,
+    SWEEP_INTERVAL_PER_CONNECTION,
+};
+
+/// The connections of one listener.
+#[derive(Debug)]
+pub(super) struct ConnectionTable {
+    max_connections: usize,
+    /// Locked before any connection's state.
+    state: Mutex<TableState>,
+}
+
+#[derive(Debug, Default)]
+struct TableState {
+    /// The connections within the maximum, by id.
+    admitted: HashMap<u64, Arc<Connection>>,
+    /// How many of those each client has.
+    counts: HashMap<Client, usize>,
+    /// The connections beyond the maximum, oldest first. They stay open until a request shows whose they are.
+    excess: VecDeque<Arc<Connection>>,
+    /// Also counts those that are about to close.
+    open: usize,
+    last_id: u64,
+    next_sweep: Option<Instant>,
+}
+
+/// One connection. It is an extension of its requests.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    id: u64,
+    table: Arc<ConnectionTable>,
+    pub(super) backlog: Arc<Backlog>,
+    state: Mutex<ConnectionState>,
+    closing: Notify,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct ConnectionState {
+    client: Client,
+    standing: Standing,
+    requests: usize,
+    /// When it was opened, or a request last began or ended.
+    active_at: Instant,
+    received_bytes: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Admitted,
+    Excess,
+    Displaced,
+}
+
+/// Keeps a connection in the table.
+#[derive(Debug)]
+pub(super) struct Open(pub(super) Arc<Connection>);
+
+/// Counts a request of a connection, until its response is dropped.
+#[derive(Debug)]
+pub(super) struct Busy(Arc<Connection>);
+
+/// The port has reached its maximum, and the client has its share of it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct TooManyConnections;
+
+impl ConnectionTable {
+    pub(super) fn new(max_connections: usize) -> Arc<Self> {
+        Arc::new(Self {
+            max_connections,
+            state: Mutex::default(),
+        })
+    }
+
+    /// Adds a new connection from the address `client`. Returns `None` if it must be closed at once.
+    pub(super) fn open(self: &Arc<Self>, client: Client) -> Option<Open> {
+        let mut table = self.state.lock();
+        // A displaced connection keeps its file until its task runs.
+        if table.open >= self.max_connections.saturating_add(2 * MAX_REFUSALS) {
+            return None;
+        }
+        table.open += 1;
+        table.last_id += 1;
+        let connection = Arc::new(Connection {
+            id: table.last_id,
+            table: Arc::clone(self),
+            backlog: Arc::default(),
+            state: Mutex::new(ConnectionState {
+                client,
+                standing: Standing::Excess,
+                requests: 0,
+                active_at: Instant::now(),
+                received_bytes: 0,
+            }),
+            closing: Notify::new(),
+        });
+        if table.admitted.len() < self.max_connections {
+            table.admit(&connection, client);
+        } else {
+            table.add_excess(&connection);
+        }
+        drop(table);
+        self.sweep_under_pressure();
+        Some(Open(connection))
+    }
+
+    fn sweep_under_pressure(&self) {
+        let mut table = self.state.lock();
+        let most_bytes = table.open as u64 * MAX_CONNECTION_BYTES;
+        let now = Instant::now();
+        if most_bytes <= IDLE_BYTES_UNDER_PRESSURE || table.next_sweep.is_some_and(|at| now < at) {
+            return;
+        }
+        let open = u32::try_from(table.open).unwrap_or(u32::MAX);
+        table.next_sweep = Some(now + SWEEP_INTERVAL + SWEEP_INTERVAL_PER_CONNECTION * open);
+        if Pressure::of_process().is_some_and(Pressure::is_high) {
+            table.sweep(IDLE_BYTES_UNDER_PRESSURE);
+        }
+    }
+}
+
+impl TableState {
+    fn admit(&mut self, connection: &Arc<Connection>, client: Client) {
+        self.admitted.insert(connection.id, Arc::clone(connection));
+        *self.counts.entry(client).or_default() += 1;
+        let mut state = connection.state.lock();
+        state.client = client;
+        state.standing = Standing::Admitted;
+    }
+
+    fn remove(&mut self, connection: &Connection) {
+        self.excess.retain(|excess| excess.id != connection.id);
+        if self.admitted.remove(&connection.id).is_none() {
+            return;
+        }
+        let client = connection.state().client;
+        match self.counts.get_mut(&client) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(self.counts.remove(&client)),
+        }
+    }
+
+    fn displace(&mut self, connection: &Connection) {
+        self.remove(connection);
+        connection.state.lock().standing = Standing::Displaced;
+        connection.closing.notify_one();
+    }
+
+    /// Beyond the limit, the address with the most excess connections loses its oldest.
+    fn add_excess(&mut self, connection: &Arc<Connection>) {
+        self.excess.push_back(Arc::clone(connection));
+        if self.excess.len() <= MAX_REFUSALS {
+            return;
+        }
+        let clients = Vec::from_iter(self.excess.iter().map(|excess| excess.state().client));
+        let count = |index: &usize| clients.iter().filter(|other| **other == clients[*index]).count();
+        if let Some(oldest) = (0..clients.len()).rev().max_by_key(count) {
+            self.displace(&Arc::clone(&self.excess[oldest]));
+        }
+    }
+
+    /// Displaces a connection of the client that has the most, if that has more than `client` would have.
+    fn make_room_for(&mut self, client: Client) -> Result<(), TooManyConnections> {
+        let own = self.counts.get(&client).copied().unwrap_or(0);
+        let largest = self.counts.iter().max_by_key(|(_, count)| **count);
+        let (&largest, _) = largest
+            .filter(|&(_, &count)| count > own + 1)
+            .ok_or(TooManyConnections)?;
+        let theirs = self.admitted.values().filter(|other| other.state().client == largest);
+        let least_used = theirs.min_by_key(|other| (!other.is_idle(), other.state().active_at));
+        self.displace(&Arc::clone(least_used.ok_or(TooManyConnections)?));
+        Ok(())
+    }
+
+    /// Closes idle connections until the rest take `max_bytes`. All clients may keep the same amount, of their latest ones.
+    fn sweep(&self, max_bytes: u64) {
+        let idle = self.admitted.values().filter(|connection| connection.is_idle());
+        let mut idle = Vec::from_iter(idle.map(|connection| (connection, connection.state())));
+        idle.sort_unstable_by_key(|(_, state)| std::cmp::Reverse(state.active_at));
+        let mut of_clients: HashMap<Client, u64> = HashMap::new();
+        let mut ranked = Vec::with_capacity(idle.len());
+        for (connection, state) in idle {
+            let of_client = of_clients.entry(state.client).or_default();
+            *of_client += state.bytes();
+            ranked.push((*of_client, state.bytes(), connection));
+        }
+        ranked.sort_by_key(|(of_client, ..)| *of_client);
+        let mut total = 0;
+        for (_, bytes, connection) in ranked {
+            total += bytes;
+            if total > max_bytes {
+                connection.closing.notify_one();
+            }
+        }
+    }
+}
+
+impl ConnectionState {
+    /// The most that the connection may take. Its buffers grow with what it receives, and do not shrink.
+    fn bytes(&self) -> u64 {
+        (CONNECTION_BYTES + 2 * self.received_bytes).min(MAX_CONNECTION_BYTES)
+    }
+}
+
+impl Connection {
+    fn state(&self) -> ConnectionState {
+        *self.state.lock()
+    }
+
+    fn is_idle(&self) -> bool {
+        self.state().requests == 0 && self.backlog.is_empty()
+    }
+
+    /// Whether it is within the maximum.
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.state().standing == Standing::Admitted
+    }
+
+    /// Counts the connection for the client of its request, and admits it if it was beyond the maximum.
+    pub(crate) fn claim(self: &Arc<Self>, client: Client) -> Result<(), TooManyConnections> {
+        let state = self.state();
+        if state.client == client && state.standing == Standing::Admitted {
+            return Ok(());
+        }
+        let mut table = self.table.state.lock();
+        match self.state().standing {
+            Standing::Displaced => return Err(TooManyConnections),
+            Standing::Excess if table.admitted.len() >= self.table.max_connections => table.make_room_for(client)?,
+            Standing::Excess | Standing::Admitted => {}
+        }
+        table.remove(self);
+        table.admit(self, client);
+        Ok(())
+    }
+
+    pub(super) fn begin_request(self: &Arc<Self>) -> Busy {
+        let mut state = self.state.lock();
+        state.requests += 1;
+        state.active_at = Instant::now();
+        Busy(Arc::clone(self))
+    }
+
+    pub(super) fn record_received(&self, bytes: u64) {
+        self.state.lock().received_bytes += bytes;
+        self.table.sweep_under_pressure();
+    }
+
+    /// Completes when the connection must be closed.
+    pub(super) async fn closing(&self) {
+        loop {
+            self.closing.notified().await;
+            // A request may have begun since a sweep.
+            if self.is_idle() || self.state().standing == Standing::Displaced {
+                return;
+            }
+        }
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        let mut table = self.0.table.state.lock();
+        table.remove(&self.0);
+        table.open -= 1;
+        // A request may outlive its connection.
+        self.0.state.lock().standing = Standing::Displaced;
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        let mut state = self.0.state.lock();
+        state.requests -= 1;
+        state.active_at = Instant::now();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,72 @@
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+
+use super::*;
+
+fn client(name: &str) -> Client {
+    Client::named(name)
+}
+
+/// Opens connections that have each had a request of this client, a millisecond apart.
+async fn open(table: &Arc<ConnectionTable>, name: &str, count: usize) -> Vec<Open> {
+    let mut all = Vec::new();
+    for _ in 0..count {
+        tokio::time::advance(Duration::from_millis(1)).await;
+        let open = table.open(client("proxy")).unwrap();
+        open.0.claim(client(name)).unwrap();
+        all.push(open);
+    }
+    all
+}
+
+fn closing(all: &[Open]) -> Vec<usize> {
+    let is_closing = |index: &usize| all[*index].0.closing().now_or_never().is_some();
+    (0..all.len()).filter(is_closing).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn claim_displaces_largest_client_until_shares_are_equal() {
+    let table = ConnectionTable::new(6);
+    let greedy = open(&table, "greedy", 6).await;
+    let _busy = [0, 1, 2, 4].map(|index| greedy[index].0.begin_request());
+    let claim = |name| table.open(client("proxy")).unwrap().0.claim(client(name));
+    assert_eq!(claim("greedy"), Err(TooManyConnections));
+
+    let mut quiet = open(&table, "quiet", 2).await;
+    assert_eq!(closing(&greedy), [3, 5], "idle ones go first");
+    quiet.extend(open(&table, "quiet", 1).await);
+    assert_eq!(closing(&greedy).len(), 1);
+    assert_eq!(claim("quiet"), Err(TooManyConnections));
+    assert_eq!(claim("greedy"), Err(TooManyConnections));
+    assert!(closing(&quiet).is_empty());
+
+    drop((greedy, quiet));
+    let state = table.state.lock();
+    assert_eq!((state.open, state.admitted.len(), state.counts.len()), (0, 0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_excess_connections_displace_only_their_own() {
+    let table = ConnectionTable::new(2);
+    let _held = open(&table, "greedy", 2).await;
+    let quiet = table.open(client("another address")).unwrap();
+    let silent = Vec::from_iter((0..MAX_REFUSALS + 1).map(|_| table.open(client("proxy")).unwrap()));
+    assert_eq!(closing(&silent), [0, 1]);
+    assert_eq!(quiet.0.claim(client("quiet")), Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn sweep_closes_oldest_idle_connections_of_largest_clients() {
+    let table = ConnectionTable::new(100);
+    let quiet = open(&table, "quiet", 2).await;
+    let greedy = open(&table, "greedy", 8).await;
+    let grown = open(&table, "grown", 1).await;
+    grown[0].0.record_received(1 << 20);
+    let _busy = greedy[0].0.begin_request();
+    table.state.lock().sweep(5 * CONNECTION_BYTES);
+    let _just_in_time = greedy[1].0.begin_request();
+    assert!(closing(&quiet).is_empty());
+    assert_eq!(closing(&greedy), [2, 3, 4]);
+    assert_eq!(closing(&grown), [0]);
+}
