@@ -169,6 +169,14 @@ impl Quotas {
         prefixes(id).filter_map(limit_of).collect()
     }
 
+    /// The lowest `max_streams` of the policies that limit the subscriptions with this id.
+    pub(crate) fn link_limit(&self, id: &str) -> Option<u64> {
+        let paths = self.subscription_limits(id);
+        let policies = self.policies.read();
+        let max_streams = |(path, _)| policies.quotas.get(path)?.0.max_streams;
+        paths.into_iter().filter_map(max_streams).min()
+    }
+
     /// The quota of exactly this path.
     pub(crate) async fn of_path(&self, path: &str) -> Option<Quota> {
         let (mut quota, is_child) = self.policies.read().quotas.get(path)?;

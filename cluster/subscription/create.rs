@@ -1,14 +1,27 @@
 //! Creates a subscription, or confirms an existing one.
 
+use std::collections::BTreeMap;
+
 use tokio::time::Instant;
 use weir_protocol::Feature;
 use weir_storage::subscriptions::{STILL_DELETING, Selection};
-use weir_subscription::{Action, Command, Config, Create, Created, Owner, Refusal, StreamPositions, Subscription};
+use weir_subscription::{
+    Action, Command, Config, Create, Created, Owner, Refusal, StreamPosition, StreamPositions, Subscription,
+};
 
 use super::Service;
+use super::link::needs_pages;
 use super::positions::Policy;
 use super::service::subscription_of;
 use crate::limits::LEFTOVERS_TIMEOUT;
+
+/// The streams that have a spelling, with their positions.
+fn spelled(streams: &[String], seen: &[StreamPosition], spellings: BTreeMap<String, String>) -> StreamPositions {
+    let all = streams.iter().zip(seen);
+    let spelled = all.filter(|(stream, _)| spellings.contains_key(*stream));
+    let positions: StreamPositions = spelled.map(|(stream, seen)| (stream.clone(), *seen)).collect();
+    StreamPositions { spellings, ..positions }
+}
 
 impl Service {
     pub(super) async fn create_for(
@@ -18,9 +31,8 @@ impl Service {
         mut config: Config,
         base_url: &str,
     ) -> Result<Created, Refusal> {
-        let spellings = std::mem::take(&mut config.spellings);
+        let mut spellings = std::mem::take(&mut config.spellings);
         let lints = config.lints.take().unwrap_or_default();
-        self.require_memory_for(&config.streams, &spellings)?;
         let existing = self.find(id, Selection::Active).await?;
         if existing.is_none() {
             lints.check()?;
@@ -40,17 +52,24 @@ impl Service {
         let takes_over = existing
             .as_ref()
             .is_some_and(|existing| self.suspended(existing).is_some());
-        let seen = match existing {
-            Some(_) => StreamPositions::default(),
-            None => self.positions(config.streams.clone(), None, Policy::Required).await?,
-        };
+        let mut seen = Vec::new();
+        if existing.is_none() {
+            seen = self
+                .positions(config.streams.clone(), None, Policy::Required)
+                .await?
+                .seen;
+            self.admit_links(id, &seen).await?;
+        }
         drop(existing);
+        // The configuration needs all names, but their spellings can follow.
+        let late_spellings = needs_pages(&config.streams, &spellings).then(|| std::mem::take(&mut spellings));
+        let late_spellings = late_spellings.map(|spellings| spelled(&config.streams, &seen, spellings));
         let admitted = self.admit(id).await?;
         let create = Create {
             config,
             base_url_is_node: self.node_at(&base_url).is_some(),
             base_url,
-            seen: seen.seen,
+            seen,
             owner,
             takes_over,
             spellings,
@@ -60,6 +79,13 @@ impl Service {
         let mut subscription = self.propose_create(command).await?;
         drop(admitted);
         let is_new = subscription.number == number;
+        if let Some(spelled) = late_spellings
+            && is_new
+            && !spelled.streams.is_empty()
+        {
+            subscription.links_apart += std::mem::take(&mut subscription.links).len() as u64;
+            self.link_in_pages(id, spelled).await?;
+        }
         // This also finishes an interrupted create, so that no stream created after the response is missed.
         if subscription.match_at.is_some() {
             self.register_pattern(&subscription).await?;

@@ -4,41 +4,68 @@ use std::collections::BTreeMap;
 
 use weir_protocol::StreamName;
 use weir_storage::subscriptions::Selection;
-use weir_subscription::{Action, Code, Linked, Refusal, StreamPositions, Unlink};
+use weir_subscription::{Action, Linked, Refusal, StreamPositions, Unlink};
 
 use super::Service;
 use super::positions::Policy;
 
-/// A command's names may take one part in so many of a node's working memory. Every replica holds several copies to apply it.
-const MEMORY_PARTS_FOR_NAMES: u64 = 3;
+/// The most bytes of names in one command, unless a create needs more. Every replica holds several copies to apply it.
+const MAX_NAMES_BYTES: usize = 4 << 20;
+
+/// What a name takes in a command.
+fn name_bytes(stream: &str, spellings: &BTreeMap<String, String>) -> usize {
+    let spelled = spellings
+        .get(stream)
+        .map_or(0, |spelling| stream.len() + spelling.len());
+    stream.len() + spelled
+}
+
+/// Whether the names are too long for one command.
+pub(super) fn needs_pages(streams: &[String], spellings: &BTreeMap<String, String>) -> bool {
+    let bytes = streams.iter().map(|stream| name_bytes(stream, spellings));
+    bytes.sum::<usize>() > MAX_NAMES_BYTES
+}
+
+/// Cuts names and their positions into commands.
+fn pages(named: StreamPositions) -> impl Iterator<Item = StreamPositions> {
+    let mut spellings = named.spellings;
+    let mut rest = named.streams.into_iter().zip(named.seen).peekable();
+    let mut is_first = true;
+    std::iter::from_fn(move || {
+        // A request without names still finds out whether its subscription exists.
+        if !std::mem::take(&mut is_first) {
+            rest.peek()?;
+        }
+        let mut page = StreamPositions::default();
+        let mut bytes = 0;
+        while bytes < MAX_NAMES_BYTES
+            && let Some((stream, seen)) = rest.next()
+        {
+            bytes += name_bytes(&stream, &spellings);
+            page.spellings.extend(spellings.remove_entry(&stream));
+            page.streams.push(stream);
+            page.seen.push(seen);
+        }
+        Some(page)
+    })
+}
 
 impl Service {
-    /// Refuses a request whose command the nodes could not apply within their memory.
-    pub(super) fn require_memory_for(
-        &self,
-        streams: &[String],
-        spellings: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
-        let names = streams.iter().chain(spellings.keys()).chain(spellings.values());
-        let bytes: u64 = names.map(|name| name.len() as u64).sum();
-        let max_bytes = self.router().context().working_memory.limit() / MEMORY_PARTS_FOR_NAMES;
-        if bytes <= max_bytes {
-            return Ok(());
-        }
-        let text = format!(
-            "the names take {bytes} bytes, and this node's memory allows {max_bytes} in one request: link them in several"
-        );
-        Err(Refusal::new(Code::TooLarge, text))
-    }
-
     pub(super) async fn link(&self, id: &str, requested: StreamPositions) -> Result<(), Refusal> {
         self.check(id)?;
-        self.require_memory_for(&requested.streams, &requested.spellings)?;
-        let link = StreamPositions {
+        let named = StreamPositions {
             spellings: requested.spellings,
             ..self.positions(requested.streams, None, Policy::Required).await?
         };
-        self.command(id, Action::Link(link)).await.map(drop)
+        self.admit_links(id, &named.seen).await?;
+        self.link_in_pages(id, named).await
+    }
+
+    pub(super) async fn link_in_pages(&self, id: &str, named: StreamPositions) -> Result<(), Refusal> {
+        for page in pages(named) {
+            self.command(id, Action::Link(page)).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal> {

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use weir_protocol::Consistency;
-use weir_subscription::{Code, Refusal};
+use weir_subscription::{Code, Refusal, StreamPosition};
 
 use super::{Service, ops};
 use crate::group::Group;
@@ -33,6 +33,23 @@ impl CreateLocks {
 }
 
 impl Service {
+    /// Refuses links beyond the quota of streams, where subscriptions are limited. Links to missing streams, which no quota
+    /// counts, could otherwise fill the disk.
+    pub(super) async fn admit_links(&self, id: &str, seen: &[StreamPosition]) -> Result<(), Refusal> {
+        let Some(limit) = self.streams.quotas.link_limit(id) else {
+            return Ok(());
+        };
+        let existing = self.find(id, ops::Selection::Head).await?;
+        let linked = existing.map_or(0, |existing| existing.link_count());
+        let missing = seen.iter().filter(|seen| !seen.exists()).count();
+        if (linked + missing) as u64 <= limit {
+            return Ok(());
+        }
+        let text =
+            format!("a policy's max_streams allows this subscription {limit} links: remove some, or raise the limit");
+        Err(Refusal::new(Code::TooMany, text))
+    }
+
     /// Refuses a new subscription beyond a limit. The caller keeps the result until its create is applied.
     pub(super) async fn admit(&self, id: &str) -> Result<Option<OwnedMutexGuard<()>>, Refusal> {
         let limits = self.streams.quotas.subscription_limits(id);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
-use weir_budget::{Client, Reservation};
+use weir_budget::Reservation;
 use weir_protocol::{Consistency, Fault};
 use weir_storage::subscriptions::{Queue, QueueEntry, Selection};
 use weir_subscription::{
@@ -70,7 +70,8 @@ impl Service {
     }
 
     async fn run_delivery(self: Arc<Self>, group: Arc<Group>, head: Subscription, mut permit: Permit) {
-        if let Err(refusal) = Client::NODE.run(self.deliver(&group, &head, &mut permit)).await
+        let tenant = Lane::of(&head).client();
+        if let Err(refusal) = tenant.run(self.deliver(&group, &head, &mut permit)).await
             && refusal.code != Code::Fenced
             && !is_gone(&refusal)
         {
@@ -105,7 +106,7 @@ impl Service {
         }
         let attempt = match self.webhook(&subscription, wake).await {
             Ok(webhook) => {
-                let _memory = self.reserve_body(&subscription, &webhook)?;
+                let _memory = self.reserve_body(&webhook)?;
                 // The receiver may take minutes.
                 subscription.links.clear();
                 weir_budget::release_kept();
@@ -138,12 +139,12 @@ impl Service {
     }
 
     /// Counts a large body against the subscription's tenant, until the receiver has responded.
-    fn reserve_body(&self, subscription: &Subscription, webhook: &Webhook) -> Result<Option<Reservation>, Fault> {
+    fn reserve_body(&self, webhook: &Webhook) -> Result<Option<Reservation>, Fault> {
         let bytes = webhook.body.len() as u64;
         if bytes <= UNRESERVED_WEBHOOK_BYTES {
             return Ok(None);
         }
-        let mut memory = Reservation::of(Lane::of(subscription).client(), &self.router().context().webhook_memory);
+        let mut memory = Reservation::new(&self.router().context().webhook_memory);
         memory.resize(bytes).map_err(|_| Fault::Overloaded)?;
         Ok(Some(memory))
     }

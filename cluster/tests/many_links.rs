@@ -1,5 +1,6 @@
 //! Subscriptions with more links than a wake names, and the policies' limit on subscriptions.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -7,7 +8,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use weir_cluster::{Node, PolicyState};
 use weir_protocol::Offset;
-use weir_subscription::{Acknowledgement, Action, Code, Config, MAX_WAKE_STREAMS, StreamPositions};
+use weir_subscription::{Acknowledgement, Action, Code, Config, MAX_WAKE_STREAMS, StreamPosition, StreamPositions};
 
 use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
 use crate::support::{Place, name, scattered, until, until_led};
@@ -103,25 +104,35 @@ async fn delete_and_create_with_many_links() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn names_beyond_memory_are_refused_and_change_nothing() {
+async fn long_spelled_names_are_linked_in_pages() {
     let mut place = Place::new().await;
-    let node = place.open_with_memory(128 << 20).await;
+    let node = place.open_with_memory(1 << 30).await;
     until_led(&node).await;
     let subscriptions = node.subscriptions();
-    let streams = Vec::from_iter((0..6000).map(|number| format!("{number:01000}")));
+    let streams = Vec::from_iter((0..2000).map(|number| format!("n{number:01000}")));
+    let spell = |stream: &String| (stream.clone(), stream.replace('n', "%6E"));
+    let spellings = BTreeMap::from_iter(streams.iter().map(spell));
     let large = Config {
         streams: streams.clone(),
+        spellings: spellings.clone(),
+        pattern: None,
         ..pull("in/*")
     };
-    let refusal = subscriptions.create("a", large, BASE_URL).await.unwrap_err();
-    assert_eq!(refusal.code, Code::TooLarge);
-    assert_eq!(create(&node, "a").await, Ok(true));
+    let created = subscriptions.create("a", large, BASE_URL).await.unwrap();
+    assert_eq!(create(&node, "b").await, Ok(true));
     let named = StreamPositions {
         streams,
-        ..StreamPositions::default()
+        spellings: spellings.clone(),
+        seen: Vec::new(),
     };
-    assert_eq!(subscriptions.link("a", named).await.unwrap_err().code, Code::TooLarge);
-    assert_eq!(subscriptions.get("a").await.unwrap().link_count(), 0);
+    subscriptions.link("b", named).await.unwrap();
+    for subscription in [created.subscription, subscriptions.get("b").await.unwrap()] {
+        let links = subscription.links.into_iter();
+        let stored = links.map(|(stream, link)| (stream, link.spelling.unwrap()));
+        assert!(BTreeMap::from_iter(stored) == spellings);
+    }
+    let none = subscriptions.link("missing", StreamPositions::default()).await;
+    assert_eq!(none.unwrap_err().code, Code::NotFound);
     node.close().await.unwrap();
 }
 
@@ -169,5 +180,16 @@ async fn policy_limits_subscriptions_of_all_groups() {
         assert_eq!(create(&nodes[0], &format!("{team}//a")).await, Ok(true));
         assert_eq!(create(&nodes[1], &format!("{team}/b")).await, Ok(true));
         assert_eq!(create(&nodes[2], &format!("{team}//c")).await, Err(Code::TooMany));
+    }
+
+    // The quota of streams also limits the links.
+    let link = async |id, stream: &str| {
+        let named = StreamPositions::from_iter([(stream.to_owned(), StreamPosition::default())]);
+        let linked = nodes[1].subscriptions().link(id, named).await;
+        linked.map_err(|refusal| refusal.code)
+    };
+    for (id, second) in [("teams/red//a", Err(Code::TooMany)), ("acme2/a", Ok(()))] {
+        assert_eq!(link(id, "missing/1").await, Ok(()));
+        assert_eq!(link(id, "missing/2").await, second);
     }
 }

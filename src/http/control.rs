@@ -1,5 +1,7 @@
 //! The control paths under `__ds` (protocol sections 6 and 7): subscriptions, and the keys of their webhooks.
 
+use std::collections::BTreeMap;
+
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, IF_MATCH};
@@ -16,9 +18,10 @@ use weir_subscription::{
 
 use crate::app::App;
 use crate::bearer::bearer_token;
-use crate::body::Incoming;
+use crate::body::{BodyError, Incoming};
 use crate::conditions::{self, CreateCondition};
 use crate::envelope::{ControlError, response};
+use crate::limits::{BYTES_PER_NAME, COPIES_OF_NAME};
 use crate::login::Caller;
 use crate::problem::Problem;
 use crate::public_url::absolute_url;
@@ -109,11 +112,12 @@ impl Call<'_> {
             }
             (Resource::Subscription(id), &Method::PUT) => {
                 let id = self.authorize(id)?;
-                let (config, _memory) = self.receive(body, Config::parse).await?;
+                let (config, mut memory) = self.receive(body, Config::parse).await?;
                 let config = match self.root {
                     Some(root) => root.resolve(config)?,
                     None => config,
                 };
+                self.reserve_names(&mut memory, name_lengths(&config.streams, &config.spellings))?;
                 self.app.spend_create()?;
                 Ok(self.create(&id, condition, config).await?)
             }
@@ -135,11 +139,12 @@ impl Call<'_> {
             }
             (Resource::Links(id), &Method::POST) => {
                 let id = self.authorize(id)?;
-                let (streams, _memory) = self.receive(body, parse_streams).await?;
+                let (streams, mut memory) = self.receive(body, parse_streams).await?;
                 let streams = match self.root {
                     Some(root) => root.resolve_streams(streams)?,
                     None => streams,
                 };
+                self.reserve_names(&mut memory, name_lengths(&streams.streams, &streams.spellings))?;
                 self.subscriptions.link(&id, streams).await?;
                 Ok(no_content())
             }
@@ -197,6 +202,16 @@ impl Call<'_> {
         Ok((parsed?, memory))
     }
 
+    /// Raises a body's reservation to what its names take until the operation is done, which for short ones is far more.
+    fn reserve_names(&self, memory: &mut Reservation, lengths: impl Iterator<Item = usize>) -> Result<(), Problem> {
+        let bytes: u64 = lengths
+            .map(|length| BYTES_PER_NAME + COPIES_OF_NAME * length as u64)
+            .sum();
+        // Any client can count on room for the largest body.
+        let bytes = bytes.min(self.app.settings.max_body_bytes).max(memory.amount());
+        Ok(memory.resize(bytes).map_err(BodyError::from)?)
+    }
+
     async fn create(&self, id: &str, condition: CreateCondition, config: Config) -> Result<Response, Refusal> {
         if condition == CreateCondition::New {
             match self.subscriptions.get(id).await {
@@ -251,10 +266,12 @@ impl Call<'_> {
 
     async fn acknowledge(&self, resource: &Resource, id: &str, body: &mut Incoming) -> Result<Response, ControlError> {
         let token = wake_token(&self.parts.headers)?;
-        let (mut acknowledgement, _memory) = self.receive(body, Acknowledgement::parse).await?;
+        let (mut acknowledgement, mut memory) = self.receive(body, Acknowledgement::parse).await?;
         for (stream, _) in &mut acknowledgement.acks {
             *stream = self.full_name(stream.clone())?;
         }
+        let lengths = acknowledgement.acks.iter().map(|(stream, _)| stream.as_str().len());
+        self.reserve_names(&mut memory, lengths)?;
         if matches!(resource, Resource::Release(_)) {
             self.subscriptions.release(id, token, acknowledgement).await?;
             return Ok(no_content());
@@ -288,6 +305,10 @@ fn already_exists() -> Refusal {
 fn wake_token(headers: &HeaderMap) -> Result<&str, Refusal> {
     let token = bearer_token(headers).filter(|token| !token.is_empty());
     token.ok_or_else(|| Refusal::new(Code::TokenInvalid, "send the wake's token as Authorization: Bearer"))
+}
+
+fn name_lengths<'a>(streams: &'a [String], spellings: &'a BTreeMap<String, String>) -> impl Iterator<Item = usize> {
+    streams.iter().chain(spellings.values()).map(String::len)
 }
 
 fn parse_name(raw: &str) -> Result<StreamName, Refusal> {

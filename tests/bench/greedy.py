@@ -15,6 +15,7 @@ MAX_BODY = 16 << 20
 MAX_NAME = 1024
 MAX_NAMES = 10_000
 MAX_NESTING = 500
+MAX_HEADER = 60_000
 THREADS_PER_TENANT = 12
 # Streams are deleted and created again, which bounds the disk space.
 LARGE_STREAMS = 4
@@ -101,6 +102,11 @@ class Greedy:
         path = f"medium/{self.random.randrange(20)}?offset=now&live={self.random.choice(['sse', 'long-poll'])}"
         self.hold([self.tenant.head("GET", path, {})] * 200)
 
+    def hoard_connections(self) -> None:
+        """Idle ones whose buffers have grown, or ones whose heads never end."""
+        head = self.tenant.head("HEAD", "nested", {"Padding": "x" * MAX_HEADER})
+        self.hold([self.random.choice([head, head[:-2]])] * 1000)
+
     def create_many(self) -> None:
         for _ in range(50):
             self.ask("PUT", self.long_name(self.random.randrange(20_000)), b"x")
@@ -138,6 +144,12 @@ class Greedy:
         names = [f"{name}/{self.long_name(first + number)}" for number in range(count)]
         self.ask("POST", f"{subscription}/streams", json.dumps({"streams": names}).encode(), JSON)
 
+    def link_and_leave(self) -> None:
+        first = self.random.randrange(10 * MAX_NAMES)
+        body = json.dumps({"streams": [f"{self.tenant.name}/{first + number}" for number in range(MAX_NAMES)]}).encode()
+        head = self.tenant.head("POST", f"{self.subscription()}/streams", JSON | {"Content-Length": len(body)})
+        self.hold([head + body] * 20)
+
     def work(self) -> None:
         subscription = self.subscription()
         self.ask("GET", subscription)
@@ -154,11 +166,13 @@ LOADS: dict[str, Callable[[Greedy], None]] = {
         Greedy.read_large,
         Greedy.read_large_at_once,
         Greedy.wait_in_crowds,
+        Greedy.hoard_connections,
         Greedy.create_many,
         Greedy.list_many,
         Greedy.nest_and_produce,
         Greedy.fork,
         Greedy.subscribe,
+        Greedy.link_and_leave,
         Greedy.work,
     ]
 }
