@@ -81,7 +81,7 @@ impl Discovery {
         }
         let mut responses = BTreeMap::new();
         // An address in the settings may lead to any node, for example through a service name. That node reports its own
-        // address, and perhaps a newer one of this node. The second round calls those.
+        // address, and perhaps newer ones of this node and the leader. The second round calls those.
         for _ in 0..2 {
             next.retain(|address| !responses.contains_key(address));
             let calls = std::mem::take(&mut next).into_iter().map(|address| async {
@@ -92,7 +92,7 @@ impl Discovery {
                 if let Ok(hello) = &response
                     && hello.cluster == self.cluster
                 {
-                    let reported = [&hello.peer_address, &hello.asker_address];
+                    let reported = [&hello.peer_address, &hello.asker_address, &hello.leader_address];
                     next.extend(reported.into_iter().filter(|address| !address.is_empty()).cloned());
                 }
                 responses.insert(address, response);
@@ -112,12 +112,17 @@ impl Discovery {
         pb::HelloReply::decode(body).map_err(|error| error.to_string())
     }
 
-    /// Describes the addresses whose calls failed although a process runs there. Such a node is not lost.
-    pub(crate) async fn tls_failures(&self, responses: &BTreeMap<String, HelloResult>) -> Vec<String> {
-        let failed = responses.iter().filter(|(_, response)| response.is_err());
-        let probes = failed.map(|(address, _)| async move {
-            let responds = self.peers.responds_to_handshake(address).await;
-            responds.then(|| format!("a node at {address} with another peer_tls or an unusable certificate"))
+    /// The nodes whose calls failed only because of TLS, with their addresses. They are not lost.
+    pub(crate) async fn tls_failures(&self, responses: &BTreeMap<String, HelloResult>) -> Vec<(NodeId, String)> {
+        let state = Arc::clone(&self.machine.states().borrow());
+        let others = state
+            .nodes()
+            .iter()
+            .filter(|(node, info)| **node != self.node && info.state.in_use());
+        let probes = others.map(|(node, _)| async move {
+            let address = self.addresses.get(node.0)?;
+            let has_failed = responses.get(&address).is_some_and(Result::is_err);
+            (has_failed && self.peers.fails_on_tls(&address).await).then_some((*node, address))
         });
         let probes = futures_util::future::join_all(probes).await;
         probes.into_iter().flatten().collect()
@@ -225,7 +230,9 @@ impl Discovery {
             Some(format!("node {node} at {address}"))
         });
         let mut others: Vec<String> = others.collect();
-        others.extend(self.tls_failures(&responses).await);
+        for (node, address) in self.tls_failures(&responses).await {
+            others.push(format!("node {node} at {address}, with a TLS error"));
+        }
         if others.is_empty() {
             Ok(())
         } else {

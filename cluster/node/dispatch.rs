@@ -172,6 +172,11 @@ impl Incoming for Stream {
     }
 }
 
+fn leader_address(parts: &MemberParts) -> Option<String> {
+    let (_, node) = parts.commands.replica().leader().leader?;
+    parts.manager.context().peers.address(node)
+}
+
 const EMPTY_BODY: Bytes = Bytes::new();
 
 impl Dispatcher {
@@ -220,6 +225,8 @@ impl Dispatcher {
     async fn handle(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
         match method {
             Method::Join => self.join(frame.body).await,
+            // Its state is stale, and the request may be its own, sent to another name of this node.
+            Method::Rejoin if self.standing.verdict().is_some() => (Status::Unavailable, EMPTY_BODY),
             Method::Rejoin => match self.member.get() {
                 Some(parts) => match super::readmit::serve(parts, frame.body).await {
                     Some(reply) => (Status::Done, reply.encode_to_vec().into()),
@@ -419,6 +426,7 @@ impl Dispatcher {
             history: self.standing.history(),
             is_isolated: self.standing.verdict().is_some(),
             asker_is_silent,
+            leader_address: reporter.and_then(leader_address).unwrap_or_default(),
             removed: asker.is_some_and(|asker| asker.state == NodeState::Removed),
             asker_address: asker.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),
         }

@@ -99,7 +99,7 @@ impl Recoverer {
         let began = Instant::now();
         let mut known = BTreeSet::new();
         loop {
-            let mut attempt = Attempt::new(self, self.roll_call(known.clone(), request.as_copy).await?);
+            let mut attempt = Attempt::new(self, self.roll_call(known.clone(), request).await?);
             let survivors = attempt.survey(false).await?;
             let count = known.len();
             known.extend(addresses_in(&survivors).difference(&self.own_addresses()).cloned());
@@ -317,7 +317,7 @@ impl<'a> Attempt<'a> {
         let has_majorities = plan.groups.iter().all(|group| group.loss == Loss::Nothing);
         if has_majorities && !plan.lost_nodes.is_empty() && !is_applied {
             notes.push(
-                "every group has a majority, so `weir cluster remove` can replace the lost nodes without new incarnations"
+                "every group has a majority. If all have a leader, `weir cluster decommission` replaces lost nodes without new incarnations"
                     .to_owned(),
             );
         }

@@ -6,7 +6,7 @@ use weir_meta::{MetaState, NodeState, is_later};
 use weir_proto::control as pb;
 use weir_protocol::Feature;
 
-use super::{Recoverer, RecoveryError};
+use super::{Recoverer, RecoveryError, RecoveryRequest};
 use crate::control::HelloResult;
 
 /// Who responds at the known addresses.
@@ -19,12 +19,15 @@ pub(super) struct RollCall {
 
 impl Recoverer {
     /// Calls all known addresses, and those in `more`. A copy leaves out the nodes that were recovered without it.
-    pub(super) async fn roll_call(&self, more: BTreeSet<String>, as_copy: bool) -> Result<RollCall, RecoveryError> {
+    pub(super) async fn roll_call(
+        &self,
+        more: BTreeSet<String>,
+        request: &RecoveryRequest,
+    ) -> Result<RollCall, RecoveryError> {
         let responses: BTreeMap<String, HelloResult> = self.discovery.call_all_and(more).await;
-        if let Some(node) = self.discovery.tls_failures(&responses).await.first() {
-            return Err(RecoveryError::Refused(format!(
-                "there is {node}, which is not lost. The logs say what fails. Correct that, or stop that node"
-            )));
+        // Other certificates are one way to cut a copy off from its original.
+        if !request.as_copy {
+            self.check_tls(&responses, &request.lost_nodes).await?;
         }
         let state = self.state();
         let mut call = RollCall::default();
@@ -50,13 +53,25 @@ impl Recoverer {
                 Caller::Absent(note) => {
                     call.notes.insert(format!("the node at {} {note}", hello.peer_address));
                 }
-                Caller::Rival(_) if as_copy => {}
+                Caller::Rival(_) if request.as_copy => {}
                 Caller::Rival(reason) | Caller::Obstacle(reason) => {
                     return Err(RecoveryError::Refused(format!("the node at {address} {reason}")));
                 }
             }
         }
         Ok(call)
+    }
+
+    /// Refuses to count a node as lost that only TLS separates from this one, unless the operator has named it.
+    async fn check_tls(&self, responses: &BTreeMap<String, HelloResult>, lost: &[u64]) -> Result<(), RecoveryError> {
+        let failures = self.discovery.tls_failures(responses).await;
+        match failures.into_iter().find(|(node, _)| !lost.contains(&node.0)) {
+            None => Ok(()),
+            Some((node, address)) => Err(RecoveryError::Refused(format!(
+                "node {node} is not lost: it responds at {address}, but with another peer_tls or an unusable certificate. The logs \
+                 say what fails. If another program has that address by now, name the lost nodes with --lost"
+            ))),
+        }
     }
 
     fn classify(&self, hello: &pb::HelloReply, state: &MetaState) -> Caller {

@@ -92,6 +92,10 @@ impl OldFiles {
                 fs::rename(from, to)?;
             }
         }
+        // The status finds only the mark of the whole directory.
+        if self.is_kept() {
+            self.keep()?;
+        }
         let dirs = [&self.path, &self.data_dir.join(DIR), &self.data_dir];
         for dir in dirs {
             File::open(dir)?.sync_all()?;
@@ -312,6 +316,7 @@ mod tests {
         mark_as_kept(&RealDisk, &replica).unwrap();
         let files = OldFiles::of(data_dir.path(), uuid::Uuid::new_v4().to_string().parse().unwrap());
         files.set_aside().unwrap();
+        assert!(is_marked_as_kept(&RealDisk, files.path()));
         files.delete("of a test").unwrap();
         assert!(is_marked_as_kept(&RealDisk, &files.path().join("groups/1-4")));
     }

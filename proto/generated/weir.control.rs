@@ -106,6 +106,9 @@ pub struct HelloReply {
     /// The replicas that have left this node, and whose files it keeps. Only members of the cluster are told.
     #[prost(string, repeated, tag = "28")]
     pub kept_replicas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Where this node reaches the meta group's leader. The asking node may have missed that it has moved.
+    #[prost(string, tag = "29")]
+    pub leader_address: ::prost::alloc::string::String,
 }
 /// A node's values of the settings that all nodes should have in common.
 #[derive(Clone, PartialEq, ::prost::Message)]

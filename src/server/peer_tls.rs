@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
@@ -87,18 +87,15 @@ impl Connect for Dialer {
         })
     }
 
-    fn responds_to_handshake(&self, address: &str) -> BoxFuture<'static, bool> {
+    fn fails_on_tls(&self, address: &str) -> BoxFuture<'static, bool> {
         let tls = self.tls.clone();
         let address = address.to_owned();
         Box::pin(async move {
-            let Ok(stream) = TcpStream::connect(&address).await else {
-                return false;
-            };
-            match tls.connect(stream).await {
-                Ok(_) => true,
-                // A proxy in front of a node that is gone closes the connection instead.
-                Err(error) => error.kind() == io::ErrorKind::InvalidData,
-            }
+            // The other node refuses a certificate after the handshake. Otherwise it begins with its settings of HTTP/2.
+            let first_byte = async { tls.connect(TcpStream::connect(&address).await?).await?.read_u8().await };
+            // A proxy in front of a node that is gone closes the connection instead.
+            let first_byte = first_byte.await;
+            first_byte.is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
         })
     }
 }

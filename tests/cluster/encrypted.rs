@@ -210,7 +210,8 @@ fn untrusted_nodes_cannot_join() {
 
 #[test]
 fn recovery_is_refused_while_only_tls_separates_nodes() {
-    let files = Files::new(&Authority::new());
+    let authority = Authority::new();
+    let files = Files::new(&authority);
     let mut cluster = Cluster::start(&["--groups", "1"]);
     cluster.declare(Injected::Fault);
     let assert_refused = |cluster: &Cluster, node| {
@@ -225,7 +226,21 @@ fn recovery_is_refused_while_only_tls_separates_nodes() {
     );
     assert_refused(&cluster, 2);
     assert_refused(&cluster, 0);
+    command(&cluster, 0, &["recover", "--dry-run", "--lost", "3"]).unwrap();
 
-    cluster.stop(2);
-    command(&cluster, 0, &["recover", "--dry-run"]).unwrap();
+    // Both sides have TLS, and one does not trust the other.
+    let stranger = Authority::new();
+    let other_files = Files::new(&stranger);
+    other_files.trust(&[&stranger, &authority]);
+    for (node, flags) in [(1, flags), (0, other_files.flags("require"))] {
+        cluster.stop(node);
+        assert_eq!(
+            cluster.start_with(node, &Vec::from_iter(flags.iter().map(String::as_str))),
+            None
+        );
+    }
+    assert_refused(&cluster, 0);
+    assert_refused(&cluster, 1);
+    cluster.stop(0);
+    command(&cluster, 1, &["recover", "--dry-run"]).unwrap();
 }

@@ -39,3 +39,17 @@ fn addresses_change_singly_and_together_under_load() {
     cluster.assert_replicas_equal();
     assert!(load.acknowledged() > 100, "the load did not run");
 }
+
+/// Either of them may lead then, and the other one knows only its old address.
+#[test]
+fn two_nodes_that_move_together_meet_through_the_third() {
+    let mut cluster = Cluster::start(&["--groups", "2"]);
+    let staying = (cluster.leader_of(0) + 1) % NODES;
+    let moving = Vec::from_iter((0..NODES).filter(|node| *node != staying));
+    moving.iter().for_each(|node| cluster.kill(*node));
+    cluster.move_away(&moving);
+    cluster.set_flags(&["--join", &cluster.ports().peer(staying)]);
+    cluster.start_all();
+    cluster.wait_until_settled();
+    cluster.assert_replicas_equal();
+}

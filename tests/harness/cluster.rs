@@ -232,12 +232,14 @@ impl Cluster {
             .args(["--listen", &self.ports.client(node)])
             .args(["--admin-listen", &self.ports.admin(node)])
             .args(["--peer-listen", &self.peers[node]])
-            .args(["--nodes", &self.peers.join(",")])
             .arg("--data-dir")
             .arg(&self.dirs[node])
             .args(&self.flags)
             .args(more)
             .envs(self.variables.clone());
+        if !self.flags.iter().any(|flag| flag == "--join") {
+            command.args(["--nodes", &self.peers.join(",")]);
+        }
         self.processes[node] = Some(Process::start(&mut command, self.logs[node].writer()));
     }
 

@@ -23,12 +23,12 @@ pub enum Network {
 }
 
 impl Network {
-    /// After a failed call: whether a process at `address` responds all the same, so that TLS may be all that is in the way.
-    pub(super) async fn responds_to_handshake(&self, address: &str) -> bool {
+    /// Whether a process at `address` responds, but with a TLS error.
+    pub(super) async fn fails_on_tls(&self, address: &str) -> bool {
         let probe = async {
             match self {
                 Self::Tcp => requires_tls(address).await.unwrap_or(false),
-                Self::Other(network) => network.responds_to_handshake(address).await,
+                Self::Other(network) => network.fails_on_tls(address).await,
             }
         };
         tokio::time::timeout(CONNECT_TIMEOUT, probe).await.unwrap_or(false)
@@ -46,8 +46,8 @@ pub trait Connect: Send + Sync + 'static {
     /// Connects to `address`, given as `host:port`.
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Connection>>>;
 
-    /// Whether a process at `address` responds to a TLS handshake in any way, even by refusing it. The caller sets a deadline.
-    fn responds_to_handshake(&self, _address: &str) -> BoxFuture<'static, bool> {
+    /// Whether a process at `address` responds, but with a TLS error. The caller sets a deadline.
+    fn fails_on_tls(&self, _address: &str) -> BoxFuture<'static, bool> {
         Box::pin(std::future::ready(false))
     }
 }

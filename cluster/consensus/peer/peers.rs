@@ -185,10 +185,16 @@ impl Peers {
         finish(self.link(location, TrafficClass::Control).start(frame), timeout).await
     }
 
-    /// After a failed call: whether a process at this address responds all the same, so that TLS may be all that is in the way.
+    /// Where this node reaches another one.
     #[doc(hidden)]
-    pub async fn responds_to_handshake(&self, location: &str) -> bool {
-        self.introduction.network.responds_to_handshake(location).await
+    pub fn address(&self, node: u64) -> Option<String> {
+        self.addresses.get(node)
+    }
+
+    /// Whether a process at this address responds, but with a TLS error.
+    #[doc(hidden)]
+    pub async fn fails_on_tls(&self, location: &str) -> bool {
+        self.introduction.network.fails_on_tls(location).await
     }
 
     /// Links are keyed by address, so a node that moved gets new ones.
