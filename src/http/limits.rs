@@ -62,6 +62,9 @@ pub(crate) const CONNECTION_SHARES: u64 = 8;
 /// The pause after a failed `accept`, which mostly means that file descriptors have run out.
 pub(crate) const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// After so many connections, a listener lets all other tasks run.
+pub(crate) const ACCEPTS_PER_YIELD: u64 = 8;
+
 /// At shutdown, the time for handshakes that the kernel is completing on another processor. It is short, because a client
 /// that connects meanwhile loses a second.
 pub(crate) const LAST_HANDSHAKES_TIME: Duration = Duration::from_micros(200);

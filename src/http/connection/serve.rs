@@ -15,7 +15,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
 use tower::Service;
@@ -31,9 +31,9 @@ use crate::connection::shutdown::ShutdownSignal;
 use crate::connection::socket::Socket;
 use crate::connection::table::{Connection, ConnectionTable, Open};
 use crate::limits::{
-    ACCEPT_RETRY_PAUSE, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL, H2_PING_TIMEOUT, H2_STREAM_WINDOW_BYTES,
-    HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES, MAX_H2_STREAMS, MAX_HEAD_BYTES,
-    MAX_HEADER_FIELDS, REFUSAL_TIMEOUT,
+    ACCEPT_RETRY_PAUSE, ACCEPTS_PER_YIELD, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL, H2_PING_TIMEOUT,
+    H2_STREAM_WINDOW_BYTES, HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES,
+    MAX_H2_STREAMS, MAX_HEAD_BYTES, MAX_HEADER_FIELDS, REFUSAL_TIMEOUT,
 };
 
 /// Limits of connections.
@@ -134,6 +134,7 @@ where
     async fn accept_from(&mut self, listener: &TcpListener) {
         let shutdown = self.shutdown.clone();
         let mut end = pin!(shutdown.fired());
+        let mut count = 0_u64;
         loop {
             tokio::select! {
                 accepted = listener.accept() => match accepted {
@@ -144,8 +145,14 @@ where
                     }
                 },
                 // Removes tasks when they end, so that the set has only open connections.
-                Some(_) = self.open.join_next() => {}
+                Some(_) = self.open.join_next() => continue,
                 () = &mut end => return,
+            }
+            count += 1;
+            // In a flood, new connections then wait in the kernel. As tasks, they would hold up every step of the open ones,
+            // and Raft's heartbeats.
+            if count.is_multiple_of(ACCEPTS_PER_YIELD) {
+                yield_now().await;
             }
         }
     }
