@@ -27,6 +27,11 @@ pub(crate) const MAX_WAITING_RENEWALS: usize = 16_384;
 /// Delay between a stream's expiry and its removal, so that renewals in flight still arrive.
 pub(crate) const EXPIRY_GRACE_MS: u64 = 2000;
 
+/// How long after an outage no writer timeout fires. Clients give up on a silent node within 5 s.
+pub(crate) const WRITERS_RETURN_TIME: Duration = Duration::from_secs(6);
+/// A longer pause between a leader's rounds counts as an outage.
+pub(crate) const MAX_ROUND_GAP: Duration = Duration::from_secs(4);
+
 /// Most expired streams that one command removes.
 pub(crate) const EXPIRED_PER_COMMAND: usize = 256;
 

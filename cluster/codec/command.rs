@@ -20,6 +20,10 @@ use super::{
 /// A proposal without an id and a time, which every node that knows these `rules` can decode.
 pub(crate) fn proposal_to_pb(op: &ExtendedOp, rules: RulesVersion) -> pb::Proposal {
     match op {
+        ExtendedOp::WriterTimeout(seconds, create) => pb::Proposal {
+            writer_timeout: Some(*seconds),
+            ..proposal_to_pb(create, rules)
+        },
         ExtendedOp::Snapshot(inherited, op) => pb::Proposal {
             is_snapshot: inherited.is_none(),
             inherited_snapshot: inherited.map(|offset| offset.position()),
@@ -158,7 +162,13 @@ fn create_to_pb(name: &StreamName, create: &Create, origin: Option<&ResolvedOrig
 
 /// # Errors
 /// [`Malformed`] if the command is invalid.
-pub(crate) fn proposal_from_pb(proposal: pb::Proposal) -> Result<ExtendedOp, Malformed> {
+pub(crate) fn proposal_from_pb(mut proposal: pb::Proposal) -> Result<ExtendedOp, Malformed> {
+    if let Some(seconds) = proposal.writer_timeout.take() {
+        return Ok(ExtendedOp::WriterTimeout(
+            seconds,
+            Box::new(proposal_from_pb(proposal)?),
+        ));
+    }
     let op = proposal.op.ok_or(Malformed)?;
     match proposal.precondition {
         None if proposal.is_snapshot || proposal.inherited_snapshot.is_some() => {

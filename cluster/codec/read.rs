@@ -59,6 +59,8 @@ pub(crate) fn read_response_to_pb(response: Result<Described<ReadResult>, ReadEr
     let snapshot = described
         .and_then(|described| described.snapshot)
         .map(|offset| offset.position());
+    let writer_timeout = described.and_then(|described| described.writer_timeout);
+    let is_abandoned = described.is_some_and(|described| described.is_abandoned);
     let reply = match response {
         Ok(Described { value: result, .. }) => Reply::Result(pb::ReadResult {
             incarnation: Some(incarnation_to_pb(result.incarnation)),
@@ -76,6 +78,8 @@ pub(crate) fn read_response_to_pb(response: Result<Described<ReadResult>, ReadEr
         reply: Some(reply),
         window,
         snapshot,
+        writer_timeout,
+        is_abandoned,
     }
 }
 
@@ -85,8 +89,9 @@ pub(crate) fn read_response_from_pb(
     reply: pb::ReadReply,
 ) -> Result<Result<Described<ReadResult>, ReadError>, Malformed> {
     use pb::read_reply::Reply;
-    let window = window_from_pb(reply.window)?;
-    let snapshot = maybe_offset(reply.snapshot)?;
+    let mut stream = Described::new((), window_from_pb(reply.window)?, maybe_offset(reply.snapshot)?);
+    stream.writer_timeout = reply.writer_timeout;
+    stream.is_abandoned = reply.is_abandoned;
     let result = match reply.reply.ok_or(Malformed)? {
         Reply::Result(result) => Ok(ReadResult {
             incarnation: incarnation_from_pb(result.incarnation.ok_or(Malformed)?),
@@ -100,7 +105,7 @@ pub(crate) fn read_response_from_pb(
         }),
         Reply::Failed(failure) => Err(ReadError::from_pb(&failure)?),
     };
-    Ok(result.map(|value| Described::new(value, window, snapshot)))
+    Ok(result.map(|value| stream.with(value)))
 }
 
 pub(super) fn run_to_pb(run: Run) -> pb::Payload {
@@ -182,6 +187,8 @@ pub(crate) fn head_response_to_pb(response: &Result<Described<StreamMetadata>, H
         reply: Some(reply),
         window,
         snapshot,
+        writer_timeout: described.and_then(|described| described.writer_timeout),
+        is_abandoned: described.is_some_and(|described| described.is_abandoned),
     }
 }
 
@@ -191,13 +198,14 @@ pub(crate) fn head_response_from_pb(
     reply: pb::HeadReply,
 ) -> Result<Result<Described<StreamMetadata>, HeadError>, Malformed> {
     use pb::head_reply::Reply;
-    let window = window_from_pb(reply.window)?;
-    let snapshot = maybe_offset(reply.snapshot)?;
+    let mut stream = Described::new((), window_from_pb(reply.window)?, maybe_offset(reply.snapshot)?);
+    stream.writer_timeout = reply.writer_timeout;
+    stream.is_abandoned = reply.is_abandoned;
     let result = match reply.reply.ok_or(Malformed)? {
         Reply::Metadata(metadata) => Ok(metadata_from_pb(&metadata)?),
         Reply::Failed(failure) => Err(HeadError::from_pb(&failure)?),
     };
-    Ok(result.map(|value| Described::new(value, window, snapshot)))
+    Ok(result.map(|value| stream.with(value)))
 }
 
 pub(crate) fn list_response_to_pb(response: Result<ListPage, ListError>) -> pb::ListReply {

@@ -1,15 +1,16 @@
 //! Creates forks whose source, or whose source's data, is in another group.
 
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Consistency, Create, CreateError, CreateStreamResult, Created, Fault, Feature, ForkRequest, HeadError, Offset,
-    Precondition, StreamName, Window, Written,
+    StreamName, Written,
 };
 use weir_storage::{ExtendedOp, Op, Outcome, Reference, ResolvedOrigin, Retain, Retained};
 
 use super::Forks;
 use crate::group::unexpected_outcome;
 use crate::limits::{NEAR_SUB_OFFSET, RELEASE_WAIT};
-use crate::replicas::write;
+use crate::replicas::write::{self, Inheritance};
 
 const SOURCE_CHANGED: Fault = Fault::Unavailable("the fork's source changed during the request");
 
@@ -19,12 +20,12 @@ impl Forks {
         &self,
         name: &StreamName,
         create: Create,
-        window: Window,
+        options: WriteOptions,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         let mut deadline = crate::replicas::RerouteDeadline::default();
         loop {
-            match self.create_once(name, create.clone(), window, request).await {
+            match self.create_once(name, create.clone(), options, request).await {
                 // A split that this node's routing table lacks has put the fork and its source into different groups.
                 Err(CreateError::Fault(weir_storage::split::SOURCE_MOVED)) => {
                     self.router.await_table(&mut deadline).await?
@@ -38,15 +39,15 @@ impl Forks {
         &self,
         name: &StreamName,
         create: Create,
-        window: Window,
+        options: WriteOptions,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         if self.router.group(name)?.id() == self.router.group(&request.source)?.id() {
-            return self.create_in_source_group(name, create, window, request).await;
+            return self.create_in_source_group(name, create, options, request).await;
         }
         if self.is_taken(name).await? {
             match self
-                .create_with_origin(name, create.clone(), window, ResolvedOrigin::Existing)
+                .create_with_origin(name, create.clone(), options, ResolvedOrigin::Existing)
                 .await
             {
                 // The stream was deleted meanwhile.
@@ -56,7 +57,7 @@ impl Forks {
         }
         #[cfg(any(test, feature = "mutants"))]
         if weir_mutant::is(weir_mutant::Mutant::ForkBeforeRetain) {
-            return self.create_before_retain(name, create, window, request).await;
+            return self.create_before_retain(name, create, options, request).await;
         }
         // Before the retain, so that a snapshot that is appended meanwhile does not hide the one before.
         let snapshot = self.snapshot_of(&request.source).await?;
@@ -65,12 +66,11 @@ impl Forks {
         let reference = retained.reference.clone();
         let snapshot = snapshot
             .filter(|(id, _)| *id == reference.source_id)
-            .map(|(_, offset)| Some(offset));
+            .map(|(_, offset)| offset);
         let op = Op::Fork(name.clone(), create, ResolvedOrigin::Retained(retained));
-        let op = op.with_window(Window { earliest, ..window });
         let written = self
             .router
-            .write_marked(name, op, snapshot, Precondition::default(), write::created);
+            .create(name, op, options, Inheritance { earliest, snapshot });
         let result = written.await.map_err(write::unconditional);
         if created_nothing(&result) {
             // The client need not wait any longer. The background task releases what is left.
@@ -84,20 +84,20 @@ impl Forks {
         &self,
         name: &StreamName,
         create: Create,
-        window: Window,
+        options: WriteOptions,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         // An existing fork is recognized by its request alone, without a boundary.
         if !is_far(request) || self.is_taken(name).await? {
-            let op = Op::Create(name.clone(), create.clone()).with_window(window);
-            match self.propose_create(op, name).await {
+            let op = Op::Create(name.clone(), create.clone());
+            match self.propose_create(name, op, options).await {
                 Err(CreateError::Elsewhere) => {}
                 response => return response,
             }
         }
         let boundary = self.boundary(request).await?;
         match self
-            .create_with_origin(name, create, window, ResolvedOrigin::Boundary(boundary))
+            .create_with_origin(name, create, options, ResolvedOrigin::Boundary(boundary))
             .await
         {
             Err(CreateError::Elsewhere) => Err(SOURCE_CHANGED.into()),
@@ -192,15 +192,20 @@ impl Forks {
         &self,
         name: &StreamName,
         create: Create,
-        window: Window,
+        options: WriteOptions,
         origin: ResolvedOrigin,
     ) -> Result<Written<Created>, CreateError> {
-        let op = Op::Fork(name.clone(), create, origin).with_window(window);
-        self.propose_create(op, name).await
+        let op = Op::Fork(name.clone(), create, origin);
+        self.propose_create(name, op, options).await
     }
 
-    async fn propose_create(&self, op: Op, name: &StreamName) -> Result<Written<Created>, CreateError> {
-        let written = self.router.write(name, op, Precondition::default(), write::created);
+    async fn propose_create(
+        &self,
+        name: &StreamName,
+        op: Op,
+        options: WriteOptions,
+    ) -> Result<Written<Created>, CreateError> {
+        let written = self.router.create(name, op, options, Inheritance::default());
         written.await.map_err(write::unconditional)
     }
 

@@ -1,11 +1,11 @@
 //! A planted bug: the two steps in the wrong order. Between them, nothing retains the source for the fork.
 
-use weir_protocol::{
-    Consistency, Create, CreateError, Created, ForkRequest, HeadError, Lifetime, StreamName, Window, Written,
-};
-use weir_storage::{Boundary, Reference, ResolvedOrigin, Retained};
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{Consistency, Create, CreateError, Created, ForkRequest, HeadError, Lifetime, StreamName, Written};
+use weir_storage::{Boundary, Op, Reference, ResolvedOrigin, Retained};
 
 use super::Forks;
+use crate::replicas::write::{self, Inheritance};
 
 impl Forks {
     /// Creates the fork from the source's current state, and retains the source only after that.
@@ -13,7 +13,7 @@ impl Forks {
         &self,
         name: &StreamName,
         create: Create,
-        window: Window,
+        options: WriteOptions,
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         let source = self.router.group(&request.source)?;
@@ -43,17 +43,16 @@ impl Forks {
             inherited_lifetime: create.lifetime == Lifetime::Forever,
             depth: 0,
         };
+        let op = Op::Fork(name.clone(), create.clone(), ResolvedOrigin::Retained(retained));
+        let inherited = Inheritance {
+            earliest: head.window.earliest,
+            snapshot: None,
+        };
         let created = self
-            .create_with_origin(
-                name,
-                create.clone(),
-                Window {
-                    earliest: head.window.earliest,
-                    ..window
-                },
-                ResolvedOrigin::Retained(retained),
-            )
-            .await?;
+            .router
+            .create(name, op, options, inherited)
+            .await
+            .map_err(write::unconditional)?;
         // The fork exists, whatever happened to its source.
         let _ = self.retain(name, &create, &request, fork_id).await;
         Ok(created)

@@ -203,10 +203,9 @@ fn needs_room(proposal: &pb::Proposal) -> bool {
 /// Approximate size of a command in a log entry.
 pub(super) fn encoded_bytes(op: &ExtendedOp) -> u64 {
     match op {
-        ExtendedOp::Basic(op) | ExtendedOp::If(_, op) | ExtendedOp::Snapshot(_, op) => basic_bytes(op),
         ExtendedOp::Install(policies, _) => policies.encoded_len() as u64,
         ExtendedOp::Bucket(update) => update.encoded_len() as u64,
-        _ => 0,
+        op => op.write().map_or(0, basic_bytes),
     }
 }
 

@@ -4,6 +4,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+use tokio::time::Instant;
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::rest;
 use weir_protocol::{Feature, Timestamp};
@@ -13,7 +15,8 @@ use super::reclaim::reclaim;
 use super::{Group, LocalReplica};
 use crate::limits::{
     CHECKPOINT_EVERY, EXPIRED_PER_COMMAND, EXPIRY_GRACE_MS, HOUSEKEEPING_INTERVAL, IDLE_CHECKPOINT_EVERY,
-    IDLE_STEADY_LOG_INTERVAL, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, STEADY_LOG_INTERVAL,
+    IDLE_STEADY_LOG_INTERVAL, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE, MAX_ROUND_GAP, STEADY_LOG_INTERVAL,
+    WRITERS_RETURN_TIME,
 };
 
 /// The groups' rounds are staggered over this many start times within an interval.
@@ -138,17 +141,39 @@ impl Group {
     }
 }
 
+/// The first and the last of the latest unbroken run of rounds in which a replica led its group with a majority.
+#[derive(Default)]
+pub(super) struct Availability(Mutex<Option<(Instant, Instant)>>);
+
+impl Availability {
+    /// Records a leader's round. Returns for how long the group has taken writes.
+    fn since(&self, group: &Group) -> Duration {
+        let now = Instant::now();
+        let mut rounds = self.0.lock();
+        let first = match *rounds {
+            Some((first, last)) if now - last < MAX_ROUND_GAP && !group.lacks_majority() => first,
+            _ => now,
+        };
+        *rounds = Some((first, now));
+        now - first
+    }
+}
+
 /// Removes expired streams. Whatever fails is retried in the next round.
 async fn expire(group: &Group, local: &LocalReplica) {
     group.context.time.until_compared().await;
     let now = local.now(&group.context.time);
     let minus_grace = |at: Timestamp| Timestamp::from_millis(at.as_millis().saturating_sub(EXPIRY_GRACE_MS));
     let wall = minus_grace(group.context.time.removable_wall().min(now.wall));
-    let cutoff = Moment {
+    let mut cutoff = Moment {
         steady: minus_grace(now.steady),
         wall,
         settled: wall,
     };
+    // Writers could not renew their timeouts during an outage. They get the time to return.
+    if group.rules().has(Feature::WriterTimeouts) && local.availability.since(group) < WRITERS_RETURN_TIME {
+        cutoff.steady = Timestamp::default();
+    }
     let unlogged = local.unlogged(&group.context.time);
     let must_log_clock =
         unlogged >= IDLE_STEADY_LOG_INTERVAL || (unlogged >= STEADY_LOG_INTERVAL && has_deadlines(group, local));

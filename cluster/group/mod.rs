@@ -221,6 +221,7 @@ pub(crate) struct LocalReplica {
     has_failed: AtomicBool,
     copies: CopySessions,
     clock: GroupClock,
+    availability: housekeeping::Availability,
 }
 
 impl LocalReplica {
@@ -235,6 +236,7 @@ impl LocalReplica {
             has_failed: AtomicBool::new(false),
             copies: CopySessions::default(),
             clock: GroupClock::default(),
+            availability: housekeeping::Availability::default(),
         }
     }
 

@@ -1,8 +1,9 @@
 //! Proposes a client's write with its precondition, and unpacks the outcome.
 
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     AppendError, Appended, CreateError, Created, DeleteError, Fault, Feature, Offset, Precondition, StreamName,
-    TrimError, Unmet, WriteError, WriteResult, Written, slot,
+    TrimError, Unmet, Window, WriteError, WriteResult, Written, slot,
 };
 use weir_storage::{ExtendedOp, Op, Outcome};
 
@@ -11,6 +12,21 @@ use crate::group::unexpected_outcome;
 
 /// This node knows the new cluster version, and the group's leader does not yet.
 pub(crate) const SWITCHING: Fault = Fault::Unavailable("the stream's group is switching to a new cluster version");
+
+/// The extensions that wrap a write.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Marks {
+    /// The first argument of [`ExtendedOp::Snapshot`].
+    pub(crate) snapshot: Option<Option<Offset>>,
+    pub(crate) writer_timeout: Option<u64>,
+}
+
+/// What a fork takes over from a source in another group.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Inheritance {
+    pub(crate) earliest: Offset,
+    pub(crate) snapshot: Option<Offset>,
+}
 
 impl Router {
     /// Proposes `op` to the group of `name`. `unpack` selects the operation's kind of outcome. Not an `async fn`, whose
@@ -22,21 +38,39 @@ impl Router {
         precondition: Precondition,
         unpack: fn(Outcome) -> Result<T, E>,
     ) -> impl Future<Output = WriteResult<T, E>> {
-        self.write_marked(name, op, None, precondition, unpack)
+        self.write_marked(name, op, Marks::default(), precondition, unpack)
     }
 
-    /// Proposes `op` as [`Self::write`] does. If `snapshot` is set, wraps `op` in an [`ExtendedOp::Snapshot`] with that first
-    /// argument. The cluster version must then have snapshots.
+    /// Proposes a create or a fork with its options.
+    pub(crate) fn create(
+        &self,
+        name: &StreamName,
+        op: Op,
+        options: WriteOptions,
+        inherited: Inheritance,
+    ) -> impl Future<Output = WriteResult<Created, CreateError>> {
+        let window = Window {
+            earliest: inherited.earliest,
+            retention: options.retention,
+        };
+        let marks = Marks {
+            snapshot: inherited.snapshot.map(Some),
+            writer_timeout: options.writer_timeout,
+        };
+        self.write_marked(name, op.with_window(window), marks, options.precondition, created)
+    }
+
+    /// Proposes `op` as [`Self::write`] does. The cluster version must have the features of `marks`.
     pub(crate) fn write_marked<T, E: From<Fault>>(
         &self,
         name: &StreamName,
         op: Op,
-        snapshot: Option<Option<Offset>>,
+        marks: Marks,
         precondition: Precondition,
         unpack: fn(Outcome) -> Result<T, E>,
     ) -> impl Future<Output = WriteResult<T, E>> {
         let op = Box::new(op);
-        let (op, supported) = match snapshot {
+        let (mut op, supported) = match marks.snapshot {
             Some(inherited) => (
                 ExtendedOp::Snapshot(inherited, Box::new(Op::If(precondition, op))),
                 Ok(()),
@@ -44,6 +78,9 @@ impl Router {
             None if self.context().has(Feature::Preconditions) => (ExtendedOp::If(precondition, op), Ok(())),
             None => (ExtendedOp::Basic(op), precondition.require_none()),
         };
+        if let Some(seconds) = marks.writer_timeout {
+            op = ExtendedOp::WriterTimeout(seconds, Box::new(op));
+        }
         let slot = slot::of_name(name.as_str());
         async move {
             supported.map_err(WriteError::Unmet)?;
@@ -68,7 +105,7 @@ pub(crate) fn unconditional<E: From<Fault>>(error: WriteError<E>) -> E {
     }
 }
 
-pub(crate) fn created(outcome: Outcome) -> Result<Created, CreateError> {
+fn created(outcome: Outcome) -> Result<Created, CreateError> {
     match outcome {
         Outcome::Create(result) => result,
         other => Err(unexpected_outcome(&other).into()),

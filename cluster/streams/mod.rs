@@ -30,7 +30,7 @@ use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, Feature,
     HeadError, Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError,
-    ReadFrom, ReadResult, StreamMetadata, StreamName, TailWatch, TrimError, Window, WriteResult,
+    ReadFrom, ReadResult, StreamMetadata, StreamName, TailWatch, TrimError, WriteResult,
 };
 use weir_storage::Op;
 use weir_storage::tier::{BoundaryQuery, LocalBoundary};
@@ -93,20 +93,24 @@ impl ClusterStreams {
         append: Append,
         options: WriteOptions,
     ) -> WriteResult<Appended, AppendError> {
+        let context = self.router.context();
         if options.is_snapshot {
-            self.router
-                .context()
-                .require(Feature::Snapshots)
-                .map_err(AppendError::Fault)?;
+            context.require(Feature::Snapshots).map_err(AppendError::Fault)?;
         }
-        if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
+        if append.is_keep_alive() {
+            context.require(Feature::WriterTimeouts).map_err(AppendError::Fault)?;
+        } else if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
             return self.deduplicate_only(name, append, options.precondition, refusal).await;
         }
         let op = Op::Append(name.clone(), append);
         // The append is itself the snapshot, so there is no inherited offset.
         let snapshot = if options.is_snapshot { Some(None) } else { None };
+        let marks = write::Marks {
+            snapshot,
+            writer_timeout: None,
+        };
         self.router
-            .write_marked(name, op, snapshot, options.precondition, write::appended)
+            .write_marked(name, op, marks, options.precondition, write::appended)
             .await
     }
 
@@ -139,31 +143,28 @@ impl StreamService for ClusterStreams {
         create: Create,
         options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
-        let precondition = options.precondition;
-        let retention = options.retention;
-        if retention.is_limited() {
-            self.router
-                .context()
-                .require(Feature::Retention)
-                .map_err(CreateError::from)?;
+        let context = self.router.context();
+        if options.retention.is_limited() {
+            context.require(Feature::Retention).map_err(CreateError::from)?;
         }
-        if precondition.incarnation.is_none()
+        if options.writer_timeout.is_some() {
+            context.require(Feature::WriterTimeouts).map_err(CreateError::from)?;
+        }
+        if options.precondition.incarnation.is_none()
             && let Err(refusal) = self.quotas.admit(name, Adds::Stream).await
         {
-            return Box::pin(self.confirm_only(name, create, retention, refusal)).await;
+            return Box::pin(self.confirm_only(name, create, options, refusal)).await;
         }
-        let window = Window {
-            retention,
-            ..Window::default()
-        };
         // With a precondition, a create can only confirm an existing fork, which does not involve the source.
         if let Some(request) = create.fork.clone()
-            && precondition == Precondition::default()
+            && options.precondition == Precondition::default()
         {
-            return Ok(self.forks.create(name, create, window, &request).await?);
+            return Ok(self.forks.create(name, create, options, &request).await?);
         }
-        let op = Op::Create(name.clone(), create).with_window(window);
-        self.router.write(name, op, precondition, write::created).await
+        let op = Op::Create(name.clone(), create);
+        self.router
+            .create(name, op, options, write::Inheritance::default())
+            .await
     }
 
     fn append(
@@ -173,7 +174,7 @@ impl StreamService for ClusterStreams {
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
         let may_exceed_quota = || !append.payload.is_empty() && !self.quotas.admits(name, Adds::Bytes);
-        if options.is_snapshot || may_exceed_quota() {
+        if options.is_snapshot || append.is_keep_alive() || may_exceed_quota() {
             return Either::Left(Box::pin(self.append_checked(name, append, options)));
         }
         let op = Op::Append(name.clone(), append);

@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 
 use parking_lot::RwLock;
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, Fault, HeadError, Offset, Payload,
-    Precondition, Retention, StreamName, Streams as _, Unmet, WriteError, WriteResult,
+    Precondition, StreamName, Streams as _, Unmet, WriteError, WriteResult,
 };
 use weir_storage::retention::{PolicyState, Totals, prefixes};
 
@@ -193,7 +194,7 @@ impl ClusterStreams {
         &self,
         name: &StreamName,
         create: Create,
-        retention: Retention,
+        mut options: WriteOptions,
         refusal: Fault,
     ) -> WriteResult<Created, CreateError> {
         let refusal = Err(CreateError::Fault(refusal).into());
@@ -202,11 +203,11 @@ impl ClusterStreams {
             Err(HeadError::NotFound | HeadError::Gone) => return refusal,
             Err(HeadError::Fault(fault)) => return Err(CreateError::Fault(fault).into()),
         };
-        let precondition = Precondition {
+        options.precondition = Precondition {
             incarnation: Some(incarnation),
             tail: None,
         };
-        match self.create_if(name, create, retention, precondition).await {
+        match self.create_with(name, create, options).await {
             Err(WriteError::Unmet(_)) => refusal,
             result => result,
         }

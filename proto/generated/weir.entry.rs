@@ -48,6 +48,9 @@ pub struct Proposal {
     pub is_snapshot: bool,
     #[prost(uint64, optional, tag = "16")]
     pub inherited_snapshot: ::core::option::Option<u64>,
+    /// From cluster version 7 on: `op` creates a stream with this writer timeout, in seconds.
+    #[prost(uint64, optional, tag = "17")]
+    pub writer_timeout: ::core::option::Option<u64>,
     #[prost(
         oneof = "proposal::Op",
         tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27"
@@ -497,6 +500,10 @@ pub struct ReadReply {
     pub window: ::core::option::Option<Window>,
     #[prost(uint64, optional, tag = "4")]
     pub snapshot: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "5")]
+    pub writer_timeout: ::core::option::Option<u64>,
+    #[prost(bool, tag = "6")]
+    pub is_abandoned: bool,
     #[prost(oneof = "read_reply::Reply", tags = "1, 2")]
     pub reply: ::core::option::Option<read_reply::Reply>,
 }
@@ -593,6 +600,10 @@ pub struct HeadReply {
     pub window: ::core::option::Option<Window>,
     #[prost(uint64, optional, tag = "4")]
     pub snapshot: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "5")]
+    pub writer_timeout: ::core::option::Option<u64>,
+    #[prost(bool, tag = "6")]
+    pub is_abandoned: bool,
     #[prost(oneof = "head_reply::Reply", tags = "1, 2")]
     pub reply: ::core::option::Option<head_reply::Reply>,
 }

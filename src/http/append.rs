@@ -15,7 +15,7 @@ use crate::app::App;
 use crate::body::Incoming;
 use crate::problem::{Code, Problem};
 use crate::request::Fields;
-use crate::{admission, conditions, framing, request, response, retention, trim};
+use crate::{admission, conditions, framing, request, response, retention, trim, writer_timeout};
 
 pub(crate) async fn handle(app: &App, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
@@ -63,6 +63,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
     let fields = Fields::from(&parts.headers);
     if let Some(before) = request::header(fields, headers::WEIR_TRIM_BEFORE)? {
         request::refuse_snapshot(fields)?;
+        writer_timeout::refuse_keep_alive(fields)?;
         // Boxed, so that it does not enlarge the future of every append.
         return Box::pin(trim::handle(app, name, before, &parts.headers, body)).await;
     }
@@ -71,7 +72,12 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
     let mut append = parse(fields)?;
     app.check_append(name)?;
     retention::refuse_change(app, name, fields).await?;
+    writer_timeout::refuse_change(app, name, fields).await?;
+    let is_keep_alive = writer_timeout::is_keep_alive(fields)?;
     let received = admission::receive(app, body).await?;
+    if is_keep_alive {
+        writer_timeout::check_keep_alive(&append, &received.0)?;
+    }
     if received.0.is_empty() {
         if options.is_snapshot {
             return Err(Problem::new(
@@ -79,7 +85,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
                 "Weir-Snapshot marks the messages in the body",
             ));
         }
-        if !append.close {
+        if !append.close && !is_keep_alive {
             let problem = Problem::new(
                 Code::EmptyBody,
                 "only a request with Stream-Closed: true may have no body",

@@ -7,6 +7,7 @@ use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use weir_budget::Reservation;
 use weir_protocol::name::STREAM_ROOT;
+use weir_protocol::service::WriteOptions;
 use weir_protocol::{
     Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError, Lifetime,
     Offset, Payload, Precondition, ReadFrom, StreamName, Written, headers,
@@ -17,7 +18,7 @@ use crate::app::App;
 use crate::body::Incoming;
 use crate::problem::{Code, Problem};
 use crate::public_url::absolute_url;
-use crate::{admission, conditions, framing, request, response, retention, trim};
+use crate::{admission, conditions, framing, request, response, retention, trim, writer_timeout};
 
 pub(crate) async fn handle(app: &App, request: Request) -> Response {
     let (parts, body) = request.into_parts();
@@ -60,12 +61,14 @@ async fn create_at(
         tail: None,
     };
     let request = parse(app, name, &parts.headers)?;
-    let retention = retention::parse((&parts.headers).into())?;
+    let mut options = WriteOptions::from(precondition);
+    options.retention = retention::parse((&parts.headers).into())?;
+    options.writer_timeout = writer_timeout::of_create((&parts.headers).into())?;
     app.check_create(name, &request)?;
     let received = admission::receive(app, body).await?;
     let source = request.fork.as_ref().map(|fork| fork.source.clone());
     let created = match frame(app, name, request, received).await {
-        Ok(create) => condition.check(app.streams.create_if(name, create, retention, precondition).await),
+        Ok(create) => condition.check(app.streams.create_with(name, create, options).await),
         Err(problem) => Err(problem),
     };
     created.map_err(|problem| problem.about_source(source.as_ref()))

@@ -54,9 +54,7 @@ impl StreamService for Guard {
     ) -> WriteResult<Created, CreateError> {
         check_create(&self.session, name, &create).map_err(CreateError::from)?;
         self.session.spend(Use::Create).map_err(CreateError::from)?;
-        self.streams
-            .create_if(name, create, options.retention, options.precondition)
-            .await
+        self.streams.create_with(name, create, options).await
     }
 
     async fn append(

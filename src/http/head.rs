@@ -39,6 +39,9 @@ fn respond(metadata: &Described<StreamMetadata>) -> Response {
     if let Some(seconds) = metadata.window.retention.seconds {
         response::set(headers, headers::WEIR_RETAIN_SECONDS, &seconds);
     }
+    if let Some(seconds) = metadata.writer_timeout {
+        response::set(headers, headers::WEIR_WRITER_TIMEOUT, &seconds);
+    }
     match metadata.lifetime {
         Lifetime::Forever => {}
         Lifetime::Ttl(seconds) => response::set(headers, headers::STREAM_TTL, &seconds),

@@ -117,6 +117,7 @@ mod token_lease;
 mod trim;
 mod usage;
 mod welcome;
+mod writer_timeout;
 
 pub use bearer::{Challenge, bearer_token};
 pub use caching::CacheControl;

@@ -2,7 +2,7 @@
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use http::header::{ALLOW, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS};
+use http::header::{ALLOW, CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
 use tokio::time::Instant;
 
@@ -28,6 +28,7 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
     let is_client_port = app.on_admin_port.get().is_none();
     let pending = is_client_port.then(|| app.request_metrics.begin(operation, started));
     let is_head = request.method() == Method::HEAD;
+    let is_http_1 = request.version() < Version::HTTP_2;
     observe::note_operation(&request, operation);
     let origin = app.cors.allowed_origin(request.headers());
     let mut response = match refuse(&request) {
@@ -48,6 +49,12 @@ pub(crate) async fn pass<F: Future<Output = Response>>(
     let nosniff = const { HeaderValue::from_static("nosniff") };
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, nosniff);
     let status = response.status();
+    // A load balancer or a Kubernetes Service chooses a node per connection, so the retry needs a new one.
+    if status == StatusCode::SERVICE_UNAVAILABLE && is_http_1 {
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
+    }
     tracing::debug!(
         operation = operation.label(),
         status = status.as_u16(),

@@ -96,14 +96,21 @@ pub(crate) fn stream_closed<'a>(headers: impl Into<Fields<'a>>) -> bool {
 
 /// Whether an append is marked as a snapshot.
 pub(crate) fn is_snapshot(headers: Fields<'_>) -> Result<bool, Problem> {
-    match header(headers, headers::WEIR_SNAPSHOT)? {
+    flag(
+        headers,
+        headers::WEIR_SNAPSHOT,
+        "Weir-Snapshot must be 'true' or 'false'",
+    )
+}
+
+/// The value of a boolean header. `invalid` is the detail of the refusal of any other.
+#[inline(always)]
+pub(crate) fn flag(headers: Fields<'_>, name: &'static str, invalid: &'static str) -> Result<bool, Problem> {
+    match header(headers, name)? {
         None => Ok(false),
         Some(text) if text.eq_ignore_ascii_case("true") => Ok(true),
         Some(text) if text.eq_ignore_ascii_case("false") => Ok(false),
-        Some(_) => Err(Problem::new(
-            Code::InvalidHeader,
-            "Weir-Snapshot must be 'true' or 'false'",
-        )),
+        Some(_) => Err(Problem::new(Code::InvalidHeader, invalid)),
     }
 }
 

@@ -99,7 +99,7 @@ pub(crate) fn set_incarnation(headers: &mut HeaderMap, incarnation: Option<Incar
     }
 }
 
-/// Sets `Stream-Earliest-Offset` if the stream is trimmed, and `Stream-Snapshot-Offset` if it has a snapshot.
+/// Sets `Stream-Earliest-Offset` if the stream is trimmed, `Stream-Snapshot-Offset` if it has a snapshot, and `Weir-Abandoned`.
 pub(crate) fn describe<T>(headers: &mut HeaderMap, stream: &Described<T>) {
     if stream.window.earliest > Offset::ZERO {
         set(headers, headers::STREAM_EARLIEST_OFFSET, &stream.window.earliest);
@@ -107,6 +107,7 @@ pub(crate) fn describe<T>(headers: &mut HeaderMap, stream: &Described<T>) {
     if let Some(snapshot) = stream.snapshot {
         set(headers, headers::STREAM_SNAPSHOT_OFFSET, &snapshot);
     }
+    set_true(headers, headers::WEIR_ABANDONED, stream.is_abandoned);
 }
 
 /// Forbids caches to store a response.

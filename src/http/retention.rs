@@ -48,7 +48,7 @@ async fn require_limits(app: &App, name: &StreamName, requested: Retention) -> R
 }
 
 /// Other servers take 0 for "no limit". Here it would drop everything, so it is refused.
-fn parse_limit(headers: Fields<'_>, name: &'static str) -> Result<Option<u64>, Problem> {
+pub(crate) fn parse_limit(headers: Fields<'_>, name: &'static str) -> Result<Option<u64>, Problem> {
     let invalid = || {
         Problem::new(
             Code::InvalidHeader,

@@ -14,6 +14,10 @@ pub struct Described<T> {
     pub window: Window,
     /// Where the last append that was marked as a snapshot begins, unless it is trimmed.
     pub snapshot: Option<Offset>,
+    /// See [`crate::service::WriteOptions::writer_timeout`].
+    pub writer_timeout: Option<u64>,
+    /// Whether the writer timeout has closed the stream.
+    pub is_abandoned: bool,
 }
 
 impl<T> Described<T> {
@@ -23,12 +27,18 @@ impl<T> Described<T> {
             value,
             window,
             snapshot,
+            writer_timeout: None,
+            is_abandoned: false,
         }
     }
 
     /// Another result about the same stream and moment.
     pub fn with<U>(&self, value: U) -> Described<U> {
-        Described::new(value, self.window, self.snapshot)
+        Described {
+            writer_timeout: self.writer_timeout,
+            is_abandoned: self.is_abandoned,
+            ..Described::new(value, self.window, self.snapshot)
+        }
     }
 }
 

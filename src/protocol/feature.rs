@@ -138,6 +138,8 @@ features! {
         IndexedLinks,
         /// A token's own limits, and a policy's limit on subscriptions.
         TenantLimits = "limits of a token, and max_subscriptions, need",
+        /// A stream can close itself when its writer is gone.
+        WriterTimeouts = "Weir-Writer-Timeout and Weir-Keep-Alive need",
     }
 }
 

@@ -48,6 +48,14 @@ pub const WEIR_SNAPSHOT: &str = "weir-snapshot";
 pub const STREAM_SNAPSHOT_OFFSET: &str = "stream-snapshot-offset";
 /// Weir's own: makes an empty POST drop the messages before this offset.
 pub const WEIR_TRIM_BEFORE: &str = "weir-trim-before";
+/// Weir's own: the stream closes itself after this many seconds without an append.
+pub const WEIR_WRITER_TIMEOUT: &str = "weir-writer-timeout";
+/// Weir's own: makes an empty POST restart the writer timeout.
+pub const WEIR_KEEP_ALIVE: &str = "weir-keep-alive";
+/// Weir's own: `true` on a stream that its writer timeout has closed.
+pub const WEIR_ABANDONED: &str = "weir-abandoned";
+/// Weir's own: the stream's content type, on an SSE response.
+pub const WEIR_CONTENT_TYPE: &str = "weir-content-type";
 /// Weir's own: retention by size.
 pub const WEIR_RETAIN_BYTES: &str = "weir-retain-bytes";
 /// Weir's own: retention by age.

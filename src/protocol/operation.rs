@@ -66,7 +66,7 @@ pub struct Created {
 pub struct Append {
     /// The body's type. Required with a payload, and ignored without one.
     pub content_type: Option<ContentType>,
-    /// The messages, framed for that type. Empty only with `close`.
+    /// The messages, framed for that type. Empty only with `close`, and in a keep-alive.
     pub payload: Payload,
     /// Whether to close the stream after the append.
     pub close: bool,
@@ -87,6 +87,12 @@ impl Append {
             stream_seq: None,
             producer: None,
         }
+    }
+
+    /// Whether it only restarts the stream's writer timeout.
+    #[must_use]
+    pub fn is_keep_alive(&self) -> bool {
+        self.payload.is_empty() && !self.close && self.stream_seq.is_none() && self.producer.is_none()
     }
 }
 

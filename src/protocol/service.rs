@@ -22,6 +22,8 @@ pub struct WriteOptions {
     pub retention: Retention,
     /// Whether the beginning of an append becomes the stream's snapshot.
     pub is_snapshot: bool,
+    /// A new stream closes itself after this many seconds without an append. Only a create has one.
+    pub writer_timeout: Option<u64>,
 }
 
 impl From<Precondition> for WriteOptions {
@@ -35,7 +37,7 @@ impl From<Precondition> for WriteOptions {
 
 /// All operations on streams, with one method each. Every implementation is also [`Streams`], which callers use.
 pub trait StreamService: Send + Sync + 'static {
-    /// See [`Streams::create_if`].
+    /// See [`Streams::create_with`].
     fn create(
         &self,
         name: &StreamName,
@@ -132,6 +134,15 @@ impl<S: StreamService> Streams for S {
             },
         )
         .await
+    }
+
+    async fn create_with(
+        &self,
+        name: &StreamName,
+        create: Create,
+        options: WriteOptions,
+    ) -> WriteResult<Created, CreateError> {
+        StreamService::create(self, name, create, options).await
     }
 
     async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {

@@ -149,22 +149,40 @@ impl Control {
     /// The complete `control` event, for use after a data event, whose `id` it shares.
     #[must_use]
     pub fn event(&self) -> String {
-        self.lines() + "\n"
+        control_lines(self) + "\n"
     }
 
     /// The complete `control` event with its own `id`, for use without a data event.
     #[must_use]
     pub fn event_alone(&self) -> String {
-        let mut event = self.lines();
+        self.end_with_id(control_lines(self))
+    }
+
+    /// As [`Self::event_alone`], at the end of a stream that its writer timeout has closed.
+    #[must_use]
+    pub fn abandoned_event(&self) -> String {
+        #[derive(Serialize)]
+        struct Abandoned<'a> {
+            #[serde(flatten)]
+            control: &'a Control,
+            abandoned: bool,
+        }
+        self.end_with_id(control_lines(&Abandoned {
+            control: self,
+            abandoned: true,
+        }))
+    }
+
+    fn end_with_id(&self, mut event: String) -> String {
         push_id(&mut event, self.stream_next_offset);
         event + "\n"
     }
+}
 
-    fn lines(&self) -> String {
-        // Serialising a struct of plain fields to memory cannot fail.
-        let json = serde_json::to_string(self).unwrap_or_default();
-        format!("event: control\ndata:{json}\n")
-    }
+fn control_lines(content: &impl Serialize) -> String {
+    // Serialising a struct of plain fields to memory cannot fail.
+    let json = serde_json::to_string(content).unwrap_or_default();
+    format!("event: control\ndata:{json}\n")
 }
 
 fn as_text<S: serde::Serializer>(offset: &Offset, serializer: S) -> Result<S::Ok, S::Error> {

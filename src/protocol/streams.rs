@@ -49,6 +49,20 @@ pub trait Streams: Send + Sync + 'static {
         Ok(Written::unidentified(self.create(name, create).await?))
     }
 
+    /// As [`Streams::create_if`], with all of Weir's extensions. The default implementation supports no writer timeouts.
+    async fn create_with(
+        &self,
+        name: &StreamName,
+        create: Create,
+        options: WriteOptions,
+    ) -> WriteResult<Created, CreateError> {
+        if options.writer_timeout.is_some() {
+            return Err(CreateError::Fault(Fault::Unsupported("this server has no writer timeouts")).into());
+        }
+        self.create_if(name, create, options.retention, options.precondition)
+            .await
+    }
+
     /// As [`Streams::append`], if `precondition` holds. The default implementation supports no preconditions.
     async fn append_if(
         &self,

@@ -36,6 +36,8 @@ pub enum ExtendedOp {
     /// After a recovery, in the fork's group: the fork begins at its boundary, as its source is lost. The outcome is
     /// [`crate::Outcome::Acknowledge`].
     Detach(Box<crate::Reference>),
+    /// A create whose stream closes itself after so many seconds without an append. The outcome is the operation's.
+    WriterTimeout(u64, Box<ExtendedOp>),
 }
 
 impl ExtendedOp {
@@ -49,6 +51,23 @@ impl ExtendedOp {
             | Self::Retain(..)
             | Self::Split(_)
             | Self::Snapshot(..)
+            | Self::Install(..)
+            | Self::Attach(_)
+            | Self::Detach(_)
+            | Self::WriterTimeout(..) => None,
+        }
+    }
+
+    /// The operation of versions 1 to 5 that this is or extends.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn write(&self) -> Option<&Op> {
+        match self {
+            Self::Basic(op) | Self::If(_, op) | Self::Snapshot(_, op) => Some(op),
+            Self::WriterTimeout(_, create) => create.write(),
+            Self::Bucket(_)
+            | Self::Retain(..)
+            | Self::Split(_)
             | Self::Install(..)
             | Self::Attach(_)
             | Self::Detach(_) => None,

@@ -31,6 +31,12 @@ impl Moment {
             None => wall.saturating_sub(now - then),
         })
     }
+
+    /// Converts a time on the wall clock to the steady clock, in the same way. A past time becomes this moment.
+    pub(crate) fn steady_at(self, wall: Timestamp) -> Timestamp {
+        let left = wall.as_millis().saturating_sub(self.wall.as_millis());
+        Timestamp::from_millis(self.steady.as_millis().saturating_add(left))
+    }
 }
 
 /// The same time on both clocks.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use weir_protocol::{ContentType, Feature, Incarnation, Lifetime, Offset, StreamName, Timestamp};
+use weir_protocol::{ContentType, Described, Feature, Incarnation, Lifetime, Offset, StreamName, Timestamp};
 
 use crate::error::StorageError;
 use crate::limits::MAX_LIFE_ERROR_MS;
@@ -46,6 +46,20 @@ pub(crate) struct StreamRecord {
     /// The last producer that the eviction cursor passed. Empty before the first.
     pub(crate) producer_cursor: String,
     pub(crate) history: History,
+    pub(crate) writer: Option<WriterTimeout>,
+}
+
+/// Closes a stream whose writer is gone.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct WriterTimeout {
+    #[prost(uint64, tag = "1")]
+    pub(crate) seconds: u64,
+    /// The time of the last append or keep-alive, in milliseconds of the steady clock.
+    #[prost(uint64, tag = "2")]
+    pub(crate) renewed_at: u64,
+    /// Whether it has closed the stream.
+    #[prost(bool, tag = "3")]
+    pub(crate) has_fired: bool,
 }
 
 /// Whether clients see the stream. One that is deleted or expired but has forks is a tombstone.
@@ -178,8 +192,31 @@ impl StreamRecord {
         now.settled >= end || has_elapsed
     }
 
-    /// The stream's deadline, as the expiry index stores it.
-    pub(crate) fn deadline(&self, rules: RulesVersion) -> Option<Timestamp> {
+    /// When the writer timeout closes the stream, on the steady clock.
+    pub(crate) fn writer_deadline(&self) -> Option<Timestamp> {
+        match self.writer {
+            Some(writer) if !self.closed && self.state == State::Live => {
+                Some(Timestamp::from_millis(writer.renewed_at).plus_seconds(writer.seconds))
+            }
+            _ => None,
+        }
+    }
+
+    /// The stream's next deadline, as the expiry index stores it.
+    pub(crate) fn deadline(&self, rules: RulesVersion, now: Moment) -> Option<Timestamp> {
+        let Some(writer) = self.writer_deadline() else {
+            return self.expiry_deadline(rules);
+        };
+        let expiry = match self.lifetime {
+            Lifetime::Forever | Lifetime::Ttl(_) => self.lifetime.deadline(self.touched_at),
+            // A stream has one entry in the index, and so one clock. If this estimate is early, the sweep makes another.
+            Lifetime::ExpiresAt(end) => Some(now.steady_at(end)),
+        };
+        let first = expiry.map_or(writer, |expiry| expiry.min(writer));
+        Some(Timestamp::from_millis(first.as_millis().min(!STEADY) | STEADY))
+    }
+
+    fn expiry_deadline(&self, rules: RulesVersion) -> Option<Timestamp> {
         let deadline = self.lifetime.deadline(self.touched_at)?;
         let is_steady = rules.has(Feature::SteadyClock) && matches!(self.lifetime, Lifetime::Ttl(_));
         // Without this cap, a TTL of millions of years is due in every sweep.
@@ -209,6 +246,27 @@ impl StreamRecord {
             self.touched_at = at.steady;
         }
         renewed
+    }
+
+    /// Renews a TTL and a writer timeout. Returns whether that changed anything.
+    pub(crate) fn touch_by_writer(&mut self, at: Moment) -> bool {
+        let mut is_renewed = self.touch(at);
+        if let Some(writer) = &mut self.writer
+            && !self.closed
+            && at.steady.as_millis() > writer.renewed_at
+        {
+            writer.renewed_at = at.steady.as_millis();
+            is_renewed = true;
+        }
+        is_renewed
+    }
+
+    /// What Weir's extensions know about the stream.
+    pub(crate) fn describe(&self) -> Described<()> {
+        let mut described = Described::new((), self.history.window(), self.history.snapshot.and_then(Offset::new));
+        described.writer_timeout = self.writer.map(|writer| writer.seconds);
+        described.is_abandoned = self.writer.is_some_and(|writer| writer.has_fired);
+        described
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -268,6 +326,8 @@ struct Encoded {
     producer_cursor: String,
     #[prost(message, optional, tag = "20")]
     history: Option<History>,
+    #[prost(message, optional, tag = "21")]
+    writer: Option<WriterTimeout>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -328,6 +388,7 @@ impl From<&StreamRecord> for Encoded {
             producers: record.producers,
             producer_cursor: record.producer_cursor.clone(),
             history: (record.history != History::default()).then(|| record.history.clone()),
+            writer: record.writer,
         }
     }
 }
@@ -377,6 +438,7 @@ impl Encoded {
             producers: self.producers,
             producer_cursor: self.producer_cursor,
             history,
+            writer: self.writer,
         })
     }
 }
@@ -490,6 +552,11 @@ mod tests {
                 producers,
                 producer_cursor,
                 history: History::default(),
+                writer: closed.then_some(WriterTimeout {
+                    seconds: message_count,
+                    renewed_at: id,
+                    has_fired: is_watched,
+                }),
             },
         )
     }

@@ -61,3 +61,4 @@ mod tier;
 mod tier_location;
 mod tier_loss;
 mod tier_owner;
+mod writer_timeouts;

@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use weir_consensus::version::Versions;
 use weir_protocol::{
     Append, Clock, Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, ForkRequest, HeadError,
-    Lifetime, Offset, Payload, Read, ReadError, ReadFrom, ReadResult, StreamName, Streams as _, Timestamp, Window,
+    Lifetime, Offset, Payload, Read, ReadError, ReadFrom, ReadResult, StreamName, Streams as _, Timestamp,
 };
 use weir_storage::{Reference, ResolvedOrigin, Retained};
 
@@ -217,7 +217,7 @@ impl World {
         let written = self
             .streams()
             .forks
-            .create_with_origin(name, create.clone(), Window::default(), given)
+            .create_with_origin(name, create.clone(), Default::default(), given)
             .await;
         written.map(|written| written.result)
     }

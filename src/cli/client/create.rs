@@ -51,6 +51,9 @@ pub(crate) struct LifetimeArgs {
     /// Delete it at this time, such as 2030-01-01T00:00:00Z
     #[arg(long, value_name = "TIME", help_heading = "Lifetime")]
     expires_at: Option<String>,
+    /// Close it after this long without an append, in whole seconds: 30 or 5m
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds, help_heading = "Lifetime")]
+    writer_timeout: Option<u64>,
 }
 
 impl LifetimeArgs {
@@ -61,6 +64,9 @@ impl LifetimeArgs {
         }
         if let Some(time) = &self.expires_at {
             request = request.header(headers::STREAM_EXPIRES_AT, time);
+        }
+        if let Some(seconds) = self.writer_timeout {
+            request = request.header(headers::WEIR_WRITER_TIMEOUT, seconds);
         }
         request
     }

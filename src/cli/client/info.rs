@@ -35,6 +35,10 @@ pub(crate) async fn run(client: &Client, args: &InfoArgs) -> Result<(), ClientEr
         ("stream", json!(args.name.as_str())),
         ("content_type", text("content-type")),
         ("closed", json!(head.closed())),
+        (
+            "abandoned",
+            json!(head.header(headers::WEIR_ABANDONED).map(|value| value == "true")),
+        ),
         from_list("total_bytes"),
         from_list("message_count"),
         ("earliest_offset", text(headers::STREAM_EARLIEST_OFFSET)),
@@ -44,6 +48,7 @@ pub(crate) async fn run(client: &Client, args: &InfoArgs) -> Result<(), ClientEr
         from_list("updated_at"),
         ("ttl_seconds", number(headers::STREAM_TTL)),
         ("expires_at", json!(expires_at)),
+        ("writer_timeout_seconds", number(headers::WEIR_WRITER_TIMEOUT)),
         ("retain_bytes", number(headers::WEIR_RETAIN_BYTES)),
         ("retain_seconds", number(headers::WEIR_RETAIN_SECONDS)),
         from_list("forked_from"),

@@ -85,6 +85,8 @@ pub(crate) async fn handle(app: &Shared, request: &ReadRequest, parts: &Parts) -
         }
         Outcome::Data(batch) => shared_data(app, request, parts, batch, waiter.stream.window).await,
         Outcome::OverBudget => Err(OverBudget.into()),
+        // A watch does not tell who has closed the stream.
+        Outcome::Closed if waiter.stream.writer_timeout.is_some() => read_again(app, request, &waiter, parts).await,
         Outcome::Closed => Ok(no_content(app, request, &waiter, true)),
         Outcome::Interrupted => Ok(no_content(app, request, &waiter, false)),
         Outcome::TimedOut => match expiry_error(app, &request.name).await {
@@ -198,7 +200,8 @@ async fn shared_data(
 ) -> Result<Response, Problem> {
     app.spend(batch.result.stored_bytes())?;
     let mut result = batch.result.clone();
-    let stream = Described::new((), window, batch.snapshot);
+    let mut stream = batch.stream.with(());
+    stream.window = window;
     if let Some(last) = result.runs.last_mut() {
         last.payload = hold(last.payload.clone(), batch);
     }

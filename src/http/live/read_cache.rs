@@ -41,8 +41,8 @@ pub(crate) struct WatchedTail {
 #[derive(Debug)]
 pub(crate) struct SharedRead {
     pub(crate) result: ReadResult,
-    /// The stream's snapshot at the time of the read.
-    pub(crate) snapshot: Option<Offset>,
+    /// The stream at the time of the read.
+    pub(crate) stream: Described<()>,
     /// The read's part of the response budget.
     reservation: Reservation,
     /// How many bytes at the read's end an SSE event leaves to the next event.
@@ -62,7 +62,7 @@ impl SharedRead {
     pub(crate) fn new(result: Described<ReadResult>, reservation: Reservation) -> Self {
         Self {
             held_back: text::unfinished(&result),
-            snapshot: result.snapshot,
+            stream: result.with(()),
             result: result.value,
             reservation,
             event: OnceLock::new(),

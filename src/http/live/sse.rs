@@ -17,7 +17,8 @@ use weir_budget::Client;
 use weir_mutant::Mutant;
 use weir_protocol::sse::{Control, trimmed_event};
 use weir_protocol::{
-    Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch, cursor, headers,
+    Consistency, Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamName, TailEvent, TailWatch, cursor,
+    headers,
 };
 
 use crate::app::Shared;
@@ -58,6 +59,7 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     let end = (request.from == ReadFrom::Now && first.at_end()).then_some(first.next_offset);
     let mut response = Response::new(Body::empty());
     request.set_start(response.headers_mut(), first.start);
+    response::set(response.headers_mut(), headers::WEIR_CONTENT_TYPE, &first.content_type);
     let subscriber = Subscriber::new(app, request, watch, SharedRead::new(first, reservation), extensions);
     *response.body_mut() = Body::from_stream(subscriber.into_events());
     let headers = response.headers_mut();
@@ -89,6 +91,8 @@ enum Next {
     Read,
     /// Wait: the client has everything.
     Wait,
+    /// Tell the client that the stream has ended.
+    Finish,
     /// End the response.
     End,
 }
@@ -105,6 +109,7 @@ struct Subscriber {
     tail: WatchedTail,
     /// Whether the client has reached the tail. Until then it shares its position with no other.
     is_live: bool,
+    has_writer_timeout: bool,
     /// The lower bound of the cursor, which never goes backwards within a response or behind the client's own.
     min_cursor: u64,
     next: Next,
@@ -171,6 +176,7 @@ impl Subscriber {
                 closed: false,
             },
             is_live: request.from == ReadFrom::Now,
+            has_writer_timeout: first.stream.writer_timeout.is_some(),
             min_cursor: app.cursor(request.cursor),
             next: Next::Read,
             client: Client::current(),
@@ -246,6 +252,7 @@ impl Subscriber {
                 Next::Read if Instant::now() >= self.deadline || self.app.has_ended() => return None,
                 Next::Read => self.read_next().await,
                 Next::Wait => self.wait().await,
+                Next::Finish => Box::pin(self.finish()).await,
             }
         }
     }
@@ -269,7 +276,7 @@ impl Subscriber {
             Ok(batch) if batch.is_event_empty() => self.next = Next::Wait,
             Ok(batch) => self.deliver(batch),
             Err(ReadMiss::NoData { closed: false }) => self.next = Next::Wait,
-            Err(ReadMiss::NoData { closed: true }) => self.finish(),
+            Err(ReadMiss::NoData { closed: true }) => self.next = Next::Finish,
             Err(ReadMiss::Failed(ReadError::OffsetTrimmed(earliest))) => {
                 self.outbox.push_back(trimmed_event(earliest).into());
                 self.next = Next::End;
@@ -321,7 +328,8 @@ impl Subscriber {
         let at_tail = result.at_tail && self.tail.offset <= result.next_offset;
         let is_closed_here = self.tail.closed && self.tail.offset == self.position;
         let at_end = at_tail && (result.closed || is_closed_here);
-        let control = self.control(at_tail, at_end);
+        let is_regular_end = at_end && (!self.has_writer_timeout || (result.closed && !batch.stream.is_abandoned));
+        let control = self.control(at_tail, is_regular_end);
         if batch.is_event_empty() {
             self.outbox.push_back(control.event_alone().into());
         } else if !batch.can_share_event(&self.app.budgets.responses) {
@@ -340,7 +348,8 @@ impl Subscriber {
         self.is_live |= at_tail;
         self.may_join = !batch.is_large();
         self.next = match (at_tail, at_end) {
-            (_, true) => Next::End,
+            (_, true) if is_regular_end => Next::End,
+            (_, true) => Next::Finish,
             (true, false) => Next::Wait,
             (false, false) => Next::Read,
         };
@@ -445,16 +454,35 @@ impl Subscriber {
                 if next_offset > self.position {
                     self.next = Next::Read;
                 } else if closed && next_offset == self.position {
-                    self.finish();
+                    self.next = Next::Finish;
                 }
             }
         }
     }
 
     /// Tells the client that the stream has ended.
-    fn finish(&mut self) {
-        let control = self.control(true, true);
-        self.outbox.push_back(control.event_alone().into());
+    async fn finish(&mut self) {
         self.next = Next::End;
+        let mut is_abandoned = false;
+        // A watch does not tell who has closed the stream.
+        if self.has_writer_timeout {
+            match self
+                .app
+                .streams
+                .head_described(&self.name, Consistency::Linearizable)
+                .await
+            {
+                Ok(stream) if stream.incarnation == self.incarnation => is_abandoned = stream.is_abandoned,
+                // The client learns more when it reconnects.
+                _ => return,
+            }
+        }
+        let control = self.control(true, true);
+        let event = if is_abandoned {
+            control.abandoned_event()
+        } else {
+            control.event_alone()
+        };
+        self.outbox.push_back(event.into());
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
-use weir_protocol::{Described, Offset, Retention, Window};
+use weir_protocol::{Offset, Retention, Window};
 
 use super::ranges;
 use crate::limits::{MARKS_PER_PERIOD, MAX_MARKS, MIN_MARK_SPACING_MS};
@@ -109,10 +109,6 @@ impl History {
             earliest: Offset::new(self.earliest).unwrap_or(Offset::MAX),
             retention: Retention { bytes, seconds },
         }
-    }
-
-    pub(crate) fn describe<T>(&self, value: T) -> Described<T> {
-        Described::new(value, self.window(), self.snapshot.and_then(Offset::new))
     }
 
     /// When its policy deletes the stream. A stream that never had a message is not deleted.

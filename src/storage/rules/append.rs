@@ -30,6 +30,9 @@ pub(crate) fn append<R: Rows>(
         let producer = repeated_close(&record, &append).map_err(Stop::Refused)?;
         return Ok(unchanged(overlay, name, record, producer, at));
     }
+    if append.is_keep_alive() && overlay.rules().has(Feature::WriterTimeouts) {
+        return Ok(unchanged(overlay, name, record, None, at));
+    }
     if !append.payload.is_empty() {
         check_content_type(&record, append.content_type.as_ref()).map_err(Stop::Refused)?;
     }
@@ -67,7 +70,7 @@ pub(crate) fn append<R: Rows>(
     } else {
         record.updated_at.max(at.wall)
     };
-    record.touch(at);
+    record.touch_by_writer(at);
     if append.close {
         record.closed = true;
         record.closed_by = append.producer.as_ref().map(closed_by);
@@ -119,7 +122,7 @@ pub(super) fn is_duplicate_or_refused<R: Rows>(
     Ok(!matches!(check_producer(state, headers), Ok(Verdict::Accepted(_))))
 }
 
-/// The outcome of a successful write that stores nothing. It renews a TTL as well.
+/// The outcome of a successful write that stores nothing. It renews a TTL and a writer timeout as well.
 fn unchanged<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     name: &StreamName,
@@ -132,7 +135,7 @@ fn unchanged<R: Rows>(
         closed: record.closed,
         producer,
     };
-    if record.touch(at) {
+    if record.touch_by_writer(at) {
         overlay.put_stream(name, record);
     }
     response

@@ -87,10 +87,11 @@ pub(crate) fn create<R: Rows>(
         producers: 0,
         producer_cursor: String::new(),
         history: History::default(),
+        writer: None,
     };
     let earliest = origin.earliest;
     retention::created(overlay, name, &mut record, Window { earliest, ..window }, at)?;
-    record.indexed_deadline = record.deadline(overlay.rules());
+    record.indexed_deadline = record.deadline(overlay.rules(), at);
     overlay.set_deadline(name, None, record.indexed_deadline);
     if let Some(fork) = record.fork.as_ref().filter(|fork| fork.remote.is_none()) {
         overlay.set_fork(fork.source_id, ForkKey::Local(name.clone()), true);

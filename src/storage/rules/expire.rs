@@ -1,4 +1,4 @@
-//! Removes expired streams (protocol section 5.1).
+//! Removes expired streams (protocol section 5.1), and closes those whose writer is gone.
 
 use weir_mutant::Mutant;
 use weir_protocol::{Feature, TailEvent, Timestamp};
@@ -10,6 +10,7 @@ use crate::overlay::Overlay;
 use crate::record::State;
 use crate::rows::Rows;
 use crate::rules::delete::{make_tombstone, remove};
+use crate::rules::writer_timeout;
 
 /// The index has the deadline from when the stream was created or last swept, so that a renewal costs no write to the
 /// index. The sweep gives a stream that was renewed since then its new deadline.
@@ -60,8 +61,9 @@ pub(crate) fn expire<R: Rows>(
             remove(overlay, &name, record)?;
             continue;
         }
-        if !record.is_expired(latest_cutoff) {
-            let deadline = record.deadline(overlay.rules());
+        let is_abandoned = writer_timeout::close_if_due(overlay, &name, &mut record, cutoff);
+        if is_abandoned || !record.is_expired(latest_cutoff) {
+            let deadline = record.deadline(overlay.rules(), at);
             overlay.set_deadline(&name, Some(indexed), deadline);
             record.indexed_deadline = deadline;
             overlay.put_stream(&name, record);

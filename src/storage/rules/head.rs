@@ -16,7 +16,7 @@ pub(crate) fn head<L: Lookup>(
         .filter(|record| !record.is_expired(now))
         .ok_or(HeadError::NotFound)?;
     match record.state {
-        State::Live => Ok(record.history.describe(()).with(describe(record, now))),
+        State::Live => Ok(record.describe().with(describe(record, now))),
         State::Deleted | State::Expired => Err(HeadError::Gone),
     }
 }

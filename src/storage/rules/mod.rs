@@ -5,6 +5,7 @@
 //! | `create`, `append`, `trim`, `delete`, `touch`, `expire` | writes |
 //! | `precondition` | conditional writes |
 //! | `snapshot` | the pointer to a stream's snapshot |
+//! | `writer_timeout` | streams that close themselves |
 //! | `producers` | evicts a stream's idle producers |
 //! | `read`, `head`, `list` | reads |
 //! | `fork` | where a fork leaves its source |
@@ -31,6 +32,7 @@ mod remote;
 mod snapshot;
 mod touch;
 mod trim;
+mod writer_timeout;
 
 use weir_protocol::{Feature, Offset, Timestamp, Unmet, Window};
 
@@ -97,51 +99,10 @@ pub(crate) fn run_part<R: Rows>(
     let mut outcomes = Vec::with_capacity(batch.commands.len());
     let mut commands = std::mem::take(&mut batch.commands).into_iter();
     for (at, op) in commands.by_ref() {
-        let outcome = match op {
-            op if !overlay.ownership().admits(&op) => split::REFUSED,
-            ExtendedOp::Basic(op) => step(&mut overlay, Command { at, op: *op })?,
-            ExtendedOp::If(condition, op) if overlay.rules().has(Feature::Retention) || !op.needs_retention() => {
-                overlay.begin_command();
-                Outcome::If(to_outcome(precondition::apply_if(&mut overlay, condition, op, at))?)
-            }
-            ExtendedOp::Retain(retain, fork_time) => {
-                overlay.begin_command();
-                let retained_at = if overlay.rules().has(Feature::ClockPerGroup) {
-                    fork_time
-                } else {
-                    at.steady
-                };
-                retain_source(&mut overlay, *retain, at, retained_at)?
-            }
-            ExtendedOp::Bucket(update) if overlay.rules().has(Feature::BucketState) => {
-                tier::update(&mut overlay, *update, at)?;
-                Outcome::Tier
-            }
-            ExtendedOp::Split(command) if overlay.rules().has(Feature::Splits) => {
-                split::apply(&mut overlay, *command, at)?;
-                Outcome::Acknowledge
-            }
-            ExtendedOp::Snapshot(inherited, op) if overlay.rules().has(Feature::Snapshots) => {
-                snapshot::apply(&mut overlay, inherited, *op, at)?
-            }
-            ExtendedOp::Install(policies, scan) if overlay.rules().has(Feature::PolicyOptions) => Outcome::Retention {
-                installed: retention::install(&mut overlay, *policies, scan, at)?,
-            },
-            ExtendedOp::Attach(fork) if overlay.rules().has(Feature::Recovery) => Outcome::Probe(Probed {
-                exists: relink::attach(&mut overlay, *fork)?,
-                decided: true,
-            }),
-            ExtendedOp::Detach(reference) if overlay.rules().has(Feature::Recovery) => {
-                relink::detach(&mut overlay, &reference)?;
-                Outcome::Acknowledge
-            }
-            ExtendedOp::If(..)
-            | ExtendedOp::Attach(_)
-            | ExtendedOp::Detach(_)
-            | ExtendedOp::Bucket(_)
-            | ExtendedOp::Split(_)
-            | ExtendedOp::Snapshot(..)
-            | ExtendedOp::Install(..) => Outcome::If(Err(Unmet::Unsupported)),
+        let outcome = if overlay.ownership().admits(&op) {
+            apply(&mut overlay, op, at)?
+        } else {
+            split::REFUSED
         };
         outcomes.push(outcome);
         if batch.is_divisible && overlay.entry_bytes() >= MAX_PART_BYTES {
@@ -163,6 +124,58 @@ pub(crate) fn run_part<R: Rows>(
         has_work,
     };
     Ok((applied, mutations))
+}
+
+fn apply<R: Rows>(overlay: &mut Overlay<'_, R>, op: ExtendedOp, at: Moment) -> Result<Outcome, StorageError> {
+    Ok(match op {
+        ExtendedOp::Basic(op) => step(overlay, Command { at, op: *op })?,
+        ExtendedOp::If(condition, op) if overlay.rules().has(Feature::Retention) || !op.needs_retention() => {
+            overlay.begin_command();
+            Outcome::If(to_outcome(precondition::apply_if(overlay, condition, op, at))?)
+        }
+        ExtendedOp::Retain(retain, fork_time) => {
+            overlay.begin_command();
+            let retained_at = if overlay.rules().has(Feature::ClockPerGroup) {
+                fork_time
+            } else {
+                at.steady
+            };
+            retain_source(overlay, *retain, at, retained_at)?
+        }
+        ExtendedOp::Bucket(update) if overlay.rules().has(Feature::BucketState) => {
+            tier::update(overlay, *update, at)?;
+            Outcome::Tier
+        }
+        ExtendedOp::Split(command) if overlay.rules().has(Feature::Splits) => {
+            split::apply(overlay, *command, at)?;
+            Outcome::Acknowledge
+        }
+        ExtendedOp::Snapshot(inherited, op) if overlay.rules().has(Feature::Snapshots) => {
+            snapshot::apply(overlay, inherited, *op, at)?
+        }
+        ExtendedOp::Install(policies, scan) if overlay.rules().has(Feature::PolicyOptions) => Outcome::Retention {
+            installed: retention::install(overlay, *policies, scan, at)?,
+        },
+        ExtendedOp::Attach(fork) if overlay.rules().has(Feature::Recovery) => Outcome::Probe(Probed {
+            exists: relink::attach(overlay, *fork)?,
+            decided: true,
+        }),
+        ExtendedOp::Detach(reference) if overlay.rules().has(Feature::Recovery) => {
+            relink::detach(overlay, &reference)?;
+            Outcome::Acknowledge
+        }
+        ExtendedOp::WriterTimeout(seconds, create) if overlay.rules().has(Feature::WriterTimeouts) => {
+            writer_timeout::apply(overlay, seconds, *create, at)?
+        }
+        ExtendedOp::If(..)
+        | ExtendedOp::WriterTimeout(..)
+        | ExtendedOp::Attach(_)
+        | ExtendedOp::Detach(_)
+        | ExtendedOp::Bucket(_)
+        | ExtendedOp::Split(_)
+        | ExtendedOp::Snapshot(..)
+        | ExtendedOp::Install(..) => Outcome::If(Err(Unmet::Unsupported)),
+    })
 }
 
 fn retain_source<R: Rows>(

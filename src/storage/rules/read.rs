@@ -68,7 +68,7 @@ fn read_record<L: Lookup>(
     if record.state == State::Deleted {
         return Err(ReadError::Gone);
     }
-    let described = record.history.describe(());
+    let described = record.describe();
     let start = from.resolve(described.window.earliest, record.tail)?;
     let position = start.position();
     let remote = chain::remote_range(lookup, &record, position).map_err(Fault::from)?;
@@ -105,7 +105,7 @@ pub(crate) fn inherited<L: Lookup>(
     }
     let place = chain::remote_range(lookup, &record, 0).map_err(Fault::from)?;
     let place = place.ok_or(Fault::Unavailable("the stream was recreated during the request"))?;
-    let described = record.history.describe(());
+    let described = record.describe();
     let value = Inherited {
         incarnation: record.incarnation(),
         ttl_deadline: ttl_deadline(&record, now),

@@ -18,6 +18,7 @@ impl Ownership {
             ExtendedOp::Detach(reference) => self.owns(reference.fork.as_str()),
             ExtendedOp::Bucket(_) => self.admits_tier(),
             ExtendedOp::Install(..) => self.admits_group_command(),
+            ExtendedOp::WriterTimeout(_, create) => self.admits(create),
             ExtendedOp::Split(_) => true,
         }
     }

@@ -88,7 +88,7 @@ fn advance(
     Ok(Some(split))
 }
 
-/// Extends the TTLs of leaving streams that are about to expire by the length of the pause, as the fence refused renewals.
+/// Extends the TTLs and writer timeouts of leaving streams that are about to be due by the length of the pause, as the fence refused renewals.
 fn extend_ttls(overlay: &mut Overlay<'_, impl Rows>, split: &Split, at: Moment) -> Result<(), StorageError> {
     let pause = at.steady.as_millis().saturating_sub(split.fenced_at);
     let later = |time: Timestamp, by: u64| Timestamp::from_millis(time.as_millis().saturating_add(by));
@@ -103,11 +103,18 @@ fn extend_ttls(overlay: &mut Overlay<'_, impl Rows>, split: &Split, at: Moment) 
     for (_, name) in overlay.due(cutoff, MAX_EXTENDED_TTLS)? {
         if let Some(mut record) = overlay.load(&name)?
             && split.moves_to_child(&name)
-            && matches!(record.lifetime, Lifetime::Ttl(_))
             && !record.is_expired(fence)
         {
-            record.touched_at = later(record.touched_at, pause);
-            overlay.put_stream(&name, record);
+            let has_ttl = matches!(record.lifetime, Lifetime::Ttl(_));
+            if has_ttl {
+                record.touched_at = later(record.touched_at, pause);
+            }
+            if let Some(writer) = &mut record.writer {
+                writer.renewed_at = writer.renewed_at.saturating_add(pause);
+            }
+            if has_ttl || record.writer.is_some() {
+                overlay.put_stream(&name, record);
+            }
         }
     }
     Ok(())

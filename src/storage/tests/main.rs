@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `example` | the three backends as a library |
 //! | `released` | programs that call or override the deprecated methods of `Storage` |
-//! | `create`, `append`, `producers`, `deletes`, `expiry`, `forks` | writes, with every backend |
+//! | `create`, `append`, `producers`, `deletes`, `expiry`, `writer_timeouts`, `forks` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `trims` | what trims free and keep, and the precision of age limits |
 //! | `tier` | the cold tier's index, compared with a store that has none |
@@ -59,6 +59,7 @@ mod tier;
 mod tier_loss;
 mod trims;
 mod versions;
+mod writer_timeouts;
 
 /// Runs each of the named functions once per backend, with an empty store.
 #[macro_export]

@@ -1,0 +1,72 @@
+//! Streams that close themselves when their writer is gone. Appends renew the timeout, and the sweep in `expire` enforces it.
+
+use weir_protocol::{CreateError, StreamName, TailEvent};
+
+use crate::command::Outcome;
+use crate::error::StorageError;
+use crate::extended::ExtendedOp;
+use crate::moment::Moment;
+use crate::overlay::Overlay;
+use crate::record::{State, StreamRecord, WriterTimeout};
+use crate::rows::Rows;
+use crate::rules::precondition::target;
+
+/// See [`ExtendedOp::WriterTimeout`].
+pub(super) fn apply<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    seconds: u64,
+    create: ExtendedOp,
+    at: Moment,
+) -> Result<Outcome, StorageError> {
+    let Some(name) = create.write().and_then(target).cloned() else {
+        return super::apply(overlay, create, at);
+    };
+    let before = overlay.load_shared(&name)?;
+    if let Some(existing) = &before
+        && existing.state == State::Live
+        && !existing.is_expired(at)
+        && existing.writer.map(|writer| writer.seconds) != Some(seconds)
+    {
+        return Ok(Outcome::Create(Err(CreateError::ConfigMismatch("writer timeout"))));
+    }
+    let outcome = super::apply(overlay, create, at)?;
+    if let Some(mut record) = overlay.load(&name)?
+        && before.is_none_or(|before| before.id != record.id)
+    {
+        record.writer = Some(WriterTimeout {
+            seconds,
+            renewed_at: at.steady.as_millis(),
+            has_fired: false,
+        });
+        let deadline = record.deadline(overlay.rules(), at);
+        overlay.set_deadline(&name, record.indexed_deadline, deadline);
+        record.indexed_deadline = deadline;
+        overlay.put_stream(&name, record);
+    }
+    Ok(outcome)
+}
+
+/// Closes the stream if its writer has been silent until `cutoff`. Returns whether it has; the caller then stores the record.
+pub(super) fn close_if_due<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    cutoff: Moment,
+) -> bool {
+    if record.writer_deadline().is_none_or(|deadline| cutoff.steady < deadline) {
+        return false;
+    }
+    record.closed = true;
+    if let Some(writer) = &mut record.writer {
+        writer.has_fired = true;
+    }
+    let next_offset = record.tail;
+    overlay.notify(
+        name,
+        TailEvent::Tail {
+            next_offset,
+            closed: true,
+        },
+    );
+    true
+}

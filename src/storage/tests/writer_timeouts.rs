@@ -1,0 +1,157 @@
+//! Streams that close themselves when their writer is gone.
+
+use weir_protocol::{
+    Append, AppendError, Create, CreateError, CreateStreamResult, Created, HeadError, Lifetime, TailEvent, Timestamp,
+};
+use weir_storage::{ExtendedBatch, ExtendedOp, Op, Outcome, RulesVersion};
+
+use crate::support::{AppendWords as _, CreateWords as _, Store, fork, name, offset, text, text_stream};
+
+crate::suite! {
+    closes_at_deadline_and_not_before,
+    only_writers_renew,
+    regular_close_is_not_abandoned,
+    repeated_create_keeps_timeout,
+    fork_has_only_its_own_timeout,
+    expiry_comes_before_or_after,
+    wall_clock_does_not_count,
+}
+
+const SECONDS: u64 = 10;
+
+fn create(store: &Store, stream: &str, create: Create, seconds: u64) -> Result<Created, CreateError> {
+    let create = ExtendedOp::from(Op::Create(name(stream), create));
+    let mut batch = ExtendedBatch::default();
+    batch.durable = true;
+    for op in [
+        Op::Upgrade(RulesVersion::NEWEST).into(),
+        ExtendedOp::WriterTimeout(seconds, Box::new(create)),
+    ] {
+        batch.commands.push((store.at(), op));
+    }
+    match store.storage().apply_extended(batch).unwrap().outcomes.pop() {
+        Some(Outcome::Create(result)) => result,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Lets time pass, sweeps, and returns the events for watchers.
+fn sweep_after(store: &mut Store, ms: u64) -> Vec<TailEvent> {
+    store.now = Timestamp::from_millis(store.now.as_millis() + ms);
+    let cutoff = store.at();
+    let applied = store.apply(vec![Op::Expire { cutoff, limit: 10 }]);
+    assert!(!store.storage().has_due(cutoff).unwrap(), "the sweep would never rest");
+    applied.changes.into_iter().map(|change| change.event).collect()
+}
+
+/// Whether the stream is closed, and whether it is abandoned.
+fn state(store: &Store, stream: &str) -> (bool, bool) {
+    let head = store.storage().head_described(&name(stream), store.at()).unwrap();
+    (head.closed, head.is_abandoned)
+}
+
+fn keep_alive() -> Append {
+    Append {
+        close: false,
+        ..Append::close()
+    }
+}
+
+fn closes_at_deadline_and_not_before(store: &mut Store) {
+    create(store, "a", text_stream(), SECONDS).unwrap();
+    store.append("a", text("x")).unwrap();
+    store.reopen();
+    assert_eq!(sweep_after(store, 9_999), []);
+    assert_eq!(state(store, "a"), (false, false));
+    let next_offset = offset(1);
+    let closed = true;
+    assert_eq!(sweep_after(store, 1), [TailEvent::Tail { next_offset, closed }]);
+    store.reopen();
+    assert_eq!(state(store, "a"), (true, true));
+    for append in [text("y"), keep_alive()] {
+        assert_eq!(store.append("a", append), Err(AppendError::Closed { next_offset }));
+    }
+    assert_eq!(store.texts("a"), ["x"]);
+}
+
+fn only_writers_renew(store: &mut Store) {
+    create(store, "a", text_stream().lasting(Lifetime::Ttl(60)), SECONDS).unwrap();
+    for append in [text("x").by("p", 0, 0), text("x").by("p", 0, 0), keep_alive()] {
+        assert_eq!(sweep_after(store, 9_000), []);
+        store.append("a", append).unwrap();
+    }
+    let head = store.head("a").unwrap();
+    assert_eq!((head.message_count, head.updated_at.plus_seconds(18)), (1, store.now));
+
+    assert_eq!(sweep_after(store, 9_000), []);
+    store.apply(vec![Op::Touch(name("a"))]);
+    store.append("a", text("x").by("p", 0, 5)).unwrap_err();
+    create(store, "a", text_stream().lasting(Lifetime::Ttl(60)), SECONDS).unwrap();
+    sweep_after(store, 1_000);
+    assert_eq!(state(store, "a"), (true, true));
+}
+
+fn regular_close_is_not_abandoned(store: &mut Store) {
+    create(store, "a", text_stream(), SECONDS).unwrap();
+    create(store, "b", text_stream().closed(), SECONDS).unwrap();
+    store.close_stream("a").unwrap();
+    assert_eq!(sweep_after(store, 60_000), []);
+    assert_eq!([state(store, "a"), state(store, "b")], [(true, false); 2]);
+}
+
+fn repeated_create_keeps_timeout(store: &mut Store) {
+    let mismatch = Err(CreateError::ConfigMismatch("writer timeout"));
+    create(store, "a", text_stream(), SECONDS).unwrap();
+    assert_eq!(create(store, "a", text_stream(), SECONDS + 1), mismatch);
+    let confirmed = store.create("a", text_stream()).unwrap();
+    assert_eq!(confirmed.status, CreateStreamResult::AlreadyExists);
+    store.created("plain", text_stream());
+    assert_eq!(create(store, "plain", text_stream(), SECONDS), mismatch);
+
+    store.delete("a").unwrap();
+    store.created("a", text_stream());
+    assert_eq!(sweep_after(store, 60_000), []);
+}
+
+fn fork_has_only_its_own_timeout(store: &mut Store) {
+    create(store, "a", text_stream(), SECONDS).unwrap();
+    store.created("plain", fork("a", None, 0));
+    create(store, "later", fork("a", None, 0), 2 * SECONDS).unwrap();
+    create(store, "deleted", text_stream(), SECONDS).unwrap();
+    store.created("heir", fork("deleted", None, 0));
+    store.delete("deleted").unwrap();
+    assert_eq!(sweep_after(store, 10_000).len(), 1);
+    assert_eq!(state(store, "a"), (true, true));
+    sweep_after(store, 10_000);
+    let states = ["plain", "later", "heir"].map(|stream| state(store, stream));
+    assert_eq!(states, [(false, false), (true, true), (false, false)]);
+}
+
+fn expiry_comes_before_or_after(store: &mut Store) {
+    for seconds in [5, 20] {
+        for is_instant in [false, true] {
+            let lifetime = match is_instant {
+                true => Lifetime::ExpiresAt(store.now.plus_seconds(seconds)),
+                false => Lifetime::Ttl(seconds),
+            };
+            create(store, "a", text_stream().lasting(lifetime), SECONDS).unwrap();
+            if seconds > SECONDS {
+                sweep_after(store, SECONDS * 1000);
+                assert_eq!(state(store, "a"), (true, true), "{lifetime:?}");
+            }
+            let left_ms = if seconds > SECONDS { seconds - SECONDS } else { seconds } * 1000;
+            assert_eq!(sweep_after(store, left_ms), [TailEvent::Gone], "{lifetime:?}");
+            assert_eq!(store.head("a"), Err(HeadError::NotFound));
+        }
+    }
+}
+
+fn wall_clock_does_not_count(store: &mut Store) {
+    create(store, "a", text_stream(), SECONDS).unwrap();
+    create(store, "endless", text_stream(), u64::MAX).unwrap();
+    store.wall_ahead = 3_600_000;
+    assert_eq!(sweep_after(store, 9_000), []);
+    store.wall_ahead = -3_600_000;
+    assert_eq!(sweep_after(store, 1_000).len(), 1);
+    assert_eq!(state(store, "endless"), (false, false));
+}
