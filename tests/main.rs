@@ -5,6 +5,7 @@
 //! | `harness` | Starts, kills and restarts servers; runs nginx, Node and Python; raw sockets |
 //! | `conformance` | The official test suite: on each storage backend, each node of a cluster, and a proxy over the nodes |
 //! | `clients` | The official clients, unmodified, across restarts of the server, and a real browser |
+//! | `packages` | Weir's own client packages: installed, and run behind a proxy that breaks requests and responses |
 //! | `console` | The web console in Chromium, against three nodes |
 //! | `examples` | The manual's examples and snippets, started by the manual's own commands |
 //! | `bad_requests` | Malformed requests: the exact response to each, and that none changes the store |
@@ -38,5 +39,7 @@ mod examples;
 mod harness;
 #[cfg(test)]
 mod package;
+#[cfg(test)]
+mod packages;
 #[cfg(test)]
 mod upgrade;

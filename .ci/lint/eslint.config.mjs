@@ -4,11 +4,11 @@ import globals from "globals";
 import typescript from "typescript-eslint";
 
 export default [
-  { ignores: ["src/console/dist"] },
+  { ignores: ["src/console/dist", "src/client/typescript/dist"] },
   js.configs.recommended,
   ...typescript.configs.recommended.map((config) => ({ ...config, files: ["**/*.{ts,tsx}"] })),
   {
-    files: ["src/console/**/*.{ts,tsx}"],
+    files: ["src/console/**/*.{ts,tsx}", "src/docs/**/*.tsx"],
     plugins: { hooks },
     rules: { "hooks/rules-of-hooks": "error", "hooks/exhaustive-deps": "error" },
   },

@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 builds archives, Debian packages and an image for x86-64 and arm64, and drafts a release.
+# A tag such as v0.1.0 builds archives, Debian packages and an image for x86-64 and arm64, and the client packages. It drafts a release.
 name: release
 on:
   push:
@@ -34,8 +34,25 @@ jobs:
           path: dist/weir*
           if-no-files-found: error
 
+  clients:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: src/client/pack dist
+      - name: Check that the tag is their version
+        run: ls "dist/weir-client-${GITHUB_REF_NAME#v}.tgz" "dist/weir_client-${GITHUB_REF_NAME#v}"-*.whl
+      - uses: actions/upload-artifact@v4
+        with:
+          name: clients
+          path: dist/weir*
+          if-no-files-found: error
+
   images:
-    needs: [ci, packages]
+    needs: [ci, packages, clients]
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]

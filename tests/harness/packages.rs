@@ -3,8 +3,11 @@
 //! The package managers keep the caller's environment, which may name a proxy.
 
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use tempfile::TempDir;
 
 use super::process::{command, require};
 use super::program::run;
@@ -15,8 +18,8 @@ const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
 /// A directory with the files of `tests/{set}` and their npm packages, as pinned by the lock file.
 pub(crate) fn npm(set: &str) -> PathBuf {
-    let is_recent = "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)";
-    require_success("Node.js 20 or later", command("node").args(["-e", is_recent]));
+    let is_recent = "process.exit(process.features.typescript ? 0 : 1)";
+    require_success("Node.js 22.18 or later", command("node").args(["-e", is_recent]));
     install(set, "package-lock.json", |directory| {
         run(Command::new(require(&["npm"]))
             .args([
@@ -55,6 +58,63 @@ pub(crate) fn python(set: &str) -> (PathBuf, PathBuf) {
     });
     let python = directory.join("venv/bin/python");
     (directory, python)
+}
+
+/// A copy of [`npm`]'s directory outside the checkout, in which Weir's client is installed as users do.
+pub(crate) fn npm_with_client(set: &str) -> TempDir {
+    let project = tempfile::tempdir().unwrap();
+    run(command("cp").arg("-a").arg(npm(set).join(".")).arg(project.path()));
+    run(Command::new(require(&["npm"]))
+        .args([
+            "install",
+            "--prefer-offline",
+            "--no-audit",
+            "--no-fund",
+            "--no-update-notifier",
+        ])
+        .arg(pack("typescript"))
+        .current_dir(project.path()));
+    project
+}
+
+/// A directory for `PYTHONPATH`, outside the checkout, in which Weir's client is installed.
+pub(crate) fn python_client(python: &Path) -> TempDir {
+    let site = tempfile::tempdir().unwrap();
+    run(Command::new(python)
+        .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"])
+        .args(["--no-index", "--no-deps", "--target"])
+        .args([site.path(), &pack("python")]));
+    site
+}
+
+/// Builds one of Weir's client packages, unless its sources are unchanged. Returns its file.
+fn pack(language: &str) -> PathBuf {
+    let client = tests_dir().join("../src/client");
+    let mut sources = DefaultHasher::new();
+    hash_files(&client.join(language), &mut sources);
+    let guard = File::create(build_dir().join(format!("client-{language}.lock"))).unwrap();
+    guard.lock().unwrap();
+    let directory = build_dir().join(format!("client-{language}-{:x}", sources.finish()));
+    let package = || Some(fs::read_dir(&directory).ok()?.next()?.unwrap().path());
+    if package().is_none() {
+        run(Command::new(client.join("pack")).arg(&directory).arg(language));
+    }
+    package().unwrap()
+}
+
+fn hash_files(directory: &Path, hasher: &mut DefaultHasher) {
+    let mut paths = Vec::from_iter(fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()));
+    paths.sort();
+    for path in paths {
+        if path.is_file() {
+            (&path, fs::read(&path).unwrap()).hash(hasher);
+        } else if !["node_modules", "dist", "__pycache__"]
+            .iter()
+            .any(|built| path.ends_with(built))
+        {
+            hash_files(&path, hasher);
+        }
+    }
 }
 
 /// Copies the set's files into the build directory and runs `fill`, unless this was already done for the same `lock`.

@@ -104,8 +104,8 @@ set_up_tests() {
         "promtool apt:promtool,prometheus 2.42.0 https://github.com/prometheus/prometheus/releases/download/v@/prometheus-@.linux-$go_arch.tar.gz"
     )
     # Debian 12 and Ubuntu 24.04 have Node.js 18.
-    if ! { has npm && printf 'v20.19\n%s\n' "$(node --version)" | sort --version-sort --check=quiet; }; then
-        tools+=("node nodejs 20.20.2 https://nodejs.org/dist/v@/node-v@-linux-${go_arch/amd64/x64}.tar.gz")
+    if ! { has npm && printf 'v22.18\n%s\n' "$(node --version)" | sort --version-sort --check=quiet; }; then
+        tools+=("node nodejs 24.16.0 https://nodejs.org/dist/v@/node-v@-linux-${go_arch/amd64/x64}.tar.gz")
     fi
     for tool in "${tools[@]}"; do
         read -ra words <<<"$tool"

@@ -1,0 +1,113 @@
+"""The client for asyncio."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from typing import Self, Unpack
+
+import httpx
+
+from . import _streams as streams
+from ._connection import Call, Connection, ConnectionOptions, check_options, log
+from ._errors import MISSING, WeirError
+from ._follow import FollowOptions, follow
+from ._links import sign_link
+from ._messages import JSON_TYPE, encode
+from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
+from ._writer import AsyncWriter, WriterOptions, open_stream
+
+
+class AsyncWeir:
+    """
+    A client of one cluster, given the URLs of its nodes or that of a load balancer. Names of streams are plain text, such as
+    `users/42/chats/7`, and are not percent-encoded. Methods raise `WeirError`.
+    """
+
+    def __init__(self, nodes: str | Sequence[str], **options: Unpack[ConnectionOptions]) -> None:
+        self._connection = Connection(nodes, options)
+        # The event loop alone does not keep their tasks alive.
+        self._writers: set[AsyncWriter] = set()
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        headers: Mapping[str, str] | None = None,
+        body: bytes = b"",
+        json: object = None,
+    ) -> httpx.Response:
+        """Sends any request, with the token and with failover. Repeats a write only if that is safe."""
+        if json is not None:
+            body = encode("json", json)
+            headers = {"content-type": JSON_TYPE} | {name.lower(): value for name, value in (headers or {}).items()}
+        call = Call(method.upper(), self._connection.path_of(path), headers=headers or {}, body=body)
+        return await self._connection.call(call)
+
+    async def create(self, name: str, **options: Unpack[CreateOptions]) -> Position:
+        """Creates a stream or a fork, or confirms that it exists with these options. Returns its tail."""
+        return streams.position_of((await streams.put(self._connection, name, options)).headers)
+
+    async def append(self, name: str, messages: Sequence[object], **options: Unpack[AppendOptions]) -> Position:
+        """Appends messages atomically and exactly once. Returns the tail. For many appends, a `writer` is cheaper."""
+        return await streams.append(self._connection, name, messages, options)
+
+    async def close(self, name: str, **conditions: Unpack[Conditions]) -> Position:
+        """Closes a stream, unless it is closed. That aborts its writers, and ends its followers."""
+        check_options(conditions, Conditions)
+        return await streams.append(self._connection, name, [], AppendOptions(close=True, **conditions))
+
+    async def delete(self, name: str, **conditions: Unpack[Conditions]) -> None:
+        """Deletes a stream, if it exists."""
+        await streams.delete(self._connection, name, conditions)
+
+    async def writer(self, name: str, **options: Unpack[WriterOptions]) -> AsyncWriter:
+        """Opens a writer for an open stream."""
+        stream = await open_stream(self._connection, name, options)
+        writer = AsyncWriter(self._connection, name, stream, options.get("expected_offset"))
+        self._writers.add(writer)
+        writer._task.add_done_callback(lambda _: self._writers.discard(writer))
+        return writer
+
+    async def head(self, name: str) -> StreamInfo | None:
+        """A stream's metadata and its tail, if it exists."""
+        try:
+            return await streams.require_head(self._connection, name)
+        except WeirError as error:
+            if error.type in MISSING:
+                return None
+            raise
+
+    async def read(self, name: str, **options: Unpack[ReadOptions]) -> Batch:
+        """Reads up to the tail."""
+        return await streams.read(self._connection, name, options)
+
+    def follow(self, name: str, **options: Unpack[FollowOptions]) -> AsyncGenerator[Batch, None]:
+        """
+        Yields each message once and in order, until the stream is closed. It resumes after any outage, however long. If it
+        cannot continue without a gap, it raises `RestartError`.
+        """
+        return follow(self._connection, name, options)
+
+    async def link(self, name: str, seconds: float) -> str:
+        """A URL with which anybody can read a stream for a while. It needs a token from `weir token create`, or none."""
+        url = self._connection.node + streams.stream_path(name)
+        token = await self._connection.token.get()
+        return f"{url}?link={sign_link(token, name, seconds)}" if token else url
+
+    async def disconnect(self) -> None:
+        """Releases all writers, and closes the connections."""
+        writers = list(self._writers)
+        results = await asyncio.gather(*(writer.release() for writer in writers), return_exceptions=True)
+        await asyncio.gather(*(writer._task for writer in writers), return_exceptions=True)
+        await self._connection.close()
+        errors = [result for result in results if isinstance(result, BaseException)]
+        for error in errors[1:]:
+            log.error("a writer has failed: %s", error)
+        if errors:
+            raise errors[0]
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.disconnect()

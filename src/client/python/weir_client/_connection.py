@@ -1,0 +1,204 @@
+"""Sends a request to one node after the other, until it has a response."""
+
+import asyncio
+import itertools
+import logging
+import ssl
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TypedDict
+
+import httpx
+
+from ._credential import Credential, Secret
+from ._errors import TYPE_OF_STATUS, WeirError, parse_problem
+from ._repeat import READS, backoff, is_repeatable, is_worth_repeating, leaves_outcome_unknown, retry_after
+
+# A Kubernetes Service keeps sending new connections to a pod that is cut off, and each of them costs this much.
+CONNECT_SECONDS = 1
+# A long-poll is silent until its time on the server is over.
+LONG_POLL_SECONDS = 60
+# The timeout doubles after so many in a row: the cluster may be slow instead of silent.
+TIMEOUTS_PER_DOUBLING = 3
+NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
+
+log = logging.getLogger("weir_client")
+
+Fields = Mapping[str, str | int | bool | None]
+
+
+class ConnectionOptions(TypedDict, total=False):
+    token: Secret
+    """A token or a JWT. A function is called for the first request, again after 401, and again if it raises."""
+    timeout: float
+    """How many seconds a node may be silent before the next one is tried. 5 by default."""
+    retry_for: float
+    """For how many seconds a request is repeated. 60 by default."""
+    ssl_context: ssl.SSLContext
+    """For a private CA, or a client certificate."""
+
+
+@dataclass
+class Call:
+    method: str
+    path: str
+    query: Fields = field(default_factory=dict)
+    headers: Fields = field(default_factory=dict)
+    body: bytes = b""
+    # Sent instead of the token.
+    link: Credential | None = None
+    # The caller reads and closes the body of a success. Otherwise it arrives first, so that a broken one is repeated.
+    is_streamed: bool = False
+
+
+@dataclass
+class Progress:
+    """What the attempts of one call have in common."""
+
+    timeouts: int = 0
+    is_outcome_unknown: bool = False
+    secret: str | None = None
+
+
+def defined(fields: Fields) -> dict[str, str]:
+    """Headers or parameters as text, without those that are `None` or `False`."""
+    given = {name: value for name, value in fields.items() if value is not None and value is not False}
+    return {name: "true" if value is True else str(value) for name, value in given.items()}
+
+
+def base_url(text: str) -> str:
+    """A node's URL may have a path, behind a proxy."""
+    url = httpx.URL(text)
+    if url.scheme not in ("http", "https") or not url.host or url.userinfo or url.query:
+        raise ValueError("a node's URL must look like http://127.0.0.1:4437, without a login or a query")
+    return str(url).rstrip("/").removesuffix("/v1/stream")
+
+
+def parse_nodes(nodes: str | Sequence[str]) -> list[str]:
+    urls = list(dict.fromkeys(map(base_url, [nodes] if isinstance(nodes, str) else nodes)))
+    if not urls:
+        raise ValueError("nodes must have at least one URL")
+    return urls
+
+
+def check_options(options: Mapping[str, object], kind: type) -> None:
+    """Python itself accepts any keyword for `**options`."""
+    if unknown := options.keys() - kind.__annotations__.keys():
+        raise TypeError(f"unknown option {min(unknown)!r}; there are {', '.join(kind.__annotations__)}")
+
+
+class Connection:
+    def __init__(self, nodes: str | Sequence[str], options: ConnectionOptions) -> None:
+        check_options(options, ConnectionOptions)
+        self._nodes = parse_nodes(nodes)
+        self.node = self._nodes[0]
+        self.token = Credential(options.get("token"))
+        self._timeout = options.get("timeout", 5)
+        self._retry_for = options.get("retry_for", 60)
+        # Weir sends at most one heartbeat per second.
+        if not 1.5 <= self._timeout < 1e5:
+            raise ValueError("timeout must be 1.5 seconds or more, and finite")
+        limits = httpx.Limits(max_connections=None, max_keepalive_connections=32, keepalive_expiry=4)
+        self._http = httpx.AsyncClient(verify=options.get("ssl_context", True), limits=limits)
+
+    async def close(self) -> None:
+        await self._http.aclose()
+
+    def leave(self, node: str) -> None:
+        """Moves on to the next node, unless a concurrent request has done so."""
+        if node == self.node:
+            self.node = self._nodes[(self._nodes.index(node) + 1) % len(self._nodes)]
+
+    def path_of(self, target: str) -> str:
+        """What follows a node's URL in `target`, which may also be only that."""
+        for node in ["", *self._nodes]:
+            if target.startswith(f"{node}/"):
+                return target.removeprefix(node)
+        raise ValueError("give a path that begins with /, or a URL on one of the nodes")
+
+    async def call(self, call: Call) -> httpx.Response:
+        """Returns a response with a status below 400."""
+        headers = httpx.Headers(defined(call.headers))
+        may_repeat = is_repeatable(call.method, headers, bool(call.body))
+        credential = Credential(None) if "authorization" in headers else call.link or self.token
+        deadline = time.monotonic() + self._retry_for
+        progress = Progress()
+        was_renewed = False
+        failures = itertools.count(1)
+        while True:
+            node = self.node
+            try:
+                return await self._attempt(node, call, credential, progress)
+            except WeirError as error:
+                was_renewed = error.status == 401 and not was_renewed and credential.discard(progress.secret)
+                if was_renewed:
+                    continue
+                if error.status and not is_worth_repeating(error.status, error.type):
+                    raise
+                pause = self._move_on(node, error, next(failures))
+                if (progress.is_outcome_unknown and not may_repeat) or time.monotonic() + pause >= deadline:
+                    raise
+                log.info("repeating a request: %s", error)
+            await asyncio.sleep(pause)
+
+    def _move_on(self, node: str, error: WeirError, failures: int) -> float:
+        """Returns the pause before the next attempt."""
+        # The limit of a client is not the node's fault.
+        is_limited = error.status == 429
+        if not is_limited:
+            self.leave(node)
+        if is_limited or failures >= len(self._nodes):
+            return max(retry_after(error.headers), backoff(failures))
+        return 0
+
+    async def _attempt(self, node: str, call: Call, credential: Credential, progress: Progress) -> httpx.Response:
+        # The query may have a link.
+        what = f"{call.method} {node}{call.path.partition('?')[0]}"
+        timeout = self._timeout * 2 ** (progress.timeouts // TIMEOUTS_PER_DOUBLING)
+        try:
+            progress.secret = await asyncio.wait_for(credential.get(), 2 * timeout)
+        except Exception as cause:
+            raise unanswered(f"{what}: getting the credentials failed", cause, progress) from cause
+        request = self._request(node, call, progress.secret, timeout)
+        is_write = call.method not in READS
+        try:
+            response = await self._http.send(request, stream=True)
+            if response.is_error or not call.is_streamed:
+                try:
+                    await response.aread()
+                finally:
+                    await response.aclose()
+        except httpx.LocalProtocolError:
+            # Its message would quote the token.
+            raise ValueError("a header or the token has a character that HTTP does not allow") from None
+        except httpx.RequestError as cause:
+            progress.timeouts += isinstance(cause, httpx.TimeoutException)
+            progress.is_outcome_unknown |= is_write and not isinstance(cause, NOT_SENT)
+            raise unanswered(what, cause, progress) from cause
+        if not response.is_error:
+            return response
+        status = response.status_code
+        named, detail = parse_problem(response)
+        progress.is_outcome_unknown |= is_write and leaves_outcome_unknown(status, named)
+        type = named or TYPE_OF_STATUS.get(status, "unknown")
+        message = f"{what}: {status} {type}: {detail}".removesuffix(": ")
+        raise WeirError(message, type, response, is_outcome_unknown=progress.is_outcome_unknown)
+
+    def _request(self, node: str, call: Call, secret: str | None, timeout: float) -> httpx.Request:
+        url = httpx.URL(node + call.path).copy_merge_params(defined(call.query))
+        headers = defined(call.headers)
+        if url.params.get("live") == "sse" and "heartbeat" not in url.params:
+            url = url.copy_set_param("heartbeat", max(1, int(self._timeout / 2.5)))
+        if secret and call.link:
+            url = url.copy_set_param("link", httpx.URL(secret).params.get("link", secret))
+        elif secret:
+            headers["authorization"] = f"Bearer {secret}"
+        silence = timeout + (LONG_POLL_SECONDS if url.params.get("live") == "long-poll" else 0)
+        limits = httpx.Timeout(silence, connect=CONNECT_SECONDS * timeout / self._timeout)
+        return self._http.build_request(call.method, url, headers=headers, content=call.body, timeout=limits)
+
+
+def unanswered(what: str, cause: Exception, progress: Progress) -> WeirError:
+    type = "outcome-unknown" if progress.is_outcome_unknown else "unavailable"
+    return WeirError(f"{what}: {cause!r}", type, is_outcome_unknown=progress.is_outcome_unknown)

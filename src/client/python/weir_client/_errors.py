@@ -1,0 +1,88 @@
+"""Errors, and how a response becomes one."""
+
+import contextlib
+from typing import Literal
+
+import httpx
+
+PROBLEM_PREFIX = "urn:weir:problem:"
+
+# The type of a response without a problem in its body: one to HEAD, or a proxy's.
+TYPE_OF_STATUS = {
+    401: "login-needed",
+    403: "forbidden",
+    404: "stream-not-found",
+    410: "stream-gone",
+    412: "incarnation-mismatch",
+    429: "overloaded",
+    502: "unavailable",
+    503: "unavailable",
+    504: "unavailable",
+}
+MISSING = {"stream-not-found", "stream-gone"}
+# The same request may succeed later.
+TRANSIENT = {"unavailable", "outcome-unknown", "overloaded", "limit-reached", "body-timeout", "internal"}
+
+RestartReason = Literal["trimmed", "replaced", "deleted", "snapshot-trimmed"]
+
+
+class WeirError(Exception):
+    """A request was refused, or got no response."""
+
+    def __init__(
+        self,
+        message: str,
+        type: str = "unknown",
+        response: httpx.Response | None = None,
+        *,
+        is_outcome_unknown: bool = False,
+    ) -> None:
+        super().__init__(message)
+        self.type = type
+        """The problem's type without its prefix, such as `stream-closed`. Weir's reference lists them all."""
+        self.status = response.status_code if response else 0
+        """0 without a response."""
+        self.headers = response.headers if response else httpx.Headers()
+        self.is_outcome_unknown = is_outcome_unknown
+        """Whether the write may have taken effect all the same, as an attempt got no response."""
+
+
+class RestartError(WeirError):
+    """A reader cannot continue. Discard what it has built from the stream, and start again."""
+
+    def __init__(self, message: str, type: str = "offset-trimmed", reason: RestartReason = "trimmed") -> None:
+        super().__init__(message, type)
+        self.reason = reason
+        """
+        - `trimmed`: messages that the reader lacks were dropped.
+        - `replaced`: the stream was created again, or the cluster was restored or recovered.
+        - `deleted`: the stream is gone, and the reader waits for the next one.
+        - `snapshot-trimmed`: the stream has lost its beginning, and has no snapshot that makes up for it.
+        """
+
+
+def restart_error(name: str, reason: RestartReason, type: str = "offset-trimmed") -> RestartError:
+    return RestartError(f"the reader of {name} must start again: {reason}", type, reason)
+
+
+def as_restart(error: WeirError, name: str) -> WeirError:
+    """Turns the errors after which a reader must start again into one."""
+    if isinstance(error, RestartError):
+        return error
+    if error.type == "offset-trimmed":
+        return restart_error(name, "trimmed")
+    if error.type in ("incarnation-mismatch", "offset-beyond-tail"):
+        return restart_error(name, "replaced", error.type)
+    return error
+
+
+def parse_problem(response: httpx.Response) -> tuple[str | None, str]:
+    """The type, if Weir itself has named one, and the explanation."""
+    with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
+        body = response.json()
+        # Subscriptions have the protocol's format.
+        if "error" in body:
+            return body["error"]["code"].lower().replace("_", "-"), body["error"]["message"]
+        if body["type"].startswith(PROBLEM_PREFIX):
+            return body["type"].removeprefix(PROBLEM_PREFIX), body["detail"]
+    return None, response.text[:200]

@@ -1,0 +1,153 @@
+"""A live read that goes on over any number of connections."""
+
+import asyncio
+import base64
+import inspect
+import json
+import time
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Any
+
+import httpx
+
+from ._connection import Connection, check_options, log
+from ._credential import Credential, Secret
+from ._errors import MISSING, TRANSIENT, RestartError, RestartReason, WeirError, as_restart, restart_error
+from ._messages import JSON_TYPE, decode, format_of
+from ._repeat import backoff, retry_after
+from ._streams import Batch, ReadOptions, check_snapshot, read_call
+
+CREATION_POLL_SECONDS = 1
+# A connection that ends sooner counts as a failure, so that reconnects never become a busy loop.
+MIN_CONNECTION_SECONDS = 1
+
+
+class FollowOptions(ReadOptions, total=False):
+    link: Secret
+    """A signed link, which replaces the token. A function is called again when that has expired."""
+    wait_for_stream: bool
+    """Waits until the stream exists, instead of failing."""
+    on_restart: Callable[[RestartReason], object]
+    """
+    Called in place of a `RestartError`. It must discard what was built from the stream. The iterator then starts again: from
+    the snapshot or the `tail` if it did so before, and otherwise from the oldest message.
+    """
+
+
+async def follow(connection: Connection, name: str, options: FollowOptions) -> AsyncGenerator[Batch, None]:
+    check_options(options, FollowOptions)
+    link = Credential(options["link"]) if options.get("link") else None
+    start: ReadOptions = options
+    was_up_to_date = False
+    failures = 0
+    while True:
+        began = time.monotonic()
+        pause = 0.0
+        try:
+            async with aclosing(read_live(connection, name, start, link)) as batches:
+                async for batch in batches:
+                    start = {"offset": batch.offset, "incarnation": batch.incarnation}
+                    if batch.messages or batch.closed or batch.up_to_date != was_up_to_date:
+                        yield batch
+                    if batch.closed:
+                        return
+                    was_up_to_date = batch.up_to_date
+        except WeirError as caught:
+            is_awaited = options.get("wait_for_stream") and caught.type in MISSING
+            was_deleted = is_awaited and start.get("incarnation")
+            error = restart_error(name, "deleted", caught.type) if was_deleted else as_restart(caught, name)
+            if isinstance(error, RestartError):
+                start = await restart(error, options)
+                was_up_to_date = False
+            elif is_awaited:
+                pause = CREATION_POLL_SECONDS
+            elif error.type in TRANSIENT:
+                log.info("resuming a live read: %s", error)
+                pause = retry_after(error.headers)
+            else:
+                raise
+        failures = failures + 1 if time.monotonic() - began < MIN_CONNECTION_SECONDS else 0
+        await asyncio.sleep(max(pause, backoff(failures)))
+
+
+async def restart(error: RestartError, options: FollowOptions) -> ReadOptions:
+    """Returns where to start again."""
+    if "on_restart" not in options:
+        raise error
+    if inspect.isawaitable(result := options["on_restart"](error.reason)):
+        await result
+    has_snapshots = options.get("offset") == "snapshot" and error.reason != "snapshot-trimmed"
+    start: ReadOptions = {"offset": "snapshot" if has_snapshots else "-1"}
+    if "tail" in options:
+        start["tail"] = options["tail"]
+    return start
+
+
+async def read_live(
+    connection: Connection, name: str, start: ReadOptions, link: Credential | None
+) -> AsyncGenerator[Batch, None]:
+    """The batches of one connection. Data counts only with the control event that follows it, which has its offset."""
+    call = read_call(name, start, "sse")
+    call.link = link
+    call.is_streamed = True
+    response = await connection.call(call)
+    node = connection.node
+    try:
+        if not response.headers.get("content-type", "").startswith("text/event-stream"):
+            raise WeirError(f"the response for {name} is no event stream: is this URL Weir's?")
+        check_snapshot(name, start.get("offset", "-1"), response.headers)
+        format = format_of(response.headers.get("weir-content-type", JSON_TYPE))
+        parser = EventParser()
+        messages: list[Any] = []
+        async for chunk in response.aiter_bytes():
+            for kind, data in parser.feed(chunk):
+                if kind == b"data":
+                    messages += decode(format, [base64.b64decode(data) if format == "bytes" else data])
+                elif kind == b"control":
+                    yield batch_of(messages, json.loads(data), response.headers)
+                    messages = []
+    except httpx.RequestError as cause:
+        connection.leave(node)
+        raise WeirError(f"the live read of {name} broke off: {cause!r}", "unavailable") from cause
+    finally:
+        await response.aclose()
+
+
+def batch_of(messages: list[Any], control: dict[str, Any], headers: httpx.Headers) -> Batch:
+    return Batch(
+        messages=messages,
+        offset=control["streamNextOffset"],
+        incarnation=headers.get("stream-incarnation", ""),
+        up_to_date=control.get("upToDate", False),
+        closed=control.get("streamClosed", False),
+        abandoned=control.get("abandoned", False),
+    )
+
+
+class EventParser:
+    """Parses Weir's events, whose lines end with LF. The lines of httpx would also end at U+2028 within a message."""
+
+    def __init__(self) -> None:
+        self._line = bytearray()
+        self._kind = b""
+        self._data: list[bytes] = []
+
+    def feed(self, chunk: bytes) -> list[tuple[bytes, bytes]]:
+        """Returns the kind and the data of each event that is now complete."""
+        events = []
+        *ends, rest = chunk.split(b"\n")
+        for end in ends:
+            line = bytes(self._line + end)
+            self._line.clear()
+            field, _, value = line.partition(b":")
+            if field == b"event":
+                self._kind = value.removeprefix(b" ")
+            elif field == b"data":
+                self._data.append(value.removeprefix(b" "))
+            elif not line:
+                events.append((self._kind, b"\n".join(self._data)))
+                self._kind = b""
+                self._data = []
+        self._line += rest
+        return events

@@ -1,0 +1,222 @@
+"""Operations of one request each, and reads that do not wait."""
+
+import secrets
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, TypedDict
+from urllib.parse import quote
+
+import httpx
+
+from ._connection import Call, Connection, Fields, check_options
+from ._errors import MISSING, WeirError, as_restart, restart_error
+from ._messages import JSON_TYPE, decode, encode, format_of, join
+
+
+@dataclass(frozen=True, kw_only=True)
+class Position:
+    """An offset is valid within one incarnation of its stream, so store both."""
+
+    offset: str
+    incarnation: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Batch(Position):
+    """Messages in order, and the position after them."""
+
+    messages: list[Any]
+    up_to_date: bool
+    """Whether these were the last messages so far."""
+    closed: bool
+    """Whether the stream ends here for good."""
+    abandoned: bool
+    """Whether it was closed by its writer timeout."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class StreamInfo(Position):
+    content_type: str
+    closed: bool
+    abandoned: bool
+    writer_timeout_seconds: int | None
+
+
+class CreateOptions(TypedDict, total=False):
+    content_type: str
+    """`application/json` by default. A fork has its source's."""
+    ttl_seconds: int
+    """Deletes the stream after this long without a read or a write."""
+    expires_at: datetime
+    writer_timeout_seconds: int
+    """Closes the stream after this long without an append. A writer keeps it open."""
+    retain_bytes: int
+    retain_seconds: int
+    forked_from: str
+    """Begins with the messages of this stream, up to `fork_offset` or to its tail."""
+    fork_offset: str
+
+
+class Conditions(TypedDict, total=False):
+    incarnation: str
+    """Refuses the write with `incarnation-mismatch` if the stream was replaced."""
+    expected_offset: str
+    """Refuses the write with `offset-mismatch` unless the stream ends there. `-1` is an empty stream."""
+
+
+class AppendOptions(Conditions, total=False):
+    content_type: str
+    """The stream's. `application/json` by default."""
+    snapshot: bool
+    """Marks the messages as the stream's snapshot."""
+    close: bool
+    """Closes the stream in the same step."""
+
+
+class ReadOptions(TypedDict, total=False):
+    offset: str
+    """Where to begin: an offset of an earlier result, `now`, `snapshot`, or by default `-1`, the oldest message."""
+    incarnation: str | None
+    """The incarnation to which `offset` belongs."""
+    tail: int
+    """Begins with the last so many messages, instead of at `-1`."""
+
+
+def stream_path(name: str) -> str:
+    segments = name.split("/")
+    # httpx would resolve `..`, so that a name with a user's text in it could reach any stream.
+    if {"", ".", ".."} & set(segments) or segments[0] == "__ds":
+        raise WeirError(f"{name!r} begins with __ds, or has an empty, . or .. segment", "invalid-name")
+    return f"/v1/stream/{quote(name)}"
+
+
+def info_of(headers: httpx.Headers) -> StreamInfo:
+    if "stream-next-offset" not in headers:
+        raise WeirError("the response has no Stream-Next-Offset: is this URL Weir's?")
+    timeout = headers.get("weir-writer-timeout")
+    return StreamInfo(
+        offset=headers["stream-next-offset"],
+        incarnation=headers.get("stream-incarnation", ""),
+        content_type=headers.get("content-type", ""),
+        closed="stream-closed" in headers,
+        abandoned="weir-abandoned" in headers,
+        writer_timeout_seconds=int(timeout) if timeout else None,
+    )
+
+
+def position_of(headers: httpx.Headers) -> Position:
+    info = info_of(headers)
+    return Position(offset=info.offset, incarnation=info.incarnation)
+
+
+def condition_headers(conditions: Conditions) -> Fields:
+    return {
+        "stream-incarnation": conditions.get("incarnation"),
+        "stream-expected-offset": conditions.get("expected_offset"),
+    }
+
+
+def producer_headers(producer: str, sequence: int) -> Fields:
+    return {"producer-id": producer, "producer-epoch": "0", "producer-seq": str(sequence)}
+
+
+async def put(connection: Connection, name: str, options: CreateOptions) -> httpx.Response:
+    check_options(options, CreateOptions)
+    source = options.get("forked_from")
+    expires_at = options.get("expires_at")
+    headers = {
+        "content-type": options.get("content_type", None if source else JSON_TYPE),
+        "stream-ttl": options.get("ttl_seconds"),
+        "stream-expires-at": expires_at.astimezone().isoformat() if expires_at else None,
+        "weir-writer-timeout": options.get("writer_timeout_seconds"),
+        "weir-retain-bytes": options.get("retain_bytes"),
+        "weir-retain-seconds": options.get("retain_seconds"),
+        "stream-forked-from": stream_path(source) if source is not None else None,
+        "stream-fork-offset": options.get("fork_offset"),
+    }
+    return await connection.call(Call("PUT", stream_path(name), headers=headers))
+
+
+async def append(connection: Connection, name: str, messages: Sequence[object], options: AppendOptions) -> Position:
+    check_options(options, AppendOptions)
+    if not isinstance(messages, list | tuple):
+        raise TypeError("messages must be a list")
+    content_type = options.get("content_type", JSON_TYPE)
+    format = format_of(content_type)
+    body = join(format, [encode(format, message) for message in messages])
+    headers = {
+        **condition_headers(options),
+        # As a producer of its own, it can be repeated.
+        **(producer_headers(secrets.token_hex(16), 0) if body else {}),
+        "content-type": content_type,
+        "weir-snapshot": options.get("snapshot"),
+        "stream-closed": options.get("close"),
+    }
+    response = await connection.call(Call("POST", stream_path(name), headers=headers, body=body))
+    return position_of(response.headers)
+
+
+async def require_head(connection: Connection, name: str, incarnation: str | None = None) -> StreamInfo:
+    """Fails if the stream is missing, or is another incarnation."""
+    response = await connection.call(Call("HEAD", stream_path(name), headers={"stream-incarnation": incarnation}))
+    return info_of(response.headers)
+
+
+async def delete(connection: Connection, name: str, conditions: Conditions) -> None:
+    check_options(conditions, Conditions)
+    given = conditions.get("incarnation")
+    try:
+        headers = {
+            **condition_headers(conditions),
+            "stream-incarnation": given or await incarnation_of(connection, name),
+        }
+        await connection.call(Call("DELETE", stream_path(name), headers=headers))
+    except WeirError as error:
+        is_replaced = error.type == "incarnation-mismatch" and error.is_outcome_unknown and not given
+        if error.type not in MISSING and not is_replaced:
+            raise
+
+
+async def incarnation_of(connection: Connection, name: str) -> str | None:
+    """With it, a delete can be repeated. A client that may only delete does without."""
+    try:
+        return (await require_head(connection, name)).incarnation
+    except WeirError as error:
+        if error.type == "forbidden":
+            return None
+        raise
+
+
+def check_snapshot(name: str, offset: str, headers: httpx.Headers) -> None:
+    """Without a snapshot, `offset=snapshot` reads from the oldest message. That suffices only if it is the first."""
+    if offset == "snapshot" and "stream-earliest-offset" in headers and "stream-snapshot-offset" not in headers:
+        raise restart_error(name, "snapshot-trimmed")
+
+
+def read_call(name: str, start: ReadOptions, live: str | None = None) -> Call:
+    query = {"offset": start.get("offset", "-1"), "tail": start.get("tail"), "live": live}
+    return Call("GET", stream_path(name), query, {"stream-incarnation": start.get("incarnation")})
+
+
+async def read(connection: Connection, name: str, start: ReadOptions) -> Batch:
+    check_options(start, ReadOptions)
+    bodies = []
+    while True:
+        try:
+            response = await connection.call(read_call(name, start))
+        except WeirError as error:
+            raise as_restart(error, name) from error.__cause__
+        check_snapshot(name, start.get("offset", "-1"), response.headers)
+        bodies.append(response.content)
+        info = info_of(response.headers)
+        if "stream-up-to-date" in response.headers:
+            return Batch(
+                messages=decode(format_of(info.content_type), bodies),
+                offset=info.offset,
+                incarnation=info.incarnation,
+                up_to_date=True,
+                closed=info.closed,
+                abandoned=info.abandoned,
+            )
+        start = {"offset": info.offset, "incarnation": info.incarnation}

@@ -1,0 +1,127 @@
+// Turns a reply's stream into what the AI SDK reads.
+import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
+import { isMissing } from "../errors.ts"
+import type { Batch } from "../read.ts"
+import type { Weir } from "../weir.ts"
+
+/** The message of `useChat`'s error for a reply whose backend is gone. */
+export const INTERRUPTED = "The reply was interrupted."
+
+/** What the backend tells the page of a reply. */
+export interface Ticket {
+  name: string
+  /** The value of the parameter `link`. */
+  link?: string
+}
+
+/** A reply is `stopped` on request, has `failed` if the model has, and is `interrupted` if its backend is gone. */
+export type ReplyState = "streaming" | "complete" | "stopped" | "failed" | "interrupted"
+
+export interface Reply<Message extends UIMessage = UIMessage> {
+  message: Message
+  state: ReplyState
+}
+
+/** Follows the chunks of one reply, and gives it a proper end however its stream ends. */
+export class ReplyChunks {
+  state: ReplyState = "streaming"
+  /** The state that the writer has announced. */
+  #announced: ReplyState | undefined
+  /** The chunks that would end the parts in progress. */
+  readonly #ends = new Map<string, UIMessageChunk>()
+
+  add(batch: Batch<UIMessageChunk>): UIMessageChunk[] {
+    const chunks: UIMessageChunk[] = []
+    for (const chunk of batch.messages) {
+      if (isClaim(chunk)) continue
+      // `useChat` reads nothing after an error.
+      if (chunk.type === "error") chunks.push(...this.#endParts())
+      this.#track(chunk)
+      // A reload would otherwise render the page once for each token so far.
+      const joined = joinDeltas(chunks.at(-1), chunk)
+      if (joined) chunks.pop()
+      chunks.push(joined ?? chunk)
+    }
+    if (!batch.closed) return chunks
+    chunks.push(...this.#endParts())
+    this.state = this.#announced ?? (batch.abandoned ? "interrupted" : "stopped")
+    if (!this.#announced) chunks.push(batch.abandoned ? { type: "error", errorText: INTERRUPTED } : { type: "abort" })
+    return chunks
+  }
+
+  #track(chunk: UIMessageChunk): void {
+    switch (chunk.type) {
+      case "text-start":
+        return void this.#ends.set(`text-end ${chunk.id}`, { type: "text-end", id: chunk.id })
+      case "reasoning-start":
+        return void this.#ends.set(`reasoning-end ${chunk.id}`, { type: "reasoning-end", id: chunk.id })
+      case "text-end":
+      case "reasoning-end":
+        return void this.#ends.delete(`${chunk.type} ${chunk.id}`)
+      case "finish-step":
+      case "reset-step":
+        // The SDK may forget the parts here, and would then refuse their ends.
+        return this.#ends.clear()
+      case "start-step":
+        // Another model's stream follows one that has finished.
+        if (this.#announced === "complete") this.#announced = undefined
+        return
+      case "error":
+        this.#announced = "failed"
+        return
+      case "abort":
+        this.#announced ??= "stopped"
+        return
+      case "finish":
+        this.#announced ??= "complete"
+    }
+  }
+
+  #endParts(): UIMessageChunk[] {
+    const ends = [...this.#ends.values()]
+    this.#ends.clear()
+    return ends
+  }
+}
+
+/** The first chunk of a reply. It decides which of several backends writes it, and says nothing. */
+export const CLAIM: UIMessageChunk = { type: "start" }
+
+function isClaim(chunk: UIMessageChunk): boolean {
+  return chunk.type === "start" && Object.keys(chunk).length === 1
+}
+
+function joinDeltas(first: UIMessageChunk | undefined, second: UIMessageChunk): UIMessageChunk | undefined {
+  if (second.type !== "text-delta" && second.type !== "reasoning-delta") return undefined
+  if (first?.type !== second.type || first.id !== second.id || first.providerMetadata) return undefined
+  return { ...second, delta: first.delta + second.delta }
+}
+
+/**
+ * A reply as far as it is stored, or `undefined` if it has expired or never began. `continues` is the message to which it adds,
+ * after a tool's result from the page.
+ */
+export async function readReply<Message extends UIMessage = UIMessage>(
+  weir: Weir,
+  name: string,
+  { continues }: { continues?: Message } = {},
+): Promise<Reply<Message> | undefined> {
+  let batch: Batch<UIMessageChunk>
+  try {
+    batch = await weir.read(name)
+  } catch (error) {
+    if (isMissing(error)) return undefined
+    throw error
+  }
+  const reply = new ReplyChunks()
+  const chunks = reply.add(batch).filter(({ type }) => type !== "error")
+  const stream = new ReadableStream<UIMessageChunk>({
+    start(output) {
+      chunks.forEach((chunk) => output.enqueue(chunk))
+      output.close()
+    },
+  })
+  let message = structuredClone(continues) ?? ({ id: name, role: "assistant", parts: [] } as UIMessage as Message)
+  for await (message of readUIMessageStream<Message>({ message, stream })) continue
+  return { message, state: reply.state }
+}

@@ -1,0 +1,148 @@
+// The backend's side: the handlers of the transport's three requests.
+import type { UIMessage, UIMessageChunk } from "ai"
+import { hasType, isMissing } from "../errors.ts"
+import { signLink } from "../links.ts"
+import { onAbort } from "../time.ts"
+import type { Weir } from "../weir.ts"
+import { randomId } from "../write.ts"
+import type { Writer } from "../writer.ts"
+import { CLAIM, readReply, type Reply, type Ticket } from "./reply.ts"
+
+const LINK_SECONDS = 3600
+
+export interface RespondOptions<Message extends UIMessage = UIMessage> {
+  /** The reply's stream. If it has begun already, the page gets that reply, and nothing is generated. */
+  name: string
+  /** The conversation so far. If its last message is the assistant's, the reply continues that one. */
+  messages: readonly Message[]
+  /** Starts the model. The signal aborts when the reply is stopped, or cannot be stored. */
+  generate: (abortSignal: AbortSignal) => ReadableStream<UIMessageChunk> | Promise<ReadableStream<UIMessageChunk>>
+  /** Gets the reply as it was stored, once it has ended. */
+  onEnd?: (reply: Reply<Message>) => unknown
+  /** Gets the errors that occur after the response. By default they are logged. */
+  onError?: (error: unknown) => void
+  /** The stream is deleted after this long without a reader. A day by default. */
+  ttlSeconds?: number
+  /** The reply counts as interrupted this long after its backend is gone. 20 s by default. */
+  writerTimeoutSeconds?: number
+  /** Keeps a serverless function running until the reply is written. */
+  waitUntil?: (work: Promise<void>) => void
+}
+
+/** Handles `POST api`: begins a reply, and tells the page where to read it. The reply goes on without the page. */
+export async function respond<Message extends UIMessage = UIMessage>(
+  weir: Weir,
+  options: RespondOptions<Message>,
+): Promise<Response> {
+  const writer = await claim(weir, options)
+  if (writer) {
+    let chunks: ReadableStream<UIMessageChunk>
+    try {
+      chunks = await options.generate(writer.signal)
+    } catch (error) {
+      // The page may send the same message again. If this fails too, the writer timeout ends the reply.
+      await writer.release().catch(() => {})
+      await weir.delete(options.name, { incarnation: writer.position.incarnation }).catch(() => {})
+      throw error
+    }
+    const work = write(weir, writer, chunks, options).catch(options.onError ?? console.error)
+    options.waitUntil?.(work)
+  }
+  return ticket(weir, options.name)
+}
+
+/** Handles `GET api/ID/stream`: tells the page where to read a reply from its beginning, or that there is none. */
+export async function resume(weir: Weir, name: string | null | undefined): Promise<Response> {
+  if (name && (await weir.head(name))) return ticket(weir, name)
+  return noContent()
+}
+
+/** Handles `DELETE api/ID/stream`: ends a reply in all tabs, and aborts its model on whichever backend it runs. */
+export async function stop(weir: Weir, name: string | null | undefined): Promise<Response> {
+  try {
+    if (name) await weir.close(name)
+  } catch (error) {
+    if (!isMissing(error)) throw error
+  }
+  return noContent()
+}
+
+function noContent(): Response {
+  return new Response(null, { status: 204, headers: { "cache-control": "no-store" } })
+}
+
+async function ticket(weir: Weir, name: string): Promise<Response> {
+  const link = await signLink((await weir.connection.token.get()) ?? "", name, LINK_SECONDS)
+  return Response.json({ name, link } satisfies Ticket, { headers: { "cache-control": "no-store" } })
+}
+
+/** Returns nothing if another request has begun the reply. A repeated create could not tell, but a repeated append can. */
+async function claim<Message extends UIMessage>(
+  weir: Weir,
+  { name, ttlSeconds = 86_400, writerTimeoutSeconds = 20 }: RespondOptions<Message>,
+): Promise<Writer<UIMessageChunk> | undefined> {
+  try {
+    const create = { ttlSeconds, writerTimeoutSeconds }
+    const writer = await weir.writer<UIMessageChunk>(name, { create, expectedOffset: "-1" })
+    writer.append(CLAIM)
+    await writer.flush()
+    return writer
+  } catch (error) {
+    if (hasType(error, "offset-mismatch", "stream-closed")) return undefined
+    // A create does not confirm a stream that is closed by now.
+    if (hasType(error, "stream-exists") && (await weir.head(name))?.writerTimeoutSeconds) return undefined
+    throw error
+  }
+}
+
+async function write<Message extends UIMessage>(
+  weir: Weir,
+  writer: Writer<UIMessageChunk>,
+  chunks: ReadableStream<UIMessageChunk>,
+  { name, messages, onEnd, onError = console.error }: RespondOptions<Message>,
+): Promise<void> {
+  const last = messages.at(-1)
+  const continues = last?.role === "assistant" ? last : undefined
+  try {
+    await copy(chunks, writer, continues?.id ?? randomId())
+  } catch (error) {
+    if (!writer.signal.aborted) {
+      // Its message may have secrets.
+      writer.append({ type: "error", errorText: "An error occurred." })
+      onError(error)
+    }
+  }
+  try {
+    await writer.close()
+  } catch (error) {
+    if (isMissing(error)) return
+    if (!hasType(error, "stream-closed")) throw error
+  }
+  const reply = onEnd && (await readReply(weir, name, { continues }))
+  if (reply) await onEnd(reply)
+}
+
+/** Makes sure that the reply begins with its message's id, by which a page replaces a copy that it has, and ends. */
+async function copy(chunks: ReadableStream<UIMessageChunk>, writer: Writer<UIMessageChunk>, messageId: string): Promise<void> {
+  const reader = chunks.getReader()
+  // The model may ignore its signal.
+  const stopListening = onAbort(writer.signal, () => void reader.cancel(writer.signal.reason).catch(() => {}))
+  let hasEnd = false
+  try {
+    for (let isFirst = true; ; isFirst = false) {
+      const { done, value: chunk } = await reader.read()
+      if (done) break
+      if (isFirst && chunk.type === "start") {
+        writer.append({ ...chunk, messageId: chunk.messageId ?? messageId })
+        continue
+      }
+      if (isFirst) writer.append({ type: "start", messageId })
+      writer.append(chunk)
+      hasEnd = chunk.type === "finish"
+    }
+    if (!hasEnd) writer.append({ type: "finish" })
+  } finally {
+    stopListening()
+    reader.cancel().catch(() => {})
+  }
+}

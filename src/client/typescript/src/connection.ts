@@ -1,0 +1,229 @@
+// Sends a request to one node after the other, until it has a response.
+import { Credential, type Secret } from "./credential.ts"
+import { errorOf, parseProblem, WeirError, type Problem } from "./errors.ts"
+import { withQuery } from "./names.ts"
+import { Nodes } from "./nodes.ts"
+import { isRead, isRepeatable, isWorthRepeating, leavesOutcomeUnknown, retryAfterMs, wasNotSent } from "./repeat.ts"
+import { abortable, backoffMs, sleep, Watchdog } from "./time.ts"
+
+/** `fetch` shows no progress of an upload, so a body gets the time that it takes at this rate. */
+const UPLOAD_BYTES_PER_MS = 50
+/** A long-poll is silent until its time on the server is over. */
+const LONG_POLL_MS = 60_000
+/** The timeout doubles after so many in a row: the cluster may be slow instead of silent. */
+const TIMEOUTS_PER_DOUBLING = 3
+
+export interface ConnectionOptions {
+  /** The URLs of the nodes, or that of a load balancer. */
+  nodes: string | readonly string[]
+  /** A token or a JWT. A function is called for the first request, and again after 401. */
+  token?: Secret
+  /** How long a node may be silent before the next one is tried. 5 s by default. */
+  timeoutMs?: number
+  /** How long a request is repeated. 60 s by default. */
+  retryForMs?: number
+  /** Called for each attempt that fails and is repeated. */
+  onRetry?: (retry: Retry) => void
+  /** Replaces the global `fetch`, for example to add a client certificate. */
+  fetch?: typeof fetch
+}
+
+export interface Retry {
+  node: string
+  error: WeirError
+}
+
+export interface Call {
+  method: string
+  path: string
+  /** Their names are in lower case. */
+  headers?: Record<string, string>
+  body?: string | Uint8Array<ArrayBuffer>
+  signal?: AbortSignal
+  /** Sent instead of the token. */
+  link?: Credential
+  /** Returns the body of a success as it arrives. Otherwise it arrives first, so that a broken one is repeated. */
+  isStreamed?: boolean
+  /** Further options of `fetch`. */
+  init?: RequestInit
+}
+
+/** How one attempt ended. Without a response there is an error. */
+type Outcome = { response: Response; error?: WeirError } | { response?: undefined; error: WeirError }
+
+/** What the attempts of one call have in common. */
+interface Progress {
+  timeouts: number
+  isOutcomeUnknown: boolean
+}
+
+export class Connection {
+  readonly nodes: Nodes
+  readonly token: Credential
+  readonly hasToken: boolean
+  readonly #timeoutMs: number
+  readonly #retryForMs: number
+  readonly #options: ConnectionOptions
+
+  constructor(options: ConnectionOptions) {
+    this.nodes = new Nodes(options.nodes)
+    this.token = new Credential(options.token)
+    this.hasToken = Boolean(options.token)
+    this.#timeoutMs = options.timeoutMs ?? 5000
+    this.#retryForMs = options.retryForMs ?? 60_000
+    this.#options = options
+    // Weir sends at most one heartbeat per second.
+    if (!(this.#timeoutMs >= 1500 && this.#timeoutMs < 1e8)) throw new RangeError("timeoutMs must be 1500 or more, and finite")
+    if (!(this.#retryForMs >= 0)) throw new RangeError("retryForMs must not be negative")
+  }
+
+  /** Returns a response with a status below 400. */
+  async call(call: Call): Promise<Response> {
+    const outcome = await this.send(call)
+    if (outcome.error) throw outcome.error
+    return outcome.response as Response
+  }
+
+  async send(call: Call): Promise<Outcome> {
+    const mayRepeat = isRepeatable(call.method, call.headers ?? {}, Boolean(call.body?.length))
+    const credential = call.headers?.authorization ? new Credential(undefined) : (call.link ?? this.token)
+    const deadline = performance.now() + this.#retryForMs
+    const progress = { timeouts: 0, isOutcomeUnknown: false }
+    let wasRenewed = false
+    for (let failures = 1; ; failures++) {
+      const node = this.nodes.current
+      const secret = credential.get()
+      const outcome = await this.#attempt(node, call, credential, secret, progress)
+      const { response, error } = outcome
+      if (!error) return outcome
+      if (error.status === 401 && !wasRenewed && credential.discard(secret)) {
+        wasRenewed = true
+        continue
+      }
+      wasRenewed = false
+      if (response && !isWorthRepeating(error.status, error.type)) return outcome
+      // The limit of a client is not the node's fault.
+      const isLimited = error.status === 429
+      if (!isLimited) this.nodes.leave(node)
+      const hasTriedAll = isLimited || failures >= this.nodes.count
+      const pauseMs = hasTriedAll ? Math.max(retryAfterMs(error.headers), backoffMs(failures)) : 0
+      if (progress.isOutcomeUnknown && !mayRepeat) return outcome
+      if (performance.now() + pauseMs >= deadline) return outcome
+      this.reportRetry(node, error)
+      await sleep(pauseMs, call.signal)
+    }
+  }
+
+  reportRetry(node: string, error: WeirError): void {
+    this.#options.onRetry?.({ node, error })
+  }
+
+  async #attempt(
+    node: string,
+    call: Call,
+    credential: Credential,
+    secret: Promise<string | undefined>,
+    progress: Progress,
+  ): Promise<Outcome> {
+    // The query may have a link.
+    const what = `${call.method} ${node}${call.path.split("?")[0]}`
+    const timeoutMs = this.#timeoutMs * 2 ** Math.floor(progress.timeouts / TIMEOUTS_PER_DOUBLING)
+    const watchdog = new Watchdog(call.signal)
+    let value: string | undefined
+    try {
+      value = await watchdog.limit(2 * timeoutMs, abortable(secret, watchdog.signal))
+    } catch (cause) {
+      watchdog.end()
+      call.signal?.throwIfAborted()
+      credential.discard(secret)
+      return { error: unanswered(`${what}: getting the credentials failed`, cause, progress) }
+    }
+    const [url, init] = this.#request(node, call, value)
+    try {
+      const sent = (this.#options.fetch ?? fetch)(url, { ...init, signal: watchdog.signal })
+      const response = await watchdog.limit(timeoutMs + extraTimeMs(call), sent)
+      const watched = this.#watch(response, watchdog, timeoutMs, node)
+      if (response.status < 400) return { response: call.isStreamed ? watched : await buffered(watched) }
+      const whole = await buffered(watched)
+      const problem: Problem = parseProblem(await whole.clone().text())
+      progress.isOutcomeUnknown ||= !isRead(call.method) && leavesOutcomeUnknown(response.status, problem.type)
+      return { response: whole, error: errorOf(whole, problem, what, progress.isOutcomeUnknown) }
+    } catch (cause) {
+      watchdog.end()
+      call.signal?.throwIfAborted()
+      if (watchdog.hasFired) progress.timeouts++
+      progress.isOutcomeUnknown ||= !isRead(call.method) && !wasNotSent(cause)
+      return { error: unanswered(what, cause, progress) }
+    }
+  }
+
+  #request(node: string, call: Call, secret: string | undefined): [string, RequestInit] {
+    let path = call.path
+    if (/[?&]live=sse\b/.test(path) && !/[?&]heartbeat=/.test(path)) {
+      path = withQuery(path, { heartbeat: Math.max(1, Math.floor(this.#timeoutMs / 2500)) })
+    }
+    const headers = new Headers(call.headers)
+    if (secret && call.link) {
+      path = withQuery(path, { link: URL.canParse(secret) ? (new URL(secret).searchParams.get("link") ?? undefined) : secret })
+    } else if (secret) {
+      // The message of `Headers` would quote the token.
+      if (!/^[\x20-\x7e]+$/.test(secret.trim())) throw new TypeError("the token has a character that no token has")
+      headers.set("authorization", `Bearer ${secret.trim()}`)
+    }
+    return [node + path, { ...call.init, method: call.method, headers, body: call.body }]
+  }
+
+  /** The same response with a body that fails once it is silent. */
+  #watch(response: Response, watchdog: Watchdog, timeoutMs: number, node: string): Response {
+    if (!response.body || response.headers.get("content-length") === "0") {
+      watchdog.end()
+      return response
+    }
+    const reader = response.body.getReader()
+    const pull = async (output: ReadableStreamDefaultController<Uint8Array>) => {
+      try {
+        const { done, value } = await watchdog.limit(timeoutMs, reader.read())
+        if (!done) return output.enqueue(value)
+        watchdog.end()
+        output.close()
+      } catch (cause) {
+        watchdog.end()
+        if (watchdog.signal.aborted && !watchdog.hasFired) throw cause
+        this.nodes.leave(node)
+        throw new WeirError("unavailable", `the response of ${node} broke off: ${describe(cause)}`, { cause })
+      }
+    }
+    const cancel = (reason: unknown) => {
+      watchdog.end()
+      return reader.cancel(reason)
+    }
+    return withBody(response, new ReadableStream({ pull, cancel }, { highWaterMark: 0 }))
+  }
+}
+
+function extraTimeMs({ path, body }: Call): number {
+  return /[?&]live=long-poll\b/.test(path) ? LONG_POLL_MS : (body?.length ?? 0) / UPLOAD_BYTES_PER_MS
+}
+
+async function buffered(response: Response): Promise<Response> {
+  if (!response.body || response.headers.get("content-length") === "0") return response
+  const bytes = await response.arrayBuffer()
+  return withBody(response, bytes.byteLength > 0 ? bytes : null)
+}
+
+function withBody(response: Response, body: BodyInit | null): Response {
+  // A browser gives a response with one of these statuses an empty body, and refuses to make one.
+  const other = new Response([204, 205, 304].includes(response.status) ? null : body, response)
+  return Object.defineProperty(other, "url", { value: response.url })
+}
+
+function unanswered(what: string, cause: unknown, { isOutcomeUnknown }: Progress): WeirError {
+  const type = isOutcomeUnknown ? "outcome-unknown" : "unavailable"
+  return new WeirError(type, `${what}: ${describe(cause)}`, { isOutcomeUnknown, cause })
+}
+
+/** Node.js says only "fetch failed", and has the reason in the cause. */
+function describe(error: unknown): string {
+  if (!(error instanceof Error)) return String(error)
+  return error.cause instanceof Error && error.cause.message ? error.cause.message : error.message
+}

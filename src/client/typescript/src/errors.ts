@@ -1,0 +1,104 @@
+const PROBLEM_PREFIX = "urn:weir:problem:"
+
+/** The type of a response without a problem in its body: one to HEAD, or a proxy's. */
+const TYPE_OF_STATUS: Record<number, string> = {
+  401: "login-needed",
+  403: "forbidden",
+  404: "stream-not-found",
+  410: "stream-gone",
+  412: "incarnation-mismatch",
+  429: "overloaded",
+  502: "unavailable",
+  503: "unavailable",
+  504: "unavailable",
+}
+
+interface Details {
+  status?: number
+  headers?: Headers
+  isOutcomeUnknown?: boolean
+  cause?: unknown
+}
+
+/** A request was refused, or got no response. */
+export class WeirError extends Error {
+  override name = "WeirError"
+  /** The problem's type without its prefix, such as `stream-closed`. Weir's reference lists them all. */
+  readonly type: string
+  /** 0 without a response. */
+  readonly status: number
+  readonly headers: Headers
+  /** Whether the write may have taken effect all the same, as an attempt got no response. */
+  readonly isOutcomeUnknown: boolean
+
+  constructor(type: string, message: string, { status, headers, isOutcomeUnknown, cause }: Details = {}) {
+    super(message, cause === undefined ? undefined : { cause })
+    this.type = type
+    this.status = status ?? 0
+    this.headers = headers ?? new Headers()
+    this.isOutcomeUnknown = isOutcomeUnknown ?? false
+  }
+}
+
+/**
+ * - `trimmed`: messages that the reader lacks were dropped.
+ * - `replaced`: the stream was created again, or the cluster was restored or recovered.
+ * - `deleted`: the stream is gone, and the reader waits for the next one.
+ * - `snapshot-trimmed`: the stream has lost its beginning, and has no snapshot that makes up for it.
+ */
+export type RestartReason = "trimmed" | "replaced" | "deleted" | "snapshot-trimmed"
+
+/** A reader cannot continue. Discard what it has built from the stream, and start again. */
+export class RestartError extends WeirError {
+  override name = "RestartError"
+  readonly reason: RestartReason
+
+  constructor(reason: RestartReason, stream: string, cause?: WeirError) {
+    const details = { status: cause?.status, headers: cause?.headers, cause }
+    super(cause?.type ?? "offset-trimmed", `the reader of ${stream} must start again: ${reason}`, details)
+    this.reason = reason
+  }
+}
+
+/** The type and the explanation of an error response. */
+export interface Problem {
+  /** Absent unless Weir itself has named one. */
+  type?: string
+  detail: string
+}
+
+export function parseProblem(body: string): Problem {
+  try {
+    const { type, detail, error } = JSON.parse(body)
+    if (typeof type === "string" && type.startsWith(PROBLEM_PREFIX)) {
+      return { type: type.slice(PROBLEM_PREFIX.length), detail }
+    }
+    // Subscriptions have the protocol's format.
+    if (typeof error?.code === "string") {
+      return { type: error.code.toLowerCase().replaceAll("_", "-"), detail: error.message }
+    }
+  } catch {
+    // A proxy's page is no JSON.
+  }
+  return { detail: body.slice(0, 200) }
+}
+
+export function errorOf(response: Response, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {
+  const { status, headers } = response
+  const type = problem.type ?? TYPE_OF_STATUS[status] ?? "unknown"
+  const message = `${what}: ${status} ${type}${problem.detail ? `: ${problem.detail}` : ""}`
+  return new WeirError(type, message, { status, headers, isOutcomeUnknown })
+}
+
+export function hasType(error: unknown, ...types: string[]): error is WeirError {
+  return error instanceof WeirError && types.includes(error.type)
+}
+
+export function isMissing(error: unknown): error is WeirError {
+  return hasType(error, "stream-not-found", "stream-gone")
+}
+
+/** Whether the same request may succeed later. */
+export function isTransient(error: unknown): boolean {
+  return hasType(error, "unavailable", "outcome-unknown", "overloaded", "limit-reached", "body-timeout", "internal")
+}

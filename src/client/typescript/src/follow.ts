@@ -1,0 +1,153 @@
+// A live read that goes on over any number of connections.
+import { createParser, type EventSourceMessage } from "eventsource-parser"
+import type { Connection } from "./connection.ts"
+import { Credential, type Secret } from "./credential.ts"
+import { isMissing, isTransient, RestartError, WeirError, type RestartReason } from "./errors.ts"
+import { formatOf, fromBase64, JSON_TYPE, type Format } from "./messages.ts"
+import { defined, streamPath } from "./names.ts"
+import { asRestart, checkSnapshot, UNCACHED, type Batch, type ReadOptions } from "./read.ts"
+import { retryAfterMs } from "./repeat.ts"
+import { backoffMs, onAbort, sleep } from "./time.ts"
+import { onVisibility, untilVisible } from "./visibility.ts"
+
+const CREATION_POLL_MS = 1000
+/** A connection that ends sooner counts as a failure, so that reconnects never become a busy loop. */
+const MIN_CONNECTION_MS = 1000
+
+export interface FollowOptions extends ReadOptions {
+  /** A signed link, which replaces the token. A function is called again when that has expired. */
+  link?: Secret
+  /** Waits until the stream exists, instead of failing. */
+  waitForStream?: boolean
+  /**
+   * Called in place of a `RestartError`. It must discard what was built from the stream. The iterator then starts again: from
+   * the snapshot or the `tail` if it did so before, and otherwise from the oldest message.
+   */
+  onRestart?: (reason: RestartReason) => void | Promise<void>
+  /** By default, a hidden tab has no connection, and catches up when it is shown. */
+  readWhenHidden?: boolean
+}
+
+/** Where the next connection begins. */
+interface Start {
+  offset: string
+  incarnation?: string
+  tail?: number
+}
+
+interface Control {
+  streamNextOffset: string
+  upToDate?: boolean
+  streamClosed?: boolean
+  abandoned?: boolean
+}
+
+export async function* follow<T>(
+  connection: Connection,
+  name: string,
+  options: FollowOptions,
+): AsyncGenerator<Batch<T>, void, undefined> {
+  const { signal, tail } = options
+  const link = options.link === undefined ? undefined : new Credential(options.link)
+  let start: Start = { offset: options.offset ?? "-1", incarnation: options.incarnation, tail }
+  let wasUpToDate = false
+  let failures = 0
+  for (let isFirst = true; ; isFirst = false) {
+    // A tab that opens in the background gets what there is.
+    if (!options.readWhenHidden && !isFirst) await untilVisible(signal)
+    const attempt = new AbortController()
+    const stopListening = [onAbort(signal, () => attempt.abort(signal?.reason))]
+    if (!options.readWhenHidden) stopListening.push(onVisibility(true, () => attempt.abort()))
+    const began = performance.now()
+    let pauseMs = 0
+    try {
+      for await (const batch of readLive<T>(connection, name, start, link, attempt.signal)) {
+        signal?.throwIfAborted()
+        start = { offset: batch.offset, incarnation: batch.incarnation }
+        if (batch.messages.length > 0 || batch.closed || batch.upToDate !== wasUpToDate) yield batch
+        if (batch.closed) return
+        wasUpToDate = batch.upToDate
+        if (batch.upToDate && !options.readWhenHidden && globalThis.document?.hidden) break
+      }
+    } catch (caught) {
+      signal?.throwIfAborted()
+      const isAwaited = Boolean(options.waitForStream) && isMissing(caught)
+      const error = isAwaited && start.incarnation ? new RestartError("deleted", name, caught) : asRestart(caught, name)
+      if (error instanceof RestartError) {
+        if (!options.onRestart) throw error
+        await options.onRestart(error.reason)
+        const hasSnapshots = options.offset === "snapshot" && error.reason !== "snapshot-trimmed"
+        start = { offset: hasSnapshots ? "snapshot" : "-1", tail }
+        wasUpToDate = false
+      } else if (isAwaited) {
+        pauseMs = CREATION_POLL_MS
+      } else if (error instanceof WeirError && isTransient(error)) {
+        connection.reportRetry(connection.nodes.current, error)
+        pauseMs = retryAfterMs(error.headers)
+      } else if (!attempt.signal.aborted) {
+        throw error
+      }
+    } finally {
+      stopListening.forEach((stop) => stop())
+    }
+    failures = performance.now() - began < MIN_CONNECTION_MS ? failures + 1 : 0
+    await sleep(Math.max(pauseMs, backoffMs(failures)), signal)
+  }
+}
+
+/** The batches of one connection. Data counts only with the control event that follows it, which has its offset. */
+async function* readLive<T>(
+  connection: Connection,
+  name: string,
+  { offset, incarnation, tail }: Start,
+  link: Credential | undefined,
+  signal: AbortSignal,
+): AsyncGenerator<Batch<T>> {
+  const path = streamPath(name, { offset, tail, live: "sse" })
+  const headers = defined({ "stream-incarnation": incarnation })
+  const response = await connection.call({ method: "GET", path, headers, link, signal, isStreamed: true, init: UNCACHED })
+  const reader = response.body?.getReader()
+  try {
+    if (!reader || !response.headers.get("content-type")?.startsWith("text/event-stream")) {
+      throw new WeirError("unknown", `the response for ${name} is no event stream: is this URL Weir's?`)
+    }
+    checkSnapshot(name, offset, response.headers)
+    const format = formatOf(response.headers.get("weir-content-type") ?? JSON_TYPE)
+    let messages: T[] = []
+    for await (const { event, data } of events(reader)) {
+      if (event === "data") {
+        messages = messages.concat(decodeEvent<T>(format, data))
+      } else if (event === "control") {
+        const control: Control = JSON.parse(data)
+        yield {
+          messages,
+          offset: control.streamNextOffset,
+          incarnation: response.headers.get("stream-incarnation") ?? "",
+          upToDate: control.upToDate ?? false,
+          closed: control.streamClosed ?? false,
+          abandoned: control.abandoned ?? false,
+        }
+        messages = []
+      }
+    }
+  } finally {
+    await reader?.cancel().catch(() => {})
+  }
+}
+
+async function* events(reader: ReadableStreamDefaultReader<Uint8Array>): AsyncGenerator<EventSourceMessage> {
+  const decoder = new TextDecoder()
+  const parsed: EventSourceMessage[] = []
+  const parser = createParser({ onEvent: (event) => parsed.push(event) })
+  for (;;) {
+    const { done, value } = await reader.read()
+    if (done) return
+    parser.feed(decoder.decode(value, { stream: true }))
+    yield* parsed.splice(0)
+  }
+}
+
+function decodeEvent<T>(format: Format, data: string): T[] {
+  if (format === "json") return JSON.parse(data)
+  return [(format === "text" ? data : fromBase64(data)) as T]
+}

@@ -1,0 +1,55 @@
+// The messages of a JSON stream are its values. Those of a text stream are strings, and those of any other bytes.
+
+export const JSON_TYPE = "application/json"
+
+export type Format = "json" | "text" | "bytes"
+export type Encoded = string | Uint8Array<ArrayBuffer>
+
+export function formatOf(contentType: string | null): Format {
+  const type = contentType?.split(";")[0]?.trim().toLowerCase()
+  if (type === JSON_TYPE) return "json"
+  return type?.startsWith("text/") ? "text" : "bytes"
+}
+
+/** Copies a message, so that the caller may change it afterwards. */
+export function encode(format: Format, message: unknown): Encoded {
+  if (format === "json") {
+    const text: string | undefined = ArrayBuffer.isView(message) ? undefined : JSON.stringify(message)
+    if (text === undefined) throw new TypeError("a message of a JSON stream must be a JSON value")
+    return text
+  }
+  if (typeof message === "string") return new TextEncoder().encode(message)
+  if (message instanceof Uint8Array) return new Uint8Array(message)
+  throw new TypeError("a message of this stream must be a string or a Uint8Array, as its type is not application/json")
+}
+
+/** The body of an append, or nothing without messages. */
+export function join(format: Format, messages: Encoded[]): Encoded | undefined {
+  if (messages.length === 0) return undefined
+  if (format === "json") return `[${messages.join(",")}]`
+  return concat(messages as Uint8Array[])
+}
+
+export function concat(pieces: Uint8Array[]): Uint8Array<ArrayBuffer> {
+  const all = new Uint8Array(pieces.reduce((length, piece) => length + piece.length, 0))
+  let filled = 0
+  for (const piece of pieces) {
+    all.set(piece, filled)
+    filled += piece.length
+  }
+  return all
+}
+
+/** The messages in consecutive bodies of reads. */
+export function decode<T>(format: Format, bodies: Uint8Array[]): T[] {
+  const text = (bytes: Uint8Array) => new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes)
+  if (format === "json") return bodies.flatMap((body) => JSON.parse(text(body)))
+  const bytes = concat(bodies)
+  if (bytes.length === 0) return []
+  return [(format === "text" ? text(bytes) : bytes) as T]
+}
+
+export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
+  const standard = text.replaceAll("-", "+").replaceAll("_", "/")
+  return Uint8Array.from(atob(standard), (character) => character.charCodeAt(0))
+}

@@ -1,0 +1,168 @@
+// Reads that do not wait for new messages.
+import type { Connection } from "./connection.ts"
+import { hasType, isMissing, RestartError, WeirError } from "./errors.ts"
+import { decode, formatOf } from "./messages.ts"
+import { defined, streamPath } from "./names.ts"
+import type { Position } from "./write.ts"
+
+/** Messages in order, and the position after them. Pass its `offset` and `incarnation` to a read that continues. */
+export interface Batch<T> extends Position {
+  messages: T[]
+  /** Whether these were the last messages so far. */
+  upToDate: boolean
+  /** Whether the stream ends here for good. */
+  closed: boolean
+  /** Whether it was closed by its writer timeout. */
+  abandoned: boolean
+}
+
+export interface ReadOptions {
+  /** Where to begin: an offset of an earlier result, `now`, `snapshot`, or by default `-1`, the oldest message. */
+  offset?: string
+  /** The incarnation to which `offset` belongs. */
+  incarnation?: string
+  /** Begins with the last so many messages, instead of at `-1`. */
+  tail?: number
+  signal?: AbortSignal
+}
+
+export interface PageOptions {
+  /** Where the first page ends. By default at the tail. */
+  before?: string
+  /** The incarnation to which `before` belongs. */
+  incarnation?: string
+  /** The most messages on a page. 100 by default. */
+  size?: number
+  signal?: AbortSignal
+}
+
+/** Messages in order, and the offset at which they begin. */
+export interface Page<T> {
+  messages: T[]
+  start: string
+  incarnation: string
+}
+
+export interface StreamInfo extends Position {
+  contentType: string
+  closed: boolean
+  abandoned: boolean
+  /** Present if the stream is trimmed. */
+  earliestOffset?: string
+  snapshotOffset?: string
+  ttlSeconds?: number
+  expiresAt?: Date
+  writerTimeoutSeconds?: number
+}
+
+/** Chromium makes a request wait for another tab's to the same URL, unless it bypasses the cache. */
+export const UNCACHED: RequestInit = { cache: "no-store" }
+
+export function positionOf(headers: Headers): Position {
+  const offset = headers.get("stream-next-offset")
+  if (offset === null) throw new WeirError("unknown", "the response has no Stream-Next-Offset: is this URL Weir's?", { headers })
+  return { offset, incarnation: headers.get("stream-incarnation") ?? "" }
+}
+
+export function infoOf(headers: Headers): StreamInfo {
+  const optional = <T>(name: string, parse: (text: string) => T) => {
+    const text = headers.get(name)
+    return text === null ? undefined : parse(text)
+  }
+  return {
+    ...positionOf(headers),
+    contentType: headers.get("content-type") ?? "",
+    closed: headers.has("stream-closed"),
+    abandoned: headers.has("weir-abandoned"),
+    earliestOffset: optional("stream-earliest-offset", String),
+    snapshotOffset: optional("stream-snapshot-offset", String),
+    ttlSeconds: optional("stream-ttl", Number),
+    expiresAt: optional("stream-expires-at", (text) => new Date(text)),
+    writerTimeoutSeconds: optional("weir-writer-timeout", Number),
+  }
+}
+
+/** Fails if the stream is missing, or is another incarnation. */
+export async function requireHead(
+  connection: Connection,
+  name: string,
+  { incarnation, signal }: { incarnation?: string; signal?: AbortSignal },
+): Promise<StreamInfo> {
+  const headers = defined({ "stream-incarnation": incarnation })
+  return infoOf((await connection.call({ method: "HEAD", path: streamPath(name), headers, signal })).headers)
+}
+
+export async function head(connection: Connection, name: string, signal?: AbortSignal): Promise<StreamInfo | undefined> {
+  try {
+    return await requireHead(connection, name, { signal })
+  } catch (error) {
+    if (isMissing(error)) return undefined
+    throw error
+  }
+}
+
+/** Turns the errors after which a reader must start again into one. */
+export function asRestart(error: unknown, name: string): unknown {
+  if (error instanceof RestartError) return error
+  if (hasType(error, "offset-trimmed")) return new RestartError("trimmed", name, error)
+  if (hasType(error, "incarnation-mismatch", "offset-beyond-tail")) return new RestartError("replaced", name, error)
+  return error
+}
+
+/** Without a snapshot, `offset=snapshot` reads from the oldest message. That suffices only if it is the first. */
+export function checkSnapshot(name: string, offset: string, headers: Headers): void {
+  if (offset === "snapshot" && headers.has("stream-earliest-offset") && !headers.has("stream-snapshot-offset")) {
+    throw new RestartError("snapshot-trimmed", name)
+  }
+}
+
+async function get(connection: Connection, name: string, path: string, options: ReadOptions): Promise<Response> {
+  const headers = defined({ "stream-incarnation": options.incarnation })
+  try {
+    return await connection.call({ method: "GET", path, headers, signal: options.signal, init: UNCACHED })
+  } catch (error) {
+    throw asRestart(error, name)
+  }
+}
+
+export async function read<T>(
+  connection: Connection,
+  name: string,
+  options: ReadOptions & { maxBytes?: number },
+): Promise<Batch<T>> {
+  const bodies: Uint8Array[] = []
+  let { offset = "-1", incarnation, tail } = options
+  for (;;) {
+    const path = streamPath(name, { offset, tail, max_bytes: options.maxBytes })
+    const response = await get(connection, name, path, { incarnation, signal: options.signal })
+    checkSnapshot(name, offset, response.headers)
+    bodies.push(new Uint8Array(await response.arrayBuffer()))
+    const info = infoOf(response.headers)
+    offset = info.offset
+    incarnation = info.incarnation
+    tail = undefined
+    const upToDate = response.headers.has("stream-up-to-date")
+    if (upToDate || options.maxBytes !== undefined) {
+      const messages = decode<T>(formatOf(info.contentType), bodies)
+      return { messages, offset, incarnation, upToDate, closed: info.closed, abandoned: info.closed && info.abandoned }
+    }
+  }
+}
+
+export async function* pagesBackwards<T>(
+  connection: Connection,
+  name: string,
+  { before = "now", incarnation, size = 100, signal }: PageOptions,
+): AsyncGenerator<Page<T>, void, undefined> {
+  for (;;) {
+    const path = streamPath(name, { offset: "-1", tail: size, before })
+    const response = await get(connection, name, path, { incarnation, signal })
+    const info = infoOf(response.headers)
+    const messages = decode<T>(formatOf(info.contentType), [new Uint8Array(await response.arrayBuffer())])
+    const start = response.headers.get("stream-start-offset")
+    if (messages.length === 0 || start === null) return
+    yield { messages, start, incarnation: info.incarnation }
+    before = start
+    incarnation = info.incarnation
+  }
+}

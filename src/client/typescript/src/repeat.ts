@@ -1,0 +1,48 @@
+// Decides which requests may be sent again.
+
+/** Errors of Node.js that mean that no connection was made. A browser does not tell. */
+const NOT_CONNECTED = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"]
+
+/** Whether a request does no harm if it takes effect twice. */
+export function isRepeatable(method: string, headers: Record<string, string>, hasBody: boolean): boolean {
+  switch (method) {
+    case "PUT":
+      // Its repetition would be refused because of the first attempt.
+      return !("if-none-match" in headers)
+    case "DELETE":
+      // Another stream may have the name by then.
+      return "stream-incarnation" in headers
+    case "POST":
+      if ("producer-id" in headers) return true
+      if ("weir-trim-before" in headers) return headers["weir-trim-before"] !== "now"
+      return !hasBody && ("stream-closed" in headers || "weir-keep-alive" in headers)
+    default:
+      return isRead(method)
+  }
+}
+
+export function isRead(method: string): boolean {
+  return ["GET", "HEAD", "OPTIONS"].includes(method)
+}
+
+/** Whether another attempt may succeed after this response. `type` is absent in a proxy's. */
+export function isWorthRepeating(status: number, type: string | undefined): boolean {
+  return [408, 429, 502, 503, 504].includes(status) || (status === 500 && type !== "data-damaged")
+}
+
+/** Whether a write may have taken effect in spite of this error response. */
+export function leavesOutcomeUnknown(status: number, type: string | undefined): boolean {
+  return status >= 500 && !["unavailable", "storage-full"].includes(type ?? "")
+}
+
+export function wasNotSent(error: unknown): boolean {
+  const { cause } = (error ?? {}) as { cause?: { code?: string } }
+  return NOT_CONNECTED.includes(cause?.code ?? "")
+}
+
+/** `Retry-After` in milliseconds, or 0. A proxy may send a date. */
+export function retryAfterMs(headers: Headers): number {
+  const value = headers.get("retry-after") ?? "0"
+  const ms = /^\d+$/.test(value) ? Number(value) * 1000 : Date.parse(value) - Date.now()
+  return ms > 0 ? ms : 0
+}

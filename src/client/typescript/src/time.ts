@@ -1,0 +1,58 @@
+/** Rejects with the signal's reason when that aborts. */
+export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  let timer: ReturnType<typeof setTimeout>
+  const elapsed = new Promise<void>((resolve) => (timer = setTimeout(resolve, ms)))
+  return abortable(elapsed, signal).finally(() => clearTimeout(timer))
+}
+
+export async function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T> {
+  if (!signal) return promise
+  let stopListening = () => {}
+  const aborted = new Promise<never>((_, reject) => (stopListening = onAbort(signal, () => reject(signal.reason))))
+  return Promise.race([aborted, promise]).finally(stopListening)
+}
+
+/** Calls `listener` once the signal has aborted, if need be at once. Returns a function that cancels this. */
+export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
+  if (signal?.aborted) listener()
+  signal?.addEventListener("abort", listener, { once: true })
+  return () => signal?.removeEventListener("abort", listener)
+}
+
+/** The pause after so many failures in a row. Its random part keeps clients from returning together. */
+export function backoffMs(failures: number): number {
+  return Math.min(25 * 2 ** failures, 1000) * (0.5 + Math.random() / 2)
+}
+
+/** Aborts one attempt when its caller does, or when it has waited for too long. */
+export class Watchdog {
+  readonly #controller = new AbortController()
+  readonly #stopListening: () => void
+  #timer: ReturnType<typeof setTimeout> | undefined
+  hasFired = false
+
+  constructor(signal: AbortSignal | undefined) {
+    this.#stopListening = onAbort(signal, () => this.#controller.abort(signal?.reason))
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal
+  }
+
+  /** Waits for a promise that ends with the signal. Time between two calls does not count, so a reader may be slow. */
+  async limit<T>(ms: number, promise: Promise<T>): Promise<T> {
+    this.#timer = setTimeout(() => {
+      this.hasFired = true
+      this.#controller.abort(new Error(`silent for ${Math.round(ms)} ms`))
+    }, ms)
+    try {
+      return await promise
+    } finally {
+      clearTimeout(this.#timer)
+    }
+  }
+
+  end(): void {
+    this.#stopListening()
+  }
+}

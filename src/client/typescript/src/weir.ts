@@ -1,0 +1,115 @@
+import { Connection, type ConnectionOptions } from "./connection.ts"
+import { fetchWithFailover } from "./fetch.ts"
+import { follow, type FollowOptions } from "./follow.ts"
+import { signLink } from "./links.ts"
+import { getJson, list, type ListOptions, type StreamList, type Usage } from "./list.ts"
+import { streamPath } from "./names.ts"
+import { head, pagesBackwards, positionOf, read } from "./read.ts"
+import type { Batch, Page, PageOptions, ReadOptions, StreamInfo } from "./read.ts"
+import { Webhooks, type Wake, type WebhookOptions } from "./webhooks.ts"
+import { append, put, remove, trim } from "./write.ts"
+import type { AppendOptions, Conditions, CreateOptions, Position } from "./write.ts"
+import { openWriter, Pacer, type Writer, type WriterOptions } from "./writer.ts"
+
+/**
+ * A client of one cluster. Names of streams are plain text, such as `users/42/chats/7`, and are not percent-encoded. Methods
+ * reject with a `WeirError`.
+ */
+export class Weir {
+  /** @internal */
+  readonly connection: Connection
+  readonly #pacer = new Pacer()
+  readonly #webhooks: Webhooks
+
+  constructor(options: ConnectionOptions) {
+    this.connection = new Connection(options)
+    this.#webhooks = new Webhooks(this.connection)
+  }
+
+  /**
+   * A `fetch` for paths and for URLs on the nodes, with the token and with failover. It repeats a write only if that is safe, and
+   * rejects if no node responds. The official client can use it.
+   */
+  readonly fetch: typeof fetch = (input, init) => fetchWithFailover(this.connection, input, init)
+
+  /** A stream's URL on the node that is in use. */
+  url(name: string): string {
+    return this.connection.nodes.current + streamPath(name)
+  }
+
+  /** Creates a stream or a fork, or confirms that it exists with these options. Returns its tail. */
+  async create<T>(name: string, options: CreateOptions<T> = {}): Promise<Position> {
+    return positionOf((await put(this.connection, name, options)).headers)
+  }
+
+  /** Appends messages atomically and exactly once. Returns the tail. For many appends, a `writer` is cheaper. */
+  append<T>(name: string, messages: readonly T[], options: AppendOptions = {}): Promise<Position> {
+    return append(this.connection, name, messages, options)
+  }
+
+  /** Closes a stream, unless it is closed. That aborts the signals of its writers, and ends its followers. */
+  close(name: string, conditions: Conditions = {}): Promise<Position> {
+    return append(this.connection, name, [], { ...conditions, close: true })
+  }
+
+  /** Deletes a stream, if it exists. */
+  delete(name: string, conditions: Conditions = {}): Promise<void> {
+    return remove(this.connection, name, conditions)
+  }
+
+  /** Drops the messages before an offset. Returns the offset of the oldest one that is left. */
+  trim(name: string, before: string, conditions: Conditions = {}): Promise<string> {
+    return trim(this.connection, name, before, conditions)
+  }
+
+  /** Opens a writer for an open stream. */
+  writer<T = unknown>(name: string, options: WriterOptions = {}): Promise<Writer<T>> {
+    return openWriter(this.connection, this.#pacer, name, options)
+  }
+
+  /** A stream's metadata and its tail, or `undefined` if it does not exist. */
+  head(name: string, options: { signal?: AbortSignal } = {}): Promise<StreamInfo | undefined> {
+    return head(this.connection, name, options.signal)
+  }
+
+  /** Reads up to the tail. With `maxBytes`, reads about that much, and at least one message. */
+  read<T = unknown>(name: string, options: ReadOptions & { maxBytes?: number } = {}): Promise<Batch<T>> {
+    return read(this.connection, name, options)
+  }
+
+  /** Reads the newest page first, and ends at the oldest message. */
+  pagesBackwards<T = unknown>(name: string, options: PageOptions = {}): AsyncGenerator<Page<T>, void, undefined> {
+    return pagesBackwards(this.connection, name, options)
+  }
+
+  /**
+   * Yields each message once and in order, until the stream is closed. It resumes after any outage, however long. If it cannot
+   * continue without a gap, it throws a `RestartError`.
+   */
+  follow<T = unknown>(name: string, options: FollowOptions = {}): AsyncGenerator<Batch<T>, void, undefined> {
+    return follow(this.connection, name, options)
+  }
+
+  /** One page of the streams that the client may read. */
+  list(options: ListOptions = {}): Promise<StreamList> {
+    return list(this.connection, options)
+  }
+
+  /** The size and the quota of a path, with all streams below it. */
+  usage(prefix: string, options: { signal?: AbortSignal } = {}): Promise<Usage> {
+    return getJson(this.connection, "/v1/usage", { prefix }, options.signal)
+  }
+
+  /** A URL with which anybody can read a stream for so many seconds. It needs a token from `weir token create`, or none. */
+  async link(name: string, seconds: number): Promise<string> {
+    const token = await this.connection.token.get()
+    const link = await signLink(token ?? "", name, seconds)
+    if (token && !link) throw new TypeError("only a token from `weir token create` can sign links")
+    return this.connection.nodes.current + streamPath(name, { link })
+  }
+
+  /** Returns the body of a subscription's webhook. Rejects any other request with `invalid-webhook`. */
+  verifyWebhook(request: Request, options: WebhookOptions): Promise<Wake> {
+    return this.#webhooks.verify(request, options)
+  }
+}

@@ -1,0 +1,132 @@
+// Writes of one request each.
+import type { Connection } from "./connection.ts"
+import { isMissing, WeirError } from "./errors.ts"
+import { encode, formatOf, join, JSON_TYPE, type Encoded } from "./messages.ts"
+import { defined, streamPath, type Query } from "./names.ts"
+import { positionOf, requireHead } from "./read.ts"
+
+/** An offset is valid within one incarnation of its stream, so store both. */
+export interface Position {
+  offset: string
+  incarnation: string
+}
+
+export interface Conditions {
+  /** Refuses the write with `incarnation-mismatch` if the stream was replaced. */
+  incarnation?: string
+  /** Refuses the write with `offset-mismatch` unless the stream ends there. `-1` is an empty stream. */
+  expectedOffset?: string
+  signal?: AbortSignal
+}
+
+export interface CreateOptions<T = unknown> {
+  /** `application/json` by default. A fork has its source's. */
+  contentType?: string
+  /** Deletes the stream after this long without a read or a write. */
+  ttlSeconds?: number
+  expiresAt?: Date
+  /** Closes the stream after this long without an append. A `Writer` keeps it open. */
+  writerTimeoutSeconds?: number
+  retainBytes?: number
+  retainSeconds?: number
+  /** Begins with the messages of another stream, up to an offset or to its tail. */
+  fork?: { source: string; offset?: string }
+  /** The first messages. They are not stored if the stream exists. */
+  messages?: readonly T[]
+  closed?: boolean
+  signal?: AbortSignal
+}
+
+export interface AppendOptions extends Conditions {
+  /** The stream's. `application/json` by default. */
+  contentType?: string
+  /** Marks the messages as the stream's snapshot. */
+  snapshot?: boolean
+  /** Closes the stream in the same step. */
+  close?: boolean
+}
+
+function bodyOf(contentType: string, messages: readonly unknown[]): Encoded | undefined {
+  if (!Array.isArray(messages)) throw new TypeError("messages must be an array")
+  const format = formatOf(contentType)
+  const encoded = Array.from(messages, (message) => encode(format, message))
+  return join(format, encoded)
+}
+
+export function conditionHeaders({ incarnation, expectedOffset }: Conditions): Query {
+  return { "stream-incarnation": incarnation, "stream-expected-offset": expectedOffset }
+}
+
+/** Pages without TLS lack `crypto.randomUUID`. */
+export function randomId(): string {
+  const bytes = crypto.getRandomValues(new Uint8Array(16))
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("")
+}
+
+export async function put(connection: Connection, name: string, options: CreateOptions): Promise<Response> {
+  const { fork, signal } = options
+  const contentType = options.contentType ?? JSON_TYPE
+  const body = bodyOf(contentType, options.messages ?? [])
+  const headers = defined({
+    "content-type": fork && !body ? options.contentType : contentType,
+    "stream-ttl": options.ttlSeconds,
+    "stream-expires-at": options.expiresAt?.toISOString(),
+    "weir-writer-timeout": options.writerTimeoutSeconds,
+    "weir-retain-bytes": options.retainBytes,
+    "weir-retain-seconds": options.retainSeconds,
+    "stream-forked-from": fork && streamPath(fork.source),
+    "stream-fork-offset": fork?.offset,
+    "stream-closed": options.closed,
+  })
+  return connection.call({ method: "PUT", path: streamPath(name), headers, body, signal })
+}
+
+export async function append(
+  connection: Connection,
+  name: string,
+  messages: readonly unknown[],
+  options: AppendOptions,
+): Promise<Position> {
+  const contentType = options.contentType ?? JSON_TYPE
+  const body = bodyOf(contentType, messages)
+  // As a producer of its own, it can be repeated.
+  const producer = body ? { "producer-id": randomId(), "producer-epoch": 0, "producer-seq": 0 } : {}
+  const headers = defined({
+    ...conditionHeaders(options),
+    ...producer,
+    "content-type": contentType,
+    "weir-snapshot": options.snapshot,
+    "stream-closed": options.close,
+  })
+  const response = await connection.call({ method: "POST", path: streamPath(name), headers, body, signal: options.signal })
+  return positionOf(response.headers)
+}
+
+export async function trim(connection: Connection, name: string, before: string, conditions: Conditions): Promise<string> {
+  const headers = defined({ ...conditionHeaders(conditions), "weir-trim-before": before })
+  const response = await connection.call({ method: "POST", path: streamPath(name), headers, signal: conditions.signal })
+  return response.headers.get("stream-earliest-offset") ?? "-1"
+}
+
+export async function remove(connection: Connection, name: string, conditions: Conditions): Promise<void> {
+  const { signal } = conditions
+  try {
+    const incarnation = conditions.incarnation ?? (await incarnationOf(connection, name, signal))
+    const headers = defined(conditionHeaders({ ...conditions, incarnation }))
+    await connection.call({ method: "DELETE", path: streamPath(name), headers, signal })
+  } catch (error) {
+    const isReplaced = error instanceof WeirError && error.type === "incarnation-mismatch"
+    if (isReplaced && conditions.incarnation === undefined && error.isOutcomeUnknown) return
+    if (!isMissing(error)) throw error
+  }
+}
+
+/** With it, a delete can be repeated. A client that may only delete does without. */
+async function incarnationOf(connection: Connection, name: string, signal?: AbortSignal): Promise<string | undefined> {
+  try {
+    return (await requireHead(connection, name, { signal })).incarnation
+  } catch (error) {
+    if (error instanceof WeirError && error.type === "forbidden") return undefined
+    throw error
+  }
+}

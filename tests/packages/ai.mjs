@@ -1,0 +1,159 @@
+// The adapter with the SDK's own chat, in whichever version of `ai` is installed.
+import assert from "node:assert/strict"
+import { describe, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
+import { AbstractChat, streamText } from "ai"
+import { MockLanguageModelV3 } from "ai/test"
+import { Weir } from "weir-client"
+import { INTERRUPTED, readReply, respond, resume, stop, WeirChatTransport } from "weir-client/ai"
+import { newName, nodes, range, until, weir } from "./support.mjs"
+
+const textOf = (message) => message?.parts.map((part) => part.text ?? "").join("") ?? ""
+const counted = (count) => range(count).map((n) => `${n} `).join("")
+
+/** A backend with one reply, whose model counts until `finish` or `fail` is set. */
+function backend(options) {
+  const app = { name: newName(), count: 0, calls: 0, errors: [] }
+  const model = new MockLanguageModelV3({
+    async doStream({ abortSignal }) {
+      app.calls++
+      app.signal = abortSignal
+      const usage = { inputTokens: {}, outputTokens: {} }
+      async function* parts() {
+        yield { type: "text-start", id: "1" }
+        for (; !app.finish && !abortSignal.aborted; await sleep(20)) {
+          if (app.fail) throw new Error("a secret")
+          if (!app.pause) yield { type: "text-delta", id: "1", delta: `${app.count++} ` }
+        }
+        yield { type: "text-end", id: "1" }
+        yield { type: "finish", finishReason: { unified: "stop" }, usage }
+      }
+      return { stream: ReadableStream.from(parts()) }
+    },
+  })
+  app.fetch = async (_, { method, body }) => {
+    if (method === "GET") return resume(weir, app.name)
+    if (method === "DELETE") return stop(weir, app.name)
+    return respond(weir, {
+      name: app.name,
+      messages: JSON.parse(body).messages,
+      generate: (abortSignal) => streamText({ model, prompt: "Count", abortSignal, onError() {} }).toUIMessageStream(),
+      onEnd: (reply) => (app.ended = reply),
+      onError: (error) => app.errors.push(error),
+      ...options,
+    })
+  }
+  return app
+}
+
+class Tab extends AbstractChat {
+  constructor({ fetch }, messages = []) {
+    // Without a token, it reads by links.
+    const transport = new WeirChatTransport({ weir: new Weir({ nodes }), fetch })
+    const state = {
+      status: "ready",
+      messages,
+      snapshot: (value) => structuredClone(value),
+      pushMessage: (message) => (state.messages = [...state.messages, structuredClone(message)]),
+      replaceMessage: (index, message) => (state.messages = state.messages.with(index, structuredClone(message))),
+    }
+    super({ transport, state })
+    this.stopReply = () => transport.stop(this.id)
+  }
+
+  get reply() {
+    return this.lastMessage?.role === "assistant" ? textOf(this.lastMessage) : ""
+  }
+}
+
+async function begin(app) {
+  const tab = new Tab(app)
+  const done = tab.sendMessage({ text: "Count" })
+  await until(() => tab.reply.length > 5)
+  return { tab, done }
+}
+
+describe("the adapter", { concurrency: true }, () => {
+  test("a reply arrives once in tabs that send, resume, and resume again", async () => {
+    const app = backend()
+    assert.equal((await app.fetch("", { method: "GET" })).status, 204)
+    const { tab, done } = await begin(app)
+    const question = tab.messages.slice(0, 1)
+    const second = new Tab(app, question)
+    const repeating = new Tab(app, question)
+    const others = [second.resumeStream(), repeating.regenerate()]
+    await tab.stop()
+    await done
+    others.push(tab.resumeStream())
+    await until(() => second.reply && repeating.reply && tab.status === "streaming")
+    app.finish = true
+    await Promise.all(others)
+    await tab.resumeStream()
+    await repeating.regenerate()
+    const { message, state } = await until(() => app.ended)
+    assert.deepEqual([textOf(message), state, app.calls], [counted(app.count), "complete", 1])
+    for (const { messages, status } of [tab, second, repeating]) {
+      assert.deepEqual([messages.length, messages[1].id, textOf(messages[1]), status], [2, message.id, textOf(message), "ready"])
+    }
+  })
+
+  test("a stop from another tab aborts a model that is silent", async () => {
+    const app = backend()
+    const { tab, done } = await begin(app)
+    app.pause = true
+    await new Tab(app).stopReply()
+    await done
+    const { message, state } = await until(() => app.ended)
+    assert.deepEqual([state, textOf(message), tab.status, app.errors], ["stopped", tab.reply, "ready", []])
+    assert.ok(app.signal.aborted)
+    assert.equal(tab.lastMessage.parts.at(-1).state, "done")
+  })
+
+  test("a stop right after sending finds the reply", async () => {
+    const app = backend()
+    const tab = new Tab(app)
+    const done = tab.sendMessage({ text: "Count" })
+    while (tab.status === "ready") await Promise.resolve()
+    await tab.stopReply()
+    await done
+    assert.equal((await until(() => app.ended)).state, "stopped")
+  })
+
+  test("a model's failure ends the reply, and tells no secret", async () => {
+    const app = backend()
+    const { tab, done } = await begin(app)
+    app.fail = true
+    await done
+    assert.deepEqual([tab.error.message, tab.reply], ["An error occurred.", counted(app.count)])
+    assert.equal((await until(() => app.ended)).state, "failed")
+  })
+
+  test("a reply that cannot begin can be asked for again", async () => {
+    const app = backend({ generate: () => assert.fail("no model") })
+    await assert.rejects(app.fetch("", { method: "POST", body: `{"messages":[]}` }), /no model/)
+    assert.equal(await readReply(weir, app.name), undefined)
+  })
+
+  test("a reply whose backend is gone is interrupted", async () => {
+    const app = backend()
+    const messages = [{ type: "start", messageId: "m" }, { type: "text-start", id: "1" }, { type: "text-delta", id: "1", delta: "half" }]
+    await weir.create(app.name, { writerTimeoutSeconds: 1, messages })
+    const tab = new Tab(app)
+    await tab.resumeStream()
+    assert.deepEqual([tab.status, tab.error.message, tab.reply], ["error", INTERRUPTED, "half"])
+    const { message, state } = await readReply(weir, app.name)
+    assert.deepEqual([textOf(message), state], ["half", "interrupted"])
+  })
+
+  test("a reply continues the assistant's message", async () => {
+    const app = backend()
+    const tab = new Tab(app, [{ id: "m", role: "assistant", parts: [{ type: "text", text: "before " }] }])
+    const done = tab.sendMessage()
+    await until(() => app.count > 0)
+    app.finish = true
+    await done
+    const { message } = await until(() => app.ended)
+    const expected = `before ${counted(app.count)}`
+    assert.deepEqual([tab.messages.length, tab.reply, message.id, textOf(message)], [1, expected, "m", expected])
+  })
+})

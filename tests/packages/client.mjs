@@ -1,0 +1,239 @@
+// The TypeScript package, without its adapter for the AI SDK.
+import assert from "node:assert/strict"
+import { once } from "node:events"
+import { createServer } from "node:http"
+import { text } from "node:stream/consumers"
+import { describe, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
+import { DurableStream, IdempotentProducer } from "@durable-streams/client"
+import { RestartError, Weir } from "weir-client"
+import { FAULTS, randomFaults, seeded, startProxy } from "./proxy.mjs"
+import { jwt, newName, nodes, range, token, until, weir } from "./support.mjs"
+
+const TEXT = `Grüße 🌊 \u2028 \u0085 \r\n data: "x" \\ \ud800`
+
+async function collect(batches) {
+  const messages = []
+  for await (const batch of batches) messages.push(...batch.messages)
+  return messages
+}
+
+const stored = async (name) => (await weir.read(name)).messages
+
+async function created(messages, options) {
+  const name = newName()
+  return { name, ...(await weir.create(name, { messages, ...options })) }
+}
+
+/** A client whose next requests with this method meet these faults. */
+async function meeting(method, faults, options) {
+  const proxy = await startProxy(nodes[0], (request) => (request.method === method ? faults.shift() : undefined))
+  return new Weir({ nodes: proxy.url, token, ...options })
+}
+
+describe("the client", { concurrency: true }, () => {
+  test("writers and followers deliver each message once behind faulty proxies", async () => {
+    const random = seeded(Number(process.env.SEED))
+    const proxies = await Promise.all(nodes.map((node) => startProxy(node, randomFaults(random), random)))
+    const faulty = new Weir({ nodes: proxies.map(({ url }) => url), token, timeoutMs: 1500, retryForMs: 300_000 })
+    async function exchange() {
+      const name = newName()
+      const messages = range(200).map((n) => (n % 67 ? [n, TEXT] : { large: "x".repeat(random() * 400_000) }))
+      const followed = collect(faulty.follow(name, { waitForStream: true }))
+      const writer = await faulty.writer(name, { create: { writerTimeoutSeconds: 300 } })
+      for (const message of messages) {
+        writer.append(message)
+        await (random() < 0.05 ? writer.flush() : sleep(random() * 10))
+      }
+      await writer.close()
+      assert.deepEqual(await stored(name), messages)
+      assert.deepEqual(await followed, messages)
+      assert.deepEqual((await faulty.read(name)).messages, messages)
+    }
+    async function appendSingly() {
+      const { name } = await created()
+      for (const n of range(12)) await faulty.append(name, [n])
+      assert.deepEqual(await stored(name), range(12))
+      await faulty.delete(name)
+      assert.equal(await weir.head(name), undefined)
+    }
+    await Promise.all([...range(10).map(exchange), ...range(4).map(appendSingly)])
+    for (const fault of FAULTS) assert.ok(proxies.some(({ counts }) => counts[fault] > 0), fault)
+  })
+
+  test("fetch repeats a write only where that is safe", async () => {
+    const { name } = await created()
+    const post = { method: "POST", headers: { "Content-Type": "application/json" } }
+    const client = await meeting("POST", ["drop response", "502"])
+    await assert.rejects(client.fetch(client.url(name), { ...post, body: "1" }), { type: "outcome-unknown", isOutcomeUnknown: true })
+    assert.equal((await client.fetch(new Request(client.url(name), { ...post, body: "2" }))).status, 502)
+    const pastDeadNode = new Weir({ nodes: ["http://127.0.0.1:2", nodes[1]], token })
+    assert.equal((await pastDeadNode.fetch(`/v1/stream/${name}`, { ...post, body: new Blob(["3"]).stream() })).status, 204)
+    assert.deepEqual(await stored(name), [1, 2, 3])
+    await assert.rejects(weir.fetch("http://127.0.0.1:2/v1/streams"), /none of the nodes/)
+
+    const hopeless = await meeting("POST", Array(1000).fill("drop response"), { retryForMs: 300 })
+    await assert.rejects(hopeless.append(name, [4]), { type: "outcome-unknown" })
+    assert.deepEqual(await stored(name), [1, 2, 3, 4])
+  })
+
+  test("fetch waits for Retry-After, and ends with its signal", async () => {
+    const times = []
+    const fetch = async () => (times.push(performance.now()), new Response("", { status: 429, headers: { "Retry-After": "1" } }))
+    const aborted = new AbortController()
+    const sent = new Weir({ nodes, fetch }).fetch("/v1/streams", { signal: aborted.signal })
+    await until(() => times.length === 2)
+    aborted.abort(new Error("enough"))
+    await assert.rejects(sent, /enough/)
+    assert.ok(times[1] - times[0] > 990)
+  })
+
+  test("the official producer loses nothing over fetch", async () => {
+    const { fetch, url } = await meeting("POST", ["drop response", "503", "cut request"]).then((client) => ({
+      fetch: client.fetch,
+      url: client.url("tests/official"),
+    }))
+    const producer = new IdempotentProducer(await DurableStream.create({ url, fetch, contentType: "application/json" }), "p", { fetch })
+    for (const n of range(3)) await Promise.all([producer.append(String(n)), producer.flush()])
+    assert.deepEqual(await stored("tests/official"), range(3))
+  })
+
+  test("a follower renews its JWT and its link", async () => {
+    const { name } = await created([1])
+    const calls = { token: 0, link: 0 }
+    const page = new Weir({ nodes, token: () => (++calls.token === 2 ? assert.fail("the backend is down") : jwt(2)) })
+    const link = () => (calls.link++, weir.link(name, 2))
+    const followed = [collect(page.follow(name)), collect(new Weir({ nodes }).follow(name, { link }))]
+    await until(() => calls.token > 2 && calls.link > 1)
+    await weir.append(name, [2], { close: true })
+    assert.deepEqual(await Promise.all(followed), [[1, 2], [1, 2]])
+    await assert.rejects(collect(new Weir({ nodes, token: () => jwt(-10) }).follow(name)), { type: "login-needed", status: 401 })
+    await assert.rejects(page.link(name, 60), TypeError)
+  })
+
+  test("a follower says when to start again", async () => {
+    const reason = (reason) => (error) => error instanceof RestartError && error.reason === reason
+    const { name, offset, incarnation } = await created([1])
+    await weir.append(name, [{ total: 1 }], { snapshot: true })
+    const second = await weir.append(name, [2])
+    await weir.append(name, [3], { close: true })
+    assert.deepEqual(await collect(weir.follow(name, { offset: "snapshot" })), [{ total: 1 }, 2, 3])
+    assert.equal(await weir.trim(name, second.offset), second.offset)
+    await assert.rejects(collect(weir.follow(name, { offset, incarnation })), reason("trimmed"))
+    await assert.rejects(weir.read(name, { offset: "snapshot" }), reason("snapshot-trimmed"))
+    const reasons = []
+    const onRestart = (reason) => reasons.push(reason)
+    assert.deepEqual(await collect(weir.follow(name, { offset: "snapshot", onRestart })), [3])
+
+    await weir.delete(name)
+    await assert.rejects(collect(weir.follow(name)), { type: "stream-not-found" })
+    await weir.create(name, { messages: range(9) })
+    const batches = weir.follow(name, { offset, incarnation, onRestart, waitForStream: true })
+    assert.deepEqual((await batches.next()).value.messages, range(9))
+    await weir.delete(name)
+    const rest = collect(batches)
+    await until(() => reasons.length === 3)
+    await weir.create(name, { messages: ["new"], closed: true })
+    assert.deepEqual(await rest, ["new"])
+    assert.deepEqual(reasons, ["snapshot-trimmed", "replaced", "deleted"])
+  })
+
+  test("a writer's signal aborts on a close, and it stores nothing after a failure", async () => {
+    for (const [end, type] of [["close", "stream-closed"], ["delete", "stream-not-found"]]) {
+      const name = newName()
+      const writer = await weir.writer(name, { create: {} })
+      const aborted = once(writer.signal, "abort")
+      await weir[end](name)
+      await Promise.all([aborted, until(() => writer.signal.aborted)])
+      assert.throws(() => writer.append(1), { type })
+      await assert.rejects(writer.flush(), { type })
+    }
+    const { name } = await created()
+    const writer = await weir.writer(name)
+    await weir.delete(name)
+    await weir.create(name)
+    writer.append(1)
+    await assert.rejects(writer.close(), { type: "incarnation-mismatch" })
+    assert.deepEqual(await stored(name), [])
+  })
+
+  test("an idle writer keeps its stream open until it is released", async () => {
+    const name = newName()
+    const writer = await weir.writer(name, { create: { writerTimeoutSeconds: 8 } })
+    const marker = await created([], { writerTimeoutSeconds: 10 })
+    await collect(weir.follow(marker.name))
+    writer.append(1)
+    await writer.release()
+    let last
+    for await (last of weir.follow(name));
+    assert.deepEqual([last.closed, last.abandoned, await stored(name)], [true, true, [1]])
+  })
+
+  test("text and bytes stay as they are", async () => {
+    for (const [contentType, message, whole] of [
+      ["text/plain", " a\nü ", (all) => all.join("")],
+      ["application/octet-stream", new Uint8Array([0, 255, 10]), (all) => new Uint8Array(Buffer.concat(all))],
+    ]) {
+      const name = newName()
+      const writer = await weir.writer(name, { create: { contentType } })
+      assert.throws(() => writer.append({}), TypeError)
+      writer.append(message)
+      await writer.close()
+      assert.deepEqual([whole(await collect(weir.follow(name))), whole(await stored(name))], [message, message])
+    }
+  })
+
+  test("names stay text, and cannot leave their prefix", async () => {
+    const name = `${newName()}/a b?c#d%2F+ü`
+    await weir.create(name, { messages: [1] })
+    assert.deepEqual((await weir.list({ prefix: name })).streams.map(({ name }) => name), [name])
+    assert.deepEqual(await (await fetch(await weir.link(name, 60))).json(), [1])
+    await weir.create(`${name}/fork`, { fork: { source: name } })
+    assert.deepEqual(await stored(`${name}/fork`), [1])
+    for (const bad of ["", "a/../b", "a/.", "/a", "__ds/subscriptions/a"]) {
+      await assert.rejects(weir.create(bad), { type: "invalid-name" })
+    }
+  })
+
+  test("lists, usage, pages and preconditions", async () => {
+    const prefix = newName()
+    for (const name of ["a", "b/1", "b/2", "c"]) await weir.create(`${prefix}/${name}`, { messages: range(5) })
+    for (const [options, count] of [[{}, 4], [{ order: "updated" }, 4], [{ delimiter: "/" }, 3]]) {
+      const names = []
+      let after
+      do {
+        const page = await weir.list({ prefix: `${prefix}/`, limit: 2, after, ...options })
+        names.push(...page.streams.map(({ name }) => name), ...page.prefixes)
+        after = page.next
+      } while (after)
+      assert.deepEqual([names.length, new Set(names).size], [count, count])
+    }
+    assert.equal((await weir.usage(prefix)).bytes, 40)
+    const name = `${prefix}/a`
+    assert.deepEqual(await collect(weir.pagesBackwards(name, { size: 2 })), [3, 4, 1, 2, 0])
+    assert.deepEqual((await weir.read(name, { tail: 1 })).messages, [4])
+    assert.deepEqual((await weir.read(name, { maxBytes: 1 })).messages, [0])
+    await assert.rejects(weir.append(name, [5], { expectedOffset: "-1" }), { type: "offset-mismatch", status: 409, isOutcomeUnknown: false })
+    await weir.append(name, [5], { expectedOffset: (await weir.head(name)).offset })
+    assert.deepEqual(await stored(name), range(6))
+  })
+
+  test("only a signed webhook of the right subscription verifies", async () => {
+    let signed
+    const receiver = createServer(async (request, response) => {
+      signed = { headers: request.headers, body: await text(request) }
+      response.setHeader("Connection", "close").end(`{"done":true}`)
+    })
+    await once(receiver.listen(0, "127.0.0.1").unref(), "listening")
+    const url = `http://127.0.0.1:${receiver.address().port}`
+    const body = JSON.stringify({ type: "webhook", pattern: "hooked/*", webhook: { url } })
+    await weir.fetch("/v1/stream/__ds/subscriptions/hook", { method: "PUT", body })
+    await weir.create("hooked/1", { messages: [1] })
+    await until(() => signed)
+    const verify = (change, options = { subscription: "hook" }) =>
+      weir.verifyWebhook(new Request(url, { method: "POST", ...signed, ...change }), options)
+    assert.equal((await verify()).streams[0].path, "hooked/1")
+    await assert.rejects(verify({ body: `${signed.body} ` }), { type: "invalid-webhook", status: 401 })
+    await assert.rejects(verify({}, { subscription: "hook", root: "team" }), { type: "invalid-webhook", status: 403 })
+  })
+})

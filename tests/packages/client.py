@@ -1,0 +1,179 @@
+"""The Python package. PROXIES are faulty proxies before the NODES."""
+
+import asyncio
+import os
+import random
+import subprocess
+import sys
+import time
+import unittest
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+from weir_client import AsyncWeir, RestartError, Weir, WeirError
+
+NODES = os.environ["NODES"].split()
+PROXIES = os.environ["PROXIES"].split()
+TOKEN = os.environ["TOKEN"]
+PATIENT = {"token": TOKEN, "timeout": 1.5, "retry_for": 300}
+TEXT = 'Grüße 🌊 \u2028 \x85 \r\n data: "x" \\ \ud800'
+
+weir = Weir(NODES, token=TOKEN)
+
+
+def new_name():
+    return f"tests/{uuid.uuid4()}"
+
+
+def collect(batches):
+    return [message for batch in batches for message in batch.messages]
+
+
+def plan(number):
+    """Messages, each with the pause after it. Without one, the writer flushes."""
+    rng = random.Random(f"{os.environ['SEED']} {number}")
+    messages = [[n, TEXT] if n % 67 else {"large": "x" * rng.randrange(400_000)} for n in range(200)]
+    return [(message, rng.random() > 0.05 and rng.random() / 100) for message in messages]
+
+
+class Tests(unittest.TestCase):
+    def assert_fails(self, type, work):
+        with self.assertRaises(WeirError) as caught:
+            work()
+        self.assertEqual(caught.exception.type, type)
+        return caught.exception
+
+    def assert_exchanged(self, name, number, followed):
+        expected = [message for message, _ in plan(number)]
+        self.assertTrue(weir.read(name).messages == expected, "stored")
+        self.assertTrue(followed == expected, "followed")
+
+    def test_each_message_arrives_once_behind_faulty_proxies(self):
+        def exchange(number):
+            name = new_name()
+            followed = pool.submit(collect, faulty.follow(name, wait_for_stream=True))
+            with faulty.writer(name, create={"writer_timeout_seconds": 300}) as writer:
+                for message, pause in plan(number):
+                    writer.append(message)
+                    time.sleep(pause) if pause else writer.flush()
+            self.assert_exchanged(name, number, followed.result())
+
+        def append_singly():
+            name = new_name()
+            faulty.create(name)
+            for number in range(12):
+                faulty.append(name, [number])
+            self.assertEqual(faulty.read(name).messages, list(range(12)))
+
+        async def follow(client, name):
+            return [message async for batch in client.follow(name, wait_for_stream=True) for message in batch.messages]
+
+        async def exchange_async(client, number):
+            name = new_name()
+            followed = asyncio.create_task(follow(client, name))
+            async with await client.writer(name, create={}) as writer:
+                for message, pause in plan(number):
+                    writer.append(message)
+                    await (asyncio.sleep(pause) if pause else writer.flush())
+            self.assert_exchanged(name, number, await followed)
+
+        async def exchange_all():
+            async with AsyncWeir(PROXIES, **PATIENT) as client:
+                await asyncio.gather(*(exchange_async(client, number) for number in range(4, 8)))
+
+        with ThreadPoolExecutor(12) as pool, Weir(PROXIES, **PATIENT) as faulty:
+            works = [pool.submit(append_singly), *(pool.submit(exchange, number) for number in range(4))]
+            asyncio.run(exchange_all())
+            for work in works:
+                work.result()
+
+    def test_plain_append_is_not_repeated(self):
+        name = new_name()
+        weir.create(name)
+        acknowledged, unknown = set(), set()
+        with Weir(PROXIES, **PATIENT) as faulty:
+            while len(unknown) < 6:
+                number = len(acknowledged) + len(unknown)
+                try:
+                    faulty.request("POST", f"/v1/stream/{name}", json=number)
+                    acknowledged.add(number)
+                except WeirError as error:
+                    self.assertTrue(error.is_outcome_unknown)
+                    unknown.add(number)
+        stored = weir.read(name).messages
+        self.assertEqual(len(stored), len(set(stored)))
+        self.assertLessEqual(acknowledged, set(stored))
+
+    def test_writer_stops_after_a_close(self):
+        name = new_name()
+        writer = weir.writer(name, create={})
+        self.assertRaises(ValueError, writer.append, float("nan"))
+        self.assertFalse(writer.aborted.is_set())
+        weir.close(name)
+        self.assertTrue(writer.aborted.wait(120))
+        self.assert_fails("stream-closed", lambda: writer.append(1))
+        self.assert_fails("stream-closed", writer.flush)
+
+    def test_idle_writer_keeps_stream_open_until_an_exception(self):
+        name, marker = new_name(), new_name()
+        with self.assertRaises(KeyError), weir.writer(name, create={"writer_timeout_seconds": 5}) as writer:
+            weir.create(marker, writer_timeout_seconds=7)
+            collect(weir.follow(marker))
+            writer.append(1)
+            raise KeyError
+        *_, last = weir.follow(name)
+        self.assertEqual((last.abandoned, weir.read(name).messages), (True, [1]))
+
+    def test_exit_flushes_also_in_a_forked_process(self):
+        name = new_name()
+        code = f"""
+import os, weir_client
+weir = weir_client.Weir({NODES}, token=os.environ["TOKEN"])
+weir.create({name!r})
+if child := os.fork():
+    os.waitpid(child, 0)
+weir.writer({name!r}).append("parent" if child else "child")
+"""
+        subprocess.run([sys.executable, "-c", code], check=True)
+        self.assertEqual(weir.read(name).messages, ["child", "parent"])
+
+    def test_follower_says_when_to_start_again(self):
+        name = new_name()
+        weir.create(name)
+        first = weir.append(name, [1], snapshot=True)
+        second = weir.append(name, [2])
+        weir.append(name, [3], close=True)
+        weir.request("POST", f"/v1/stream/{name}", headers={"Weir-Trim-Before": second.offset})
+        with self.assertRaises(RestartError) as caught:
+            collect(weir.follow(name, offset=first.offset))
+        reasons = [caught.exception.reason]
+        self.assertEqual(collect(weir.follow(name, offset="snapshot", on_restart=reasons.append)), [3])
+        weir.delete(name)
+        self.assertIsNone(weir.head(name))
+        weir.create(name, content_type="text/plain")
+        weir.append(name, [" a\n", "ü"], content_type="text/plain", close=True)
+        batches = weir.follow(name, offset=first.offset, incarnation=first.incarnation, on_restart=reasons.append)
+        self.assertEqual(collect(batches), [" a\nü"])
+        self.assertEqual(reasons, ["trimmed", "snapshot-trimmed", "replaced"])
+
+    def test_links_and_tokens_are_renewed(self):
+        name = f"{new_name()}/a b?c#d%2F+ü"
+        weir.create(name)
+        weir.append(name, [1], close=True)
+        self.assertEqual(httpx.get(weir.link(name, 60), trust_env=False).json(), [1])
+        links = iter([weir.link(name, 60).replace("backend_", "backend_1"), weir.link(name, 60)])
+        tokens = iter(["wrong", TOKEN])
+        with Weir(NODES) as anonymous, Weir(["http://127.0.0.1:2", *NODES], token=lambda: next(tokens)) as renewing:
+            self.assertEqual(collect(anonymous.follow(name, link=lambda: next(links))), [1])
+            self.assertEqual(self.assert_fails("login-needed", lambda: anonymous.read(name)).status, 401)
+            self.assertEqual(renewing.read(name).messages, [1])
+
+    def test_mistakes_are_refused(self):
+        self.assert_fails("invalid-name", lambda: weir.create("a/../b"))
+        self.assertRaises(TypeError, weir.create, "a", ttl=5)
+        self.assertRaises(TypeError, weir.append, "a", {"text": "no list"})
+        self.assertRaises(ValueError, Weir, "localhost:4437")
+
+
+unittest.main()
