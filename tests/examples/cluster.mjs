@@ -6,24 +6,14 @@ import { createServer } from "node:http"
 import { join } from "node:path"
 import { text } from "node:stream/consumers"
 import { before, test } from "node:test"
-import { args, ask, basePort, blocks, followLinks, home, openChat, run, start, until } from "./reader.mjs"
+import { startModel } from "./model.mjs"
+import { ask, basePort, blocks, home, openChat, replyGrows, run, shows, start, until } from "./reader.mjs"
 
 const [, startNodes, startChat, killNode] = blocks("getting-started.md", "sh")
-const [, , , firstOrder, createTokens] = blocks("examples/README.md", "sh")
+const [, firstOrder, createTokens] = blocks("examples/README.md", "sh")
 const nodes = [0, 10, 20].map((step) => `https://127.0.0.1:${basePort + step}`)
 const trust = { WEIR_CA: "certs/ca.crt", NODE_EXTRA_CA_CERTS: "certs/ca.crt" }
 const hookPort = basePort + 25
-
-// Replaces the scripted model, so that the reply outlasts every step on a machine of any speed.
-const COUNTING_MODEL = `
-import { existsSync } from "node:fs"
-import { setTimeout as sleep } from "node:timers/promises"
-export async function* reply(question) {
-  let count = 0
-  for (; !existsSync("finish"); count++) yield await sleep(30, count + " ")
-  yield "total " + count
-  if (question === "fail") throw new Error("the model failed")
-}`
 
 /** Runs commands on the third node, which is never killed. */
 const operator = (script) =>
@@ -45,10 +35,9 @@ const pullWorker = () =>
   start(`"$PYTHON" pull_worker.py ${nodes.join(" ")}`, {
     ...trust,
     WEIR_TOKEN_FILE: "billing.token",
-    PYTHON: args.python,
   })
 
-let workers, page, signed
+let model, workers, page, signed
 
 const workersPrint = (pattern) => Promise.all(workers.map((worker) => worker.prints(pattern)))
 const post = async (signature, body) =>
@@ -64,18 +53,12 @@ async function acknowledged() {
   }
 }
 
-async function replyGrows() {
-  const length = async () => (await page.locator(".reply").textContent()).length
-  const earlier = await length()
-  await until(async () => (await length()) > earlier + 30)
-}
-
 before(async () => {
-  writeFileSync(join(home, "chat/model.ts"), COUNTING_MODEL)
+  model = await startModel()
   await start(`${startNodes} --base-port ${basePort} --auth-jwt-leeway 0s`).prints(`weir: listening on ${nodes[2]}`)
   await operator(createTokens)
   workers = [webhookWorker(), pullWorker()]
-  page = await openChat(start(startChat, { PORT: 0 }))
+  page = await openChat(start(startChat, { PORT: 0, ...model.variables }))
   await workersPrint(/Waiting for orders/)
 })
 
@@ -123,18 +106,14 @@ test("restarted workers get exactly what they missed", async () => {
 
 test("a reply survives a reload and a killed node", async () => {
   await ask(page, "count")
-  await replyGrows()
+  await replyGrows(page)
   await page.reload()
-  await replyGrows()
-  await page.getByText(`Connected to 127.0.0.1:${basePort}`).waitFor()
+  await replyGrows(page)
   console.error("test: injecting a fault")
-  await run(killNode)
-  await page.getByText(new RegExp(`Connected to 127.0.0.1:(?!${basePort})`)).waitFor()
-  await replyGrows()
-
-  writeFileSync(join(home, "finish"), "")
-  const [words, total] = (await page.locator(".reply:not(.writing)").textContent()).split("total ")
-  assert.equal(words, Array.from({ length: Number(total) }, (_, n) => `${n} `).join(""))
+  const moved = page.waitForResponse((response) => response.url().includes("/replies/") && !response.url().startsWith(nodes[0]))
+  await Promise.all([moved, run(killNode)])
+  await replyGrows(page)
+  await shows(page, ["count", model.finish()])
 })
 
 test("the workers continue without that node, and past a stream that is not JSON", async () => {
@@ -150,21 +129,4 @@ test("with TLS, a page holds more than six live reads", async () => {
     window.sources = Array.from({ length: 8 }, (_, n) => new EventSource(`${url}&live=sse&offset=now&n=${n}`))
   }, link)
   await until(() => page.evaluate("sources.every((source) => source.readyState === EventSource.OPEN)"))
-})
-
-test("the page renews expired JWTs, and the manual's EventSource expired links", async () => {
-  const variables = { ...trust, WEIR_TOKEN_FILE: "chat.token", JWT_SECRET_FILE: "jwt.secret", PORT: 0, JWT_SECONDS: 3 }
-  const page = await openChat(start(`npm run chat ${nodes[2]}`, variables))
-  await ask(page, "first")
-  await page.locator(".reply:not(.writing)").waitFor()
-  const refused = page.waitForResponse((response) => response.status() === 401 && !response.url().includes("link="))
-  await followLinks(page, nodes[2], 3)
-  await until(() => page.evaluate("renewals > 0"))
-  await refused
-
-  await ask(page, "fail")
-  await page.getByText("[interrupted]").waitFor()
-  assert.deepEqual(await page.locator("p").allTextContents(), ["first", "total 0", "fail", "total 0 [interrupted]"])
-  await until(() => page.evaluate("texts.length >= 6"))
-  assert.deepEqual(await page.evaluate("texts"), ["first", "total 0", "", "fail", "total 0", " [interrupted]"])
 })

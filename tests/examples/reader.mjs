@@ -3,22 +3,22 @@ import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
 import { randomInt } from "node:crypto"
 import { once } from "node:events"
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs"
 import { createRequire } from "node:module"
 import { createServer } from "node:net"
 import { tmpdir } from "node:os"
 import { basename, join } from "node:path"
 import { after } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
-import { parseArgs } from "node:util"
+import { isDeepStrictEqual, parseArgs } from "node:util"
 
 const TIMEOUT_MS = 120_000
 const PORT_SPAN = 30
 
-const names = ["weir", "packages", "playwright", "python", "chromium", "base-port"]
+const names = ["weir", "packages", "clients", "python", "python-path", "chromium", "base-port"]
 export const args = parseArgs({ options: Object.fromEntries(names.map((name) => [name, { type: "string" }])) }).values
 
-const docs = new URL("../../src/docs/", import.meta.url)
+export const docs = new URL("../../src/docs/", import.meta.url)
 const root = mkdtempSync(join(tmpdir(), "weir-examples-"))
 export const home = join(root, "weir-chat")
 const ignored = ["node_modules", ".venv", "weir-data", "certs"]
@@ -56,8 +56,8 @@ const terminals = []
 
 /** Runs a shell script in the background. */
 export function start(script, variables = {}) {
-  const PATH = `${root}/bin:${process.env.PATH}`
-  const env = { PATH, HOME: root, npm_config_update_notifier: "false", ...variables }
+  const PATH = `${root}/bin:${process.env.PATH}:/usr/sbin`
+  const env = { PATH, HOME: root, PYTHON: args.python, PYTHONPATH: args["python-path"], npm_config_update_notifier: "false", ...variables }
   const child = spawn("bash", ["-euc", script], { cwd: home, env, detached: true, stdio: ["ignore", "pipe", "pipe"] })
   let running = true
   const terminal = {
@@ -101,10 +101,11 @@ let browser
 
 /** Opens, in a browser profile of its own, the address that a chat's backend prints. */
 export async function openChat(backend) {
-  const { chromium } = createRequire(join(args.playwright, "package.json"))("playwright-core")
+  const { chromium } = createRequire(join(args.clients, "package.json"))("playwright-core")
   browser ??= await chromium.launch({ executablePath: args.chromium, timeout: TIMEOUT_MS })
-  const page = await browser.newPage({ ignoreHTTPSErrors: true })
-  page.setDefaultTimeout(TIMEOUT_MS)
+  const profile = await browser.newContext({ ignoreHTTPSErrors: true })
+  profile.setDefaultTimeout(TIMEOUT_MS)
+  const page = await profile.newPage()
   await page.goto((await backend.prints(/Chat on (\S+)\n/))[1])
   return page
 }
@@ -114,25 +115,32 @@ export async function ask(page, question) {
   await page.getByRole("button", { name: "Send" }).click()
 }
 
-/**
- * Runs the manual's `EventSource` on the open chat, with links that weir.ts signs. In the page, `texts` has the messages,
- * and `renewals` counts the links that were requested after the first message.
- */
-export async function followLinks(page, node, seconds) {
-  const name = `users/${await page.getByLabel("User").inputValue()}${new URL(page.url()).pathname}`
-  const code = `import { links } from "./weir.ts"
-    setInterval(() => console.log(links("${name}", ${seconds})[0]), 200)`
-  writeFileSync(join(home, "sign.ts"), code)
-  const signer = start(`node --import tsx sign.ts ${node}`, { WEIR_TOKEN_FILE: "chat.token" })
-  await page.exposeFunction("newLink", async () => (await signer.prints(/(http\S+)\n$/))[1])
-  await page.addScriptTag({ content: blocks("application.md", "javascript")[0] })
-  await page.evaluate(`
-    var texts = [], renewals = 0
-    follow(() => {
-      if (texts.length > 0) renewals++
-      return newLink()
-    }, (message) => texts.push(message.text))`)
-  await until(() => page.evaluate("texts.length > 0"))
+/** Opens the same chat in another tab. */
+export async function openTab(page) {
+  const tab = await page.context().newPage()
+  await tab.goto(page.url())
+  return tab
+}
+
+export const click = (page, name) => page.getByRole("button", { name }).last().click()
+export const texts = (page, selector = "article p") => page.locator(selector).allTextContents()
+
+/** Waits until the page has these questions and replies, and no reply is in progress. */
+export async function shows(page, expected, selector) {
+  let shown
+  const isShown = async () => {
+    const isBusy = await page.locator("[aria-busy=true]").count()
+    shown = await texts(page, selector)
+    return !isBusy && isDeepStrictEqual(shown, expected)
+  }
+  await until(isShown).catch((error) => assert.deepEqual(shown, expected) ?? Promise.reject(error))
+}
+
+/** Waits until the last reply has grown by a few tokens. */
+export async function replyGrows(page) {
+  const length = async () => (await texts(page, "[aria-busy=true] > .assistant:last-child p")).join("").length
+  const earlier = await until(length)
+  await until(async () => (await length()) > earlier + 10)
 }
 
 after(() => Promise.all([browser?.close(), ...terminals.map((terminal) => terminal.kill())]))

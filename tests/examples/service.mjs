@@ -2,7 +2,8 @@
 import { once } from "node:events"
 import { connect, createServer } from "node:net"
 
-const UNAVAILABLE = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n"
+// As Weir's own.
+const UNAVAILABLE = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 
 /** Forwards connections from `port` to `target`. The first `unavailable` ones reach a pod without a majority instead. */
 export async function startService(port, target, { unavailable = 0 } = {}) {

@@ -1,61 +1,142 @@
-// The manual's snippets and the unmodified chat, on `weir dev` without TLS and authentication.
+// The manual's snippets and the chats, on `weir dev` without TLS and authentication.
 import assert from "node:assert/strict"
-import { readdirSync, readFileSync } from "node:fs"
+import { globSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { before, test } from "node:test"
-import { args, ask, basePort, blocks, home, openChat, run, start } from "./reader.mjs"
+import { startModel } from "./model.mjs"
+import { args, ask, basePort, blocks, click, docs, home, openChat, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
 
 const node = `http://127.0.0.1:${basePort}`
+const stored = async (name) => (await fetch(`${node}/v1/stream/${name}`)).json()
+const hello = [{ text: "Hello" }, { text: "world" }]
 let page
 
-before(() => start(`weir dev --listen 127.0.0.1:${basePort} --admin-listen 127.0.0.1:0`).prints(/listening on/))
+const checked = []
+function snippets(page, language) {
+  checked.push(`${page} ${language}`)
+  return blocks(page, language)
+}
 
-test("the JavaScript snippets write and read, and the fork inherits", async () => {
-  const CODE = blocks("application.md", "js").join("\n")
-  assert.equal(await run(`node --input-type=module -e "$CODE"`, { CODE }), "Hello\nworld\n")
-  await run(blocks("application.md", "sh")[0])
-  const fork = await fetch(`${node}/v1/stream/replies/1-edited`)
-  assert.deepEqual(await fork.json(), [{ text: "Hello" }, { text: "world" }])
+const runModule = (CODE) => run(`node --input-type=module -e "$CODE"`, { CODE, WEIR_TOKEN: "unused" })
+
+before(async () => {
+  for (const name of ["@durable-streams", "yjs"]) {
+    symlinkSync(join(args.clients, "node_modules", name), join(home, "node_modules", name))
+  }
+  await start(`weir dev --listen 127.0.0.1:${basePort} --admin-listen 127.0.0.1:0`).prints(/listening on/)
+})
+
+test("the JavaScript snippets write and read", async () => {
+  const output = await runModule(snippets("application.md", "js").join("\n"))
+  assert.equal(output, `Hello\nworld\n[{"add":2},{"total":3}]\n[{"add":1}]\n`)
+  assert.deepEqual(await stored("replies/1"), hello)
+  assert.deepEqual(await stored("votes?offset=snapshot"), [{ total: 3 }])
 })
 
 test("the Python snippet writes and reads", async () => {
-  const [CODE] = blocks("application.md", "python")
-  assert.equal(await run(`"$PYTHON" -c "$CODE"`, { PYTHON: args.python, CODE }), "[{'text': 'Hello'}]\n")
+  const CODE = snippets("application.md", "python").join("\n")
+  assert.equal(await run(`"$PYTHON" -c "$CODE"`, { CODE }), "[{'text': 'Hello'}, {'text': 'world'}]\n")
+  assert.deepEqual(await stored("replies/2"), hello)
 })
 
-test("the TypeScript snippets are quoted from the chat", () => {
+test("the snippets with other packages store what they get", async () => {
+  await runModule(snippets("reference/clients.md", "js").join("\n"))
+  assert.deepEqual(await stored("official"), hello.slice(0, 1))
+
+  const [tanStack, yjsServer, yjsEditor, ...unchecked] = snippets("ecosystem.md", "js")
+  assert.deepEqual(unchecked, [])
+  await runModule(`${tanStack}
+    const question = { id: "1", role: "user", parts: [{ type: "text", content: "asked" }] }
+    await respond("7", [question], ReadableStream.from([{ type: "TEXT_MESSAGE_CONTENT", messageId: "2", delta: "replied" }]))`)
+  assert.match(JSON.stringify(await stored("chat/7")), /asked.*replied/)
+
+  const serve = async () => {
+    writeFileSync(join(home, "yjs.mjs"), `${yjsServer}\nconsole.log("serving")`)
+    const server = start("node yjs.mjs", { WEIR_TOKEN: "unused" })
+    await server.prints(/serving/)
+    return server
+  }
+  const edit = (code) =>
+    runModule(`${yjsEditor}
+      while (!provider.synced) await new Promise((resolve) => setTimeout(resolve, 50))
+      ${code}
+      process.exit()`)
+  const server = await serve()
+  await edit(`doc.getText().insert(0, "kept"); await provider.flush()`)
+  await server.kill()
+  await serve()
+  assert.match(await edit(`console.log(String(doc.getText()))`), /^kept$/m)
+})
+
+test("the TypeScript snippets are quoted from the chats, and no snippet is left unchecked", () => {
   const squeeze = (code) => code.replace(/\s+/g, " ")
-  const sources = readdirSync(join(home, "chat")).map((name) => squeeze(readFileSync(join(home, "chat", name), "utf8")))
-  for (const snippet of blocks("application.md", "ts")) {
+  const sources = globSync("{chat,smallest}/*", { cwd: home }).map((name) => squeeze(readFileSync(join(home, name), "utf8")))
+  for (const snippet of ["application.md", "../../README.md"].flatMap((page) => snippets(page, "ts"))) {
     assert.ok(sources.some((source) => source.includes(squeeze(snippet))), snippet)
   }
+  for (const page of ["../../README.md", ...globSync(["*.md", "*/*.md"], { cwd: docs })]) {
+    for (const [, language] of readFileSync(new URL(page, docs), "utf8").matchAll(/```([jt]sx?|\w+script|py\w*)$/gm)) {
+      assert.ok(checked.includes(`${page} ${language}`), `${page} ${language}`)
+    }
+  }
+})
+
+test("the smallest chat has at most 50 lines, survives a reload, and stops", async () => {
+  const files = globSync("smallest/*", { cwd: home }).map((name) => readFileSync(join(home, name), "utf8"))
+  const lines = files.join("").match(/^.+$/gm).length
+  assert.ok(lines <= 50)
+  for (const page of ["application.md", "../../README.md"]) {
+    assert.match(readFileSync(new URL(page, docs), "utf8"), new RegExp(` ${lines} lines`))
+  }
+  const model = await startModel()
+  const page = await openChat(start(`npm run smallest ${node}`, { PORT: 0, ...model.variables }))
+  await ask(page, "count")
+  await replyGrows(page)
+  await page.reload()
+  await replyGrows(page)
+  const first = model.finish()
+  await shows(page, ["count", first])
+  await ask(page, "count")
+  await replyGrows(page)
+  await click(page, "Stop")
+  await until(() => model.calls[1].abortedAt)
+  const chat = await until(async () => ((messages) => messages.length === 4 && messages)(await stored(new URL(page.url()).pathname.slice(1))))
+  const all = chat.map(({ parts }) => parts.at(-1).text)
+  assert.deepEqual(all.slice(0, 3), ["count", first, "count"])
+  assert.ok(model.calls[1].text.startsWith(all[3]))
+  await shows(page, all)
+  await page.reload()
+  await shows(page, all)
 })
 
 test("the chat refuses bad input, and shows markup as text", async () => {
   page = await openChat(start(`npm run chat ${node}`, { PORT: 0 }))
-  const post = async (chat, body) => (await fetch(`${chat}/questions`, { method: "POST", body })).status
-  assert.equal(await post(page.url(), " "), 400)
-  assert.equal(await post(new URL("..%2Freplies%2F2", page.url()), "Hello"), 404)
-  assert.equal(await post(page.url(), "x".repeat(20_000)), 413)
-  const login = { method: "POST", body: new URLSearchParams({ user: "1/chats" }) }
-  assert.equal((await fetch(new URL("/login", page.url()), login)).status, 400)
+  const post = async (path, body) => (await fetch(new URL(path, page.url()), { method: "POST", body })).status
+  const asking = (id, text, role = "user") => JSON.stringify({ id, question: { id: "1", role, parts: [{ type: "text", text }] } })
+  for (const body of ["{", asking("a", " "), asking("../2", "a"), asking("a", "x".repeat(5000)), asking("a", "a", "system")]) {
+    assert.equal(await post("/api/chat", body), 400)
+  }
+  assert.equal(await post("/login", new URLSearchParams({ user: "1/chats" })), 400)
 
   const question = "<b>Grüße</b> &amp; 🌊"
   await ask(page, question)
   await page.getByText(`You asked: “${question}” This reply`).waitFor()
-  assert.deepEqual(await page.locator(".question").allTextContents(), [question])
+  assert.deepEqual(await texts(page, ".user p"), [question])
   assert.equal(await page.locator("nav a").textContent(), question)
 })
 
 test("the page starts over when its stream is deleted", async () => {
   await run(`curl -fsS -X DELETE ${node}/v1/stream/users/guest/chats/${page.url().split("/").pop()}`)
-  await page.locator(".question").waitFor({ state: "detached" })
+  await shows(page, [])
   await ask(page, "again")
   await page.getByText("You asked: “again”").waitFor()
 })
 
-test("the page keeps reading after many tab switches", async () => {
+test("the page keeps reading after many tab switches, and has no connection while hidden", async () => {
   await page.getByText("New chat").click()
+  const live = new Set()
+  page.on("request", (request) => request.url().includes("live=sse") && live.add(request))
+  for (const event of ["requestfinished", "requestfailed"]) page.on(event, (request) => live.delete(request))
   await ask(page, "away")
   await page.getByText("You asked: “away”").waitFor()
   for (let step = 1; step <= 16; step++) {
@@ -64,7 +145,8 @@ test("the page keeps reading after many tab switches", async () => {
       document.dispatchEvent(new Event("visibilitychange"))
     }, step % 2 === 1)
     await page.waitForTimeout(300)
+    if (step % 2 === 1) await until(() => live.size === 0)
   }
-  await ask(page, "back")
-  await page.getByText("You asked: “back”").waitFor()
+  const script = readFileSync(join(home, "model.ts"), "utf8").match(/SCRIPT = `([^`]*)`/)[1].replaceAll("\\\n", "")
+  await shows(page, ["away", `You asked: “away” ${script}`])
 })

@@ -1,4 +1,4 @@
-"""A client that follows "Survive a lost node" in src/docs/application.md, with the numbers of examples/weir.ts."""
+"""A client that follows "Survive a lost node" in src/docs/application.md."""
 
 import http.client
 import itertools

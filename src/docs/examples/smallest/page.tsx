@@ -1,0 +1,16 @@
+import { useChat } from "@ai-sdk/react"
+import type { UIMessage } from "ai"
+import { createRoot } from "react-dom/client"
+import { Weir } from "weir-client"
+import { WeirChatTransport } from "weir-client/ai"
+import { chatId, Conversation } from "../view.tsx"
+
+const transport = new WeirChatTransport({ weir: new Weir({ nodes: NODES }) })
+const messages: UIMessage[] = await (await fetch(`/api/chat/${chatId}`)).json()
+
+function Chat() {
+  const chat = useChat({ id: chatId, messages, transport, resume: messages.at(-1)?.role === "user" })
+  return <Conversation {...chat} onStop={() => transport.stop(chatId)} />
+}
+
+createRoot(document.querySelector("#app")!).render(<Chat />)

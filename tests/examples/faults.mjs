@@ -1,0 +1,159 @@
+// A reply arrives whole and once through faults of three nodes. One chat reaches them directly, and one through nginx.
+import assert from "node:assert/strict"
+import { readFileSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { before, test } from "node:test"
+import { startModel } from "./model.mjs"
+import { ask, basePort, blocks, click, home, openChat, openTab, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
+
+const KILLS = 20
+const KILLS_PER_REPLY = 5
+
+const indexes = [0, 1, 2]
+const address = (node, step = 0) => `127.0.0.1:${basePort + 10 * node + step}`
+const proxy = `127.0.0.1:${basePort + 5}`
+const operator = (script, node = 0) =>
+  run(script, { WEIR_ADMIN_URL: `http://${address(node, 2)}`, WEIR_TOKEN_FILE: "operator.token" })
+const settled = () => operator("weir cluster status --wait --nodes 3")
+
+const nodes = []
+const chats = []
+
+async function startNode(node) {
+  const peers = indexes.map((node) => address(node, -1))
+  const addresses = `--listen ${address(node)} --admin-listen ${address(node, 2)} --peer-listen ${peers[node]} --nodes ${peers}`
+  nodes[node] = start(`exec weir serve --config weir.toml --data-dir node-${node} --groups 2 --auth-jwt-leeway 0s ${addresses}`)
+  await nodes[node].prints(/listening on/)
+}
+
+const signal = (node, name) => process.kill(Number(readFileSync(join(home, `node-${node}/LOCK`), "utf8")), name)
+
+function startBackend({ urls, model, port }) {
+  const secrets = { WEIR_TOKEN_FILE: "chat.token", JWT_SECRET_FILE: "jwt.secret", JWT_SECONDS: 5 }
+  return start(`npm run chat ${urls.join(" ")}`, { ...secrets, ...model.variables, PORT: port })
+}
+
+/** Runs `faults` during a reply in both chats. Each call of its argument waits until both replies have grown. */
+async function duringReply(faults) {
+  const inBoth = (work) => Promise.all(chats.map(work))
+  const grow = () => inBoth(({ page }) => replyGrows(page))
+  await inBoth(({ page }) => page.getByText("New chat").click().then(() => ask(page, "count")))
+  await grow()
+  await faults(grow)
+  await grow()
+  await inBoth(async ({ page, model }) => {
+    const all = ["count", model.finish()]
+    await shows(page, all)
+    assert.equal(await page.getByRole("alert").count(), 0)
+    await page.reload()
+    await shows(page, all)
+  })
+}
+
+before(async () => {
+  await run(blocks("application.md", "sh")[0].replace(/^weir dev.*/m, ""))
+  await Promise.all(indexes.map(startNode))
+  await settled()
+  await operator("umask 077 && weir token create chat --allow all:users > chat.token")
+  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((kind) => `${kind}_temp_path ${home}/nginx-${kind};`)
+  const server = blocks("proxy.md", "nginx")[0].replace("listen 8080", `listen ${proxy}`)
+  const configuration = `daemon off; master_process off; pid nginx.pid; events {} http { access_log off; ${temporary.join(" ")} ${server} }`
+  writeFileSync(join(home, "nginx.conf"), configuration)
+  start(`nginx -p "$PWD" -c nginx.conf -e nginx.log`)
+  for (const addresses of [indexes.map((node) => address(node)), [proxy]]) {
+    const chat = { urls: addresses.map((address) => `http://${address}`), model: await startModel(), port: basePort + 25 + chats.length }
+    chat.backend = startBackend(chat)
+    chat.page = await openChat(chat.backend)
+    chats.push(chat)
+  }
+})
+
+test("a reload, and an expired JWT", () =>
+  duringReply(async (grow) => {
+    await Promise.all(chats.map(({ page }) => page.reload()))
+    await grow()
+    await Promise.all(chats.map(({ page }) => page.waitForResponse((response) => response.status() === 401)))
+  }))
+
+test("a split", () => duringReply(() => operator("weir cluster split --to 4 --wait")))
+
+test("a rolling restart", () =>
+  duringReply(async () => {
+    for (const node of indexes) {
+      signal(node, "SIGTERM")
+      await nodes[node].ended
+      await startNode(node)
+      await settled()
+    }
+  }))
+
+test("a stop from another tab aborts the model within a second", async () => {
+  const [{ page, model }] = chats
+  await page.getByText("New chat").click()
+  const tab = await openTab(page)
+  for (const isPaused of [false, true]) {
+    // Other tests may hold up any one attempt.
+    let ms = Infinity
+    for (let attempt = 0; attempt < 8 && ms >= 1000; attempt++) {
+      await ask(page, "count")
+      await Promise.all([replyGrows(page), replyGrows(tab)])
+      const call = Object.assign(model.calls.at(-1), { isPaused })
+      const clickedAt = performance.now()
+      await click(tab, "Stop")
+      ms = (await until(() => call.abortedAt)) - clickedAt
+      for (const each of [page, tab]) await each.locator("article:last-child").getByText("Stopped").waitFor()
+      await shows(tab, await texts(page))
+      assert.ok(call.text.startsWith((await texts(page)).at(-1)))
+    }
+    console.log(`the model was aborted after ${Math.round(ms)} ms`)
+    assert.ok(ms < 1000)
+  }
+  await tab.close()
+})
+
+test("a frozen node", () =>
+  duringReply(async (grow) => {
+    console.error("test: injecting a fault")
+    const { page } = chats[0]
+    const live = await page.waitForResponse((response) => response.url().includes("/replies/") && response.ok())
+    const node = indexes.find((node) => live.url().includes(address(node)))
+    signal(node, "SIGSTOP")
+    await page.waitForResponse((response) => response.url().includes("/replies/") && !response.url().includes(address(node)))
+    await grow()
+    signal(node, "SIGCONT")
+    await settled()
+  }))
+
+test("killed nodes", async () => {
+  for (let kills = 0; kills < KILLS; ) {
+    await duringReply(async (grow) => {
+      do {
+        const node = kills++ % indexes.length
+        await nodes[node].kill()
+        await grow()
+        await startNode(node)
+        await settled()
+      } while (kills % KILLS_PER_REPLY > 0)
+    })
+  }
+})
+
+test("after a killed backend, the page shows the reply as interrupted", async () => {
+  const [chat] = chats
+  const { page, model } = chat
+  await page.getByText("New chat").click()
+  await ask(page, "count")
+  await replyGrows(page)
+  await chat.backend.kill()
+  // The page needs a backend for its next JWT, and this one knows nothing of the reply.
+  startBackend(chat)
+  const interrupted = page.getByRole("alert").getByText("interrupted")
+  await interrupted.waitFor()
+  const [, reply] = await texts(page)
+  assert.ok(reply.length > 15 && model.calls.at(-1).text.startsWith(reply))
+  await page.reload()
+  await interrupted.waitFor()
+  await ask(page, "next")
+  await shows(page, ["count", reply, "next", "re: next"])
+  await page.getByText("Interrupted", { exact: true }).waitFor()
+})
