@@ -34,7 +34,8 @@ pub(crate) async fn handle(app: &App, request: Request) -> Response {
 
 async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let name = request::stream_name(&parts.uri)?;
-    let created = create_at(app, &name, parts, body).await;
+    let writer_timeout = writer_timeout::of_create((&parts.headers).into())?;
+    let created = create_at(app, &name, parts, body, writer_timeout).await;
     let created = created.map_err(|problem| problem.about(&name))?;
     if created.result.status == CreateStreamResult::Created && name.as_str().contains("/__ds/subscriptions/") {
         tracing::warn!(
@@ -44,6 +45,10 @@ async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
     }
     let mut response = respond(app, parts, &name, &created.result);
     response::set_incarnation(response.headers_mut(), created.incarnation);
+    // Tells the client that the header was not ignored, as by an earlier release.
+    if let Some(seconds) = writer_timeout {
+        response::set(response.headers_mut(), headers::WEIR_WRITER_TIMEOUT, &seconds);
+    }
     Ok(response)
 }
 
@@ -52,6 +57,7 @@ async fn create_at(
     name: &StreamName,
     parts: &Parts,
     body: &mut Incoming,
+    writer_timeout: Option<u64>,
 ) -> Result<Written<Created>, Problem> {
     trim::refuse(&parts.headers)?;
     request::refuse_snapshot((&parts.headers).into())?;
@@ -63,7 +69,7 @@ async fn create_at(
     let request = parse(app, name, &parts.headers)?;
     let mut options = WriteOptions::from(precondition);
     options.retention = retention::parse((&parts.headers).into())?;
-    options.writer_timeout = writer_timeout::of_create((&parts.headers).into())?;
+    options.writer_timeout = writer_timeout;
     app.check_create(name, &request)?;
     let received = admission::receive(app, body).await?;
     let source = request.fork.as_ref().map(|fork| fork.source.clone());

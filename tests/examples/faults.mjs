@@ -112,15 +112,19 @@ test("a stop from another tab aborts the model within a second", async () => {
 })
 
 test("a frozen node", () =>
-  duringReply(async (grow) => {
+  duringReply(async () => {
     console.error("test: injecting a fault")
     const { page } = chats[0]
     const live = await page.waitForResponse((response) => response.url().includes("/replies/") && response.ok())
     const node = indexes.find((node) => live.url().includes(address(node)))
     signal(node, "SIGSTOP")
-    await page.waitForResponse((response) => response.url().includes("/replies/") && !response.url().includes(address(node)))
-    await grow()
-    signal(node, "SIGCONT")
+    try {
+      await page.waitForResponse((response) => response.url().includes("/replies/") && !response.url().includes(address(node)))
+      // nginx goes on sending every third request there, so the other reply may stall until the node is back.
+      await replyGrows(page)
+    } finally {
+      signal(node, "SIGCONT")
+    }
     await settled()
   }))
 

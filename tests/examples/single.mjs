@@ -100,10 +100,10 @@ test("the smallest chat has at most 50 lines, survives a reload, and stops", asy
   await replyGrows(page)
   await click(page, "Stop")
   await until(() => model.calls[1].abortedAt)
-  const chat = await until(async () => ((messages) => messages.length === 4 && messages)(await stored(new URL(page.url()).pathname.slice(1))))
-  const all = chat.map(({ parts }) => parts.at(-1).text)
+  const { messages, reply } = (await stored(new URL(page.url()).pathname.slice(1))).at(-1)
+  const all = [...messages.map(({ parts }) => parts.at(-1).text), (await stored(reply)).map(({ delta }) => delta ?? "").join("")]
   assert.deepEqual(all.slice(0, 3), ["count", first, "count"])
-  assert.ok(model.calls[1].text.startsWith(all[3]))
+  assert.ok(all[3].length > 10 && model.calls[1].text.startsWith(all[3]))
   await shows(page, all)
   await page.reload()
   await shows(page, all)

@@ -80,19 +80,21 @@ describe("the adapter", { concurrency: true }, () => {
     const { tab, done } = await begin(app)
     const question = tab.messages.slice(0, 1)
     const second = new Tab(app, question)
+    const others = [second.resumeStream()]
     const repeating = new Tab(app, question)
-    const others = [second.resumeStream(), repeating.regenerate()]
+    const isRefused = () => repeating.regenerate().then(() => assert.equal(repeating.error.type, "stream-exists"))
+    await isRefused()
     await tab.stop()
     await done
     others.push(tab.resumeStream())
-    await until(() => second.reply && repeating.reply && tab.status === "streaming")
+    await until(() => second.reply && tab.status === "streaming")
     app.finish = true
     await Promise.all(others)
     await tab.resumeStream()
-    await repeating.regenerate()
+    await isRefused()
     const { message, state } = await until(() => app.ended)
     assert.deepEqual([textOf(message), state, app.calls], [counted(app.count), "complete", 1])
-    for (const { messages, status } of [tab, second, repeating]) {
+    for (const { messages, status } of [tab, second]) {
       assert.deepEqual([messages.length, messages[1].id, textOf(messages[1]), status], [2, message.id, textOf(message), "ready"])
     }
   })
@@ -145,15 +147,24 @@ describe("the adapter", { concurrency: true }, () => {
     assert.deepEqual([textOf(message), state], ["half", "interrupted"])
   })
 
-  test("a reply continues the assistant's message", async () => {
-    const app = backend()
-    const tab = new Tab(app, [{ id: "m", role: "assistant", parts: [{ type: "text", text: "before " }] }])
-    const done = tab.sendMessage()
-    await until(() => app.count > 0)
-    app.finish = true
-    await done
+  test("a reply continues the assistant's message, also for tabs that resume", async () => {
+    const tool = { type: "tool-pay", toolCallId: "1", state: "approval-responded", input: {}, approval: { id: "a", approved: true } }
+    const earlier = { id: "m", role: "assistant", parts: [{ type: "step-start" }, { type: "text", text: "before " }, tool] }
+    const chunks = [
+      { type: "tool-output-available", toolCallId: "1", output: "paid" },
+      { type: "text-start", id: "1" },
+      { type: "text-delta", id: "1", delta: "after" },
+      { type: "text-end", id: "1" },
+    ]
+    const app = backend({ generate: () => ReadableStream.from(chunks) })
+    const tabs = [[earlier], [earlier], []].map((messages) => new Tab(app, structuredClone(messages)))
+    await tabs[0].sendMessage()
+    await Promise.all(tabs.slice(1).map((tab) => tab.resumeStream()))
     const { message } = await until(() => app.ended)
-    const expected = `before ${counted(app.count)}`
-    assert.deepEqual([tab.messages.length, tab.reply, message.id, textOf(message)], [1, expected, "m", expected])
+    for (const messages of [[message], ...tabs.map((tab) => tab.messages)]) {
+      const [{ id, parts }] = messages
+      assert.deepEqual([messages.length, id, textOf(messages[0])], [1, "m", "before after"])
+      assert.deepEqual([parts.length, parts[2].state, parts[2].output, parts[2].approval.id], [4, "output-available", "paid", "a"])
+    }
   })
 })

@@ -77,6 +77,36 @@ describe("the client", { concurrency: true }, () => {
     assert.deepEqual(await stored(name), [1, 2, 3, 4])
   })
 
+  test("a write follows no redirect", async () => {
+    const { name } = await created()
+    const balancer = createServer((request, response) => response.writeHead(301, { Location: url, Connection: "close" }).end())
+    await once(balancer.listen(0, "127.0.0.1").unref(), "listening")
+    const url = await weir.link(name, 600)
+    await assert.rejects(new Weir({ nodes: `http://127.0.0.1:${balancer.address().port}` }).append(name, [1]), { type: "redirected" })
+  })
+
+  test("a node of an earlier release gives no wrong result", async () => {
+    async function older(...request) {
+      const response = await fetch(...request)
+      const headers = [...response.headers].filter(([name]) => !name.startsWith("weir-"))
+      return new Response(response.body, { status: response.status, headers })
+    }
+    const client = new Weir({ nodes, token, fetch: older })
+    const { name } = await created(["1234"], { contentType: "text/plain", closed: true })
+    assert.deepEqual(await collect(client.follow(name)), ["1234"])
+    await assert.rejects(client.create(newName(), { writerTimeoutSeconds: 60 }), { type: "unsupported-feature" })
+  })
+
+  test("a follower from now gets all of a stream that it has waited for", async () => {
+    const name = newName()
+    let polls = 0
+    const counting = new Weir({ nodes, token, fetch: (...request) => fetch(...request).finally(() => polls++) })
+    const followed = collect(counting.follow(name, { offset: "now", waitForStream: true }))
+    await until(() => polls > 1)
+    await weir.create(name, { messages: [1], closed: true })
+    assert.deepEqual(await followed, [1])
+  })
+
   test("fetch waits for Retry-After, and ends with its signal", async () => {
     const times = []
     const fetch = async () => (times.push(performance.now()), new Response("", { status: 429, headers: { "Retry-After": "1" } }))

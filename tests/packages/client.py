@@ -128,15 +128,41 @@ class Tests(unittest.TestCase):
     def test_exit_flushes_also_in_a_forked_process(self):
         name = new_name()
         code = f"""
-import os, weir_client
+import multiprocessing, os, weir_client
 weir = weir_client.Weir({NODES}, token=os.environ["TOKEN"])
 weir.create({name!r})
+worker = multiprocessing.get_context("fork").Process(target=lambda: weir.writer({name!r}).append("worker"))
+worker.start()
+worker.join()
 if child := os.fork():
     os.waitpid(child, 0)
 weir.writer({name!r}).append("parent" if child else "child")
 """
         subprocess.run([sys.executable, "-c", code], check=True)
-        self.assertEqual(weir.read(name).messages, ["child", "parent"])
+        self.assertEqual(weir.read(name).messages, ["worker", "child", "parent"])
+
+    def test_exit_flushes_over_a_new_connection_to_a_host_name(self):
+        name = new_name()
+        code = f"""
+import os, time, weir_client
+weir = weir_client.Weir({NODES[0].replace("127.0.0.1", "localhost")!r}, token=os.environ["TOKEN"])
+writer = weir.writer({name!r}, create={{}})
+time.sleep(4.5)
+for number in range(50):
+    writer.append(number)
+"""
+        # At exit, the last batch finds its connection too old, or the first batch's still being made.
+        subprocess.run([sys.executable, "-c", code], check=True)
+        self.assertEqual(weir.read(name).messages, list(range(50)))
+
+    def test_disconnect_raises_a_loss_that_nobody_has_seen(self):
+        name = new_name()
+        client = Weir(NODES, token=TOKEN)
+        writer = client.writer(name, create={})
+        weir.close(name)
+        writer.append(1)
+        self.assertTrue(writer.aborted.wait(120))
+        self.assert_fails("stream-closed", client.disconnect)
 
     def test_follower_says_when_to_start_again(self):
         name = new_name()
@@ -165,7 +191,9 @@ weir.writer({name!r}).append("parent" if child else "child")
         links = iter([weir.link(name, 60).replace("backend_", "backend_1"), weir.link(name, 60)])
         tokens = iter(["wrong", TOKEN])
         with Weir(NODES) as anonymous, Weir(["http://127.0.0.1:2", *NODES], token=lambda: next(tokens)) as renewing:
-            self.assertEqual(collect(anonymous.follow(name, link=lambda: next(links))), [1])
+            with self.assertLogs("httpx") as logs:
+                self.assertEqual(collect(anonymous.follow(name, link=lambda: next(links))), [1])
+            self.assertNotIn("backend_", str(logs.output))
             self.assertEqual(self.assert_fails("login-needed", lambda: anonymous.read(name)).status, 401)
             self.assertEqual(renewing.read(name).messages, [1])
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from typing import Self, Unpack
+from typing import Self, Unpack, cast
 
 import httpx
 
@@ -54,7 +54,8 @@ class AsyncWeir:
     async def close(self, name: str, **conditions: Unpack[Conditions]) -> Position:
         """Closes a stream, unless it is closed. That aborts its writers, and ends its followers."""
         check_options(conditions, Conditions)
-        return await streams.append(self._connection, name, [], AppendOptions(close=True, **conditions))
+        options = cast(AppendOptions, {**conditions, "close": True})
+        return await streams.append(self._connection, name, [], options)
 
     async def delete(self, name: str, **conditions: Unpack[Conditions]) -> None:
         """Deletes a stream, if it exists."""
@@ -64,8 +65,7 @@ class AsyncWeir:
         """Opens a writer for an open stream."""
         stream = await open_stream(self._connection, name, options)
         writer = AsyncWriter(self._connection, name, stream, options.get("expected_offset"))
-        self._writers.add(writer)
-        writer._task.add_done_callback(lambda _: self._writers.discard(writer))
+        self._writers = {other for other in self._writers if not other._is_settled()} | {writer}
         return writer
 
     async def head(self, name: str) -> StreamInfo | None:
@@ -95,8 +95,8 @@ class AsyncWeir:
         return f"{url}?link={sign_link(token, name, seconds)}" if token else url
 
     async def disconnect(self) -> None:
-        """Releases all writers, and closes the connections."""
-        writers = list(self._writers)
+        """Releases all writers, and closes the connections. Raises if a writer has lost messages unnoticed."""
+        writers = [writer for writer in self._writers if not writer._is_settled()]
         results = await asyncio.gather(*(writer.release() for writer in writers), return_exceptions=True)
         await asyncio.gather(*(writer._task for writer in writers), return_exceptions=True)
         await self._connection.close()

@@ -3,6 +3,8 @@
 import asyncio
 import itertools
 import logging
+import math
+import re
 import ssl
 import time
 from collections.abc import Mapping, Sequence
@@ -50,6 +52,8 @@ class Call:
     link: Credential | None = None
     # The caller reads and closes the body of a success. Otherwise it arrives first, so that a broken one is repeated.
     is_streamed: bool = False
+    # Shortens the timeout.
+    timeout: float = math.inf
 
 
 @dataclass
@@ -118,7 +122,7 @@ class Connection:
         raise ValueError("give a path that begins with /, or a URL on one of the nodes")
 
     async def call(self, call: Call) -> httpx.Response:
-        """Returns a response with a status below 400."""
+        """Returns only a success."""
         headers = httpx.Headers(defined(call.headers))
         may_repeat = is_repeatable(call.method, headers, bool(call.body))
         credential = Credential(None) if "authorization" in headers else call.link or self.token
@@ -155,16 +159,16 @@ class Connection:
     async def _attempt(self, node: str, call: Call, credential: Credential, progress: Progress) -> httpx.Response:
         # The query may have a link.
         what = f"{call.method} {node}{call.path.partition('?')[0]}"
-        timeout = self._timeout * 2 ** (progress.timeouts // TIMEOUTS_PER_DOUBLING)
+        patience = 2 ** (progress.timeouts // TIMEOUTS_PER_DOUBLING)
         try:
-            progress.secret = await asyncio.wait_for(credential.get(), 2 * timeout)
+            progress.secret = await asyncio.wait_for(credential.get(), 2 * patience * self._timeout)
         except Exception as cause:
             raise unanswered(f"{what}: getting the credentials failed", cause, progress) from cause
-        request = self._request(node, call, progress.secret, timeout)
+        request = self._request(node, call, progress.secret, patience)
         is_write = call.method not in READS
         try:
             response = await self._http.send(request, stream=True)
-            if response.is_error or not call.is_streamed:
+            if not response.is_success or not call.is_streamed:
                 try:
                     await response.aread()
                 finally:
@@ -176,29 +180,43 @@ class Connection:
             progress.timeouts += isinstance(cause, httpx.TimeoutException)
             progress.is_outcome_unknown |= is_write and not isinstance(cause, NOT_SENT)
             raise unanswered(what, cause, progress) from cause
-        if not response.is_error:
-            return response
         status = response.status_code
+        if response.is_success or status == httpx.codes.NOT_MODIFIED:
+            return response
+        if not response.is_error:
+            raise WeirError(f"{what} is redirected: give the nodes' final URLs", "redirected", response)
         named, detail = parse_problem(response)
         progress.is_outcome_unknown |= is_write and leaves_outcome_unknown(status, named)
         type = named or TYPE_OF_STATUS.get(status, "unknown")
         message = f"{what}: {status} {type}: {detail}".removesuffix(": ")
         raise WeirError(message, type, response, is_outcome_unknown=progress.is_outcome_unknown)
 
-    def _request(self, node: str, call: Call, secret: str | None, timeout: float) -> httpx.Request:
+    def _request(self, node: str, call: Call, secret: str | None, patience: int) -> httpx.Request:
         url = httpx.URL(node + call.path).copy_merge_params(defined(call.query))
         headers = defined(call.headers)
         if url.params.get("live") == "sse" and "heartbeat" not in url.params:
             url = url.copy_set_param("heartbeat", max(1, int(self._timeout / 2.5)))
         if secret and call.link:
+            logging.getLogger("httpx").addFilter(hide_links)
             url = url.copy_set_param("link", httpx.URL(secret).params.get("link", secret))
         elif secret:
             headers["authorization"] = f"Bearer {secret}"
-        silence = timeout + (LONG_POLL_SECONDS if url.params.get("live") == "long-poll" else 0)
-        limits = httpx.Timeout(silence, connect=CONNECT_SECONDS * timeout / self._timeout)
+        silence = patience * min(self._timeout, call.timeout) + (
+            LONG_POLL_SECONDS if url.params.get("live") == "long-poll" else 0
+        )
+        limits = httpx.Timeout(silence, connect=patience * CONNECT_SECONDS)
         return self._http.build_request(call.method, url, headers=headers, content=call.body, timeout=limits)
 
 
 def unanswered(what: str, cause: Exception, progress: Progress) -> WeirError:
     type = "outcome-unknown" if progress.is_outcome_unknown else "unavailable"
     return WeirError(f"{what}: {cause!r}", type, is_outcome_unknown=progress.is_outcome_unknown)
+
+
+def hide_links(record: logging.LogRecord) -> bool:
+    """httpx logs the URL of each request."""
+    message = record.getMessage()
+    if "link=" in message:
+        record.msg = re.sub(r"link=[^&\s]+", "link=***", message)
+        record.args = ()
+    return True

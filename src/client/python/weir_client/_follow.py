@@ -11,10 +11,10 @@ from typing import Any
 
 import httpx
 
-from ._connection import Connection, check_options, log
+from ._connection import Call, Connection, check_options, log
 from ._credential import Credential, Secret
 from ._errors import MISSING, TRANSIENT, RestartError, RestartReason, WeirError, as_restart, restart_error
-from ._messages import JSON_TYPE, decode, format_of
+from ._messages import decode, format_of
 from ._repeat import backoff, retry_after
 from ._streams import Batch, ReadOptions, check_snapshot, read_call
 
@@ -61,6 +61,9 @@ async def follow(connection: Connection, name: str, options: FollowOptions) -> A
                 start = await restart(error, options)
                 was_up_to_date = False
             elif is_awaited:
+                # All of its messages will be new.
+                if start.get("offset") == "now":
+                    start = {}
                 pause = CREATION_POLL_SECONDS
             elif error.type in TRANSIENT:
                 log.info("resuming a live read: %s", error)
@@ -97,7 +100,12 @@ async def read_live(
         if not response.headers.get("content-type", "").startswith("text/event-stream"):
             raise WeirError(f"the response for {name} is no event stream: is this URL Weir's?")
         check_snapshot(name, start.get("offset", "-1"), response.headers)
-        format = format_of(response.headers.get("weir-content-type", JSON_TYPE))
+        content_type = response.headers.get("weir-content-type")
+        # Nodes of an earlier release do not name it.
+        if content_type is None:
+            head = await connection.call(Call("HEAD", call.path, headers=call.headers, link=link))
+            content_type = head.headers["content-type"]
+        format = format_of(content_type)
         parser = EventParser()
         messages: list[Any] = []
         async for chunk in response.aiter_bytes():

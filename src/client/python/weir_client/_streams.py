@@ -1,5 +1,6 @@
 """Operations of one request each, and reads that do not wait."""
 
+import math
 import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -135,7 +136,12 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
         "stream-forked-from": stream_path(source) if source is not None else None,
         "stream-fork-offset": options.get("fork_offset"),
     }
-    return await connection.call(Call("PUT", stream_path(name), headers=headers))
+    response = await connection.call(Call("PUT", stream_path(name), headers=headers))
+    if options.get("writer_timeout_seconds") is not None and "weir-writer-timeout" not in response.headers:
+        raise WeirError(
+            f"{name} exists, but without its writer timeout: upgrade all nodes first", "unsupported-feature"
+        )
+    return response
 
 
 async def append(connection: Connection, name: str, messages: Sequence[object], options: AppendOptions) -> Position:
@@ -157,10 +163,12 @@ async def append(connection: Connection, name: str, messages: Sequence[object], 
     return position_of(response.headers)
 
 
-async def require_head(connection: Connection, name: str, incarnation: str | None = None) -> StreamInfo:
+async def require_head(
+    connection: Connection, name: str, incarnation: str | None = None, timeout: float = math.inf
+) -> StreamInfo:
     """Fails if the stream is missing, or is another incarnation."""
-    response = await connection.call(Call("HEAD", stream_path(name), headers={"stream-incarnation": incarnation}))
-    return info_of(response.headers)
+    call = Call("HEAD", stream_path(name), headers={"stream-incarnation": incarnation}, timeout=timeout)
+    return info_of((await connection.call(call)).headers)
 
 
 async def delete(connection: Connection, name: str, conditions: Conditions) -> None:

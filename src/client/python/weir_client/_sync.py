@@ -2,11 +2,13 @@
 
 import asyncio
 import atexit
+import multiprocessing.util
 import os
 import threading
 from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from types import TracebackType
-from typing import Self, TypeVar, Unpack
+from typing import ParamSpec, Self, TypeVar, Unpack
 
 import httpx
 
@@ -16,7 +18,20 @@ from ._follow import FollowOptions
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._writer import AsyncWriter, WriterOptions
 
+P = ParamSpec("P")
 T = TypeVar("T")
+
+
+class LastingExecutor(ThreadPoolExecutor):
+    """Resolves host names and gets tokens also at the program's exit, when Python's executors take no more work."""
+
+    def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        try:
+            return super().submit(work, *args, **kwargs)
+        except RuntimeError:
+            future: Future[T] = Future()
+            future.set_result(work(*args, **kwargs))
+            return future
 
 
 class Runner:
@@ -27,10 +42,14 @@ class Runner:
         self.process = os.getpid()
         self.is_stopped = False
         self._loop = asyncio.new_event_loop()
+        self._loop.set_default_executor(LastingExecutor())
         self._thread = threading.Thread(target=self._loop.run_forever, name="weir-client", daemon=True)
         self._thread.start()
         # A program that ends without a flush must not lose its last messages.
         atexit.register(self.stop)
+        if multiprocessing.parent_process():
+            # Such a child may end without calling those handlers.
+            multiprocessing.util.Finalize(None, self.stop, exitpriority=0)
 
     def run(self, work: Callable[[], Awaitable[T]]) -> T:
         if self.is_stopped or self.process != os.getpid():

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import dataclasses
 import math
 import secrets
 import time
@@ -36,6 +35,7 @@ BATCH_INTERVAL_SECONDS = 0.02
 CLOSE_CHECK_SECONDS = 0.4
 # An idle writer sends so many keep-alives per writer timeout, which leaves time for a failover.
 KEEP_ALIVES_PER_TIMEOUT = 4
+MIN_TIMEOUT_SECONDS = 1
 
 
 class WriterOptions(Conditions, total=False):
@@ -51,13 +51,14 @@ async def open_stream(connection: Connection, name: str, options: WriterOptions)
     if "create" in options and "incarnation" not in options:
         response = await put(connection, name, options["create"])
         if response.status_code == httpx.codes.CREATED:
-            timeout = options["create"].get("writer_timeout_seconds")
-            return dataclasses.replace(info_of(response.headers), writer_timeout_seconds=timeout)
+            return info_of(response.headers)
     return await require_open(connection, name, options.get("incarnation"))
 
 
-async def require_open(connection: Connection, name: str, incarnation: str | None) -> StreamInfo:
-    stream = await require_head(connection, name, incarnation)
+async def require_open(
+    connection: Connection, name: str, incarnation: str | None, timeout: float = math.inf
+) -> StreamInfo:
+    stream = await require_head(connection, name, incarnation, timeout)
     if stream.closed:
         raise WeirError(f"the stream {name} is closed", "stream-closed", httpx.Response(httpx.codes.CONFLICT))
     return stream
@@ -89,7 +90,11 @@ class AsyncWriter:
         self._has_work = asyncio.Event()
         self._progress = asyncio.Condition()
         # Most of the writer timeout may have passed already.
-        self._renewed_at = -math.inf
+        self._renewed_at = time.monotonic() - (stream.writer_timeout_seconds or BATCH_INTERVAL_SECONDS)
+        self._keep_alive_seconds = (stream.writer_timeout_seconds or math.inf) / KEEP_ALIVES_PER_TIMEOUT
+        # It leaves a silent node in time for a short writer timeout.
+        self._timeout = max(self._keep_alive_seconds, MIN_TIMEOUT_SECONDS)
+        self._has_raised = False
         self.position = Position(offset=stream.offset, incarnation=stream.incarnation)
         """The stream's tail when the last batch was acknowledged."""
         self._task = asyncio.create_task(self._run())
@@ -153,7 +158,12 @@ class AsyncWriter:
 
     def _check(self) -> None:
         if self._failure:
+            self._has_raised = True
             raise self._failure
+
+    def _is_settled(self) -> bool:
+        """Whether it has ended, and nothing is lost that its user does not know of."""
+        return self._task.done() and (self._has_raised or self._steps_done == self._steps)
 
     async def _run(self) -> None:
         try:
@@ -200,15 +210,16 @@ class AsyncWriter:
     async def _post(self, fields: Fields, body: bytes = b"") -> httpx.Headers:
         began = time.monotonic()
         headers = {**fields, "stream-incarnation": self._stream.incarnation}
-        response = await self._connection.call(Call("POST", stream_path(self._name), headers=headers, body=body))
+        response = await self._connection.call(
+            Call("POST", stream_path(self._name), headers=headers, body=body, timeout=self._timeout)
+        )
         self._renewed_at = began
         return response.headers
 
     async def _rest(self) -> None:
         """Waits for work. Without any, keeps the stream open, or checks whether it still is."""
-        timeout = self._stream.writer_timeout_seconds
-        keep_alive_in = self._renewed_at + timeout / KEEP_ALIVES_PER_TIMEOUT - time.monotonic() if timeout else math.inf
-        pause = max(min(keep_alive_in, CLOSE_CHECK_SECONDS if self._is_watched else math.inf), 0)
+        keep_alive_in = max(self._keep_alive_seconds - (time.monotonic() - self._renewed_at), 0)
+        pause = min(keep_alive_in, CLOSE_CHECK_SECONDS if self._is_watched else math.inf)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(None if pause == math.inf else pause):
                 await self._has_work.wait()
@@ -217,7 +228,7 @@ class AsyncWriter:
             if keep_alive_in <= pause:
                 await self._post({"weir-keep-alive": True})
             else:
-                await require_open(self._connection, self._name, self._stream.incarnation)
+                await require_open(self._connection, self._name, self._stream.incarnation, self._timeout)
         except WeirError as error:
             if error.type not in TRANSIENT:
                 raise

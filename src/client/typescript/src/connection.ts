@@ -44,6 +44,8 @@ export interface Call {
   link?: Credential
   /** Returns the body of a success as it arrives. Otherwise it arrives first, so that a broken one is repeated. */
   isStreamed?: boolean
+  /** Shortens the timeout. */
+  timeoutMs?: number
   /** Further options of `fetch`. */
   init?: RequestInit
 }
@@ -77,7 +79,7 @@ export class Connection {
     if (!(this.#retryForMs >= 0)) throw new RangeError("retryForMs must not be negative")
   }
 
-  /** Returns a response with a status below 400. */
+  /** Returns only a success. */
   async call(call: Call): Promise<Response> {
     const outcome = await this.send(call)
     if (outcome.error) throw outcome.error
@@ -127,11 +129,12 @@ export class Connection {
   ): Promise<Outcome> {
     // The query may have a link.
     const what = `${call.method} ${node}${call.path.split("?")[0]}`
-    const timeoutMs = this.#timeoutMs * 2 ** Math.floor(progress.timeouts / TIMEOUTS_PER_DOUBLING)
+    const firstTimeoutMs = Math.min(this.#timeoutMs, call.timeoutMs ?? Infinity)
+    const timeoutMs = firstTimeoutMs * 2 ** Math.floor(progress.timeouts / TIMEOUTS_PER_DOUBLING)
     const watchdog = new Watchdog(call.signal)
     let value: string | undefined
     try {
-      value = await watchdog.limit(2 * timeoutMs, abortable(secret, watchdog.signal))
+      value = await watchdog.limit(2 * Math.max(timeoutMs, this.#timeoutMs), abortable(secret, watchdog.signal))
     } catch (cause) {
       watchdog.end()
       call.signal?.throwIfAborted()
@@ -143,7 +146,7 @@ export class Connection {
       const sent = (this.#options.fetch ?? fetch)(url, { ...init, signal: watchdog.signal })
       const response = await watchdog.limit(timeoutMs + extraTimeMs(call), sent)
       const watched = this.#watch(response, watchdog, timeoutMs, node)
-      if (response.status < 400) return { response: call.isStreamed ? watched : await buffered(watched) }
+      if (isSuccess(response)) return { response: call.isStreamed ? watched : await buffered(watched) }
       const whole = await buffered(watched)
       const problem: Problem = parseProblem(await whole.clone().text())
       progress.isOutcomeUnknown ||= !isRead(call.method) && leavesOutcomeUnknown(response.status, problem.type)
@@ -170,7 +173,9 @@ export class Connection {
       if (!/^[\x20-\x7e]+$/.test(secret.trim())) throw new TypeError("the token has a character that no token has")
       headers.set("authorization", `Bearer ${secret.trim()}`)
     }
-    return [node + path, { ...call.init, method: call.method, headers, body: call.body }]
+    // After a 301 or 302, `fetch` would turn a POST into a GET, whose success looks like the append's.
+    const redirect = isRead(call.method) ? call.init?.redirect : "manual"
+    return [node + path, { ...call.init, method: call.method, headers, body: call.body, redirect }]
   }
 
   /** The same response with a body that fails once it is silent. */
@@ -199,6 +204,10 @@ export class Connection {
     }
     return withBody(response, new ReadableStream({ pull, cancel }, { highWaterMark: 0 }))
   }
+}
+
+function isSuccess({ ok, status }: Response): boolean {
+  return ok || status === 304
 }
 
 function extraTimeMs({ path, body }: Call): number {

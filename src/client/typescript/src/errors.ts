@@ -85,6 +85,8 @@ export function parseProblem(body: string): Problem {
 
 export function errorOf(response: Response, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {
   const { status, headers } = response
+  // A browser hides the status of a redirect.
+  if (status < 400) return new WeirError("redirected", `${what} is redirected: give the nodes' final URLs`, { status, headers })
   const type = problem.type ?? TYPE_OF_STATUS[status] ?? "unknown"
   const message = `${what}: ${status} ${type}${problem.detail ? `: ${problem.detail}` : ""}`
   return new WeirError(type, message, { status, headers, isOutcomeUnknown })

@@ -3,7 +3,7 @@ import { createParser, type EventSourceMessage } from "eventsource-parser"
 import type { Connection } from "./connection.ts"
 import { Credential, type Secret } from "./credential.ts"
 import { isMissing, isTransient, RestartError, WeirError, type RestartReason } from "./errors.ts"
-import { formatOf, fromBase64, JSON_TYPE, type Format } from "./messages.ts"
+import { formatOf, fromBase64, type Format } from "./messages.ts"
 import { defined, streamPath } from "./names.ts"
 import { asRestart, checkSnapshot, UNCACHED, type Batch, type ReadOptions } from "./read.ts"
 import { retryAfterMs } from "./repeat.ts"
@@ -80,6 +80,8 @@ export async function* follow<T>(
         start = { offset: hasSnapshots ? "snapshot" : "-1", tail }
         wasUpToDate = false
       } else if (isAwaited) {
+        // All of its messages will be new.
+        if (start.offset === "now") start = { offset: "-1" }
         pauseMs = CREATION_POLL_MS
       } else if (error instanceof WeirError && isTransient(error)) {
         connection.reportRetry(connection.nodes.current, error)
@@ -112,7 +114,10 @@ async function* readLive<T>(
       throw new WeirError("unknown", `the response for ${name} is no event stream: is this URL Weir's?`)
     }
     checkSnapshot(name, offset, response.headers)
-    const format = formatOf(response.headers.get("weir-content-type") ?? JSON_TYPE)
+    // Nodes of an earlier release do not name the type.
+    const named = response.headers.get("weir-content-type")
+    const head = () => connection.call({ method: "HEAD", path: streamPath(name), headers, link, signal })
+    const format = formatOf(named ?? (await head()).headers.get("content-type"))
     let messages: T[] = []
     for await (const { event, data } of events(reader)) {
       if (event === "data") {

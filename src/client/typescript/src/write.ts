@@ -78,7 +78,11 @@ export async function put(connection: Connection, name: string, options: CreateO
     "stream-fork-offset": fork?.offset,
     "stream-closed": options.closed,
   })
-  return connection.call({ method: "PUT", path: streamPath(name), headers, body, signal })
+  const response = await connection.call({ method: "PUT", path: streamPath(name), headers, body, signal })
+  if (options.writerTimeoutSeconds !== undefined && !response.headers.has("weir-writer-timeout")) {
+    throw new WeirError("unsupported-feature", `${name} exists, but without its writer timeout: upgrade all nodes first`)
+  }
+  return response
 }
 
 export async function append(

@@ -17,6 +17,7 @@ const MAX_DELAY_MS = 400
 const CLOSE_CHECK_MS = 400
 /** An idle writer sends so many keep-alives per writer timeout, which leaves time for a failover. */
 const KEEP_ALIVES_PER_TIMEOUT = 4
+const MIN_TIMEOUT_MS = 1000
 const MAX_IDLE_MS = 3_600_000
 
 export interface WriterOptions {
@@ -55,10 +56,8 @@ export async function openWriter<T>(
 ): Promise<Writer<T>> {
   // A stream that is new cannot be the given incarnation.
   const created = create && incarnation === undefined ? await put(connection, name, create) : undefined
-  const stream =
-    created?.status === 201
-      ? { ...infoOf(created.headers), writerTimeoutSeconds: create?.writerTimeoutSeconds }
-      : await requireHead(connection, name, { incarnation, signal: create?.signal })
+  const isNew = created?.status === 201
+  const stream = isNew ? infoOf(created.headers) : await requireHead(connection, name, { incarnation, signal: create?.signal })
   if (stream.closed) throw closedError(name)
   return new Writer(connection, pacer, name, stream, expectedOffset)
 }
@@ -211,12 +210,21 @@ export class Writer<T = unknown> {
 
   #post(body: Encoded | undefined, fields: Query): Promise<Response> {
     const headers = defined({ ...fields, "stream-incarnation": this.#stream.incarnation })
-    return this.#connection.call({ method: "POST", path: streamPath(this.#name), headers, body })
+    return this.#call("POST", headers, body)
+  }
+
+  /** Leaves a silent node in time for a short writer timeout. */
+  #call(method: string, headers: Record<string, string>, body?: Encoded): Promise<Response> {
+    const timeoutMs = Math.max(this.#keepAliveMs(), MIN_TIMEOUT_MS)
+    return this.#connection.call({ method, path: streamPath(this.#name), headers, body, timeoutMs })
+  }
+
+  #keepAliveMs(): number {
+    return ((this.#stream.writerTimeoutSeconds ?? Infinity) * 1000) / KEEP_ALIVES_PER_TIMEOUT
   }
 
   #keepAliveAt(): number {
-    const seconds = this.#stream.writerTimeoutSeconds
-    return seconds === undefined ? Infinity : this.#renewedAt + (seconds * 1000) / KEEP_ALIVES_PER_TIMEOUT
+    return this.#keepAliveMs() === Infinity ? Infinity : this.#renewedAt + this.#keepAliveMs()
   }
 
   /** Sets the timer of an idle writer. It does not keep a process running. */
@@ -238,7 +246,7 @@ export class Writer<T = unknown> {
       if (began + BATCH_INTERVAL_MS >= this.#keepAliveAt()) {
         await this.#post(undefined, { "weir-keep-alive": true })
         this.#renewedAt = Math.max(this.#renewedAt, began)
-      } else if ((await requireHead(this.#connection, this.#name, { incarnation: this.#stream.incarnation })).closed) {
+      } else if (infoOf((await this.#call("HEAD", { "stream-incarnation": this.#stream.incarnation })).headers).closed) {
         throw closedError(this.#name)
       }
     } catch (error) {

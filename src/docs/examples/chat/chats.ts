@@ -55,7 +55,9 @@ export async function ask(user: string, id: string, question: Message): Promise<
     // The reply's stream exists by now, so a tab that sees the question can follow it.
     async generate(abortSignal) {
       afterQuestion = await appendAt(chat, log, { ...question, metadata: { offset: log.offset } })
-      return toUIMessageStream(streamText({ model, messages: await convertToModelMessages(messages), abortSignal }))
+      // A reply that was stopped may end with a tool call that has no result.
+      const prompt = await convertToModelMessages(messages, { ignoreIncompleteToolCalls: true })
+      return toUIMessageStream(streamText({ model, prompt, abortSignal }))
     },
     onEnd: (reply) => store(chat, afterQuestion, reply),
   })

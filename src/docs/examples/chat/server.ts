@@ -62,6 +62,7 @@ app.onError((error, c) => {
     case "quota-exceeded":
       return c.text("Your storage is full. Delete a chat.", 413)
     case "offset-mismatch":
+    case "stream-exists":
       return c.text("Another tab was faster.", 409)
     case "stream-not-found":
     case "stream-gone":

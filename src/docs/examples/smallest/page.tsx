@@ -9,7 +9,7 @@ const transport = new WeirChatTransport({ weir: new Weir({ nodes: NODES }) })
 const messages: UIMessage[] = await (await fetch(`/api/chat/${chatId}`)).json()
 
 function Chat() {
-  const chat = useChat({ id: chatId, messages, transport, resume: messages.at(-1)?.role === "user" })
+  const chat = useChat({ id: chatId, messages, transport, resume: true })
   return <Conversation {...chat} onStop={() => transport.stop(chatId)} />
 }
 

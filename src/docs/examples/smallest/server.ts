@@ -8,25 +8,26 @@ import { nodes, token } from "../settings.ts"
 const weir = new Weir({ nodes, token })
 const app = servePage(new URL("page.tsx", import.meta.url), nodes)
 
-async function history(id: string): Promise<UIMessage[]> {
-  await weir.create(`chats/${id}`)
-  return (await weir.read<UIMessage>(`chats/${id}`)).messages
+// A chat's last entry has its messages, and names the reply to them. Both expire after a day without a reader.
+type Entry = { messages: UIMessage[]; reply: string }
+async function lastEntry(id: string): Promise<Entry | undefined> {
+  await weir.create(`chats/${id}`, { ttlSeconds: 86_400 })
+  return (await weir.read<Entry>(`chats/${id}`, { tail: 1 })).messages[0]
 }
-const replyName = (id: string, messages: UIMessage[]) => `replies/${id}/${messages.findLast((m) => m.role === "user")?.id}`
-const lastReply = async (id: string) => replyName(id, await history(id))
 
 app.post("/api/chat", async (c) => {
   const { id, messages } = await c.req.json<{ id: string; messages: UIMessage[] }>()
+  const prompt = await convertToModelMessages(messages, { ignoreIncompleteToolCalls: true })
+  const name = `replies/${crypto.randomUUID()}`
   return respond(weir, {
-    name: replyName(id, messages),
+    name,
     messages,
     async generate(abortSignal) {
-      await weir.append(`chats/${id}`, messages.slice(-1))
-      return toUIMessageStream(streamText({ model, messages: await convertToModelMessages(messages), abortSignal }))
+      await weir.append(`chats/${id}`, [{ messages, reply: name }])
+      return toUIMessageStream(streamText({ model, prompt, abortSignal }))
     },
-    onEnd: ({ message }) => weir.append(`chats/${id}`, [message]),
   })
 })
-app.get("/api/chat/:id", async (c) => c.json(await history(c.req.param("id"))))
-app.get("/api/chat/:id/stream", async (c) => resume(weir, await lastReply(c.req.param("id"))))
-app.delete("/api/chat/:id/stream", async (c) => stop(weir, await lastReply(c.req.param("id"))))
+app.get("/api/chat/:id", async (c) => c.json((await lastEntry(c.req.param("id")))?.messages ?? []))
+app.get("/api/chat/:id/stream", async (c) => resume(weir, (await lastEntry(c.req.param("id")))?.reply))
+app.delete("/api/chat/:id/stream", async (c) => stop(weir, (await lastEntry(c.req.param("id")))?.reply))

@@ -3,6 +3,7 @@ import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
 import { isMissing } from "../errors.ts"
 import type { Batch } from "../read.ts"
 import type { Weir } from "../weir.ts"
+import { chunksOf } from "./rebuild.ts"
 
 /** The message of `useChat`'s error for a reply whose backend is gone. */
 export const INTERRUPTED = "The reply was interrupted."
@@ -29,11 +30,20 @@ export class ReplyChunks {
   #announced: ReplyState | undefined
   /** The chunks that would end the parts in progress. */
   readonly #ends = new Map<string, UIMessageChunk>()
+  readonly #isReplay: boolean
+
+  /** A replay also has the message that the reply continues. */
+  constructor(isReplay: boolean) {
+    this.#isReplay = isReplay
+  }
 
   add(batch: Batch<UIMessageChunk>): UIMessageChunk[] {
     const chunks: UIMessageChunk[] = []
     for (const chunk of batch.messages) {
-      if (isClaim(chunk)) continue
+      if (isClaim(chunk)) {
+        if (chunk.continues && this.#isReplay) chunks.push(...chunksOf(chunk.continues))
+        continue
+      }
       // `useChat` reads nothing after an error.
       if (chunk.type === "error") chunks.push(...this.#endParts())
       this.#track(chunk)
@@ -84,11 +94,11 @@ export class ReplyChunks {
   }
 }
 
-/** The first chunk of a reply. It decides which of several backends writes it, and says nothing. */
-export const CLAIM: UIMessageChunk = { type: "start" }
+/** The first message of a reply's stream. It decides which request writes the reply, and has the message that this adds to. */
+export type Claim = { type: "start"; continues: UIMessage | null }
 
-function isClaim(chunk: UIMessageChunk): boolean {
-  return chunk.type === "start" && Object.keys(chunk).length === 1
+function isClaim(chunk: UIMessageChunk | undefined): chunk is Claim {
+  return chunk?.type === "start" && "continues" in chunk
 }
 
 function joinDeltas(first: UIMessageChunk | undefined, second: UIMessageChunk): UIMessageChunk | undefined {
@@ -97,14 +107,10 @@ function joinDeltas(first: UIMessageChunk | undefined, second: UIMessageChunk): 
   return { ...second, delta: first.delta + second.delta }
 }
 
-/**
- * A reply as far as it is stored, or `undefined` if it has expired or never began. `continues` is the message to which it adds,
- * after a tool's result from the page.
- */
+/** A reply as far as it is stored, or `undefined` if it has expired or never began. */
 export async function readReply<Message extends UIMessage = UIMessage>(
   weir: Weir,
   name: string,
-  { continues }: { continues?: Message } = {},
 ): Promise<Reply<Message> | undefined> {
   let batch: Batch<UIMessageChunk>
   try {
@@ -113,7 +119,7 @@ export async function readReply<Message extends UIMessage = UIMessage>(
     if (isMissing(error)) return undefined
     throw error
   }
-  const reply = new ReplyChunks()
+  const reply = new ReplyChunks(false)
   const chunks = reply.add(batch).filter(({ type }) => type !== "error")
   const stream = new ReadableStream<UIMessageChunk>({
     start(output) {
@@ -121,7 +127,9 @@ export async function readReply<Message extends UIMessage = UIMessage>(
       output.close()
     },
   })
-  let message = structuredClone(continues) ?? ({ id: name, role: "assistant", parts: [] } as UIMessage as Message)
+  const [first] = batch.messages
+  const continues = isClaim(first) ? first.continues : null
+  let message = (continues ?? { id: name, role: "assistant", parts: [] }) as Message
   for await (message of readUIMessageStream<Message>({ message, stream })) continue
   return { message, state: reply.state }
 }

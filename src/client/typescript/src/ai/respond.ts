@@ -1,17 +1,17 @@
 // The backend's side: the handlers of the transport's three requests.
 import type { UIMessage, UIMessageChunk } from "ai"
-import { hasType, isMissing } from "../errors.ts"
+import { hasType, isMissing, WeirError } from "../errors.ts"
 import { signLink } from "../links.ts"
 import { onAbort } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { randomId } from "../write.ts"
 import type { Writer } from "../writer.ts"
-import { CLAIM, readReply, type Reply, type Ticket } from "./reply.ts"
+import { readReply, type Claim, type Reply, type Ticket } from "./reply.ts"
 
 const LINK_SECONDS = 3600
 
 export interface RespondOptions<Message extends UIMessage = UIMessage> {
-  /** The reply's stream. If it has begun already, the page gets that reply, and nothing is generated. */
+  /** The reply's stream. Each request needs a new one: for a name that is taken, `respond` rejects with `stream-exists`. */
   name: string
   /** The conversation so far. If its last message is the assistant's, the reply continues that one. */
   messages: readonly Message[]
@@ -35,19 +35,17 @@ export async function respond<Message extends UIMessage = UIMessage>(
   options: RespondOptions<Message>,
 ): Promise<Response> {
   const writer = await claim(weir, options)
-  if (writer) {
-    let chunks: ReadableStream<UIMessageChunk>
-    try {
-      chunks = await options.generate(writer.signal)
-    } catch (error) {
-      // The page may send the same message again. If this fails too, the writer timeout ends the reply.
-      await writer.release().catch(() => {})
-      await weir.delete(options.name, { incarnation: writer.position.incarnation }).catch(() => {})
-      throw error
-    }
-    const work = write(weir, writer, chunks, options).catch(options.onError ?? console.error)
-    options.waitUntil?.(work)
+  let chunks: ReadableStream<UIMessageChunk>
+  try {
+    chunks = await options.generate(writer.signal)
+  } catch (error) {
+    // The page may send the same message again. If this fails too, the writer timeout ends the reply.
+    await writer.release().catch(() => {})
+    await weir.delete(options.name, { incarnation: writer.position.incarnation }).catch(() => {})
+    throw error
   }
+  const work = write(weir, writer, chunks, options).catch(options.onError ?? console.error)
+  options.waitUntil?.(work)
   return ticket(weir, options.name)
 }
 
@@ -76,22 +74,26 @@ async function ticket(weir: Weir, name: string): Promise<Response> {
   return Response.json({ name, link } satisfies Ticket, { headers: { "cache-control": "no-store" } })
 }
 
-/** Returns nothing if another request has begun the reply. A repeated create could not tell, but a repeated append can. */
+function continued(messages: readonly UIMessage[]): UIMessage | null {
+  const last = messages.at(-1)
+  return last?.role === "assistant" ? last : null
+}
+
+/** Fails if another request has begun the reply. A repeated create could not tell, but a repeated append can. */
 async function claim<Message extends UIMessage>(
   weir: Weir,
-  { name, ttlSeconds = 86_400, writerTimeoutSeconds = 20 }: RespondOptions<Message>,
-): Promise<Writer<UIMessageChunk> | undefined> {
+  { name, messages, ttlSeconds = 86_400, writerTimeoutSeconds = 20 }: RespondOptions<Message>,
+): Promise<Writer<UIMessageChunk>> {
+  const first: Claim = { type: "start", continues: continued(messages) }
   try {
     const create = { ttlSeconds, writerTimeoutSeconds }
     const writer = await weir.writer<UIMessageChunk>(name, { create, expectedOffset: "-1" })
-    writer.append(CLAIM)
+    writer.append(first)
     await writer.flush()
     return writer
-  } catch (error) {
-    if (hasType(error, "offset-mismatch", "stream-closed")) return undefined
-    // A create does not confirm a stream that is closed by now.
-    if (hasType(error, "stream-exists") && (await weir.head(name))?.writerTimeoutSeconds) return undefined
-    throw error
+  } catch (cause) {
+    if (!hasType(cause, "offset-mismatch", "stream-closed", "stream-exists")) throw cause
+    throw new WeirError("stream-exists", `${name} is taken: each reply needs a new name`, { status: 409, cause })
   }
 }
 
@@ -101,10 +103,8 @@ async function write<Message extends UIMessage>(
   chunks: ReadableStream<UIMessageChunk>,
   { name, messages, onEnd, onError = console.error }: RespondOptions<Message>,
 ): Promise<void> {
-  const last = messages.at(-1)
-  const continues = last?.role === "assistant" ? last : undefined
   try {
-    await copy(chunks, writer, continues?.id ?? randomId())
+    await copy(chunks, writer, continued(messages)?.id ?? randomId())
   } catch (error) {
     if (!writer.signal.aborted) {
       // Its message may have secrets.
@@ -118,7 +118,7 @@ async function write<Message extends UIMessage>(
     if (isMissing(error)) return
     if (!hasType(error, "stream-closed")) throw error
   }
-  const reply = onEnd && (await readReply(weir, name, { continues }))
+  const reply = onEnd && (await readReply<Message>(weir, name))
   if (reply) await onEnd(reply)
 }
 

@@ -47,7 +47,7 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     const sent = this.#backend.sendMessages(options).then(parseTicket)
     this.#sending.set(options.chatId, sent)
     try {
-      return this.#follow(await sent, options)
+      return this.#follow(await sent, options, new ReplyChunks(false))
     } finally {
       if (this.#sending.get(options.chatId) === sent) this.#sending.delete(options.chatId)
     }
@@ -55,7 +55,7 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
 
   async reconnectToStream(options: Reconnect): Promise<ReadableStream<UIMessageChunk> | null> {
     const ticket = await this.#currentTicket(options)
-    return ticket && this.#follow(ticket, options)
+    return ticket && this.#follow(ticket, options, new ReplyChunks(true))
   }
 
   /** Ends a chat's reply in all tabs, and aborts its model. The `stop` of `useChat` only disconnects this tab. */
@@ -70,7 +70,7 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     return body && parseTicket(body)
   }
 
-  #follow(ticket: Ticket, options: Reconnect): ReadableStream<UIMessageChunk> {
+  #follow(ticket: Ticket, options: Reconnect, reply: ReplyChunks): ReadableStream<UIMessageChunk> {
     const reading = new AbortController()
     const stopListening = onAbort(options.abortSignal, () => reading.abort(options.abortSignal?.reason))
     let unusedLink = ticket.link
@@ -81,7 +81,6 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     }
     const usesLinks = ticket.link !== undefined && !this.#weir.connection.hasToken
     const batches = this.#weir.follow<UIMessageChunk>(ticket.name, { signal: reading.signal, link: usesLinks ? link : undefined })
-    const reply = new ReplyChunks()
     const pull = async (output: ReadableStreamDefaultController<UIMessageChunk>) => {
       for (;;) {
         const { done, value } = await batches.next()

@@ -1,0 +1,44 @@
+// A page that resumes starts from an empty message. If the reply continues one, the page needs that as chunks first.
+import type { UIMessage, UIMessageChunk } from "ai"
+
+/** A part or a chunk. Their fields differ between versions of the SDK, which ignores those that it does not know. */
+type Loose = { type: string } & Record<string, unknown>
+
+export function chunksOf({ id, metadata, parts }: UIMessage): UIMessageChunk[] {
+  const start = { type: "start", messageId: id, messageMetadata: metadata }
+  return [start, ...(parts as Loose[]).flatMap(chunksOfPart)] as UIMessageChunk[]
+}
+
+function chunksOfPart(part: Loose, index: number): Loose[] {
+  const { type, text, ...fields } = part
+  if (type === "step-start") return [{ type: "start-step" }]
+  if (type === "dynamic-tool" || type.startsWith("tool-")) return chunksOfTool(part)
+  if (type !== "text" && type !== "reasoning") return [part]
+  const id = `earlier-${index}`
+  return [
+    { type: `${type}-start`, id },
+    { type: `${type}-delta`, id, delta: text },
+    { ...fields, type: `${type}-end`, id },
+  ]
+}
+
+function chunksOfTool(part: Loose): Loose[] {
+  const { toolCallId, providerExecuted, toolMetadata, title, input, output, errorText, state } = part
+  const dynamic = part.type === "dynamic-tool"
+  const call = { toolCallId, providerExecuted, toolMetadata, dynamic }
+  const toolName = dynamic ? part.toolName : part.type.slice("tool-".length)
+  const chunks: Loose[] = [
+    { ...call, type: "tool-input-available", toolName, title, input, providerMetadata: part.callProviderMetadata },
+  ]
+  if (part.approval) {
+    const { id: approvalId, approved, reason, requestReason, descriptor, ...rest } = part.approval as Loose
+    const request = { toolCallId, approvalId, approvalDescriptor: descriptor, reason: requestReason }
+    chunks.push({ ...rest, ...request, type: "tool-approval-request" })
+    if (approved !== undefined) chunks.push({ type: "tool-approval-response", approvalId, approved, reason })
+  }
+  const result = { ...call, providerMetadata: part.resultProviderMetadata }
+  if (state === "output-available") chunks.push({ ...result, type: "tool-output-available", output })
+  if (state === "output-error") chunks.push({ ...result, type: "tool-output-error", errorText })
+  if (state === "output-denied") chunks.push({ type: "tool-output-denied", toolCallId })
+  return chunks
+}
