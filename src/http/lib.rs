@@ -17,7 +17,7 @@
 //! | `admission` | counts bodies and JSON responses against limits and budgets |
 //! | `guard`, `subscription_guard` | check the rights of every operation, below all handlers |
 //! | `create`, `append`, `trim`, `delete`, `head`, `read`, `list`, `usage` | one file per operation |
-//! | `retention` | the headers with a stream's own limits |
+//! | `retention`, `writer_timeout` | the headers with a stream's own limits |
 //! | `catch_up/` | streams stored messages to a reader |
 //! | `tail` | finds the last messages, and pages backwards |
 //! | `compat` | what `--compat reference` changes in readers' bytes |

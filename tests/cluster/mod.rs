@@ -23,6 +23,7 @@
 //! | `readers` | Every kind of read gets each message once, while replicas lag, move and split |
 //! | `splits` | Splits with a tier, backups, kills and a forced new cluster |
 //! | `applications` | Snapshots, lists by last update, policies for each child, roots |
+//! | `writer_timeouts` | Streams that close themselves, through forks, splits, outages and restores |
 //! | `operator` | Commands and requests that those share |
 //! | `full_disk` | A disk that fills up under a node |
 //! | `quorum` | The loss of two of three nodes |

@@ -44,11 +44,10 @@ fn addresses_change_singly_and_together_under_load() {
 #[test]
 fn two_nodes_that_move_together_meet_through_the_third() {
     let mut cluster = Cluster::start(&["--groups", "2"]);
-    let staying = (cluster.leader_of(0) + 1) % NODES;
-    let moving = Vec::from_iter((0..NODES).filter(|node| *node != staying));
-    moving.iter().for_each(|node| cluster.kill(*node));
-    cluster.move_away(&moving);
-    cluster.set_flags(&["--join", &cluster.ports().peer(staying)]);
+    cluster.kill(0);
+    cluster.kill(1);
+    cluster.move_away(&[0, 1]);
+    cluster.set_flags(&["--join", &cluster.ports().peer(2)]);
     cluster.start_all();
     cluster.wait_until_settled();
     cluster.assert_replicas_equal();

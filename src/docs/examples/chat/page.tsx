@@ -52,7 +52,9 @@ function App() {
   const stored = useStoredMessages()
   const chat = useChat<Message>({ id: chatId, transport })
   const { messages, status, setMessages, clearError, resumeStream } = chat
-  const isBusy = status === "submitted" || status === "streaming"
+  // The status is still "ready" while a resume asks the backend.
+  const [isResuming, setResuming] = useState(false)
+  const isBusy = isResuming || status === "submitted" || status === "streaming"
 
   // Between replies, the chat's stream decides what is shown. A question at its end has a reply to follow.
   const shown = useRef(stored)
@@ -64,7 +66,9 @@ function App() {
     if (hasItsReply) return
     setMessages(stored)
     clearError()
-    if (last?.role === "user") void resumeStream()
+    if (last?.role !== "user") return
+    setResuming(true)
+    void resumeStream().finally(() => setResuming(false))
   }, [stored, isBusy, messages, setMessages, clearError, resumeStream])
 
   function footer(message: Message, index: number) {
@@ -93,7 +97,7 @@ function App() {
           Delete chat
         </button>
       </header>
-      <Conversation {...chat} footer={footer} onStop={() => transport.stop(chatId).catch(report)} />
+      <Conversation {...chat} status={isResuming ? "streaming" : status} footer={footer} onStop={() => transport.stop(chatId).catch(report)} />
     </>
   )
 }
