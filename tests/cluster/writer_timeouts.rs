@@ -141,8 +141,8 @@ fn timeouts_hold_through_forks_splits_outages_and_restores() {
     let mut restore = crate::harness::process::program();
     restore.args(["cluster", "restore"]).arg(&backup);
     crate::harness::program::run(restore.arg("--data-dir").arg(cluster.data_dir(0)));
-    assert_eq!(cluster.start_with(0, &[]), None);
-    cluster.start_all();
+    // In this order, the nodes get their former numbers.
+    (0..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &[]), None));
     for url in urls.iter().chain(&forks) {
         eventually("the stream closes", || is_abandoned(url));
     }
