@@ -40,7 +40,9 @@ impl Addresses {
         let mut table = self.0.write();
         for (node, address) in addresses {
             if table.recorded.get(&node) != Some(&address) {
-                table.reported.remove(&node);
+                if !is_placeholder(&address) {
+                    table.reported.remove(&node);
+                }
                 table.recorded.insert(node, address);
             }
         }
@@ -65,6 +67,13 @@ impl Addresses {
     }
 }
 
+/// Whether the meta group has recorded only that a node's address is unknown. No name below `invalid` resolves (RFC 6761).
+fn is_placeholder(address: &str) -> bool {
+    address
+        .rsplit_once(':')
+        .is_some_and(|(host, _)| host.ends_with(".invalid"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -78,6 +87,9 @@ mod tests {
         assert!(addresses.find(2, "new:1"));
         // The same address again, with a state that changed elsewhere.
         addresses.update([(2, "old:1".to_owned())]);
+        assert_eq!(get(), "new:1");
+        // Another node has taken over the old address. Two nodes that swap would otherwise cut each other off.
+        addresses.update([(2, "node-2.moved.invalid:1".to_owned())]);
         assert_eq!(get(), "new:1");
         addresses.update([(2, "newest:1".to_owned())]);
         assert_eq!(get(), "newest:1");
