@@ -1,12 +1,13 @@
 //! Reads an object of any size, and resumes after failures for as long as the download makes progress.
 
 use std::io::{self, Read};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
-use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectStoreExt as _};
+use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _};
 use tokio::time::timeout;
 
 use crate::error::{Failure, Kind};
@@ -21,23 +22,24 @@ pub(crate) struct Download {
 }
 
 impl Download {
-    /// Also returns the object's size.
-    pub(crate) fn open(remote: &Remote, key: &str) -> io::Result<(Self, u64)> {
+    /// Begins to read an object or a `range` of it, and returns that size too.
+    pub(crate) fn open(remote: &Remote, key: &str, range: Option<Range<u64>>) -> io::Result<(Self, u64)> {
         let client = Arc::clone(&remote.client);
         let path = remote.url.key(key)?;
         let pending = start(async move {
-            let request = || client.stores.current().get(&path);
+            let options = GetOptions::new().with_range(range.map(GetRange::Bounded));
+            let request = || client.stores.current().get_opts(&path, options.clone());
             let response = client.retry.send(Duration::ZERO, request).await?;
             Ok(Source {
                 object: response.meta.clone(),
+                unread: response.range.clone(),
                 body: response.into_stream(),
-                position: 0,
                 client,
             })
         });
         let source = pending?.wait()?;
         let piece = Bytes::new();
-        let unread = source.object.size;
+        let unread = source.unread.end - source.unread.start;
         let next = Some(start(source.next())?);
         Ok((Self { piece, next, unread }, unread))
     }
@@ -66,13 +68,13 @@ struct Source {
     client: Arc<Client>,
     object: ObjectMeta,
     body: Body,
-    position: u64,
+    unread: Range<u64>,
 }
 
 impl Source {
     /// The next piece, which is empty at the end.
     async fn next(mut self) -> Result<(Bytes, Self), Failure> {
-        if self.position >= self.object.size {
+        if self.unread.is_empty() {
             // Reading the body's end returns its connection to the pool.
             let _ = timeout(STALL_TIMEOUT, self.body.next()).await;
             self.body = stream::empty().boxed();
@@ -81,19 +83,19 @@ impl Source {
         let piece = if let Ok(Some(Ok(piece))) = timeout(STALL_TIMEOUT, self.body.next()).await {
             piece
         } else {
-            let request = || resume(&self.client, &self.object, self.position);
+            let request = || resume(&self.client, &self.object, self.unread.clone());
             let (piece, body) = self.client.retry.send(Duration::ZERO, request).await?;
             self.body = body;
             piece
         };
-        self.position += piece.len() as u64;
+        self.unread.start += piece.len() as u64;
         Ok((piece, self))
     }
 }
 
 /// Requests the rest of an object. It succeeds only with a first piece, so that retries without progress time out.
-async fn resume(client: &Client, object: &ObjectMeta, position: u64) -> Result<(Bytes, Body), Failure> {
-    let options = GetOptions::new().with_range(Some(GetRange::Bounded(position..object.size)));
+async fn resume(client: &Client, object: &ObjectMeta, rest: Range<u64>) -> Result<(Bytes, Body), Failure> {
+    let options = GetOptions::new().with_range(Some(GetRange::Bounded(rest)));
     let response = client.stores.current().get_opts(&object.location, options).await?;
     if (&response.meta.e_tag, response.meta.size) != (&object.e_tag, object.size) {
         return Err(Failure::new(Kind::Other, "the object was replaced while it was read"));

@@ -2,6 +2,8 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::download::Download;
@@ -110,10 +112,19 @@ impl Folder {
     /// # Errors
     /// [`io::Error`], of kind `PermissionDenied` without the right to list.
     pub fn entries(&self) -> io::Result<Vec<Entry>> {
+        self.entries_after("")
+    }
+
+    /// The [entries](Folder::entries) whose names sort after `name`. A bucket sends only those.
+    ///
+    /// # Errors
+    /// As [`Folder::entries`].
+    pub fn entries_after(&self, name: &str) -> io::Result<Vec<Entry>> {
         let mut entries = match &self.s3 {
-            Some(s3) => s3.list()?,
+            Some(s3) => s3.list(name)?,
             None => list_directory(&self.path)?,
         };
+        entries.retain(|entry| entry.name.as_str() > name);
         entries.sort();
         Ok(entries)
     }
@@ -124,7 +135,7 @@ impl Folder {
     /// [`io::Error`], of kind `NotFound` if it is missing.
     pub fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
         if let Some(s3) = &self.s3 {
-            let (download, size) = Download::open(s3, name)?;
+            let (download, size) = Download::open(s3, name, None)?;
             return Ok((Box::new(download), size));
         }
         let file = File::open(self.path.join(name))?;
@@ -140,6 +151,20 @@ impl Folder {
         let mut data = Vec::new();
         let (mut file, _) = self.open(name)?;
         file.read_to_end(&mut data)?;
+        Ok(data)
+    }
+
+    /// Reads a part of a file.
+    ///
+    /// # Errors
+    /// As [`Folder::open`], and if the file ends before the part does.
+    pub fn read_range(&self, name: &str, range: Range<u64>) -> io::Result<Vec<u8>> {
+        let bytes = usize::try_from(range.end.saturating_sub(range.start)).map_err(io::Error::other)?;
+        let mut data = vec![0; bytes];
+        match &self.s3 {
+            Some(s3) => Download::open(s3, name, Some(range))?.0.read_exact(&mut data)?,
+            None => File::open(self.path.join(name))?.read_exact_at(&mut data, range.start)?,
+        }
         Ok(data)
     }
 

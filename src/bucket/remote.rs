@@ -72,13 +72,19 @@ impl Remote {
         Ok(Self { url, client })
     }
 
-    pub(crate) fn list(&self) -> io::Result<Vec<Entry>> {
+    pub(crate) fn list(&self, after: &str) -> io::Result<Vec<Entry>> {
+        let offset = if after.is_empty() {
+            None
+        } else {
+            Some(self.url.key(after)?.to_string())
+        };
         let client = Arc::clone(&self.client);
         let folder = self.url.path.clone();
         let pending = start(async move {
             let prefix = (!folder.is_root()).then(|| format!("{folder}/"));
             let mut options = PaginatedListOptions {
                 delimiter: Some("/".into()),
+                offset,
                 ..PaginatedListOptions::default()
             };
             let mut entries = Vec::new();

@@ -89,6 +89,8 @@ pub use limits::{LATE_FORK, MAX_FORK_DEPTH, UNSETTLED_END};
 pub use memory::MemoryStorage;
 pub use memtable_budget::MemtableBudget;
 pub use moment::Moment;
+#[doc(hidden)]
+pub use redb::catalog;
 pub use redb::{
     ChildProgress, ChildStore, ExportVerifier, RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles,
 };

@@ -4,10 +4,11 @@
 //! methods of [`Storage`] that have the same names.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use weir_protocol::producer::ProducerState;
 use weir_protocol::{
     ContentType, Described, HeadError, Incarnation, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata,
@@ -206,6 +207,16 @@ pub trait Export: Send + Sync {
     /// cursor begins with the first.
     fn piece(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError>;
 
+    /// As [`Export::piece`], without the payload.
+    fn piece_without_rows(&self, _cursor: &Bytes, _max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
+        Err(only_whole())
+    }
+
+    /// Adds the rows with exactly these `positions` of a stream to a chunk.
+    fn rows(&self, _stream_id: u64, _positions: Range<u64>, _chunk: &mut BytesMut) -> Result<(), StorageError> {
+        Err(only_whole())
+    }
+
     /// Whether so much was written since the view was taken that it keeps a large part of the store from being reused.
     fn is_stale(&self) -> bool {
         false
@@ -226,6 +237,10 @@ pub trait Export: Send + Sync {
 
     /// Every fork.
     fn forks(&self) -> Result<Vec<ForkOf>, StorageError>;
+}
+
+fn only_whole() -> StorageError {
+    StorageError::Io("this export can only be read as a whole".to_owned())
 }
 
 /// Producers' states, by stream and producer id.

@@ -15,7 +15,9 @@ use std::ops::Range;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use weir_mutant::Mutant;
 
-use super::tables::{FORMAT_KEY, decode_entry, decode_format, decode_record, decode_reference, decode_row, row_stream};
+use super::tables::{
+    FORMAT_KEY, decode_entry, decode_format, decode_record, decode_reference, decode_row, row_head, row_key, row_stream,
+};
 use crate::error::StorageError;
 use crate::retention::ranges;
 use crate::row::{Row, RowRef};
@@ -31,7 +33,9 @@ pub(super) const GARBAGE_TABLE: u8 = 6;
 pub(super) const OUTBOX_TABLE: u8 = 7;
 pub(super) const ENTRIES_TABLE: u8 = 8;
 
-pub(super) struct Record {
+/// A record of an export.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
     pub(super) table: u8,
     pub(super) key: Bytes,
     pub(super) value: Bytes,
@@ -44,6 +48,11 @@ pub(super) fn put(chunk: &mut BytesMut, table: u8, key: &[u8], value: &[u8]) {
     chunk.put_u32_le(u32::try_from(value.len()).unwrap_or(u32::MAX));
     chunk.put_slice(key);
     chunk.put_slice(value);
+}
+
+pub(super) fn put_row(chunk: &mut BytesMut, stream_id: u64, row: &Row) {
+    let key = row_key(stream_id, row.start);
+    put(chunk, ROWS_TABLE, &key, &[&row_head(&key, row), &*row.payload].concat());
 }
 
 impl crate::split::Ownership {
@@ -77,7 +86,7 @@ pub(super) fn malformed() -> StorageError {
     StorageError::Damaged("a record of an export".to_owned())
 }
 
-fn text(bytes: &[u8]) -> Result<&str, StorageError> {
+pub(super) fn text(bytes: &[u8]) -> Result<&str, StorageError> {
     std::str::from_utf8(bytes).map_err(|_| malformed())
 }
 

@@ -1,7 +1,7 @@
 //! Exports a store in verified chunks, while writes continue. A cursor is the table and key of the last exported record.
 
 use std::collections::BTreeMap;
-use std::ops::{Bound, ControlFlow};
+use std::ops::{Bound, ControlFlow, Range};
 use std::sync::Arc;
 
 use ::redb::{ReadOnlyTable, ReadTransaction, ReadableTable as _, TableDefinition};
@@ -12,7 +12,7 @@ use weir_protocol::producer::ProducerState;
 
 use super::chunk::{
     self, ENTRIES_TABLE, EXPIRY_TABLE, FORKS_TABLE, GARBAGE_TABLE, META_TABLE, PRODUCERS_TABLE, ROWS_TABLE,
-    STREAMS_TABLE, number, pair, put,
+    STREAMS_TABLE, number, pair, put, put_row,
 };
 use super::fault;
 use super::freed::Freed;
@@ -20,7 +20,7 @@ use super::internals::scrub::stream_name;
 use super::store::OpenFile;
 use super::tables::{
     ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record, decode_row,
-    row_head, row_key, row_start, row_stream,
+    row_key, row_start, row_stream,
 };
 use crate::damage::Damage;
 use crate::entry;
@@ -80,7 +80,7 @@ impl RedbExport {
         Ok(())
     }
 
-    fn chunk(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
+    fn chunk(&self, cursor: &Bytes, max_bytes: usize, has_rows: bool) -> Result<(Bytes, Option<Bytes>), StorageError> {
         let mut piece = BytesMut::new();
         let mut last = cursor.clone();
         let dead = DeadData::open(&self.transaction)?;
@@ -90,6 +90,9 @@ impl RedbExport {
         };
         let mut after = after.map(<[u8]>::to_vec);
         for table in table..TABLES {
+            if table == ROWS_TABLE && !has_rows {
+                continue;
+            }
             let mut is_full = false;
             let mut verified = Ok(());
             let skips_all = table == PRODUCERS_TABLE && weir_mutant::is(Mutant::ForgetProducers);
@@ -122,6 +125,35 @@ impl RedbExport {
         }
         Ok((piece.freeze(), None))
     }
+
+    fn put_rows(&self, id: u64, positions: Range<u64>, chunk: &mut BytesMut) -> Result<(), StorageError> {
+        let rows = self.transaction.open_table(ROWS).map_err(fault)?;
+        let start = row_key(id, positions.start);
+        let first = rows
+            .range::<&[u8; 16]>(&row_key(id, 0)..=&start)
+            .map_err(fault)?
+            .next_back();
+        let first = first.transpose().map_err(fault)?.map_or(start, |(key, _)| *key.value());
+        let mut at = positions.start;
+        for entry in rows
+            .range::<&[u8; 16]>(&first..&row_key(id, positions.end))
+            .map_err(fault)?
+        {
+            let (key, value) = entry.map_err(fault)?;
+            self.verify(ROWS_TABLE, key.value(), value.value())?;
+            let row = decode_row(key.value(), value.value())?;
+            if !(row.start..row.end()).contains(&at) {
+                break;
+            }
+            let part = row.slice(at..row.end().min(positions.end));
+            put_row(chunk, id, &part);
+            at = part.end();
+        }
+        if at < positions.end {
+            return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
+        }
+        Ok(())
+    }
 }
 
 /// Dropped data that is still in the file. A backup must not contain it.
@@ -148,8 +180,7 @@ impl DeadData {
             let holes = self.freed.after(id, row_start(key))?;
             if !holes.is_empty() {
                 for part in decode_row(key, value)?.without(&holes) {
-                    let key = row_key(id, part.start);
-                    put(piece, table, &key, &[&row_head(&key, &part), &*part.payload].concat());
+                    put_row(piece, id, &part);
                 }
                 return Ok(());
             }
@@ -161,7 +192,15 @@ impl DeadData {
 
 impl Export for RedbExport {
     fn piece(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
-        self.file.control.read(|| self.chunk(cursor, max_bytes))
+        self.file.control.read(|| self.chunk(cursor, max_bytes, true))
+    }
+
+    fn piece_without_rows(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
+        self.file.control.read(|| self.chunk(cursor, max_bytes, false))
+    }
+
+    fn rows(&self, stream_id: u64, positions: Range<u64>, chunk: &mut BytesMut) -> Result<(), StorageError> {
+        self.file.control.read(|| self.put_rows(stream_id, positions, chunk))
     }
 
     fn is_stale(&self) -> bool {

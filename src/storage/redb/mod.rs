@@ -16,6 +16,7 @@
 //! | `erase` | copying it without dropped data, while writes continue |
 //! | `space` | checking the disk's free space before writes |
 //! | `export`, `import`, `chunk` | copying a whole store in chunks; their format and verification |
+//! | `catalog/` | the records of an export, for backups that store the payload apart |
 //! | `child` | building the store of a split's child |
 //! | `digest` | the hash of a store |
 //! | `patch` | replacing damaged rows |
@@ -23,6 +24,7 @@
 //! | `internals/` | all that depends on redb's private file format: verifying pages, returning free ones |
 //! | `tests/` | a store whose locks are held; the shared budget; cached reads; reclaiming, with crashes |
 
+pub mod catalog;
 mod child;
 mod chunk;
 mod commit;

@@ -5,12 +5,12 @@ use std::sync::Weak;
 
 use bytes::{Bytes, BytesMut};
 
-use super::chunk::{self, ROWS_TABLE};
+use super::chunk;
 use super::commit::{self, End};
 use super::fault;
 use super::internals::scrub::stream_name;
 use super::store::Store;
-use super::tables::{ROWS, decode_row, row_head, row_key};
+use super::tables::{ROWS, decode_row, row_key};
 use crate::damage::{RowRange, continue_if};
 use crate::error::StorageError;
 
@@ -26,13 +26,7 @@ pub(super) fn export_rows(view: &impl Lookup, range: &RowRange) -> Result<Option
             return ControlFlow::Break(());
         }
         let row = row.slice(at..row.end().min(until));
-        let key = row_key(range.stream_id, at);
-        chunk::put(
-            &mut chunk,
-            ROWS_TABLE,
-            &key,
-            &[&row_head(&key, &row), &*row.payload].concat(),
-        );
+        chunk::put_row(&mut chunk, range.stream_id, &row);
         at = row.end();
         continue_if(at < until)
     })?;

@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 /// The parts of `range` that none of `holes` covers. Holes may overlap.
-pub(crate) fn without(range: Range<u64>, holes: &[Range<u64>]) -> Vec<Range<u64>> {
+#[must_use]
+pub fn without(range: Range<u64>, holes: &[Range<u64>]) -> Vec<Range<u64>> {
     let mut parts = Vec::new();
     let mut at = range.start;
     for hole in holes
@@ -30,7 +31,8 @@ pub(crate) fn skip(position: u64, holes: &[Range<u64>]) -> u64 {
 }
 
 /// Sorts ranges, and joins those that touch.
-pub(crate) fn normalized(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+#[must_use]
+pub fn normalized(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
     ranges.retain(|range| !range.is_empty());
     ranges.sort_by_key(|range| range.start);
     ranges.dedup_by(|next, last| {
@@ -44,6 +46,7 @@ pub(crate) fn normalized(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
 }
 
 /// How many positions there are in ranges that do not overlap.
-pub(crate) fn size(ranges: &[Range<u64>]) -> u64 {
+#[must_use]
+pub fn size(ranges: &[Range<u64>]) -> u64 {
     ranges.iter().map(|range| range.end - range.start).sum()
 }

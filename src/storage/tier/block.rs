@@ -110,6 +110,10 @@ impl Block {
         (start < end).then_some(start..end)
     }
 
+    pub(crate) fn into_rows(self) -> Vec<Row> {
+        self.rows
+    }
+
     /// The block without compression.
     #[must_use]
     pub fn encoded(&self) -> &Bytes {

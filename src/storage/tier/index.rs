@@ -189,6 +189,13 @@ pub(super) struct Condition {
     pub(super) is_damaged: bool,
 }
 
+impl Condition {
+    /// The value of an object's entry.
+    pub(super) fn after(self, object: Object) -> Vec<u8> {
+        [object.encode_to_vec(), self.encode_to_vec()].concat()
+    }
+}
+
 /// The keys of the extents that an object was published with.
 #[derive(prost::Message)]
 pub(super) struct Contents {
@@ -276,7 +283,7 @@ impl<R: Rows> Index<'_, '_, R> {
             let queued = if has_intact_extents { entry::encode(&id) } else { None };
             self.overlay.put_entry(Key::Rewrite(id).encode(), queued);
         }
-        let value = [object.encode_to_vec(), condition.encode_to_vec()].concat();
+        let value = condition.after(object);
         self.overlay.put_entry(Key::Object(id).encode(), Some(value.into()));
     }
 }

@@ -30,13 +30,15 @@ pub(crate) enum Key {
 }
 
 impl Key {
+    pub(crate) const PREFIX: &str = "T";
     pub(super) const OBJECTS: &str = "To";
-    pub(super) const EXTENTS: &str = "Tx";
+    pub(crate) const EXTENTS: &str = "Tx";
+    pub(crate) const LOST: &str = "Tl";
 
-    pub(super) fn encode(self) -> String {
+    pub(crate) fn encode(self) -> String {
         match self {
             Self::Bucket => "Tb".to_owned(),
-            Self::Lost { stream_id, end } => format!("Tl{stream_id:016x}{end:016x}"),
+            Self::Lost { stream_id, end } => format!("{}{stream_id:016x}{end:016x}", Self::LOST),
             Self::Rewrite(id) => format!("Tu{id}"),
             Self::Contents(id) => format!("Tc{id}"),
             Self::Object(id) => format!("{}{id}", Self::OBJECTS),
@@ -70,7 +72,10 @@ impl Key {
 
     /// The lost extents after the one of this stream with this end.
     pub(super) fn lost_after(stream_id: u64, end: u64) -> KeyRange {
-        (entry::successor(&Self::Lost { stream_id, end }.encode()), all("Tl").1)
+        (
+            entry::successor(&Self::Lost { stream_id, end }.encode()),
+            all(Self::LOST).1,
+        )
     }
 
     /// A stream's extents that end after the start of `positions`, and not after their end.

@@ -15,6 +15,7 @@
 //! | `recall` | turns extents into rows again |
 //! | `lost` | extents that the bucket has lost, and the streams that they belong to |
 //! | `salvage` | rebuilds lost blocks from other objects and from backups |
+//! | `rebuild` | builds objects and their index for a restored store |
 //! | `split` | the index of a split's child |
 //! | `read` | reads through blocks that the caller has fetched |
 //! | `boundary` | finds message boundaries without the bucket |
@@ -38,6 +39,7 @@ mod object;
 pub(crate) mod pack;
 mod publish;
 pub(crate) mod read;
+mod rebuild;
 pub(crate) mod recall;
 mod salvage;
 pub(crate) mod scan;
@@ -61,6 +63,7 @@ pub use self::object::{HEADER_BYTES, index_bytes, read_index};
 pub use self::pack::{MAX_BLOCK_BYTES, OBJECT_BYTES, OBJECT_EXTENTS, Pack};
 pub use self::publish::{Part, Publish};
 pub use self::read::{Blocks, Missing, TIERED};
+pub(crate) use self::rebuild::Rebuild;
 pub use self::recall::{Recall, last_extents};
 pub use self::salvage::Salvage;
 pub use self::scan::{Candidate, ScanPage};

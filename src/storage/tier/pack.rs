@@ -25,7 +25,7 @@ pub const OBJECT_EXTENTS: usize = 4096;
 const NAME_BYTES: usize = 512 * 1024;
 
 /// The memory at which a decoded block is full. A read fetches and verifies at least one block.
-const BLOCK_BYTES: usize = 1 << 20;
+pub(super) const BLOCK_BYTES: usize = 1 << 20;
 
 /// No block has more payload.
 pub const MAX_BLOCK_BYTES: u64 = (BLOCK_BYTES + MAX_ROW_BYTES) as u64;
@@ -196,7 +196,7 @@ impl Pack {
         Ok(at)
     }
 
-    fn add_built(
+    pub(super) fn add_built(
         &mut self,
         builder: Builder,
         stream_id: u64,

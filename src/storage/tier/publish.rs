@@ -29,6 +29,14 @@ pub struct Publish {
     pub parts: Vec<Part>,
 }
 
+impl Publish {
+    pub(super) fn is_small(&self) -> bool {
+        let decoded_bytes: u64 = self.parts.iter().map(|part| part.extent.decoded_bytes()).sum();
+        self.bytes.max(decoded_bytes) < OBJECT_BYTES / SMALL_OBJECT_DIVISOR
+            && (self.parts.len() as u64) < OBJECT_EXTENTS as u64 / SMALL_OBJECT_DIVISOR
+    }
+}
+
 /// A block of a new object.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Part {
@@ -50,9 +58,6 @@ impl<R: Rows> Index<'_, '_, R> {
         if is_known || id.epoch != self.state.epoch {
             return Ok(());
         }
-        let decoded_bytes: u64 = publish.parts.iter().map(|part| part.extent.decoded_bytes()).sum();
-        let is_small = publish.bytes.max(decoded_bytes) < OBJECT_BYTES / SMALL_OBJECT_DIVISOR
-            && (publish.parts.len() as u64) < OBJECT_EXTENTS as u64 / SMALL_OBJECT_DIVISOR;
         let has_index = publish
             .parts
             .first()
@@ -86,7 +91,7 @@ impl<R: Rows> Index<'_, '_, R> {
         }
         self.overlay
             .put_entry(Key::Contents(id).encode(), entry::encode(&contents));
-        if is_small {
+        if publish.is_small() {
             self.overlay.put_entry(Key::Repack(id).encode(), entry::encode(&id));
         }
         self.state.objects += 1;

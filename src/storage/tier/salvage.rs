@@ -170,7 +170,7 @@ impl Salvage {
         overlapping.map(|(key, _)| *key).collect()
     }
 
-    fn offer_row(&mut self, stream_id: u64, row: &RowRef<'_>) {
+    pub(crate) fn offer_row(&mut self, stream_id: u64, row: &RowRef<'_>) {
         for key in self.overlapping(stream_id, row.start..row.end()) {
             let Some((extent, mut parts)) = self.wanted.remove(&key) else {
                 continue;

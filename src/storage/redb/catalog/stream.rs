@@ -1,0 +1,106 @@
+//! What a backup needs to know of a stream's record.
+
+use std::ops::Range;
+
+use weir_protocol::{ContentType, Incarnation, Lifetime, Retention, StreamName};
+
+use crate::moment::Moment;
+use crate::record::{State, StreamRecord};
+use crate::retention::ranges;
+
+/// A stream or a tombstone.
+#[derive(Debug, Clone)]
+pub struct Stream {
+    pub(super) name: StreamName,
+    pub(super) record: StreamRecord,
+}
+
+impl Stream {
+    /// Its name.
+    #[must_use]
+    pub fn name(&self) -> &StreamName {
+        &self.name
+    }
+
+    /// Its incarnation in the store, without the cluster's epoch.
+    #[must_use]
+    pub fn incarnation(&self) -> Incarnation {
+        self.record.incarnation()
+    }
+
+    /// Whether clients see it at this moment.
+    #[must_use]
+    pub fn is_visible(&self, now: Moment) -> bool {
+        self.record.state == State::Live && !self.record.is_expired(now)
+    }
+
+    /// The positions of its own bytes that are kept, in rows or in the cold tier.
+    #[must_use]
+    pub fn stored(&self) -> Vec<Range<u64>> {
+        ranges::without(self.base()..self.record.tail.position(), &self.record.history.freed())
+    }
+
+    /// Its own bytes before this position are in the cold tier.
+    #[must_use]
+    pub fn tiered_until(&self) -> u64 {
+        self.record.history.tiered_until
+    }
+
+    /// The positions that clients can read, with inherited ones.
+    #[must_use]
+    pub fn readable(&self) -> Range<u64> {
+        self.record.earliest().position()..self.record.tail.position()
+    }
+
+    /// Where its own bytes begin.
+    #[must_use]
+    pub fn base(&self) -> u64 {
+        self.record.base.position()
+    }
+
+    /// The name and the id of a fork's source.
+    #[must_use]
+    pub fn source(&self) -> Option<(&StreamName, u64)> {
+        self.record.fork.as_ref().map(|fork| (&fork.source, fork.source_id))
+    }
+
+    /// Its content type.
+    #[must_use]
+    pub fn content_type(&self) -> &ContentType {
+        &self.record.content_type
+    }
+
+    /// Its TTL or expiry time.
+    #[must_use]
+    pub fn lifetime(&self) -> Lifetime {
+        self.record.lifetime
+    }
+
+    /// The limits that it was created with, without those of a policy.
+    #[must_use]
+    pub fn own_retention(&self) -> Retention {
+        let limits = self.record.history.own_limits.unwrap_or_default();
+        Retention {
+            bytes: limits.bytes,
+            seconds: limits.seconds,
+        }
+    }
+
+    /// Its writer timeout in seconds.
+    #[must_use]
+    pub fn writer_timeout(&self) -> Option<u64> {
+        self.record.writer.map(|writer| writer.seconds)
+    }
+
+    /// The position of its snapshot.
+    #[must_use]
+    pub fn snapshot(&self) -> Option<u64> {
+        self.record.history.snapshot
+    }
+
+    /// Whether it is closed.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.record.closed
+    }
+}
