@@ -78,6 +78,18 @@ pub use backup::{
     Restore, Restored, Series, SurvivorGroup, SurvivorSource, SurvivorsPlan, Target as BackupTarget,
     Token as BackupToken, group_file, is_unfinished_part, restore, verify_group,
 };
+/// What the `weir` program needs for backup points and for `restore-streams`. It is no stable interface.
+#[doc(hidden)]
+pub mod points {
+    pub use weir_storage::catalog::Stream;
+
+    pub use crate::backup::points::{
+        Chain, Draft, GroupCopy, IncomingCatalog, LogHistory, PointError, PointView, Resumed, VerifiedPoints,
+        verify_points,
+    };
+    pub use crate::backup::{BackedUpStream, Extractor, Spool};
+}
+pub use backup::points::ListedPoint;
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, SharedSettings, SplitOptions, UpgradeError};
 pub use node::{
     CloseError, Done, MemoryBudget, Node, NodeOptions, NodeSetup, OpenError, Platform, Probe, Replay, StepJournal,

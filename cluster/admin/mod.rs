@@ -10,7 +10,7 @@
 //! | `job` | collecting the progress of a job from all nodes |
 //! | `scrub`, `erase` | requesting these two jobs |
 //! | `recovery` | continuing with the surviving nodes |
-//! | `survivors` | backing them up without a majority |
+//! | `backups`, `survivors` | backing up the cluster, and the surviving nodes without a majority |
 //! | `settings` | the settings that differ between nodes; whether they need authentication |
 //! | `split` | splitting groups |
 //! | `retention` | policies and usage |
@@ -19,6 +19,7 @@
 //! | `readiness` | whether this node is ready |
 //! | `shutdown` | transferring leadership before this node shuts down |
 
+mod backups;
 mod erase;
 mod health;
 mod job;
@@ -37,12 +38,8 @@ mod survivors;
 mod tier;
 mod tier_repair;
 
-use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::{FutureExt as _, Stream, TryFutureExt as _, future};
 use serde::Serialize;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -54,7 +51,7 @@ use weir_subscription::{Code, Subscriptions};
 
 use crate::backup;
 use crate::control::{CommandError, Commands, FailureDetector, MetaGroupState, OwnSettings, UpgradeError, Upgrader};
-use crate::erasure::{Eraser, await_releases};
+use crate::erasure::Eraser;
 use crate::group::{Group, HealthIssue};
 use crate::recovery::Recoverer;
 use crate::repair::Repairs;
@@ -142,9 +139,6 @@ pub struct ReplicaHash {
     /// 32 hexadecimal digits.
     pub hash: String,
 }
-
-/// How long a backup's response waits for its preparation. A failure within this time gets an error status and a cause.
-const BACKUP_PREPARE_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn no_replica(group: u64) -> AdminError {
     AdminError::Unknown(format!("there is no replica of group {group} on this node"))
@@ -373,52 +367,8 @@ impl Admin {
         }
     }
 
-    /// The backup file of `group`. It includes every write that was acknowledged before this call.
-    ///
-    /// # Errors
-    /// [`AdminError`], also when this node has no replica of the group.
-    pub async fn backup(&self, group: u64) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, AdminError> {
-        self.check_intact(group)?;
-        let hosted = self.hosted_group(group)?;
-        let streams = Arc::clone(&self.subscriptions.streams);
-        let leases = Arc::clone(&self.reconciler.leases);
-        let prepared = tier_repair::export(Arc::clone(&self.tier), leases, Arc::clone(&hosted));
-        let mut export = async move {
-            // The source of a deleted fork must not be backed up.
-            let released = await_releases(&streams.router).await;
-            released
-                .map_err(|error| AdminError::Unavailable(format!("group {group} cannot be copied now: {error}")))?;
-            prepared.await
-        }
-        .boxed();
-        let compresses = hosted.rules().has(Feature::CompressedBackups);
-        let prepare_timeout = if compresses {
-            BACKUP_PREPARE_TIMEOUT
-        } else {
-            Duration::MAX
-        };
-        let export = match tokio::time::timeout(prepare_timeout, &mut export).await {
-            Ok(export) => future::ok(export?).boxed(),
-            Err(_) => export.map_err(io::Error::other).boxed(),
-        };
-        let origin = backup::Origin {
-            folder: group,
-            group: Some(hosted),
-            compresses,
-            disk: Arc::clone(&self.manager.context().disk),
-        };
-        let tier = Arc::clone(&self.tier);
-        Ok(backup::stream(&self.cluster_id(), group, origin, export, tier))
-    }
-
     fn cluster_id(&self) -> String {
         let cluster = self.state().cluster().map(|cluster| cluster.id.to_string());
         cluster.unwrap_or_default()
-    }
-
-    /// Records that a backup was completed now, so that monitoring can detect when backups stop.
-    pub async fn record_backup(&self) -> Result<(), AdminError> {
-        let now_seconds = self.manager.context().time.wall().as_millis() / 1000;
-        self.run(&MetaCommand::RecordBackup(now_seconds)).await.map(drop)
     }
 }

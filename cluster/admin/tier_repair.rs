@@ -1,7 +1,6 @@
 //! Data that the cold tier's bucket has lost, and objects that are not in the cluster's index.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -9,21 +8,15 @@ use serde::Serialize;
 use weir_meta::HistoryCommand;
 use weir_proto::meta::Claim;
 use weir_protocol::{Fault, Feature, StreamName};
-use weir_storage::Export;
 use weir_storage::tier::{self, ObjectId, Update};
 
 use super::{Admin, AdminError};
 use crate::backup::LostBlock;
 use crate::group::Group;
-use crate::lease::{Leases, Work};
-use crate::retention::free_unpinned;
-use crate::tier::{GroupTier, LOSS_ADVICE, LostStream, Tier, TierError, losses, lost_to_pb, propose_bucket, scan_lost};
+use crate::tier::{GroupTier, LostStream, TierError, losses, lost_to_pb, propose_bucket, scan_lost};
 
 /// How many blocks a page of [`Admin::lost_blocks`] has.
 const PAGE_BLOCKS: usize = 10_000;
-
-/// How long a backup's request waits for a split. The response has not begun by then, so it can have an error status.
-const LEASE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A page of a group's lost streams.
 #[derive(Debug, Clone, Serialize)]
@@ -47,7 +40,7 @@ pub struct TierCheck {
     pub unknown_objects: u64,
 }
 
-fn failed(group: u64, error: impl Into<TierError>) -> AdminError {
+pub(super) fn failed(group: u64, error: impl Into<TierError>) -> AdminError {
     match error.into() {
         error @ (TierError::Bucket(_) | TierError::Group(_)) => {
             AdminError::Unavailable(format!("group {group}: {error}"))
@@ -203,42 +196,4 @@ impl Admin {
         }
         Ok(())
     }
-}
-
-/// A view of a group for a backup. Fails if it would lack tiered data.
-pub(super) async fn export(
-    tier: Arc<Tier>,
-    leases: Arc<Leases>,
-    group: Arc<Group>,
-) -> Result<Box<dyn Export>, AdminError> {
-    let id = group.id();
-    let unavailable =
-        |fault| AdminError::Unavailable(format!("the streams of group {id} cannot be copied now: {fault}"));
-    leases
-        .waiter(Work::Backup)
-        .wait(&group, LEASE_TIMEOUT)
-        .await
-        .map_err(unavailable)?;
-    free_unpinned(&group).await.map_err(unavailable)?;
-    let prepared = match tier.of(Arc::clone(&group)) {
-        Some(objects) => objects.prepare_backup().await,
-        None => Ok(()),
-    };
-    let lost = losses(&group).await.map_err(|fault| failed(id, fault))?;
-    if let Some(first) = lost.named.into_iter().next().map(|first| LostStream::of(id, first)) {
-        return Err(AdminError::Impossible(format!(
-            "group {id} cannot be backed up, as {} of its streams have lost data. Stream {:?}: {}. To go on, {LOSS_ADVICE}",
-            lost.streams,
-            first.stream,
-            first.describe()
-        )));
-    }
-    prepared.map_err(|error| failed(id, error))?;
-    let exported = group.export().await.map_err(unavailable)?;
-    exported.ok_or_else(|| {
-        let advice = "With storage 'file', stop the node and copy its data directory";
-        AdminError::Impossible(format!(
-            "only storage 'redb' can be copied while the node runs. {advice}"
-        ))
-    })
 }

@@ -56,6 +56,55 @@ fn frame_checksum(length: u32, parts: &[&[u8]]) -> u32 {
     parts.iter().fold(head, |sum, part| crc32c::crc32c_append(sum, part))
 }
 
+/// The size of the frame that `bytes` begin with, once they have its head.
+pub(super) fn frame_size(bytes: &[u8]) -> Option<usize> {
+    let length = u32::from_le_bytes(*bytes.first_chunk()?);
+    Some(HEAD_BYTES + length as usize)
+}
+
+/// The decompressed body of exactly one frame. `None` if it is damaged.
+pub(super) fn body_of(frame: &[u8]) -> Option<Bytes> {
+    if frame_size(frame)? != frame.len() {
+        return None;
+    }
+    let body = Frames::new(frame, frame.len() as u64).next().ok()?;
+    Some(body.unwrap_or_default())
+}
+
+/// Splits a download into frames while it arrives.
+#[derive(Default)]
+pub(super) struct Decoder {
+    buffer: BytesMut,
+    has_ended: bool,
+}
+
+impl Decoder {
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        self.buffer.extend_from_slice(bytes);
+    }
+
+    /// The next body, once it has arrived.
+    pub(super) fn next(&mut self) -> Result<Option<Bytes>, &'static str> {
+        while let Some(size) = frame_size(&self.buffer).filter(|size| *size <= self.buffer.len()) {
+            let frame = self.buffer.split_to(size);
+            if frame == filler() {
+                continue;
+            }
+            let body = body_of(&frame).ok_or("a checksum is wrong")?;
+            self.has_ended = body.is_empty();
+            if !self.has_ended {
+                return Ok(Some(body));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the last frame has marked the end.
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended && self.buffer.is_empty()
+    }
+}
+
 /// Why the next frame cannot be read.
 #[derive(Debug)]
 pub(super) enum FrameError {

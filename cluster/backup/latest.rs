@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use weir_bucket::Folder;
 
-use super::Manifest;
+use super::{BackupError, Manifest, points};
 
 /// How far two clocks may differ without a warning.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
@@ -20,22 +20,31 @@ pub struct Latest {
     pub manifest: Manifest,
     /// `None` if its date is in the future, or invalid.
     pub age: Option<Duration>,
+    /// A time by which it was complete. Earlier releases record none.
+    pub completed_at: Option<SystemTime>,
+    /// Whether it is a point. Its `folder` is then the path of the point's file.
+    pub is_point: bool,
     /// Reasons why it may not be the expected one.
     pub warnings: Vec<String>,
 }
 
 impl Latest {
-    pub(super) fn new(manifest: Manifest, folder: Folder, mut warnings: Vec<String>) -> Self {
+    pub(super) fn read(folder: Folder, mut warnings: Vec<String>) -> Result<Self, BackupError> {
+        let (manifest, extras) = Manifest::read_with_extras(&folder)?;
         let age = age(&manifest.begun_at, SystemTime::now());
         if age.is_none() {
             warnings.push("the backup's age is unknown, as its clock was ahead of this machine's".to_owned());
         }
-        Self {
+        Ok(Self {
+            completed_at: extras
+                .completed_at
+                .and_then(|time| humantime::parse_rfc3339(&time).ok()),
+            is_point: points::chain_of(&folder).is_some(),
             folder,
             manifest,
             age,
             warnings,
-        }
+        })
     }
 
     /// The backup's start time and age, as in `2026-12-25T03:00:00Z, 5h 12m ago`.
@@ -52,7 +61,11 @@ impl fmt::Display for Latest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let location = self.folder.path().display();
         let cluster = &self.manifest.cluster;
-        write!(f, "{location} (cluster {cluster}, begun {})", self.when())
+        write!(f, "{location} (cluster {cluster}, begun {}", self.when())?;
+        if let (true, Some(time)) = (self.is_point, self.completed_at) {
+            write!(f, ", complete by {}", humantime::format_rfc3339_seconds(time))?;
+        }
+        write!(f, ")")
     }
 }
 

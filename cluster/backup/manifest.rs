@@ -12,6 +12,7 @@ use weir_journal::RealDisk;
 use weir_meta::{MetaCommand, MetaState, TokenInfo};
 
 use super::frames::{FrameError, Frames, HEAD_BYTES};
+use super::points::{self, PointManifest};
 use super::series::number_of;
 use super::{BackupError, FORMAT, objects, verify_group};
 use crate::disk::write_atomically;
@@ -37,12 +38,15 @@ pub struct Manifest {
 }
 
 /// What the manifest's file has beyond a [`Manifest`], which cannot get new fields. Older releases ignore it.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Extras {
     /// Whether the cluster has required authentication of its nodes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) had_auth: bool,
+    /// A time by which the backup was complete, in RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) completed_at: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -134,8 +138,28 @@ pub(super) fn title(cluster: &str, group: u64) -> String {
 
 /// The part of the manifest that all formats have in common.
 #[derive(Deserialize)]
-struct Versioned {
+pub(super) struct Versioned {
     format: u32,
+}
+
+impl Versioned {
+    /// Fails unless the file at `path` has the `expected` format, or an earlier one.
+    pub(super) fn require(&self, expected: u32, path: &Path) -> Result<(), BackupError> {
+        let format = self.format;
+        let path = path.to_owned();
+        if format > points::FORMAT {
+            let what = format!(
+                "it has format {format}, but this binary supports formats up to {}",
+                points::FORMAT
+            );
+            return Err(BackupError::Newer { path, what });
+        }
+        if format > expected {
+            let what = "it stands for points, but its folder has none".to_owned();
+            return Err(BackupError::Damaged { path, what });
+        }
+        Ok(())
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -208,7 +232,7 @@ impl Manifest {
         Self::read_in(&Folder::directory(backup))
     }
 
-    /// Reads the manifest of the backup in a directory or a bucket.
+    /// Reads the manifest of the backup in a directory or a bucket, or of the point at that path.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -217,6 +241,10 @@ impl Manifest {
     }
 
     pub(super) fn read_with_extras(backup: &Folder) -> Result<(Self, Extras), BackupError> {
+        if let Some((chain, point)) = points::chain_of(backup) {
+            let point = PointManifest::read(&chain, &point)?;
+            return Ok((point.backup, point.extras));
+        }
         let path = backup.path().join(FILE);
         let text = match backup.read(FILE) {
             Ok(text) => text,
@@ -230,11 +258,8 @@ impl Manifest {
             what,
         };
         let unreadable = |error: serde_json::Error| damaged(error.to_string());
-        let Versioned { format } = serde_json::from_slice(&text).map_err(unreadable)?;
-        if format > FORMAT {
-            let what = format!("it has format {format}, but this binary supports formats up to {FORMAT}");
-            return Err(BackupError::Newer { path, what });
-        }
+        let versioned: Versioned = serde_json::from_slice(&text).map_err(unreadable)?;
+        versioned.require(FORMAT, &path)?;
         let sealed: Sealed<'_> = serde_json::from_slice(&text).map_err(unreadable)?;
         if crc32c::crc32c(sealed.backup.get().as_bytes()) != sealed.crc32c {
             return Err(damaged("its checksum is wrong".to_owned()));

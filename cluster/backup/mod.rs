@@ -10,6 +10,8 @@
 //! | `fit` | making such a replica own exactly its group's slots |
 //! | `target` | the folder that a backup is being written to |
 //! | `series` | a folder of backups: their order and states, and removing old ones |
+//! | `points/` | backups that store only what has changed |
+//! | `extract` | reading single streams from a backup |
 //! | `latest` | the latest backup of a series, and its age |
 //! | `verify` | verifying a backup without restoring it |
 //! | `slots` | which of a backup's groups owns each slot |
@@ -28,12 +30,14 @@
 //!   that then lacks its source was created or deleted after the backup began, and is left out entirely.
 //! - A new cluster has a new identity, and its logs begin after the copied state. So every node that joins receives that state.
 
+mod extract;
 mod fit;
 mod forks;
 mod frames;
 mod latest;
 mod manifest;
 mod objects;
+pub(crate) mod points;
 mod restore;
 mod salvage;
 mod series;
@@ -51,9 +55,11 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 use weir_storage::StorageError;
 
+pub use extract::{BackedUpStream, Extractor, Spool};
 pub(crate) use fit::{FitError, Fitter, remove_scratch};
 pub use latest::Latest;
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
+pub(crate) use objects::Hold;
 pub use restore::{Restore, Restored, restore};
 pub use salvage::{BlockSearch, LostBlock};
 pub use series::{BackupState, ListedBackup, Series};

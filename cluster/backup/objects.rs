@@ -25,8 +25,21 @@ use crate::tier::{Tier, propose_tier};
 
 const MARK: u8 = 0xff;
 
-/// The longest hold on deletions. An erasure has to wait until a hold ends.
-const MAX_HOLD: Duration = Duration::from_secs(60);
+/// How a download keeps its group from deleting objects.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Hold {
+    /// A shorter download goes without a hold.
+    pub(super) delay: Duration,
+    /// The time for which each renewal lasts. An erasure has to wait until a hold ends.
+    pub(super) longest: Duration,
+}
+
+impl Hold {
+    pub(crate) const FULL_BACKUP: Self = Self {
+        delay: Duration::ZERO,
+        longest: Duration::from_secs(60),
+    };
+}
 
 /// The longest time for which a read is retried. The backup command waits longer for a piece, so it receives the error.
 const MAX_RETRY_TIME: Duration = Duration::from_secs(120);
@@ -50,7 +63,7 @@ pub(super) async fn send(
         let id = object.id;
         let Some(data) = with_retries(began, || tier.client.get(origin.folder, object)).await? else {
             // After this check, the next attempt finds the intact blocks in a new object, or reports the lost streams.
-            if let Some(group) = &origin.group
+            if let Some((group, _)) = &origin.group
                 && let Some(check) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_verification(id))
             {
                 let _ = check.await;
@@ -88,8 +101,11 @@ async fn with_retries<T, E, F: Future<Output = Result<T, E>>>(began: Instant, re
 
 /// Keeps the group from deleting objects until this future is dropped, as a backup may take longer than their grace period. If
 /// the hold fails, the backup may fail too, but it never completes with an object missing.
-pub(super) async fn hold(tier: &Tier, group: &Arc<Group>) {
-    while let Some(grace) = tier.options.as_ref().map(|options| options.grace.min(MAX_HOLD)) {
+pub(super) async fn hold(tier: &Tier, group: &Arc<Group>, hold: Hold) {
+    let Some(options) = &tier.options else { return };
+    let grace = options.grace.min(hold.longest);
+    sleep(hold.delay.min(grace / 4)).await;
+    loop {
         let command = Command {
             hold_ms: grace.as_millis() as u64,
             ..Command::default()

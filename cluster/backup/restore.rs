@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use prost::Message as _;
 use weir_bucket::Folder;
 use weir_consensus::raft::SnapshotMark;
@@ -20,8 +21,9 @@ use weir_meta::{
 use weir_proto::meta::Auth;
 use weir_proto::raft as pb;
 use weir_protocol::{Feature, StreamName, Timestamp};
+use weir_storage::catalog::Assembled;
 use weir_storage::split::{self, Ownership, SlotSet, Step};
-use weir_storage::tier::Update;
+use weir_storage::tier::{ObjectId, Update};
 use weir_storage::{
     Batch, Command, ExtendedBatch, ExtendedOp, Moment, Op, RedbOptions, RedbStorage, Storage as _, StorageError,
 };
@@ -29,6 +31,7 @@ use weir_storage::{
 use super::BackupError;
 use super::forks::Forks;
 use super::manifest::{Extras, GroupReader, Manifest, failed as file_error};
+use super::points::Point;
 use super::subscriptions::Stores;
 use super::tier_copy::{self, TierCopy};
 use super::verify::verify_objects;
@@ -66,7 +69,7 @@ pub fn restore(backup: &Path, data_dir: &Path) -> Result<Restored, BackupError> 
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Restore {
-    /// The backup.
+    /// The backup, or the path of a point.
     pub backup: Folder,
     /// The new cluster's `tier_url`. The backup's objects are copied there, below the new cluster's id.
     pub tier: Option<Folder>,
@@ -130,25 +133,63 @@ impl Restore {
         }
     }
 
-    /// Copies the objects at the end of a group's file to the new cluster's tier.
-    fn copy_objects(
+    /// Creates a group's store from its file, and copies the objects at the file's end to the new cluster's tier.
+    fn import_file(
         &self,
-        file: &mut GroupReader,
-        store: &Store,
-        copy: &mut Option<TierCopy<'_>>,
+        manifest: &Manifest,
         group: u64,
-    ) -> Result<(), BackupError> {
+        dir: &Path,
+        copy: &mut Option<TierCopy<'_>>,
+    ) -> Result<Store, BackupError> {
+        let mut file = GroupReader::open(&self.backup, &manifest.cluster, group)?;
+        let store = Store::import(&file.path.clone(), dir, |put| {
+            while let Some(chunk) = file.next_chunk()? {
+                put(chunk)?;
+            }
+            Ok(())
+        })?;
         let needed = store.run(|streams| match streams.replica() {
             Some(replica) => replica.export()?.objects(),
             None => Ok(Vec::new()),
         })?;
         let needed = needed.into_iter().map(|object| (object.id, object)).collect();
-        verify_objects(file, needed, |id, data| {
-            let Some(copy) = copy.as_mut() else {
-                return Err(BackupError::NeedsTier(self.backup.path().to_owned()));
-            };
-            copy.put(group, id, &data)
+        verify_objects(&mut file, needed, |id, data| self.put_object(copy, group, id, &data))?;
+        if !(1..)
+            .zip(&manifest.groups)
+            .any(|listed| listed == (group, &file.extent()))
+        {
+            return Err(file.damaged("it belongs to another backup".to_owned()));
+        }
+        Ok(store)
+    }
+
+    /// Creates a group's store and its objects from a point.
+    fn import_point(
+        &self,
+        point: &Point,
+        group: u64,
+        dir: &Path,
+        copy: &mut Option<TierCopy<'_>>,
+    ) -> Result<Store, BackupError> {
+        Store::import(self.backup.path(), dir, |put| {
+            point.export(group, |part| match part {
+                Assembled::Chunk(chunk) => put(chunk),
+                Assembled::Object(id, data) => self.put_object(copy, group, id, &data),
+            })
         })
+    }
+
+    fn put_object(
+        &self,
+        copy: &mut Option<TierCopy<'_>>,
+        group: u64,
+        id: ObjectId,
+        data: &[u8],
+    ) -> Result<(), BackupError> {
+        match copy {
+            Some(copy) => copy.put(group, id, data),
+            None => Err(BackupError::NeedsTier(self.backup.path().to_owned())),
+        }
     }
 }
 
@@ -191,16 +232,15 @@ fn fill_data_dir(
 
     let mut stores = Vec::new();
     let mut forks = Forks::default();
-    for (group, written) in (1..).zip(&manifest.groups) {
+    let point = Point::open(backup)?;
+    for group in 1..=manifest.groups.len() as u64 {
         let replica = state.group(GroupId(group)).and_then(|info| info.replica_on(NODE));
         let replica = replica.ok_or_else(|| unusable(format!("there is no group {group}")))?;
         let dir = replica_dir(&data_dir.join(GROUPS_DIR), group, replica.id.0);
-        let mut file = GroupReader::open(backup, &manifest.cluster, group)?;
-        let store = Store::import(&mut file, &dir)?;
-        restore.copy_objects(&mut file, &store, copy, group)?;
-        if file.extent() != *written {
-            return Err(file.damaged("it belongs to another backup".to_owned()));
-        }
+        let store = match &point {
+            Some(point) => restore.import_point(point, group, &dir, copy)?,
+            None => restore.import_file(manifest, group, &dir, copy)?,
+        };
         let rules = store.run(RedbStorage::rules)?;
         bootstrap.version = bootstrap.version.max(rules.number());
         stores.push((group, replica.id, store));
@@ -283,8 +323,12 @@ struct Store {
 }
 
 impl Store {
-    /// Creates the store from a group's file.
-    fn import(file: &mut GroupReader, dir: &Path) -> Result<Self, BackupError> {
+    /// Creates the store from the chunks that `read` takes from the file `from`.
+    fn import(
+        from: &Path,
+        dir: &Path,
+        read: impl FnOnce(&mut dyn FnMut(Bytes) -> Result<(), BackupError>) -> Result<(), BackupError>,
+    ) -> Result<Self, BackupError> {
         RealDisk.create_dir(dir).map_err(|source| file_error(dir, source))?;
         let path = store_file(dir);
         let options = RedbOptions {
@@ -292,12 +336,9 @@ impl Store {
             cache_bytes: CACHE_BYTES,
             waits_for_space: false,
         };
-        let from = file.path.clone();
-        let failed = |source| BackupError::of_import(source, &from, &path);
+        let failed = |source| BackupError::of_import(source, from, &path);
         let mut import = RedbStorage::import(&options).map_err(failed)?;
-        while let Some(piece) = file.next_chunk()? {
-            import.put(piece).map_err(failed)?;
-        }
+        read(&mut |chunk| import.put(chunk).map_err(failed))?;
         import.finish().map_err(failed)?;
         let streams = RedbStorage::open(&options).map_err(failed)?;
         Ok(Self { path, streams })

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use weir_bucket::Folder;
+use weir_storage::catalog;
 use weir_storage::tier::{Extent, OBJECT_BYTES, ObjectId, Pack, Salvage};
 
 use super::manifest::{GroupReader, Manifest};
+use super::points::{Pieces, Point, Wanted};
 use super::{BackupError, objects};
 
 /// Identifies the content of a lost block of the cold tier.
@@ -35,9 +37,38 @@ impl LostBlock {
 
 /// A search of one group's file for lost blocks.
 pub struct BlockSearch {
-    /// `None` once the file is read to the end, or all blocks are found.
-    file: Option<GroupReader>,
+    /// `None` once it is read to the end, or all blocks are found.
+    source: Option<Source>,
     salvage: Salvage,
+}
+
+enum Source {
+    File(GroupReader),
+    Point(Pieces),
+}
+
+impl Source {
+    /// Offers the next part. Returns `false` at the end.
+    fn offer_next(&mut self, salvage: &mut Salvage) -> Result<bool, BackupError> {
+        match self {
+            Self::File(file) => {
+                let Some(body) = file.next()? else { return Ok(false) };
+                match objects::parse(&body) {
+                    Some((id, object)) => salvage.offer_object(id, &object),
+                    None => salvage
+                        .offer_chunk(&body)
+                        .map_err(|error| file.damaged(error.to_string()))?,
+                }
+            }
+            Self::Point(pieces) => {
+                let Some(batch) = pieces.next_batch()? else {
+                    return Ok(false);
+                };
+                batch.iter().for_each(|piece| piece.offer(salvage));
+            }
+        }
+        Ok(true)
+    }
 }
 
 impl BlockSearch {
@@ -54,13 +85,25 @@ impl BlockSearch {
             checksum: block.checksum,
             ..Extent::default()
         });
-        let file = if group <= manifest.groups.len() as u64 {
-            Some(GroupReader::open(backup, &manifest.cluster, group)?)
-        } else {
+        let source = if group > manifest.groups.len() as u64 {
             None
+        } else if let Some(point) = Point::open(backup)? {
+            let mut positions = Wanted::new();
+            for block in lost {
+                positions
+                    .entry(block.stream_id)
+                    .or_default()
+                    .push(block.start..block.end);
+            }
+            for ranges in positions.values_mut() {
+                *ranges = catalog::normalized(std::mem::take(ranges));
+            }
+            Some(Source::Point(point.pieces(group, &positions)?))
+        } else {
+            Some(Source::File(GroupReader::open(backup, &manifest.cluster, group)?))
         };
         Ok(Self {
-            file,
+            source,
             salvage: Salvage::new(wanted),
         })
     }
@@ -70,20 +113,11 @@ impl BlockSearch {
     /// # Errors
     /// If the file cannot be read, or is damaged.
     pub fn next_blocks(&mut self) -> Result<Option<Bytes>, BackupError> {
-        while let Some(file) = self.file.as_mut()
+        while let Some(source) = self.source.as_mut()
             && self.salvage.found_bytes() < OBJECT_BYTES
         {
-            let body = if self.salvage.is_complete() { None } else { file.next()? };
-            let Some(body) = body else {
-                self.file = None;
-                break;
-            };
-            match objects::parse(&body) {
-                Some((id, object)) => self.salvage.offer_object(id, &object),
-                None => self
-                    .salvage
-                    .offer_chunk(&body)
-                    .map_err(|error| file.damaged(error.to_string()))?,
+            if self.salvage.is_complete() || !source.offer_next(&mut self.salvage)? {
+                self.source = None;
             }
         }
         let mut pack = Pack::with_index(ObjectId::default(), self.salvage.found_bytes());

@@ -5,6 +5,8 @@
 //!
 //! Older releases write no number. A new backup first numbers the unnumbered ones, in the order of their names. So a backup
 //! without a number was made after all numbered ones.
+//!
+//! A member is a single backup, or a [chain](super::points) of points.
 
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
@@ -12,6 +14,7 @@ use std::{fs, io};
 use weir_bucket::{Entry, Folder};
 
 use super::manifest::{FILE, UNFINISHED_FILE, failed, group_name};
+use super::points::{self, ListedPoint, PACKS, POINTS};
 use super::{BackupError, Latest, Manifest, Target};
 
 /// The pattern of the time in a backup's name, with 0 for each digit.
@@ -39,10 +42,13 @@ pub struct ListedBackup {
     pub begun_at: Option<String>,
     /// The cluster's id. Without a manifest, only the start of it is known.
     pub cluster: Option<String>,
-    /// The total size of the group files that exist.
+    /// The total size of the group files or packs that exist.
     pub bytes: u64,
     /// The state, according to the manifest and the sizes of the files.
+    /// That of a chain is the state of its last point.
     pub state: BackupState,
+    /// The points of a chain, in order.
+    pub points: Vec<ListedPoint>,
 }
 
 /// Whether a backup can be restored, as far as that shows without reading its data.
@@ -79,7 +85,39 @@ impl Member {
 
     fn is_unfinished(&self) -> bool {
         let files = self.files.as_ref();
-        files.is_some_and(|files| files.iter().all(|file| file.name != FILE))
+        files.is_some_and(|files| files.iter().all(|file| file.name != FILE)) && !self.is_chain()
+    }
+
+    fn is_chain(&self) -> bool {
+        self.files.as_deref().is_some_and(has_points)
+    }
+
+    /// Its last point or its only backup, if that was complete by the time `at`.
+    fn select(&self, at: Option<SystemTime>) -> Result<Option<Folder>, BackupError> {
+        let is_in_time = |time: SystemTime| at.is_none_or(|at| time <= at);
+        if self.is_chain() {
+            let points = points::list(&self.folder, None)?;
+            return match points.iter().rfind(|point| is_in_time(point.completed_at)) {
+                Some(point) => point.location(&self.folder).map(Some),
+                // Reading the folder reports the damage.
+                None if points.is_empty() && begun_at(&self.name).is_none_or(is_in_time) => {
+                    Ok(Some(self.folder.clone()))
+                }
+                None => Ok(None),
+            };
+        }
+        if at.is_some() {
+            let time = match Latest::read(self.folder.clone(), Vec::new()) {
+                Ok(backup) => backup
+                    .completed_at
+                    .or(humantime::parse_rfc3339(&backup.manifest.begun_at).ok()),
+                Err(_) => begun_at(&self.name),
+            };
+            if !time.is_none_or(is_in_time) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(self.folder.clone()))
     }
 
     fn describe(&self) -> ListedBackup {
@@ -90,8 +128,20 @@ impl Member {
             cluster: cluster_of(&self.name).map(str::to_owned),
             bytes: groups.filter_map(|file| file.bytes).sum(),
             state: BackupState::Unfinished,
+            points: Vec::new(),
         };
         if self.is_unfinished() {
+            return listed;
+        }
+        if self.is_chain() {
+            listed.state = match self.describe_chain(&mut listed) {
+                Ok(()) => BackupState::Complete,
+                Err(BackupError::Damaged { path, what }) => {
+                    let file = path.strip_prefix(self.folder.path()).unwrap_or(&path);
+                    BackupState::Damaged(format!("{}: {what}", file.display()))
+                }
+                Err(error) => BackupState::Unreadable(error.to_string()),
+            };
             return listed;
         }
         listed.state = match (Manifest::read_in(&self.folder), &self.files) {
@@ -107,6 +157,21 @@ impl Member {
         };
         listed
     }
+
+    fn describe_chain(&self, listed: &mut ListedBackup) -> Result<(), BackupError> {
+        listed.points = points::list(&self.folder, None)?;
+        let packs = self
+            .folder
+            .join(PACKS)
+            .map_err(|source| failed(self.folder.path(), source))?;
+        listed.bytes = entries(&packs)?.iter().filter_map(|pack| pack.bytes).sum();
+        listed.cluster = Some(points::check_last(&self.folder, &listed.points)?.cluster);
+        Ok(())
+    }
+}
+
+fn has_points(files: &[Entry]) -> bool {
+    files.iter().any(|file| file.name == POINTS && file.bytes.is_none())
 }
 
 /// Describes the first file of the manifest that is missing or has another size.
@@ -128,10 +193,14 @@ fn cluster_of(name: &str) -> Option<&str> {
     (time.chars().zip(TIME_PATTERN.chars()).all(fits) && cluster.len() == CLUSTER_DIGITS).then_some(cluster)
 }
 
-fn time_of(name: &str) -> Option<String> {
+pub(super) fn time_of(name: &str) -> Option<String> {
     let (timestamp, _) = name.split_once('Z')?;
     let (date, time) = timestamp.split_once('T')?;
     Some(format!("{date}T{}Z", time.replace('-', ":")))
+}
+
+pub(super) fn begun_at(name: &str) -> Option<SystemTime> {
+    humantime::parse_rfc3339(&time_of(name)?).ok()
 }
 
 pub(super) fn number_of(file: &str) -> Option<u64> {
@@ -207,14 +276,36 @@ impl Series {
     pub fn list(&self) -> Result<Vec<ListedBackup>, BackupError> {
         let entries = entries(&self.0)?;
         let members = self.members(&entries)?;
-        // A backup needs an empty folder, so this one is older than those in subfolders.
+        let top_level = self.top_level(entries);
+        Ok(top_level.iter().chain(&members).map(Member::describe).collect())
+    }
+
+    /// The backup in the series' own folder. A backup needs an empty folder, so this one is older than those in subfolders.
+    fn top_level(&self, entries: Vec<Entry>) -> Option<Member> {
         let is_backup = entries.iter().any(|entry| is_backup_file(&entry.name));
-        let top_level = is_backup.then(|| Member {
+        is_backup.then(|| Member {
             name: FILE.to_owned(),
             folder: self.0.clone(),
             files: Some(entries),
-        });
-        Ok(top_level.iter().chain(&members).map(Member::describe).collect())
+        })
+    }
+
+    /// The name and the folder of a cluster's last finished backup, if that is a chain.
+    pub(super) fn last_chain(&self, cluster: &str) -> Result<Option<(String, Folder)>, BackupError> {
+        let entries = entries(&self.0)?;
+        if has_points(&entries) && entries.iter().any(|entry| is_backup_file(&entry.name)) {
+            let problem = "it is a folder of a series. Give the series, in which it lies";
+            return Err(failed(
+                self.0.path(),
+                io::Error::new(io::ErrorKind::InvalidInput, problem),
+            ));
+        }
+        let is_own = |member: &Member| cluster_of(&member.name).is_some_and(|start| cluster.starts_with(start));
+        let last = self
+            .members(&entries)?
+            .into_iter()
+            .rfind(|member| is_own(member) && !member.is_unfinished());
+        Ok(last.filter(Member::is_chain).map(|member| (member.name, member.folder)))
     }
 
     /// The folder of [`Series::find_latest`], or the series' own if it has no backup.
@@ -222,64 +313,83 @@ impl Series {
     /// # Errors
     /// If the series cannot be listed.
     pub fn latest(self) -> Result<Folder, BackupError> {
-        let (folder, _) = self.select()?;
-        Ok(folder)
+        let selected = self.select(None)?;
+        Ok(selected.map_or(self.0, |(folder, _)| folder))
     }
 
     /// The last backup that was finished. If that is damaged, there is no fallback to an earlier one: losing more data must be
-    /// the operator's choice. A path that ends in `backup.json` names exactly that backup.
+    /// the operator's choice. A path that ends in `backup.json` names exactly that backup, and that of a point exactly that
+    /// point.
     ///
     /// # Errors
     /// If there is none, or its manifest cannot be read.
     pub fn find_latest(&self) -> Result<Latest, BackupError> {
-        let (folder, warnings) = self.select()?;
-        Ok(Latest::new(Manifest::read_in(&folder)?, folder, warnings))
+        let (folder, warnings) = self.select(None)?.unwrap_or_else(|| (self.0.clone(), Vec::new()));
+        Latest::read(folder, warnings)
     }
 
-    /// The latest backup's folder, and why another one might have been expected.
-    fn select(&self) -> Result<(Folder, Vec<String>), BackupError> {
-        if self.0.path().ends_with(FILE)
-            && let Some(parent) = self.0.parent()
-        {
-            return Ok((parent, Vec::new()));
+    /// As [`Series::find_latest`], among the backups and points that were complete by a time. `None` if all are later.
+    ///
+    /// # Errors
+    /// As [`Series::find_latest`].
+    pub fn find_at(&self, at: SystemTime) -> Result<Option<Latest>, BackupError> {
+        let Some((folder, warnings)) = self.select(Some(at))? else {
+            return Ok(None);
+        };
+        let mut found = Latest::read(folder, warnings)?;
+        if found.completed_at.is_none() {
+            let warning = "the backup does not record when it was complete, so it may have later changes";
+            found.warnings.push(warning.to_owned());
+        }
+        Ok(found.completed_at.is_none_or(|time| time <= at).then_some(found))
+    }
+
+    /// The folder of the last backup by the time `at`, and why another one might have been expected. Without any finished
+    /// backup, it is the series' own folder.
+    fn select(&self, at: Option<SystemTime>) -> Result<Option<(Folder, Vec<String>)>, BackupError> {
+        if points::chain_of(&self.0).is_some() {
+            return Ok(Some((self.0.clone(), Vec::new())));
+        }
+        let is_exact = self.0.path().ends_with(FILE);
+        if is_exact && let Some(parent) = self.0.parent() {
+            let own = Self(parent.clone()).top_level(parent.entries().unwrap_or_default());
+            let selected = own.map_or(Ok(Some(parent)), |own| own.select(at))?;
+            return Ok(selected.map(|folder| (folder, Vec::new())));
         }
         let entries = match self.0.entries() {
             // Reading a backup needs no permission to list.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied && self.0.open(FILE).is_ok() => {
                 let warning = "the folder cannot be listed, so it may have later backups".to_owned();
-                return Ok((self.0.clone(), vec![warning]));
+                return Ok(Some((self.0.clone(), vec![warning])));
             }
             entries => entries.map_err(|source| failed(self.0.path(), source))?,
         };
         let members = self.members(&entries)?;
-        let finished = members.iter().rposition(|member| !member.is_unfinished());
-        let (until_latest, later) = members.split_at(finished.map_or(0, |index| index + 1));
         let mut warnings = Vec::new();
-        if let Some(member) = later.last() {
+        if let (None, Some(member)) = (at, members.last())
+            && member.is_unfinished()
+        {
             warnings.push(format!("the later backup {} is unfinished", member.name));
         }
-        let Some((latest, earlier)) = until_latest.split_last() else {
-            return Ok((self.0.clone(), warnings));
+        let mut has_later = false;
+        for (index, member) in members
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, member)| !member.is_unfinished())
+        {
+            if let Some(folder) = member.select(at)? {
+                warnings.extend(doubts(member, &members[..index]));
+                return Ok(Some((folder, warnings)));
+            }
+            has_later = true;
+        }
+        let selected = match self.top_level(entries) {
+            Some(own) if !own.is_unfinished() => own.select(at)?,
+            _ if has_later => None,
+            _ => Some(self.0.clone()),
         };
-        let misdated = earlier
-            .iter()
-            .find(|member| time_of(&member.name) > time_of(&latest.name));
-        if let Some(member) = misdated {
-            warnings.push(format!(
-                "{} has a later date, but was made earlier: a clock was wrong",
-                member.name
-            ));
-        }
-        let foreign = earlier
-            .iter()
-            .rfind(|member| !member.is_unfinished() && cluster_of(&member.name) != cluster_of(&latest.name));
-        if let Some(member) = foreign {
-            warnings.push(format!(
-                "the series also has backups of another cluster, the last of which is {}",
-                member.name
-            ));
-        }
-        Ok((latest.folder.clone(), warnings))
+        Ok(selected.map(|folder| (folder, warnings)))
     }
 
     /// Keeps the backup `newest` and the complete ones before it, up to `keep` in all. Removes the same cluster's older backups,
@@ -288,22 +398,40 @@ impl Series {
     /// # Errors
     /// If `newest` is not complete, which removes nothing, or if a file cannot be removed.
     pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
+        self.prune_before(newest, keep, None)
+    }
+
+    /// As [`Series::prune`], but also keeps what is needed to restore any time from `since` on. Splits and recoveries then cannot
+    /// shorten that time, and a wrong clock cannot remove the last `keep` backups.
+    ///
+    /// # Errors
+    /// As [`Series::prune`].
+    pub fn prune_before(
+        &self,
+        newest: &str,
+        keep: usize,
+        since: Option<SystemTime>,
+    ) -> Result<Vec<String>, BackupError> {
         let mut members = self.members(&entries(&self.0)?)?;
         members.retain(|member| cluster_of(&member.name) == cluster_of(newest));
-        let mut members = members.iter().rev().skip_while(|member| member.name != newest);
+        members.truncate(
+            members
+                .iter()
+                .position(|member| member.name == newest)
+                .map_or(0, |index| index + 1),
+        );
+        // A job prunes after every point, while checking a chain lists all its files.
+        if members.last().is_some_and(Member::is_chain) && surplus(&members, keep, since, |_| true).is_empty() {
+            return Ok(Vec::new());
+        }
         let is_complete = |member: &Member| member.describe().state == BackupState::Complete;
-        if !members.next().is_some_and(is_complete) {
+        if !members.last().is_some_and(is_complete) {
             let refusal = io::Error::other("it is not complete, so no earlier backup is removed");
             return Err(failed(&self.0.path().join(newest), refusal));
         }
-        let mut kept = 1;
         let mut removed = Vec::new();
-        for member in members {
-            if kept < keep && !member.is_unfinished() {
-                if is_complete(member) {
-                    kept += 1;
-                }
-            } else if remove(&member.folder).map_err(|source| failed(member.folder.path(), source))? {
+        for member in surplus(&members, keep, since, is_complete) {
+            if remove(&member.folder).map_err(|source| failed(member.folder.path(), source))? {
                 removed.push(member.name.clone());
             }
         }
@@ -337,10 +465,55 @@ impl Series {
     }
 }
 
+/// Why another backup than `selected` might have been expected.
+fn doubts(selected: &Member, earlier: &[Member]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let misdated = earlier
+        .iter()
+        .find(|member| time_of(&member.name) > time_of(&selected.name));
+    if let Some(member) = misdated {
+        warnings.push(format!(
+            "{} has a later date, but was made earlier: a clock was wrong",
+            member.name
+        ));
+    }
+    let foreign = earlier
+        .iter()
+        .rfind(|member| !member.is_unfinished() && cluster_of(&member.name) != cluster_of(&selected.name));
+    if let Some(member) = foreign {
+        warnings.push(format!(
+            "the series also has backups of another cluster, the last of which is {}",
+            member.name
+        ));
+    }
+    warnings
+}
+
+/// The members that [`Series::prune_before`] removes, the latest first. The last member is complete.
+fn surplus(
+    members: &[Member],
+    keep: usize,
+    since: Option<SystemTime>,
+    is_complete: impl Fn(&Member) -> bool,
+) -> Vec<&Member> {
+    let mut surplus = Vec::new();
+    let mut kept = 0;
+    let mut reaches_since = false;
+    for member in members.iter().rev() {
+        if member.is_unfinished() || (kept >= keep && reaches_since) {
+            surplus.push(member);
+        } else if kept == 0 || is_complete(member) {
+            kept += 1;
+            reaches_since |= since.is_none_or(|since| begun_at(&member.name).is_some_and(|begun| begun <= since));
+        }
+    }
+    surplus
+}
+
 /// Removes a backup, unless it is known to be running. Files that Weir did not write stay.
 ///
 /// The manifest sorts first and the number last, so an interruption leaves an unfinished backup at the same position.
-fn remove(backup: &Folder) -> io::Result<bool> {
+pub(super) fn remove(backup: &Folder) -> io::Result<bool> {
     if !backup.is_bucket() && Target::is_locked(backup.path()) {
         return Ok(false);
     }
@@ -348,13 +521,33 @@ fn remove(backup: &Folder) -> io::Result<bool> {
     if !backup.is_bucket() && backup.path().is_symlink() {
         return fs::remove_file(backup.path()).map(|()| true);
     }
-    for name in backup.list()?.iter().filter(|name| is_backup_file(name)) {
-        backup.remove(name)?;
+    let mut names = backup.list()?;
+    if names.iter().any(|name| name == POINTS || name == PACKS) {
+        if names.iter().any(|name| name == FILE) {
+            remove_file(backup, FILE)?;
+        }
+        points::remove_points(backup)?;
+        names = backup.list()?;
+    }
+    for name in names.iter().filter(|name| is_backup_file(name)) {
+        remove_file(backup, name)?;
     }
     if !backup.is_bucket() && backup.list()?.is_empty() {
-        fs::remove_dir(backup.path())?;
+        unless_missing(fs::remove_dir(backup.path()))?;
     }
     Ok(true)
+}
+
+pub(super) fn remove_file(folder: &Folder, name: &str) -> io::Result<()> {
+    unless_missing(folder.remove(name))
+}
+
+/// Another job may be removing the same backup.
+fn unless_missing(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }
 
 #[cfg(test)]
@@ -479,6 +672,17 @@ mod tests {
 
         fs::write(home.path(&newest).join(FILE), "{").unwrap();
         assert!(matches!(home.series().find_latest(), Err(BackupError::Damaged { .. })));
+    }
+
+    /// Backups in quick succession, as after recoveries, do not shorten the time that can be restored.
+    #[test]
+    fn prune_keeps_both_count_and_time() {
+        let home = Home::new();
+        let made = [1, 2, 3, 9, 9, 9].map(|at| home.back_up(day(at)));
+        let prune = |since| home.series().prune_before(&made[5], 2, Some(day(since))).unwrap();
+        assert!(prune(0).is_empty());
+        assert_eq!(prune(8), [&*made[1], &made[0]]);
+        assert_eq!(prune(900), [&*made[3], &made[2]]);
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! Which of a backup's groups owns each slot. A store that has taken part in a split records its slots. Any other store owns the
 //! slots that it was assigned at the bootstrap.
 
+use std::collections::BTreeMap;
+
 use weir_meta::placement::assign_slots;
 use weir_meta::{GroupId, Slot, SlotTable};
+use weir_protocol::slot::SLOTS;
 use weir_storage::split::{Ownership, Phase};
 
 /// The error message for groups that do not form a slot table.
@@ -34,6 +37,38 @@ pub(super) fn table(groups: &[Ownership]) -> Option<SlotTable> {
         owners.next().is_none().then_some(id)
     };
     SlotTable::new(Slot::all().map(owner).collect::<Option<_>>()?)
+}
+
+/// The slots of the groups that a backup has copied so far.
+#[derive(Debug, Default)]
+pub(super) struct Ownerships(BTreeMap<u64, Ownership>);
+
+impl Ownerships {
+    pub(super) fn insert(&mut self, group: u64, ownership: Ownership) {
+        self.0.insert(group, ownership);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// See [`super::Target::is_whole`].
+    pub(super) fn is_whole(&self) -> bool {
+        table(&Vec::from_iter(self.0.values().cloned())).is_some()
+    }
+
+    /// See [`super::Target::is_outdated`].
+    pub(super) fn is_outdated(&self, group: u64, slots: usize, has_children: bool) -> bool {
+        self.0.get(&group).is_none_or(|stored| {
+            let count = (0..SLOTS).filter(|slot| !stored.foreign.contains(*slot)).count();
+            let has_changed = if stored.foreign.is_empty() {
+                has_children
+            } else {
+                count != slots
+            };
+            has_changed || is_handing_over(stored)
+        })
+    }
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use weir_storage::Export;
 
 use super::frames::{compressed_frame, filler, frame};
 use super::manifest::title;
-use super::objects;
+use super::objects::{self, Hold};
 use crate::disk::DiskSpace;
 use crate::group::Group;
 use crate::tier::Tier;
@@ -44,7 +44,7 @@ pub(crate) struct Origin {
     /// The group whose folder in the bucket has the export's objects.
     pub(crate) folder: u64,
     /// The group, which keeps its objects meanwhile and verifies suspect ones. `None` if the backup must not change it.
-    pub(crate) group: Option<Arc<Group>>,
+    pub(crate) group: Option<(Arc<Group>, Hold)>,
     pub(crate) compresses: bool,
     pub(crate) disk: Arc<DiskSpace>,
 }
@@ -79,13 +79,13 @@ pub(crate) fn stream(
                 download.run(&sender).await?;
                 objects::send(&tier, &origin, &objects, began, &sender).await
             });
-            let Some(group) = &origin.group else {
+            let Some((group, hold)) = &origin.group else {
                 return send_frames.await;
             };
             tokio::select! {
                 biased;
                 result = &mut send_frames => result,
-                () = objects::hold(&tier, group), if !objects.is_empty() => send_frames.await,
+                () = objects::hold(&tier, group, *hold), if !objects.is_empty() => send_frames.await,
             }
         };
         let result = send_file

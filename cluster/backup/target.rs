@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::time::SystemTime;
 
 use parking_lot::Mutex;
 use weir_bucket::{FileWriter, Folder};
 
 use super::manifest::{Extras, FILE, UNFINISHED_FILE, failed, group_name, is_unfinished};
 use super::series::find_bad_file;
+use super::slots::Ownerships;
 use super::verify::verify;
 use super::{BackupError, GroupFile, Manifest};
 
@@ -19,11 +21,11 @@ const TAKEN: &str = "another backup is being written to it";
 pub struct Target {
     folder: Folder,
     claim: Claim,
-    extras: Extras,
+    requires_auth: bool,
     /// The groups whose files this backup has stored, and so may replace.
     stored: Mutex<BTreeSet<u64>>,
     /// The slots of each group whose file is verified.
-    ownerships: Mutex<std::collections::BTreeMap<u64, weir_storage::split::Ownership>>,
+    ownerships: Mutex<Ownerships>,
 }
 
 enum Claim {
@@ -44,7 +46,7 @@ impl Target {
         Ok(Self {
             folder,
             claim,
-            extras: Extras::default(),
+            requires_auth: false,
             stored: Mutex::default(),
             ownerships: Mutex::default(),
         })
@@ -53,7 +55,7 @@ impl Target {
     /// Records whether the cluster requires authentication. One that is restored from the backup then warns if it has none.
     #[must_use]
     pub fn with_auth(mut self, requires_auth: bool) -> Self {
-        self.extras.had_auth = requires_auth;
+        self.requires_auth = requires_auth;
         self
     }
 
@@ -99,23 +101,13 @@ impl Target {
     /// Whether the groups that are stored have every slot exactly once. If not, a group was split during the backup.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        super::slots::table(&Vec::from_iter(self.ownerships.lock().values().cloned())).is_some()
+        self.ownerships.lock().is_whole()
     }
 
     /// Whether a group's file is missing, or outdated now that the group has this many slots.
     #[must_use]
     pub fn is_outdated(&self, group: u64, slots: usize, has_children: bool) -> bool {
-        self.ownerships.lock().get(&group).is_none_or(|stored| {
-            let count = (0..weir_protocol::slot::SLOTS)
-                .filter(|slot| !stored.foreign.contains(*slot))
-                .count();
-            let has_changed = if stored.foreign.is_empty() {
-                has_children
-            } else {
-                count != slots
-            };
-            has_changed || super::slots::is_handing_over(stored)
-        })
+        self.ownerships.lock().is_outdated(group, slots, has_children)
     }
 
     /// Completes the backup.
@@ -131,12 +123,19 @@ impl Target {
         if self.folder.is_bucket() {
             return self.put_manifest(manifest).map_err(|source| self.failed(source));
         }
-        manifest.write_with(self.folder.path(), self.extras)?;
+        manifest.write_with(self.folder.path(), self.extras())?;
         // The directory's own entry must be durable before older backups are removed. Its parent may be unreadable.
         if let Some(parent) = self.folder.parent() {
             let _ = File::open(parent.path()).and_then(|parent| parent.sync_all());
         }
         Ok(())
+    }
+
+    fn extras(&self) -> Extras {
+        Extras {
+            had_auth: self.requires_auth,
+            completed_at: Some(humantime::format_rfc3339_millis(SystemTime::now()).to_string()),
+        }
     }
 
     /// Files that were verified hours ago may have been removed since.
@@ -152,7 +151,7 @@ impl Target {
 
     fn put_manifest(&self, manifest: &Manifest) -> io::Result<()> {
         let mut file = self.folder.create_new(FILE)?;
-        file.write_all(&manifest.text(self.extras)?)?;
+        file.write_all(&manifest.text(self.extras())?)?;
         file.finish()?;
         // A backup that takes over writes its mark before it checks for a manifest, so one of the two detects the other.
         if !self.has_claim()? {

@@ -6,10 +6,12 @@ use std::path::Path;
 use bytes::Bytes;
 use weir_bucket::Folder;
 use weir_storage::ExportVerifier;
+use weir_storage::catalog::Assembled;
 use weir_storage::split::Ownership;
 use weir_storage::tier::{Object, ObjectId};
 
 use super::manifest::{GroupFile, GroupReader, Manifest};
+use super::points::Point;
 use super::{BackupError, objects};
 
 /// Verifies a group's file as a restore would: its checksums, each record, and that every stream has all its bytes.
@@ -84,7 +86,24 @@ impl Manifest {
     ///
     /// # Errors
     /// [`BackupError`].
-    pub fn verify_group_in(&self, backup: &Folder, group: u64, progress: impl FnMut(u64)) -> Result<(), BackupError> {
+    pub fn verify_group_in(
+        &self,
+        backup: &Folder,
+        group: u64,
+        mut progress: impl FnMut(u64),
+    ) -> Result<(), BackupError> {
+        if let Some(point) = Point::open(backup)? {
+            let failed = |error| BackupError::of_import(error, backup.path(), backup.path());
+            let mut verifier = ExportVerifier::default();
+            point.export(group, |part| match part {
+                Assembled::Chunk(chunk) => {
+                    progress(chunk.len() as u64);
+                    verifier.put(chunk).map_err(failed)
+                }
+                Assembled::Object(..) => Ok(()),
+            })?;
+            return verifier.finish().map_err(failed);
+        }
         let (file, _) = verify(backup, &self.cluster, group, progress)?;
         if (1..).zip(&self.groups).any(|listed| listed == (group, &file)) {
             return Ok(());

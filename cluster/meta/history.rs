@@ -1,5 +1,5 @@
-//! What the state records so that the cluster keeps one history: its last recovery, the markers in its bucket, and whether its
-//! nodes need authentication.
+//! What the state records so that the cluster keeps one history: its last recovery, the markers in its bucket, whether its
+//! nodes need authentication, and its last backup point.
 
 use weir_proto::meta::{self as pb, recovered_group::Step};
 use weir_protocol::Feature;
@@ -37,6 +37,8 @@ pub enum HistoryCommand {
     Claim(pb::Claim),
     /// Changes [`MetaState::auth`] from the first value to the second.
     SetAuth(pb::Auth, pb::Auth),
+    /// Sets [`MetaState::last_point`], and the time of the last backup.
+    RecordPoint(pb::BackupPoint),
 }
 
 impl MetaState {
@@ -85,6 +87,12 @@ impl MetaState {
         self.auth
     }
 
+    /// The last point that a backup job has completed.
+    #[must_use]
+    pub fn last_point(&self) -> Option<pb::BackupPoint> {
+        self.last_point
+    }
+
     pub(crate) fn apply_history(&mut self, command: HistoryCommand) -> Result<Detail, MetaError> {
         self.require(command.feature())?;
         match command {
@@ -109,6 +117,14 @@ impl MetaState {
                 if self.auth == from {
                     self.auth = to;
                 }
+            }
+            HistoryCommand::RecordPoint(mut point) => {
+                // A single run must not end the monitoring of a job that runs beside it.
+                if point.interval == 0 {
+                    point.interval = self.last_point.map_or(0, |last| last.interval);
+                }
+                self.backed_up_at = point.completed_at;
+                self.last_point = Some(point);
             }
         }
         Ok(Detail::Done)
@@ -141,6 +157,7 @@ impl HistoryCommand {
             Self::FinishStep(_) => Feature::Recovery,
             Self::ReserveMarker(..) | Self::ConfirmMarker(_) | Self::Claim(_) => Feature::BucketOwner,
             Self::SetAuth(..) => Feature::RequiredAuth,
+            Self::RecordPoint(_) => Feature::BackupPoints,
         }
     }
 }

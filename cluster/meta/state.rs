@@ -41,6 +41,7 @@ pub struct MetaState {
     pub(crate) recovery: Option<pb::Recovery>,
     pub(crate) markers: pb::Markers,
     pub(crate) auth: pb::Auth,
+    pub(crate) last_point: Option<pb::BackupPoint>,
 }
 
 /// Settings that are fixed when the cluster is bootstrapped, except for the cluster version and the slots.

@@ -97,6 +97,9 @@ impl ClusterStreams {
         if options.is_snapshot {
             context.require(Feature::Snapshots).map_err(AppendError::Fault)?;
         }
+        if options.has_message_lengths {
+            context.require(Feature::MessageLengths).map_err(AppendError::Fault)?;
+        }
         if append.is_keep_alive() {
             context.require(Feature::WriterTimeouts).map_err(AppendError::Fault)?;
         } else if let Err(refusal) = self.quotas.admit(name, Adds::Bytes).await {
@@ -150,6 +153,9 @@ impl StreamService for ClusterStreams {
         if options.writer_timeout.is_some() {
             context.require(Feature::WriterTimeouts).map_err(CreateError::from)?;
         }
+        if options.has_message_lengths {
+            context.require(Feature::MessageLengths).map_err(CreateError::from)?;
+        }
         if options.precondition.incarnation.is_none()
             && let Err(refusal) = self.quotas.admit(name, Adds::Stream).await
         {
@@ -174,7 +180,8 @@ impl StreamService for ClusterStreams {
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Appended, AppendError>> + Send {
         let may_exceed_quota = || !append.payload.is_empty() && !self.quotas.admits(name, Adds::Bytes);
-        if options.is_snapshot || append.is_keep_alive() || may_exceed_quota() {
+        let needs_version = options.is_snapshot || options.has_message_lengths || append.is_keep_alive();
+        if needs_version || may_exceed_quota() {
             return Either::Left(Box::pin(self.append_checked(name, append, options)));
         }
         let op = Op::Append(name.clone(), append);

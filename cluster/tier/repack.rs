@@ -101,7 +101,7 @@ fn remaining_cuts(store: &dyn Storage, cuts: Vec<Cut>) -> Result<Vec<Cut>, Stora
 
 impl GroupTier {
     /// Moves the intact blocks of damaged objects to new ones, as a backup takes only whole objects.
-    pub(super) async fn repack_damaged(&self) -> Result<(), TierError> {
+    pub(crate) async fn repack_damaged(&self) -> Result<(), TierError> {
         let read_queue = |store: &dyn Storage| tier::rewrite_queue(store, MAX_OBJECTS);
         let mut queued = self.group.read_store(read_queue).await?;
         while !queued.is_empty() {

@@ -33,6 +33,20 @@ pub struct State {
     pub markers: ::core::option::Option<Markers>,
     #[prost(enumeration = "Auth", tag = "25")]
     pub auth: i32,
+    #[prost(message, optional, tag = "26")]
+    pub last_point: ::core::option::Option<BackupPoint>,
+}
+/// The last point that a backup job has added to its series. Times are seconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupPoint {
+    #[prost(uint64, tag = "1")]
+    pub completed_at: u64,
+    /// The seconds between points; 0 for a single run.
+    #[prost(uint64, tag = "2")]
+    pub interval: u64,
+    /// When the job has to make its next full copy.
+    #[prost(uint64, tag = "3")]
+    pub full_due_at: u64,
 }
 /// The cluster's last recovery.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -340,7 +354,7 @@ pub struct Token {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -395,6 +409,8 @@ pub mod command {
         SetAuth(super::SetAuth),
         #[prost(message, tag = "28")]
         UpdateToken(super::Token),
+        #[prost(message, tag = "29")]
+        RecordPoint(super::BackupPoint),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

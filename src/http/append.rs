@@ -69,6 +69,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
     }
     let mut options = WriteOptions::from(conditions::of_change(fields)?);
     options.is_snapshot = request::is_snapshot(fields)?;
+    options.has_message_lengths = fields.values(headers::WEIR_MESSAGE_LENGTHS).is_some();
     let mut append = parse(fields)?;
     app.check_append(name)?;
     retention::refuse_change(app, name, fields).await?;
@@ -139,7 +140,7 @@ async fn frame(app: &App, headers: Fields<'_>, body: (Bytes, Reservation)) -> Re
         .ok_or_else(|| Problem::new(Code::MissingContentType, "send the stream's Content-Type"))?;
     let content_type =
         ContentType::parse(content_type).map_err(|error| Problem::of(Code::InvalidContentType, &error))?;
-    let payload = framing::frame(app, &content_type, body).await?;
+    let payload = framing::frame(app, &content_type, headers, body).await?;
     if payload.is_empty() {
         return Err(Problem::new(
             Code::EmptyJsonArray,

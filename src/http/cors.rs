@@ -16,7 +16,7 @@ const ALLOWED_HEADERS: &str = "accept, authorization, cache-control, content-typ
      stream-ttl, stream-expires-at, stream-seq, stream-closed, stream-forked-from, stream-fork-offset, \
      stream-fork-sub-offset, producer-id, producer-epoch, producer-seq, weir-consistency, stream-incarnation, \
      stream-expected-offset, weir-trim-before, weir-retain-bytes, weir-retain-seconds, weir-snapshot, \
-     weir-writer-timeout, weir-keep-alive";
+     weir-writer-timeout, weir-keep-alive, weir-message-lengths";
 
 /// Response headers that a page of another origin may read: all of the protocol's, and those that a client acts on.
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(

@@ -70,10 +70,11 @@ async fn create_at(
     let mut options = WriteOptions::from(precondition);
     options.retention = retention::parse((&parts.headers).into())?;
     options.writer_timeout = writer_timeout;
+    options.has_message_lengths = parts.headers.contains_key(headers::WEIR_MESSAGE_LENGTHS);
     app.check_create(name, &request)?;
     let received = admission::receive(app, body).await?;
     let source = request.fork.as_ref().map(|fork| fork.source.clone());
-    let created = match frame(app, name, request, received).await {
+    let created = match frame(app, name, request, &parts.headers, received).await {
         Ok(create) => condition.check(app.streams.create_with(name, create, options).await),
         Err(problem) => Err(problem),
     };
@@ -193,6 +194,7 @@ async fn frame(
     app: &App,
     name: &StreamName,
     mut create: Create,
+    headers: &HeaderMap,
     body: (Bytes, Reservation),
 ) -> Result<Create, Problem> {
     if body.0.is_empty() {
@@ -206,7 +208,7 @@ async fn frame(
             create.content_type.insert(inherited).clone()
         }
     };
-    match framing::frame(app, &content_type, body).await {
+    match framing::frame(app, &content_type, headers.into(), body).await {
         Ok(payload) => create.payload = payload,
         Err(problem) => return Err(preferred_error(app, name, &content_type, problem).await),
     }

@@ -89,10 +89,12 @@ pub enum Mutant {
     IgnoreRollback,
     /// A cluster takes any marker in its bucket for its own.
     IgnoreMarker,
+    /// A backup point leaves out the first byte that was appended to a stream since the point before.
+    SkipRangeInPoint,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 31] = [
+pub const MUTANTS: [(Mutant, &str); 32] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -124,6 +126,7 @@ pub const MUTANTS: [(Mutant, &str); 31] = [
     (Mutant::IgnoreDivergence, "ignore-divergence"),
     (Mutant::IgnoreRollback, "ignore-rollback"),
     (Mutant::IgnoreMarker, "ignore-marker"),
+    (Mutant::SkipRangeInPoint, "skip-range-in-point"),
 ];
 
 impl Mutant {

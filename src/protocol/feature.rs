@@ -140,6 +140,10 @@ features! {
         TenantLimits = "limits of a token, and max_subscriptions, need",
         /// A stream can close itself when its writer is gone.
         WriterTimeouts = "Weir-Writer-Timeout and Weir-Keep-Alive need",
+        /// Backups that store only what has changed, and the meta group's record of them.
+        BackupPoints = "backup points and restore-streams need",
+        /// One write to a byte stream can have several messages.
+        MessageLengths = "Weir-Message-Lengths needs",
     }
 }
 

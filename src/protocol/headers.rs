@@ -52,6 +52,8 @@ pub const WEIR_TRIM_BEFORE: &str = "weir-trim-before";
 pub const WEIR_WRITER_TIMEOUT: &str = "weir-writer-timeout";
 /// Weir's own: makes an empty POST restart the writer timeout.
 pub const WEIR_KEEP_ALIVE: &str = "weir-keep-alive";
+/// Weir's own: splits the body of a byte stream's write into messages of these lengths.
+pub const WEIR_MESSAGE_LENGTHS: &str = "weir-message-lengths";
 /// Weir's own: `true` on a stream that its writer timeout has closed.
 pub const WEIR_ABANDONED: &str = "weir-abandoned";
 /// Weir's own: the stream's content type, on an SSE response.

@@ -24,6 +24,8 @@ pub struct WriteOptions {
     pub is_snapshot: bool,
     /// A new stream closes itself after this many seconds without an append. Only a create has one.
     pub writer_timeout: Option<u64>,
+    /// Whether the request has `Weir-Message-Lengths`, which older nodes would ignore.
+    pub has_message_lengths: bool,
 }
 
 impl From<Precondition> for WriteOptions {

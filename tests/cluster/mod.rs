@@ -14,6 +14,7 @@
 //! | `displaced` | Files and folders that are replaced, deleted or linked under a running node |
 //! | `full_follower` | One disk that is smaller than the data |
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
+//! | `points` | Backup points: restores by time, damage, two jobs at once, and `restore-streams` |
 //! | `retention` | Trims, limits, policies and quotas, with forks, subscriptions, a killed node and a backup |
 //! | `bucket_backup`, `tier` | Backups and the cold tier in an S3 server that fails |
 //! | `bad_network` | Backups and restores through proxies that fail, and backups that race |
@@ -51,6 +52,7 @@ mod lives;
 mod load;
 mod moved;
 mod operator;
+mod points;
 mod quorum;
 mod readers;
 mod rejoin;

@@ -17,6 +17,7 @@ use openraft::{Raft, RaftState};
 use parking_lot::Mutex;
 use thiserror::Error;
 use weir_journal::{Journal, Leader, ReplicaKey};
+use weir_proto::raft as pb;
 
 use super::checkpoint::RetainedLog;
 use super::compare::{self, Comparisons};
@@ -598,6 +599,11 @@ impl Replica {
     /// Whether the replica has left its group's history. It then neither sends nor takes Raft's messages, also after a restart.
     pub fn has_diverged(&self) -> bool {
         self.log.history().has_diverged()
+    }
+
+    /// The first and the last committed entry of each recent leader.
+    pub fn committed_bounds(&self) -> pb::CommittedBounds {
+        self.log.history().committed_bounds()
     }
 
     /// Why it [has diverged](Self::has_diverged).

@@ -119,6 +119,7 @@ impl TryFrom<pb::Command> for MetaCommand {
             | Kind::ReserveMarker(_)
             | Kind::ConfirmMarker(_)
             | Kind::Claim(_)
+            | Kind::RecordPoint(_)
             | Kind::SetAuth(_) => return Err(DecodeError::Impossible("command")),
         })
     }

@@ -51,6 +51,7 @@ impl TryFrom<pb::Command> for ExtendedCommand {
             Some(Kind::ConfirmMarker(marker)) => Ok(HistoryCommand::ConfirmMarker(marker).into()),
             Some(Kind::Claim(claim)) => Ok(HistoryCommand::Claim(claim.try_into().unwrap_or_default()).into()),
             Some(Kind::SetAuth(auth)) => Ok(HistoryCommand::SetAuth(auth.from(), auth.to()).into()),
+            Some(Kind::RecordPoint(point)) => Ok(HistoryCommand::RecordPoint(point).into()),
             Some(Kind::UpdateToken(token)) => {
                 let (name, token) = super::name_and_token(token)?;
                 Ok(Self::UpdateToken(name, token))
@@ -74,6 +75,7 @@ fn history_kind(command: HistoryCommand) -> Kind {
             interval_ms,
         }),
         HistoryCommand::ConfirmMarker(marker) => Kind::ConfirmMarker(marker),
+        HistoryCommand::RecordPoint(point) => Kind::RecordPoint(point),
         HistoryCommand::Claim(claim) => Kind::Claim(claim.into()),
         HistoryCommand::SetAuth(from, to) => Kind::SetAuth(pb::SetAuth {
             from: from.into(),

@@ -33,6 +33,7 @@ impl From<&MetaState> for pb::State {
             recovery: state.recovery.clone(),
             markers: (state.markers != pb::Markers::default()).then(|| state.markers.clone()),
             auth: state.auth.into(),
+            last_point: state.last_point,
             tokens: state
                 .tokens
                 .iter()
@@ -56,6 +57,7 @@ impl TryFrom<pb::State> for MetaState {
         let tokens = message.tokens.len();
         let state = Self {
             auth: message.auth(),
+            last_point: message.last_point,
             recovery: message.recovery,
             markers: message.markers.unwrap_or_default(),
             version: message.version,

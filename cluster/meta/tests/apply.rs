@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use weir_meta::limits::{MAX_GROUPS, MAX_NODES, MAX_REPLICATION_FACTOR};
 use weir_meta::{
-    BootstrapRefusal, ClusterId, Detail, GroupId, MetaCommand, MetaError, MetaState, NodeId, NodeState, NodeUuid,
-    Reason, ReplicaId,
+    BootstrapRefusal, ClusterId, Detail, ExtendedCommand, GroupId, HistoryCommand, MetaCommand, MetaError, MetaState,
+    NEWEST_VERSION, NodeId, NodeState, NodeUuid, Reason, ReplicaId,
 };
+use weir_proto::meta::BackupPoint;
 
 use crate::support::{addresses, bootstrap, bootstrapped, finish_all, ids, node, nodes_of, on_host, register};
 
@@ -519,4 +520,28 @@ fn register_refuses_new_node_at_limit() {
     );
     // Known nodes may still register.
     register(&mut state, on_host(7, 5000, ""));
+}
+
+#[test]
+fn record_point_needs_version_and_keeps_interval_of_running_job() {
+    let point = |completed_at, interval| BackupPoint {
+        completed_at,
+        interval,
+        full_due_at: 900,
+    };
+    let record = |point| {
+        let command = ExtendedCommand::from(HistoryCommand::RecordPoint(point));
+        ExtendedCommand::decode(&command.encode()).unwrap()
+    };
+    let mut state = bootstrapped(1, 1, &[""]);
+    assert_eq!(
+        state.apply_extended(record(point(100, 60))),
+        Err(MetaError::NeedsVersion(7))
+    );
+    state.apply(MetaCommand::Upgrade { to: NEWEST_VERSION }).unwrap();
+    state.apply_extended(record(point(100, 60))).unwrap();
+    state.apply_extended(record(point(130, 0))).unwrap();
+    let state = MetaState::decode(&state.encode()).unwrap();
+    assert_eq!(state.last_point(), Some(point(130, 60)));
+    assert_eq!(state.backed_up_at(), 130);
 }

@@ -10,6 +10,7 @@ use thiserror::Error;
 use tokio_rustls::rustls;
 use weir_auth::secret::{Redacted, redact};
 use weir_cluster::BackupError;
+use weir_cluster::points::PointError;
 use weir_server::data_dir::DataDirError;
 use weir_server::exit::Exit;
 use weir_tls::TlsError;
@@ -98,6 +99,9 @@ pub(crate) enum ClientError {
     /// See [`BackupError`].
     #[error(transparent)]
     Backup(#[from] BackupError),
+    /// See [`PointError`]. Errors of the folder are [`Self::Backup`].
+    #[error(transparent)]
+    Point(PointError),
     /// See [`DataDirError`].
     #[error(transparent)]
     DataDir(#[from] DataDirError),
@@ -133,6 +137,15 @@ pub(crate) enum ClientError {
         /// The error.
         cause: Box<ClientError>,
     },
+}
+
+impl From<PointError> for ClientError {
+    fn from(error: PointError) -> Self {
+        match error {
+            PointError::Folder(error) => Self::Backup(error),
+            error => Self::Point(error),
+        }
+    }
 }
 
 /// Finds the TLS error inside a possibly nested I/O error.
@@ -249,6 +262,7 @@ impl ClientError {
             | Self::Input { .. }
             | Self::File { .. }
             | Self::Backup(_)
+            | Self::Point(_)
             | Self::BadInput(_)
             | Self::Output(_) => Exit::Failed,
         }

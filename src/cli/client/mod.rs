@@ -46,14 +46,15 @@ use weir_server::text::{self, Place};
 
 use crate::trust::TrustArgs;
 
+pub(crate) use copy::is_same_json;
 pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
-pub(crate) use http::{Client, in_incarnation, server_address, without_login};
+pub(crate) use http::{Client, FullResponse, in_incarnation, server_address, without_login};
 pub(crate) use list::{Listing, each_page, print_lines};
 pub(crate) use output::{page as print_page, print_stderr, report};
 pub(crate) use pages::Pages;
-pub(crate) use retry::delays;
-pub(crate) use stream_name::{StreamArg, existing as existing_stream};
+pub(crate) use retry::{delays, send as send_with_retries};
+pub(crate) use stream_name::{Prefix, StreamArg, existing as existing_stream, prefix as stream_prefix, refuse_mistake};
 pub(crate) use token::TokenArgs;
 
 /// The heading of the flags that select a server, in `--help`.

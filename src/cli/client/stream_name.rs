@@ -32,7 +32,7 @@ impl fmt::Display for StreamArg {
 }
 
 /// The beginning of the names of streams.
-pub(super) type Prefix = Input<String>;
+pub(crate) type Prefix = Input<String>;
 
 /// Parses a stream that may exist already, whatever its name.
 pub(crate) fn existing(text: &str) -> Result<StreamArg, String> {
@@ -51,12 +51,12 @@ pub(super) fn new(text: &str) -> Result<StreamArg, String> {
     Ok(named)
 }
 
-pub(super) fn prefix(text: &str) -> Result<Prefix, String> {
+pub(crate) fn prefix(text: &str) -> Result<Prefix, String> {
     checked(input::prefix(text))
 }
 
 /// For a prefix that has matched nothing: fails if it looks like a mistake.
-pub(super) fn refuse_mistake(prefix: &Prefix) -> Result<(), ClientError> {
+pub(crate) fn refuse_mistake(prefix: &Prefix) -> Result<(), ClientError> {
     let Some(advice) = &prefix.advice else {
         return Ok(());
     };

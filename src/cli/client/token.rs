@@ -12,7 +12,7 @@ use crate::client::SERVER_HEADING;
 use crate::client::error::ClientError;
 
 /// Where the token is.
-#[derive(Debug, Args, Default)]
+#[derive(Debug, Clone, Args, Default)]
 pub(crate) struct TokenArgs {
     /// A file with the bearer token; or set WEIR_TOKEN to the token itself
     #[arg(

@@ -9,7 +9,7 @@ use crate::trust::TrustArgs;
 pub(crate) const DEFAULT: &str = "http://127.0.0.1:4439";
 
 /// Where the admin API is.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 struct AdminUrl {
     /// The admin address of any node
     #[arg(
@@ -25,7 +25,7 @@ struct AdminUrl {
 }
 
 /// The flags of a command that uses the admin API.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(crate) struct AdminArgs {
     #[command(flatten)]
     url: AdminUrl,

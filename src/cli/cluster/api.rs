@@ -46,6 +46,7 @@ pub(super) struct Status {
     pub(super) tier: Option<Tier>,
     /// When the last backup was completed, in seconds since 1970.
     pub(super) backed_up_at: Option<u64>,
+    pub(super) last_point: Option<LastPoint>,
     pub(super) splits: Option<super::split::Splits>,
     #[serde(default)]
     pub(super) requires_auth: bool,
@@ -58,6 +59,24 @@ impl Status {
     /// The warnings, as `status` and `tier` print them.
     pub(super) fn warning_lines(&self) -> impl Iterator<Item = String> {
         self.warnings.iter().map(|warning| format!("warning       {warning}\n"))
+    }
+}
+
+/// The last backup point.
+#[derive(Debug, Deserialize)]
+pub(super) struct LastPoint {
+    age_seconds: u64,
+    interval_seconds: u64,
+}
+
+impl fmt::Display for LastPoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let show = |seconds| humantime::format_duration(std::time::Duration::from_secs(seconds));
+        write!(f, "{} ago", show(self.age_seconds))?;
+        if self.interval_seconds > 0 {
+            write!(f, ", due every {}", show(self.interval_seconds))?;
+        }
+        Ok(())
     }
 }
 

@@ -1,48 +1,72 @@
 //! `backup`: copies a running cluster's data to a directory or a bucket.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weir_bucket::Folder;
-use weir_cluster::{BackupTarget, BackupToken, GroupFile, Manifest, Series};
+use weir_cluster::{BackupError, BackupTarget, BackupToken, GroupFile, Manifest, Series};
+use weir_server::config;
 use weir_server::data_dir::create_files_private;
 use weir_server::exit::Exit;
 
 use crate::client::{Client, ClientError, print_stderr, report};
 
-use super::api::{self, Status};
+use super::api::{self, Group, Status};
 use super::download::Download;
+use super::points::{Job, Schedule};
 use super::sources::Sources;
-use super::{split, survivors};
+use super::{AdminArgs, split, survivors};
 use crate::format::{count, size};
 use crate::progress::Progress;
 
 /// Groups that are split during a backup are copied again: the limit on passes, and the pause between two.
 const MAX_PASSES: u32 = 20;
-const SPLIT_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
+const SPLIT_PAUSE: Duration = Duration::from_millis(500);
+
+const DEFAULT_FULL_EVERY: Duration = Duration::from_secs(86_400);
+const DEFAULT_KEEP: usize = 7;
 
 const SURVIVORS_ADVICE: &str =
     "if a majority is lost, `weir cluster backup --survivors` copies what the other nodes have";
 
 /// Back up the running cluster to a directory or a bucket.
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("points")))]
 pub(super) struct BackupArgs {
-    /// A directory on this machine, or s3://bucket/path; must be new or empty
+    /// A directory on this machine, or s3://bucket/path; must be new or empty, or a series
     dir: PathBuf,
-    /// Write to a new folder in DIR, and keep this cluster's last N backups there
+    /// Add a point with what has changed to the series in DIR at this interval, until stopped
+    #[arg(long, value_name = "DURATION", group = "points", value_parser = interval)]
+    every: Option<Duration>,
+    /// Add one such point
+    #[arg(long, group = "points")]
+    point: bool,
+    /// How often points begin anew with a full copy [default: 1d]
+    #[arg(long, value_name = "DURATION", requires = "points", value_parser = interval)]
+    full_every: Option<Duration>,
+    /// Write to a new folder in DIR, and keep this cluster's last N full copies there [default with points: 7]
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
     /// Copy what the nodes that respond have, without a majority; may lack writes and groups
-    #[arg(long, conflicts_with = "keep")]
+    #[arg(long, conflicts_with_all = ["keep", "points"])]
     survivors: bool,
     /// Where replicas conflict, copy this node's
     #[arg(long, value_name = "NODE", requires = "survivors")]
     prefer: Option<u64>,
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    match config::duration(text)? {
+        Duration::ZERO => Err("it must be longer than zero".to_owned()),
+        interval => Ok(interval),
+    }
 }
 
 /// A directory or a bucket, as an argument names it.
@@ -50,24 +74,28 @@ pub(super) fn folder(argument: &Path) -> Result<Folder, ClientError> {
     Folder::parse(argument).map_err(|error| ClientError::Argument(error.to_string()))
 }
 
-pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Result<(), ClientError> {
+pub(super) async fn backup(
+    admin: &AdminArgs,
+    client: &Client,
+    args: &BackupArgs,
+    json: bool,
+) -> Result<(), ClientError> {
     let given = folder(&args.dir)?;
+    create_files_private();
+    if args.point || args.every.is_some() {
+        let schedule = Schedule {
+            every: args.every,
+            full_every: args.full_every.unwrap_or(DEFAULT_FULL_EVERY),
+            keep: args.keep.map_or(DEFAULT_KEEP, NonZeroUsize::get),
+        };
+        return Job::new(admin, client, Series(given), schedule, json).run().await;
+    }
     let now = SystemTime::now();
     let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
-    let older = || ClientError::OlderServer(client.url().to_owned());
-    let factor = status.replication_factor.ok_or_else(older)?;
-    let mut manifest = Manifest {
-        cluster: status.cluster.clone(),
-        begun_at: humantime::format_rfc3339_seconds(now).to_string(),
-        replication_factor: factor,
-        groups: Vec::new(),
-        tokens: Vec::new(),
-    };
-    create_files_private();
+    let mut manifest = begin_manifest(client, &status, now)?;
     if args.survivors {
         return survivors::backup(client, &status, given, manifest, args.prefer, json).await;
     }
-    let (_, mut groups) = api::groups(client).await?;
     let series = Series(given);
     let (name, target) = match args.keep {
         Some(_) => series.begin(&status.cluster, now)?,
@@ -76,47 +104,14 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
     let target = target.with_auth(status.requires_auth);
     let mut sources = Sources::new(client, status.answered_by, &status.nodes).with_long_retries();
     let written = async {
-        for pass in 1.. {
-            for group in &groups {
-                let has_child = groups.iter().any(|child| child.parent == Some(group.id));
-                if !target.is_outdated(group.id, group.slots, has_child) {
-                    continue;
-                }
-                let has_replica = |node| group.replicas.iter().any(|replica| replica.node == node);
-                let copy = async |client: &Client, progress: &mut Progress| {
-                    let before: u64 = manifest.groups.iter().map(|file| file.bytes).sum();
-                    let show = |bytes| {
-                        progress.show(format!(
-                            "copying group {} of {}, {} so far",
-                            group.id,
-                            groups.len(),
-                            size(before + bytes)
-                        ))
-                    };
-                    let download = Download::begin(client, group.id).await?;
-                    copy_group(download, &target, &manifest.cluster, group.id, show).await
-                };
-                let file = split::retry_during_split(client, Some(group.id), async || {
-                    sources.try_nodes(has_replica, &copy).await
-                })
-                .await?;
-                match manifest.groups.get_mut(group.id as usize - 1) {
-                    Some(outdated) => *outdated = file,
-                    None => manifest.groups.push(file),
-                }
-            }
-            if target.is_whole() || pass == MAX_PASSES {
-                break;
-            }
-            tokio::time::sleep(SPLIT_PAUSE).await;
-            let (_, current) = sources
-                .try_nodes(|_| true, async |client, _| api::groups(client).await)
-                .await?;
-            groups = current;
-        }
-        manifest.tokens = sources
-            .try_nodes(|_| true, async |client, _| tokens(client).await)
-            .await?;
+        let files = Files {
+            target: &target,
+            cluster: &status.cluster,
+            written: RefCell::default(),
+        };
+        copy_groups(client, &mut sources, &files).await?;
+        manifest.groups = files.written.into_inner().into_values().collect();
+        manifest.tokens = tokens(&mut sources).await?;
         Ok(target.finish(&manifest)?)
     };
     if let Err(error) = written.await {
@@ -136,21 +131,122 @@ pub(super) async fn backup(client: &Client, args: &BackupArgs, json: bool) -> Re
     let reported = report(json, &value, &text);
     // A closed stdout ends the command with code 0, so it must not skip this.
     if let Some(keep) = args.keep {
-        let pruned = series
-            .prune(&name, keep.get())
-            .map_err(|error| ClientError::Incomplete {
-                summary: format!("the backup is written, but older ones were not removed: {error}"),
-                exit: Exit::Failed,
-            })?;
-        for removed in pruned {
-            print_stderr(format_args!("weir: removed {removed}"));
-        }
+        report_pruned(series.prune(&name, keep.get()))?;
     }
     reported
 }
 
+pub(super) fn report_pruned(pruned: Result<Vec<String>, BackupError>) -> Result<(), ClientError> {
+    let pruned = pruned.map_err(|error| ClientError::Incomplete {
+        summary: format!("the backup is written, but older ones were not removed: {error}"),
+        exit: Exit::Failed,
+    })?;
+    for removed in pruned {
+        print_stderr(format_args!("weir: removed {removed}"));
+    }
+    Ok(())
+}
+
+/// A manifest without groups and tokens.
+pub(super) fn begin_manifest(client: &Client, status: &Status, now: SystemTime) -> Result<Manifest, ClientError> {
+    let older = || ClientError::OlderServer(client.url().to_owned());
+    Ok(Manifest {
+        cluster: status.cluster.clone(),
+        begun_at: humantime::format_rfc3339_seconds(now).to_string(),
+        replication_factor: status.replication_factor.ok_or_else(older)?,
+        groups: Vec::new(),
+        tokens: Vec::new(),
+    })
+}
+
+/// What the groups are copied to: the files of a backup, or a point.
+pub(super) trait Destination {
+    /// See [`BackupTarget::is_outdated`].
+    fn is_outdated(&self, group: &Group, has_children: bool) -> bool;
+
+    /// See [`BackupTarget::is_whole`].
+    fn is_whole(&self) -> bool;
+
+    /// Copies one of `groups` groups from a node.
+    async fn copy(
+        &self,
+        client: &Client,
+        group: u64,
+        groups: usize,
+        progress: &mut Progress,
+    ) -> Result<(), ClientError>;
+}
+
+/// Copies all groups, and then again those that were split meanwhile.
+pub(super) async fn copy_groups(
+    client: &Client,
+    sources: &mut Sources<'_>,
+    destination: &impl Destination,
+) -> Result<(), ClientError> {
+    for _ in 0..MAX_PASSES {
+        let (_, groups) = sources
+            .try_nodes(|_| true, async |client, _| api::groups(client).await)
+            .await?;
+        for group in &groups {
+            let has_children = groups.iter().any(|child| child.parent == Some(group.id));
+            if !destination.is_outdated(group, has_children) {
+                continue;
+            }
+            let has_replica = |node| group.replicas.iter().any(|replica| replica.node == node);
+            let copy = async |client: &Client, progress: &mut Progress| {
+                destination.copy(client, group.id, groups.len(), progress).await
+            };
+            split::retry_during_split(client, Some(group.id), async || {
+                sources.try_nodes(has_replica, &copy).await
+            })
+            .await?;
+        }
+        if destination.is_whole() {
+            break;
+        }
+        tokio::time::sleep(SPLIT_PAUSE).await;
+    }
+    Ok(())
+}
+
+struct Files<'a> {
+    target: &'a BackupTarget,
+    cluster: &'a str,
+    written: RefCell<BTreeMap<u64, GroupFile>>,
+}
+
+impl Destination for Files<'_> {
+    fn is_outdated(&self, group: &Group, has_children: bool) -> bool {
+        self.target.is_outdated(group.id, group.slots, has_children)
+    }
+
+    fn is_whole(&self) -> bool {
+        self.target.is_whole()
+    }
+
+    async fn copy(
+        &self,
+        client: &Client,
+        group: u64,
+        groups: usize,
+        progress: &mut Progress,
+    ) -> Result<(), ClientError> {
+        let before: u64 = self.written.borrow().values().map(|file| file.bytes).sum();
+        let show = |bytes| {
+            progress.show(format!(
+                "copying group {group} of {groups}, {} so far",
+                size(before + bytes)
+            ))
+        };
+        let download = Download::begin(client, group).await?;
+        let file = copy_group(download, self.target, self.cluster, group, show).await?;
+        self.written.borrow_mut().insert(group, file);
+        Ok(())
+    }
+}
+
 /// Names `--survivors` in an error that a lost majority may have caused.
-async fn with_advice(client: &Client, error: ClientError) -> ClientError {
+pub(super) async fn with_advice(client: &Client, error: ClientError) -> ClientError {
     if !error.is_transient() && error.exit() != Exit::NotFound {
         return error;
     }
@@ -193,7 +289,13 @@ pub(super) fn describe(dir: &Path, manifest: &Manifest, what: &str) -> (Value, S
     (value, text)
 }
 
-async fn tokens(client: &Client) -> Result<Vec<BackupToken>, ClientError> {
+pub(super) async fn tokens(sources: &mut Sources<'_>) -> Result<Vec<BackupToken>, ClientError> {
+    sources
+        .try_nodes(|_| true, async |client, _| tokens_of(client).await)
+        .await
+}
+
+async fn tokens_of(client: &Client) -> Result<Vec<BackupToken>, ClientError> {
     match api::get(client, "/v1/cluster/backup").await {
         Ok((_, Tokens { tokens })) => Ok(tokens),
         // A server without authentication, or an older one.

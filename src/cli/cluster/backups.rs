@@ -2,21 +2,24 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use serde_json::json;
-use weir_cluster::{BackupError, BackupState, LatestBackup, ListedBackup, Series};
+use serde_json::{Value, json};
+use weir_cluster::{BackupError, BackupState, LatestBackup, ListedBackup, ListedPoint, Series};
+use weir_protocol::Timestamp;
+use weir_server::config;
 use weir_server::exit::Exit;
 use weir_server::text::shown_lines;
 
 use super::backup::folder;
 use crate::client::{ClientError, print_stderr, report};
-use crate::format::{size, table};
+use crate::format::{count, size, table};
 
 /// The name under which a series lists a backup in its own folder.
-const MANIFEST: &str = "backup.json";
+pub(super) const MANIFEST: &str = "backup.json";
 
-/// List the backups in a directory or a bucket, and in its folders.
+/// List the backups in a directory or a bucket, and in its folders, with the times of their points.
 #[derive(Debug, Args)]
 pub(super) struct BackupsArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote
@@ -38,6 +41,13 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
             exit: Exit::NotFound,
         });
     }
+    if let [chain] = &listed[..]
+        && chain.name == MANIFEST
+        && !chain.points.is_empty()
+        && !json
+    {
+        return list_points(chain);
+    }
     let mut rows = Vec::new();
     let mut values = Vec::new();
     for (index, backup) in listed.iter().enumerate() {
@@ -45,10 +55,16 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
         let is_latest = Some(index) == latest;
         let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let mark = if is_latest { ", latest" } else { "" };
-        let state_text = match problem {
+        let mut state_text = match problem {
             Some(problem) => format!("{state}{mark}: {problem}"),
             None => format!("{state}{mark}"),
         };
+        if let (Some(first), Some(last)) = (backup.points.first(), backup.points.last()) {
+            let points = count(backup.points.len() as u64, "point");
+            state_text.push_str(&format!("; {points} from {} to {}", first.time(), last.time()));
+        }
+        let chain = args.dir.join(backup.name.trim_end_matches(MANIFEST));
+        let describe_point = |point: &ListedPoint| json!({ "completed_at": point.time(), "location": chain.join(point.path()).to_string_lossy() });
         rows.push([
             backup.name.clone(),
             or_dash(&backup.begun_at),
@@ -65,10 +81,21 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
             "state": state,
             "problem": problem,
             "latest": is_latest,
+            "points": Vec::from_iter(backup.points.iter().map(describe_point)),
         }));
     }
     let text = table(["BACKUP", "BEGUN", "SIZE", "CLUSTER", "STATE"], &rows);
     report(json, &json!({ "backups": values }), &shown_lines(&text))
+}
+
+fn list_points(chain: &ListedBackup) -> Result<(), ClientError> {
+    if let (_, Some(problem)) = state(chain) {
+        print_stderr(format_args!(
+            "weir: {problem}; `weir cluster verify` names the points that this affects"
+        ));
+    }
+    let rows = Vec::from_iter(chain.points.iter().map(|point| [point.path(), point.time()]));
+    report(false, &Value::Null, &table(["POINT", "COMPLETE BY"], &rows))
 }
 
 /// The backups in the subfolders of a series, except for the folders `in_series`. Their names are relative to the series.
@@ -110,11 +137,45 @@ fn state(backup: &ListedBackup) -> (&'static str, Option<&str>) {
     }
 }
 
-/// The backup that an argument refers to. If it was chosen from a series, it is announced before the `action`, which
-/// may take hours.
-pub(super) fn latest(argument: &Path, action: &str) -> Result<LatestBackup, ClientError> {
+/// Parses the argument of `--at`.
+pub(super) fn time(text: &str) -> Result<SystemTime, String> {
+    let time = match text.strip_suffix("ago") {
+        Some(duration) => SystemTime::now().checked_sub(config::duration(duration.trim())?),
+        None => Timestamp::parse_rfc3339(text).map(|time| UNIX_EPOCH + Duration::from_millis(time.as_millis())),
+    };
+    let advice =
+        "give a time with seconds and a zone, as 2026-12-30T14:05:00Z or 2026-12-30T15:05:00+01:00, or '10m ago'";
+    time.ok_or_else(|| advice.to_owned())
+}
+
+/// The chosen backup, for the JSON output of a command.
+pub(super) fn describe_selected(backup: &LatestBackup) -> Value {
+    json!({
+        "location": backup.folder.path().to_string_lossy(),
+        "cluster": backup.manifest.cluster,
+        "begun_at": backup.manifest.begun_at,
+        "completed_at": backup.completed_at.map(|time| humantime::format_rfc3339_seconds(time).to_string()),
+        "age_seconds": backup.age.map(|age| age.as_secs()),
+    })
+}
+
+/// The backup or the point that an argument refers to: the last one, or the last by the time `at`. If it was chosen from a series,
+/// it is announced before the `action`, which may take hours.
+pub(super) fn select(argument: &Path, at: Option<SystemTime>, action: &str) -> Result<LatestBackup, ClientError> {
     let series = Series(folder(argument)?);
-    let latest = series.find_latest().map_err(|error| with_hint(&series, error))?;
+    let found = match at {
+        Some(at) => series.find_at(at),
+        None => series.find_latest().map(Some),
+    };
+    let latest = found
+        .map_err(|error| with_hint(&series, error))?
+        .ok_or_else(|| ClientError::Incomplete {
+            summary: format!(
+                "nothing in {} was complete by that time. `weir cluster backups` shows the times",
+                argument.display()
+            ),
+            exit: Exit::NotFound,
+        })?;
     if latest.folder.path() != series.0.path() {
         print_stderr(format_args!("weir: {action} {latest}"));
     }

@@ -11,6 +11,7 @@ use reqwest::{Method, Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
+use weir_cluster::points::LogHistory;
 
 use super::sources::retry_time;
 use crate::client::{Client, ClientError};
@@ -29,6 +30,8 @@ pub(super) struct Download<'a> {
     path: Option<String>,
     /// The last entry that a survivor's file includes.
     pub(super) applied: Option<u64>,
+    /// Where the group of a point's catalog stands, if it continues the point before.
+    pub(super) history: Option<LogHistory>,
     source: Source,
     /// What is left of the last piece.
     chunks: VecDeque<Bytes>,
@@ -47,6 +50,9 @@ enum Source {
 struct Begun {
     download: String,
     applied: Option<u64>,
+    history: Option<LogHistory>,
+    #[serde(default)]
+    continues: bool,
 }
 
 impl Begun {
@@ -86,11 +92,43 @@ impl<'a> Download<'a> {
         })
     }
 
+    /// Begins the catalog for a point that follows the one at `after`.
+    pub(super) async fn begin_catalog(
+        client: &'a Client,
+        group: u64,
+        after: Option<LogHistory>,
+    ) -> Result<Self, ClientError> {
+        let request = client
+            .admin(Method::POST, &file_path(group))
+            .header("content-type", "application/json");
+        let body = json!({ "point": { "after": after } }).to_string();
+        let begun = Begun::parse(client, &client.send(request.body(body)).await?.body)?;
+        Ok(Self {
+            history: if begun.continues { begun.history } else { None },
+            ..Self::new(client, None, begun.source())
+        })
+    }
+
+    /// Goes on from a catalog to the payload that `request` names.
+    pub(super) async fn continue_with_payload(&mut self, request: Bytes) -> Result<(), ClientError> {
+        let client = self.client;
+        let Source::Pieces(path) = &self.source else {
+            return Err(ClientError::NoAdminPort(client.url().to_owned()));
+        };
+        let post = client
+            .admin(Method::POST, &format!("{path}/payload"))
+            .header("content-type", "application/octet-stream");
+        let begun = Begun::parse(client, &client.send(post.body(request)).await?.body)?;
+        *self = Self::new(client, None, begun.source());
+        Ok(())
+    }
+
     fn new(client: &'a Client, path: Option<String>, source: Source) -> Self {
         Self {
             client,
             path,
             applied: None,
+            history: None,
             source,
             chunks: VecDeque::new(),
             offset: 0,

@@ -7,8 +7,10 @@
 //! | `changes` | `upgrade`, `auth`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
 //! | `recover` | continuing with the surviving nodes |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
+//! | `points`, `point` | `backup --every`: the job, and copying what has changed |
+//! | `restore_streams/` | bringing streams of a backup back into the running cluster |
 //! | `survivors` | `backup --survivors`: a backup without a majority |
-//! | `backups` | listing backups, and choosing the latest |
+//! | `backups` | listing backups, and choosing one |
 //! | `download` | receiving a group's file from a node |
 //! | `tier` | the cold tier's figures; recalling its data |
 //! | `tier_repair` | `tier lost`, `repair`, `prune`, `claim` and `relocate` |
@@ -30,9 +32,12 @@ mod download;
 mod erase;
 mod hash;
 mod job;
+mod point;
+mod points;
 mod recover;
 mod report;
 mod restore;
+mod restore_streams;
 mod scrub;
 mod show;
 mod sources;
@@ -112,6 +117,8 @@ enum Operation {
     Verify(VerifyArgs),
     /// Create the data directory of a new cluster from a backup; needs no server
     Restore(RestoreArgs),
+    /// Bring streams of a backup back into the running cluster
+    RestoreStreams(restore_streams::RestoreStreamsArgs),
     /// Show or repair the cold tier, or bring its data back from the bucket
     Tier(TierArgs),
     /// Write the status, settings, metrics and versions of all nodes into one file, without secrets or payload
@@ -139,7 +146,7 @@ impl ClusterArgs {
             Operation::Replace(args) => changes::replace(client, args, json).await,
             Operation::Recover(args) => recover::recover(client, args, json).await,
             Operation::Auth(args) => changes::auth(client, args, json).await,
-            Operation::Backup(args) => backup::backup(client, args, json).await,
+            Operation::Backup(args) => backup::backup(&self.admin, client, args, json).await,
             Operation::Backups(args) => backups::backups(args, json),
             Operation::Scrub => scrub::scrub(client, json).await,
             Operation::Split(args) => split::split(client, args, json).await,
@@ -148,6 +155,7 @@ impl ClusterArgs {
             Operation::Report(args) => report::report(client, args, json).await,
             Operation::Verify(args) => verify::verify(args, json),
             Operation::Restore(args) => restore::restore(args, json),
+            Operation::RestoreStreams(args) => restore_streams::restore_streams(client, args, json).await,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `restore`: a new cluster from a backup.
 
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 use clap::Args;
 use serde_json::json;
@@ -18,6 +19,9 @@ use crate::format::count;
 pub(super) struct RestoreArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
     backup: PathBuf,
+    /// Take the last point that was complete by this time, such as 2026-12-30T14:05:00Z or '10m ago'
+    #[arg(long, value_name = "TIME", value_parser = backups::time)]
+    at: Option<SystemTime>,
     /// The data directory of the new cluster's first node; must be new or empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
@@ -38,7 +42,7 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
     // A wrong argument must leave the directory as it is.
     folder(&args.backup)?;
     let new_dir = data_dir::take_new(&args.data_dir)?;
-    let latest = backups::latest(&args.backup, "restoring")?;
+    let latest = backups::select(&args.backup, args.at, "restoring")?;
     if let Err(error) = Restore::remove_orphans(&args.data_dir) {
         print_stderr(format_args!(
             "weir: cannot remove the objects of an interrupted restore; delete their folder by hand: {error}"
@@ -69,12 +73,7 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
         args.data_dir.display(),
         restored.cluster
     );
-    let backup = json!({
-        "location": latest.folder.path().to_string_lossy(),
-        "cluster": latest.manifest.cluster,
-        "begun_at": latest.manifest.begun_at,
-        "age_seconds": latest.age.map(|age| age.as_secs()),
-    });
+    let backup = backups::describe_selected(&latest);
     report(
         json,
         &json!({ "cluster": restored.cluster, "left_out": left_out, "backup": backup }),

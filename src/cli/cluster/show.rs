@@ -77,6 +77,9 @@ fn optional_lines(status: &Status) -> String {
         let at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at));
         lines.push(format!("last backup   {at}\n"));
     }
+    if let Some(point) = &status.last_point {
+        lines.push(format!("last point    {point}\n"));
+    }
     lines.extend(status.recovery.as_ref().map(Recovery::lines));
     for wait in &status.waits {
         lines.push(format!("waiting       {wait}\n"));

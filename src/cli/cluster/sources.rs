@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use weir_cluster::BackupError;
+use weir_cluster::points::PointError;
 use weir_server::exit::Exit;
 
 use super::api::Node;
@@ -94,7 +95,10 @@ impl<'a> Sources<'a> {
                         }
                         return Ok(response);
                     }
-                    Err(local @ ClientError::Backup(BackupError::File { .. })) => return Err(local),
+                    Err(
+                        local @ (ClientError::Backup(BackupError::File { .. })
+                        | ClientError::Point(PointError::NeedsFullCopy(_))),
+                    ) => return Err(local),
                     Err(error) => errors.push(error),
                 }
             }

@@ -1,14 +1,18 @@
 //! `verify`: checks a backup without restoring it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
+use weir_bucket::Folder;
+use weir_cluster::points::{VerifiedPoints, verify_points};
+use weir_cluster::{BackupError, BackupState, ListedPoint, Series};
 
-use super::backup::describe;
+use super::backup::{describe, folder};
 use super::backups;
-use crate::client::{ClientError, report};
-use crate::format::size;
+use crate::client::{ClientError, print_stderr, report};
+use crate::format::{count, size};
 use crate::progress::Progress;
 
 /// Check that a backup is complete and intact.
@@ -16,12 +20,37 @@ use crate::progress::Progress;
 pub(super) struct VerifyArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
     backup: PathBuf,
+    /// Check the full copy and all points around the last one that was complete by this time, such as 2026-12-30T14:05:00Z or '10m ago'
+    #[arg(long, value_name = "TIME", value_parser = backups::time)]
+    at: Option<SystemTime>,
 }
 
 pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
-    let latest = backups::latest(&args.backup, "verifying")?;
+    let latest = match backups::select(&args.backup, args.at, "verifying") {
+        // A point's own file is damaged, which says nothing about the other points.
+        Err(ClientError::Backup(BackupError::Damaged { path, what })) => {
+            let damage = BackupError::Damaged {
+                path: path.clone(),
+                what,
+            };
+            let points = check_points(&folder(&path)?)?.ok_or(damage)?;
+            return report_points(&points, json!({}), "", json);
+        }
+        latest => latest?,
+    };
     let backup = &latest.folder;
     let manifest = &latest.manifest;
+    warn_of_others(&args.backup, backup);
+    if let Some(points) = check_points(backup)? {
+        let (mut value, _) = describe(backup.path(), manifest, "a point");
+        value["age_seconds"] = json!(latest.age.map(|age| age.as_secs()));
+        return report_points(
+            &points,
+            value,
+            &format!("; the chosen one was begun {}", latest.when()),
+            json,
+        );
+    }
     let total = size(manifest.groups.iter().map(|file| file.bytes).sum());
     let mut progress = Progress::new();
     let mut verified = 0;
@@ -35,4 +64,81 @@ pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
     let (mut value, text) = describe(backup.path(), manifest, "an intact backup");
     value["age_seconds"] = json!(latest.age.map(|age| age.as_secs()));
     report(json, &value, &format!("{text}, begun {}", latest.when()))
+}
+
+/// Reports the damage that a listing shows in the other backups of a series. They are not read.
+fn warn_of_others(series: &Path, chosen: &Folder) {
+    let listed = folder(series).ok().and_then(|series| Series(series).list().ok());
+    for other in listed.into_iter().flatten() {
+        let path = series.join(&other.name);
+        if let BackupState::Damaged(problem) = &other.state
+            && other.name != backups::MANIFEST
+            && !chosen
+                .path()
+                .components()
+                .any(|part| part.as_os_str() == other.name.as_str())
+        {
+            print_stderr(format_args!("weir: verify {} too: {problem}", path.display()));
+        }
+    }
+}
+
+fn check_points(location: &Folder) -> Result<Option<VerifiedPoints>, ClientError> {
+    let mut progress = Progress::new();
+    let mut verified = 0;
+    Ok(verify_points(location, |bytes| {
+        verified += bytes;
+        progress.show(format!("verified {}", size(verified)));
+    })?)
+}
+
+fn report_points(verified: &VerifiedPoints, mut value: Value, detail: &str, json: bool) -> Result<(), ClientError> {
+    let chain = verified.chain.display();
+    let describe_point = |(point, is_whole): &(ListedPoint, bool)| {
+        let location = verified.chain.join(point.path());
+        json!({ "completed_at": point.time(), "location": location.to_string_lossy(), "intact": is_whole })
+    };
+    let damaged = Vec::from_iter(
+        verified
+            .damaged
+            .iter()
+            .map(|(path, what)| format!("{}: {what}", path.display())),
+    );
+    value["points"] = verified.points.iter().map(describe_point).collect();
+    value["damaged_files"] = json!(damaged);
+    value["missing_points"] = json!(verified.missing);
+    let total = count((verified.points.len() + verified.missing.len()) as u64, "point");
+    if damaged.is_empty() && verified.missing.is_empty() {
+        let text = format!("{chain} has {total} in {}, all intact{detail}", size(verified.bytes));
+        return report(json, &value, &text);
+    }
+    let mut lines = damaged;
+    for numbers in verified.missing.chunk_by(|one, next| one + 1 == *next) {
+        lines.push(match numbers {
+            [first, .., last] => format!("points {first} to {last} cannot be restored: their files are missing"),
+            _ => format!("point {} cannot be restored: its file is missing", numbers[0]),
+        });
+    }
+    let name = |point: &ListedPoint| format!("{} ({})", point.number, point.time());
+    for run in verified.points.chunk_by(|(_, one), (_, next)| one == next) {
+        match run {
+            [(first, false), .., (last, _)] => {
+                lines.push(format!("points {} to {} cannot be restored", name(first), name(last)))
+            }
+            [(point, false)] => lines.push(format!("point {} cannot be restored", name(point))),
+            _ => {}
+        }
+    }
+    // The damage matters more than a closed stdout.
+    let _ = report(json, &value, &lines.join("\n"));
+    let lost = verified.points.iter().filter(|(_, is_whole)| !is_whole).count() + verified.missing.len();
+    let advice = match verified.points.last() {
+        Some((_, false)) => {
+            ". A job whose last point lacks a pack begins a full copy, so delete any pack that is damaged"
+        }
+        _ => "",
+    };
+    Err(ClientError::Unhealthy(format!(
+        "{chain} is damaged: {lost} of {total} cannot be restored{advice}"
+    )))
 }

@@ -430,3 +430,26 @@ async fn response_echoes_no_request_headers() {
         assert_eq!(response.header(name), "", "{name}");
     }
 }
+
+#[tokio::test]
+async fn message_lengths_split_body_of_byte_stream() {
+    let front = Front::new();
+    let with = |lengths| [TEXT, ("weir-message-lengths", lengths)];
+    assert_eq!(front.send("PUT", &path("s"), &with("1,2"), "abb").await.status, 201);
+    assert_eq!(
+        front.send("POST", &path("s"), &with("3, 4"), "cccdddd").await.status,
+        204
+    );
+    for invalid in ["", "2", "4", "1,1", "0,3", "1,,2", "-1,4", "1;2", "4294967297,2"] {
+        let response = front.send("POST", &path("s"), &with(invalid), "eee").await;
+        assert_eq!(response.status, 400, "{invalid}");
+    }
+    for (count, expected) in [(1, "dddd"), (3, "bbcccdddd"), (9, "abbcccdddd")] {
+        let last = front.get(&format!("{}?offset=-1&tail={count}", path("s"))).await;
+        assert_eq!(last.text(), expected);
+    }
+
+    front.create("json", "application/json", "").await;
+    let headers = [JSON, ("weir-message-lengths", "1,1")];
+    assert_eq!(front.send("POST", &path("json"), &headers, "12").await.status, 400);
+}

@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 37] = [
+const PLACES: [(&str, &str, usize); 38] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/consensus/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -45,6 +45,7 @@ const PLACES: [(&str, &str, usize); 37] = [
     ("IgnoreDivergence", "cluster/consensus/raft/history.rs", 1),
     ("IgnoreRollback", "cluster/history/screen.rs", 1),
     ("IgnoreMarker", "cluster/tier/plan/owner.rs", 1),
+    ("SkipRangeInPoint", "cluster/backup/points/copy.rs", 1),
     // The CLI names no mutant.
     ("", "src/cli/main.rs", 0),
 ];

@@ -1,5 +1,7 @@
 //! Reads the state of the cluster. Every node reports on the whole cluster.
 
+use std::time::UNIX_EPOCH;
+
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -39,6 +41,8 @@ struct Status {
     /// When the last backup was completed, in seconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     backed_up_at: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_point: Option<LastPoint>,
     /// Present while a split is in progress or wanted.
     #[serde(skip_serializing_if = "Option::is_none")]
     splits: Option<weir_cluster::SplitStatus>,
@@ -54,6 +58,16 @@ struct GroupSize {
     bytes: u64,
 }
 
+/// The last backup point. Times are seconds since 1970.
+#[derive(Serialize)]
+struct LastPoint {
+    completed_at: u64,
+    age_seconds: u64,
+    /// 0 if only single runs have added points.
+    interval_seconds: u64,
+    full_due_at: u64,
+}
+
 impl Status {
     /// Removed nodes count as joined, as the configuration may still list them.
     fn new(mut cluster: ClusterStatus, health: Health, configured_nodes: usize) -> Self {
@@ -65,6 +79,7 @@ impl Status {
             missing_nodes,
             tier: None,
             backed_up_at: None,
+            last_point: None,
             splits: None,
             group_sizes: Vec::new(),
             refused: Vec::new(),
@@ -92,10 +107,17 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
         None
     };
     let backed_up_at = state.backed_up_at();
+    let now_seconds = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let status = Status {
         splits,
         tier: node.tier(),
         backed_up_at: (backed_up_at > 0).then_some(backed_up_at),
+        last_point: state.last_point().map(|point| LastPoint {
+            completed_at: point.completed_at,
+            age_seconds: now_seconds.saturating_sub(point.completed_at),
+            interval_seconds: point.interval,
+            full_due_at: point.full_due_at,
+        }),
         group_sizes: group_sizes.collect(),
         refused,
         ..Status::new(cluster, health, admin.readiness.configured_nodes())

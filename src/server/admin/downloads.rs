@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Path, Query, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode, Uri};
@@ -21,10 +21,11 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use weir_auth::Login;
 use weir_bucket::BucketError;
 use weir_cluster::SurvivorSource;
+use weir_cluster::points::{LogHistory, PointView};
 
 use super::Admin;
 use super::changes::parse;
@@ -40,6 +41,12 @@ const MAX_DOWNLOADS: usize = 8;
 /// Longer than a backup waits for its bucket.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// A view that waits for the request for its payload cannot move to a temporary file, so the store grows meanwhile.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The request for a point's payload has about ten bytes for each stream that has changed.
+const PAYLOAD_REQUEST_BYTES: usize = 64 << 20;
+
 const HEADERS: [(axum::http::HeaderName, &str); 2] =
     [(CONTENT_TYPE, "application/octet-stream"), (CACHE_CONTROL, "no-store")];
 
@@ -47,6 +54,7 @@ pub(super) fn routes() -> Router<Admin> {
     Router::new()
         .route("/v1/cluster/groups/{group}/backup", get(full_file).post(begin))
         .route("/v1/cluster/backup/downloads/{id}", get(piece).delete(end))
+        .route("/v1/cluster/backup/downloads/{id}/payload", post(begin_payload))
         .route("/v1/cluster/backup/survivors", post(plan_survivors))
 }
 
@@ -82,6 +90,15 @@ async fn full_file(State(admin): State<Admin>, Path(group): Path<String>) -> Res
 struct Begin {
     /// Makes the file without the group's leader.
     survivor: Option<SurvivorSource>,
+    /// Makes the catalog of a point.
+    point: Option<BeginPoint>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BeginPoint {
+    /// Where the group's log stood at the point before.
+    after: Option<LogHistory>,
 }
 
 async fn begin(
@@ -90,16 +107,58 @@ async fn begin(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let Begin { survivor } = parse(&headers, body).await?;
+    let Begin { survivor, point } = parse(&headers, body).await?;
     let group = number("group", &group)?;
     if let Some(source) = survivor {
         let (file, applied) = node(&admin)?.backup_survivor(group, source).await?;
         let id = admin.downloads.begin(group, file);
         return Ok(response(StatusCode::OK, &json!({ "download": id, "applied": applied })));
     }
+    if let Some(BeginPoint { after }) = point {
+        let view = node(&admin)?.point_view(group).await?;
+        let history = view.history();
+        let continues = after.is_none_or(|after| view.continues(after));
+        let id = admin.downloads.begin_with(group, view.catalog(), Some(view));
+        let begun = json!({ "download": id, "history": history, "continues": continues });
+        return Ok(response(StatusCode::OK, &begun));
+    }
     let file = node(&admin)?.backup(group).await?;
     let id = admin.downloads.begin(group, file);
     Ok(response(StatusCode::OK, &json!({ "download": id })))
+}
+
+/// Ends the download of a point's catalog, and begins that of its payload.
+async fn begin_payload(
+    State(admin): State<Admin>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let invalid = || {
+        Problem::new(
+            Code::InvalidRequest,
+            "the body must be the request that `weir cluster backup` sends",
+        )
+    };
+    // A page of another site cannot send this type.
+    if headers
+        .get(CONTENT_TYPE)
+        .is_none_or(|given| given != "application/octet-stream")
+    {
+        return Err(invalid());
+    }
+    let (group, view) = admin.downloads.take_view(&id).ok_or_else(unknown)?;
+    let request = timeout(VIEW_TIMEOUT, to_bytes(body, PAYLOAD_REQUEST_BYTES)).await;
+    let file = request
+        .ok()
+        .and_then(Result::ok)
+        .and_then(|request| view.payload(request));
+    let id = admin.downloads.begin(group, file.ok_or_else(invalid)?);
+    Ok(response(StatusCode::OK, &json!({ "download": id })))
+}
+
+fn unknown() -> Problem {
+    Problem::new(Code::Unknown, "this node has no such download")
 }
 
 #[derive(Deserialize)]
@@ -126,6 +185,19 @@ pub(super) struct Downloads(Arc<Mutex<HashMap<String, Download>>>);
 struct Download {
     used_at: Instant,
     reader: Arc<tokio::sync::Mutex<Reader>>,
+    /// The group and the view of a point's catalog.
+    view: Option<(u64, PointView)>,
+}
+
+impl Download {
+    fn deadline(&self) -> Instant {
+        self.used_at
+            + if self.view.is_some() {
+                VIEW_TIMEOUT
+            } else {
+                IDLE_TIMEOUT
+            }
+    }
 }
 
 struct Reader {
@@ -139,6 +211,15 @@ struct Reader {
 
 impl Downloads {
     fn begin(&self, group: u64, file: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> String {
+        self.begin_with(group, file, None)
+    }
+
+    fn begin_with(
+        &self,
+        group: u64,
+        file: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+        view: Option<PointView>,
+    ) -> String {
         let id = uuid::Uuid::new_v4().to_string();
         let (sender, pieces) = mpsc::channel(1);
         let reader = Reader {
@@ -157,7 +238,8 @@ impl Downloads {
         }
         let used_at = Instant::now();
         let reader = Arc::new(reader.into());
-        all.insert(id.clone(), Download { used_at, reader });
+        let view = view.map(|view| (group, view));
+        all.insert(id.clone(), Download { used_at, reader, view });
         let downloads = self.clone();
         let download_id = id.clone();
         tokio::spawn(async move {
@@ -172,7 +254,7 @@ impl Downloads {
 
     /// Ends a download once it is idle.
     async fn expire(&self, id: &str) {
-        let deadline = || self.0.lock().get(id).map(|download| download.used_at + IDLE_TIMEOUT);
+        let deadline = || self.0.lock().get(id).map(Download::deadline);
         while let Some(deadline) = deadline().filter(|deadline| *deadline > Instant::now()) {
             sleep_until(deadline).await;
         }
@@ -183,8 +265,14 @@ impl Downloads {
         self.0.lock().remove(id);
     }
 
+    fn take_view(&self, id: &str) -> Option<(u64, PointView)> {
+        let mut all = self.0.lock();
+        let view = all.get_mut(id)?.view.take()?;
+        all.remove(id);
+        Some(view)
+    }
+
     async fn read(&self, id: &str, offset: u64) -> Result<Bytes, Problem> {
-        let unknown = || Problem::new(Code::Unknown, "this node has no such download");
         let reader = self.0.lock().get_mut(id).map(|download| {
             download.used_at = Instant::now();
             Arc::clone(&download.reader)

@@ -8,6 +8,7 @@ use std::fmt::{Display, Write as _};
 use axum::extract::{Extension, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
+use weir_cluster::meta::MetaState;
 use weir_cluster::{JournalStats, RepairReport, ReplicaReport, Report, TierStatus, WRITE_TIME_BOUNDS_US};
 
 use super::Admin;
@@ -38,6 +39,7 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
         lines.repairs(&repairs);
         let state = node.states().borrow().clone();
         lines.object_storage(node.own_tier().as_ref(), state.backed_up_at());
+        lines.backup_points(&state);
         lines.splits(&state, node.is_splitting(&state));
         lines.history(&state, node.differing_settings().keys());
     }
@@ -137,6 +139,16 @@ impl Lines {
         );
         let help = "1 if the last split was aborted, and is to be tried again.";
         self.gauge("weir_split_failed", help, is_splitting && !splits.failure.is_empty());
+    }
+
+    fn backup_points(&mut self, state: &MetaState) {
+        let point = state.last_point().unwrap_or_default();
+        let help = "When the cluster's last backup point was completed; 0 if none was.";
+        self.gauge("weir_backup_point_timestamp_seconds", help, point.completed_at);
+        let help = "The interval of the job that takes backup points; 0 if there was none.";
+        self.gauge("weir_backup_point_interval_seconds", help, point.interval);
+        let help = "When the job that takes backup points has to make its next full copy.";
+        self.gauge("weir_backup_full_due_timestamp_seconds", help, point.full_due_at);
     }
 
     fn object_storage(&mut self, tier: Option<&TierStatus>, backed_up_at: u64) {

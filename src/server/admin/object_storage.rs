@@ -54,9 +54,29 @@ async fn set_recalls(
     Ok(response(StatusCode::ACCEPTED, &json!({ "recalls": recalls })))
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RecordBackup {
+    point: Option<RecordPoint>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RecordPoint {
+    interval_seconds: u64,
+    full_due_in_seconds: i64,
+}
+
 async fn record_backup(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
-    let NoArguments {} = parse(&headers, body).await?;
-    node(&admin)?.record_backup().await?;
+    let RecordBackup { point } = parse(&headers, body).await?;
+    let node = node(&admin)?;
+    match point {
+        Some(point) => {
+            node.record_point(point.interval_seconds, point.full_due_in_seconds)
+                .await?
+        }
+        None => node.record_backup().await?,
+    }
     Ok(response(StatusCode::OK, &json!({})))
 }
 

@@ -369,7 +369,7 @@ pub(super) fn next_offset(response: &FullResponse) -> Result<Offset, CopyError> 
 }
 
 /// With `compat = "reference"`, the target serves state events with its own `headers.offset`.
-fn is_same_json(served: &[u8], source: &[u8]) -> bool {
+pub(crate) fn is_same_json(served: &[u8], source: &[u8]) -> bool {
     // Values stay text, as numbers may have more digits than a float.
     let fields = |json: &[u8]| {
         let fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(json).ok()?;

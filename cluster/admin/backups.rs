@@ -1,0 +1,166 @@
+//! A node's part in backups: views of its groups, and the record of the last backup.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{self, FutureExt as _, TryFutureExt as _};
+use futures_util::stream::Stream;
+use weir_meta::{HistoryCommand, MetaCommand};
+use weir_proto::meta::BackupPoint;
+use weir_protocol::{Fault, Feature};
+use weir_storage::Export;
+
+use super::tier_repair::failed;
+use super::{Admin, AdminError};
+use crate::backup::points::PointView;
+use crate::backup::{self, Hold};
+use crate::erasure::await_releases;
+use crate::group::Group;
+use crate::lease::Work;
+use crate::retention::free_unpinned;
+use crate::tier::{LOSS_ADVICE, LostStream, Tier, losses};
+
+/// How long a backup's response waits for its preparation. A failure within this time gets an error status and a cause.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long a backup's request waits for a split. The response has not begun by then, so it can have an error status.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(15);
+
+impl Admin {
+    /// The backup file of `group`. It includes every write that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// [`AdminError`], also when this node has no replica of the group.
+    pub async fn backup(&self, group: u64) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, AdminError> {
+        self.check_intact(group)?;
+        let hosted = self.hosted_group(group)?;
+        let settled = self.settle(Arc::clone(&hosted));
+        let tier = Arc::clone(&self.tier);
+        let exported = Arc::clone(&hosted);
+        let mut export = async move {
+            settled.await?;
+            prepare_objects(&tier, &exported).await?;
+            export(&exported).await
+        }
+        .boxed();
+        let compresses = hosted.rules().has(Feature::CompressedBackups);
+        let prepare_timeout = if compresses { PREPARE_TIMEOUT } else { Duration::MAX };
+        let export = match tokio::time::timeout(prepare_timeout, &mut export).await {
+            Ok(export) => future::ok(export?).boxed(),
+            Err(_) => export.map_err(io::Error::other).boxed(),
+        };
+        let origin = backup::Origin {
+            folder: group,
+            group: Some((hosted, Hold::FULL_BACKUP)),
+            compresses,
+            disk: Arc::clone(&self.manager.context().disk),
+        };
+        let tier = Arc::clone(&self.tier);
+        Ok(backup::stream(&self.cluster_id(), group, origin, export, tier))
+    }
+
+    /// A view of `group` for a backup point. It includes every write that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// As [`Admin::backup`], and before the cluster has switched to a version with points.
+    #[doc(hidden)]
+    pub async fn point_view(&self, group: u64) -> Result<PointView, AdminError> {
+        self.require(Feature::BackupPoints)?;
+        self.check_intact(group)?;
+        let hosted = self.hosted_group(group)?;
+        let epoch = self.serving_epoch(group)?;
+        self.settle(Arc::clone(&hosted)).await?;
+        // A point takes single blocks, so objects with dropped payload can stay. Most points need no object at all, and go on
+        // while the bucket fails.
+        if let Some(objects) = self.tier.of(Arc::clone(&hosted)) {
+            let _ = tokio::time::timeout(PREPARE_TIMEOUT, objects.repack_damaged()).await;
+        }
+        let export = export(&hosted).await?;
+        let view = PointView::new(self.cluster_id(), epoch, hosted, Arc::clone(&self.tier), export);
+        match view {
+            Some(view) if self.serving_epoch(group)? == epoch => Ok(view),
+            _ => Err(AdminError::Unavailable(format!(
+                "group {group} has changed its replica on this node"
+            ))),
+        }
+    }
+
+    /// Fails during a recovery, in which the groups may not fit together.
+    fn serving_epoch(&self, group: u64) -> Result<u64, AdminError> {
+        let standing = &self.manager.context().standing;
+        standing.require_serving().map_err(|fault| unavailable(group, &fault))?;
+        Ok(self.state().epoch())
+    }
+
+    /// Waits until a group keeps nothing for forks that were deleted, and is not handing over slots.
+    fn settle(&self, group: Arc<Group>) -> impl Future<Output = Result<(), AdminError>> + Send + use<> {
+        let streams = Arc::clone(&self.subscriptions.streams);
+        let leases = Arc::clone(&self.reconciler.leases);
+        async move {
+            let id = group.id();
+            let released = await_releases(&streams.router).await;
+            released.map_err(|error| AdminError::Unavailable(format!("group {id} cannot be copied now: {error}")))?;
+            let leased = leases.waiter(Work::Backup).wait(&group, LEASE_TIMEOUT).await;
+            leased.map_err(|fault| unavailable(id, &fault))?;
+            free_unpinned(&group).await.map_err(|fault| unavailable(id, &fault))
+        }
+    }
+
+    /// Records that a backup was completed now, so that monitoring can detect when backups stop.
+    pub async fn record_backup(&self) -> Result<(), AdminError> {
+        let now_seconds = self.manager.context().time.wall().as_millis() / 1000;
+        self.run(&MetaCommand::RecordBackup(now_seconds)).await.map(drop)
+    }
+
+    /// Records that a point was completed now. The next is due after `interval`, unless that is zero, and the next full copy after
+    /// `full_due_in`, which is negative if it is overdue. Both are seconds.
+    #[doc(hidden)]
+    pub async fn record_point(&self, interval: u64, full_due_in: i64) -> Result<(), AdminError> {
+        self.require(Feature::BackupPoints)?;
+        let completed_at = self.manager.context().time.wall().as_millis() / 1000;
+        let point = BackupPoint {
+            completed_at,
+            interval,
+            full_due_at: completed_at.saturating_add_signed(full_due_in),
+        };
+        self.commands
+            .run_extended(&HistoryCommand::RecordPoint(point).into())
+            .await?;
+        Ok(())
+    }
+}
+
+fn unavailable(group: u64, fault: &Fault) -> AdminError {
+    AdminError::Unavailable(format!("the streams of group {group} cannot be copied now: {fault}"))
+}
+
+/// Makes a group's objects fit for a backup, which takes them whole: intact, and without dropped payload.
+async fn prepare_objects(tier: &Arc<Tier>, group: &Arc<Group>) -> Result<(), AdminError> {
+    let id = group.id();
+    let prepared = match tier.of(Arc::clone(group)) {
+        Some(objects) => objects.prepare_backup().await,
+        None => Ok(()),
+    };
+    let lost = losses(group).await.map_err(|fault| failed(id, fault))?;
+    if let Some(first) = lost.named.into_iter().next().map(|first| LostStream::of(id, first)) {
+        return Err(AdminError::Impossible(format!(
+            "group {id} cannot be backed up, as {} of its streams have lost data. Stream {:?}: {}. To go on, {LOSS_ADVICE}",
+            lost.streams,
+            first.stream,
+            first.describe()
+        )));
+    }
+    prepared.map_err(|error| failed(id, error))
+}
+
+async fn export(group: &Group) -> Result<Box<dyn Export>, AdminError> {
+    let exported = group.export().await.map_err(|fault| unavailable(group.id(), &fault))?;
+    exported.ok_or_else(|| {
+        let advice = "With storage 'file', stop the node and copy its data directory";
+        AdminError::Impossible(format!(
+            "only storage 'redb' can be copied while the node runs. {advice}"
+        ))
+    })
+}

@@ -1,0 +1,441 @@
+//! Continues a chain: drafts a point, and publishes it.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+use std::{fs, io};
+
+use weir_bucket::Folder;
+use weir_journal::RealDisk;
+
+use super::super::manifest::{Extras, FILE, UNFINISHED_FILE, failed};
+use super::super::slots::{INCONSISTENT, Ownerships};
+use super::super::{BackupError, GroupFile, Manifest, Series, Target};
+use super::catalog::Catalog;
+use super::copy::{GroupCopy, IncomingCatalog};
+use super::manifest::{GroupPoint, PointManifest};
+use super::pack::{PackFile, Packs};
+use super::read::read_catalog;
+use super::write::{PackWriter, create_subfolder, sync};
+use super::{FORMAT, ListedPoint, LogHistory, PACKS, POINTS, PointError, list, subfolder};
+use crate::disk::write_atomically;
+
+/// A chain that a job writes to.
+pub struct Chain {
+    name: String,
+    folder: Folder,
+    cluster: String,
+    /// Holds a new chain's folder until it has a point.
+    target: Option<Target>,
+    last: Option<ListedPoint>,
+    packs: Packs,
+    groups: Groups,
+}
+
+/// The groups at the last point, or as far as a draft has copied them since.
+#[derive(Clone, Default)]
+struct Groups {
+    points: BTreeMap<u64, GroupPoint>,
+    /// Those that were needed so far. A group without changes needs none.
+    catalogs: BTreeMap<u64, Catalog>,
+}
+
+/// The result of [`Series::resume_chain`].
+pub enum Resumed {
+    /// The chain that the next point belongs to.
+    Chain(Box<Chain>),
+    /// There is none, as the series has no backup of the cluster, or its last one has no points.
+    None,
+    /// The last chain cannot be continued, for this reason.
+    Damaged(String),
+}
+
+impl Series {
+    /// Begins a chain, whose first point is a full copy.
+    ///
+    /// # Errors
+    /// If the series cannot be listed or written to.
+    pub fn begin_chain(&self, cluster: &str, now: SystemTime) -> Result<Chain, BackupError> {
+        let (name, target) = self.begin(cluster, now)?;
+        let folder = target.folder().clone();
+        Ok(Chain {
+            name,
+            cluster: cluster.to_owned(),
+            target: Some(target),
+            last: None,
+            packs: Packs::list(&folder, Vec::new())?,
+            groups: Groups::default(),
+            folder,
+        })
+    }
+
+    /// Finds a cluster's last chain, and checks that it has all its packs. `known` saves reading it, unless another job has added
+    /// a point.
+    ///
+    /// # Errors
+    /// If the series cannot be read.
+    pub fn resume_chain(&self, cluster: &str, known: Option<Chain>) -> Result<Resumed, BackupError> {
+        let Some((name, folder)) = self.last_chain(cluster)? else {
+            return Ok(Resumed::None);
+        };
+        let resumed = match known {
+            Some(chain) if chain.name == name && list(&folder, chain.last.as_ref())?.is_empty() => chain.relisted(),
+            _ => Chain::open(name, folder, cluster),
+        };
+        match resumed.map_err(PointError::of_chain) {
+            Ok(chain) => Ok(Resumed::Chain(Box::new(chain))),
+            Err(PointError::Folder(error)) => Err(error),
+            Err(reason) => Ok(Resumed::Damaged(reason.to_string())),
+        }
+    }
+}
+
+impl Chain {
+    fn open(name: String, folder: Folder, cluster: &str) -> Result<Self, BackupError> {
+        let (last, manifest) = last_point(&folder)?;
+        if manifest.backup.cluster != cluster {
+            return Err(super::damaged(&folder, POINTS, "it belongs to another cluster"));
+        }
+        let groups = Groups {
+            points: (1..).zip(manifest.groups).collect(),
+            catalogs: BTreeMap::new(),
+        };
+        Ok(Self {
+            name,
+            cluster: cluster.to_owned(),
+            target: None,
+            last: Some(last),
+            packs: complete_packs(&folder, manifest.packs)?,
+            groups,
+            folder,
+        })
+    }
+
+    fn relisted(self) -> Result<Self, BackupError> {
+        let packs = complete_packs(&self.folder, self.packs.files)?;
+        Ok(Self { packs, ..self })
+    }
+
+    /// The name of its folder in the series.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The id of its cluster.
+    #[must_use]
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// Whether a point of it is published.
+    #[must_use]
+    pub fn has_points(&self) -> bool {
+        self.last.is_some()
+    }
+
+    /// When its full copy began.
+    #[must_use]
+    pub fn begun_at(&self) -> Option<SystemTime> {
+        super::super::series::begun_at(&self.name)
+    }
+
+    /// Begins the next point.
+    #[must_use]
+    pub fn draft(&self) -> Draft {
+        Draft {
+            cluster: self.cluster.clone(),
+            writer: PackWriter::new(self.packs.clone(), self.next_number()),
+            groups: self.groups.clone(),
+            ownerships: Ownerships::default(),
+        }
+    }
+
+    fn next_number(&self) -> u64 {
+        self.last.as_ref().map_or(1, |last| last.number + 1)
+    }
+
+    /// Verifies a draft's packs, and makes it the state that [`Chain::publish`] and later drafts go by. Returns the size of
+    /// what it has added.
+    ///
+    /// # Errors
+    /// If a group is missing, or the packs were not stored. The draft's files are then removed.
+    pub fn accept(&mut self, mut draft: Draft) -> Result<u64, BackupError> {
+        let stored = if draft.is_whole() && draft.ownerships.len() == draft.groups.points.len() {
+            draft.writer.end_rows().and_then(|()| draft.writer.end_pack())
+        } else {
+            Err(failed(self.folder.path(), io::Error::other(INCONSISTENT)))
+        };
+        if let Err(error) = stored {
+            draft.abandon();
+            return Err(error);
+        }
+        let added = draft.writer.packs.files.iter().skip(self.packs.files.len());
+        let bytes = added.map(|file| file.bytes).sum();
+        self.packs = draft.writer.packs;
+        self.groups = draft.groups;
+        Ok(bytes)
+    }
+
+    /// Makes the accepted state a point, and fills in the groups of `manifest`. Returns the point and its path.
+    ///
+    /// # Errors
+    /// If the point cannot be written, or its packs have been removed meanwhile.
+    pub fn publish(
+        &mut self,
+        manifest: &mut Manifest,
+        requires_auth: bool,
+    ) -> Result<(ListedPoint, Folder), PointError> {
+        let file = |group: &GroupPoint| GroupFile {
+            bytes: group.payload_bytes,
+            checksum: crc32c::crc32c(group.digest.as_bytes()),
+        };
+        manifest.groups = self.groups.points.values().map(file).collect();
+        let point = ListedPoint::new(self.next_number(), SystemTime::now());
+        let contents = PointManifest {
+            format: FORMAT,
+            backup: manifest.clone(),
+            extras: Extras {
+                had_auth: requires_auth,
+                completed_at: Some(point.time()),
+            },
+            packs: self.packs.files.clone(),
+            groups: self.groups.points.values().cloned().collect(),
+        };
+        let points = subfolder(&self.folder, POINTS)?;
+        let written = write_point(&points, &point.name, &contents);
+        written.map_err(|source| failed(points.path(), source))?;
+        // A job that removes the chain removes its points again after its packs. So one of the two sees the other.
+        let verified =
+            PointManifest::read(&self.folder, &point).and_then(|_| complete_packs(&self.folder, contents.packs));
+        if let Err(error) = verified {
+            if matches!(error, BackupError::Damaged { .. }) {
+                let _ = points.remove(&point.name);
+            }
+            return Err(PointError::of_chain(error));
+        }
+        self.last = Some(point.clone());
+        if self.target.take().is_some() {
+            self.mark_format()
+                .map_err(|source| failed(self.folder.path(), source))?;
+        }
+        let location = point.location(&self.folder)?;
+        Ok((point, location))
+    }
+
+    /// Without this file, an earlier release would take the chain for unfinished, and restore an older backup.
+    fn mark_format(&self) -> io::Result<()> {
+        self.folder
+            .write(FILE, format!("{{\"format\":{FORMAT}}}\n").as_bytes())?;
+        // With credentials that may write but not delete, the mark stays. That does no harm.
+        let _ = self.folder.remove(UNFINISHED_FILE);
+        sync(&self.folder)?;
+        // The directory's own entry must be durable before older backups are removed. Its parent may be unreadable.
+        let _ = self.folder.parent().as_ref().map(sync);
+        Ok(())
+    }
+
+    /// Removes the chain unless it has a point.
+    pub fn abandon(mut self) {
+        if self.target.take().is_some() && list(&self.folder, None).is_ok_and(|points| points.is_empty()) {
+            let _ = super::super::series::remove(&self.folder);
+        }
+    }
+}
+
+fn write_point(points: &Folder, name: &str, contents: &PointManifest) -> io::Result<()> {
+    let bytes = contents.encode()?;
+    create_subfolder(points)?;
+    if points.is_bucket() {
+        points.write(name, &bytes)
+    } else {
+        write_atomically(&RealDisk, points.path(), name, &bytes)
+    }
+}
+
+/// The last point whose own file is intact. Later ones do not depend on those of earlier points.
+fn last_point(chain: &Folder) -> Result<(ListedPoint, PointManifest), BackupError> {
+    let points = list(chain, None)?;
+    for point in points.iter().rev() {
+        match (PointManifest::read(chain, point), points.last()) {
+            (Ok(manifest), Some(last)) => return Ok((last.clone(), manifest)),
+            (Err(BackupError::Damaged { .. }), _) | (Ok(_), None) => {}
+            (Err(error), _) => return Err(error),
+        }
+    }
+    Err(super::damaged(chain, POINTS, "it has no intact point"))
+}
+
+fn complete_packs(chain: &Folder, files: Vec<PackFile>) -> Result<Packs, BackupError> {
+    let packs = Packs::list(chain, files)?;
+    packs.require_all()?;
+    Ok(packs)
+}
+
+/// The manifest of the last of a chain's `points`, if the files that it lists are there.
+pub(in super::super) fn check_last(chain: &Folder, points: &[ListedPoint]) -> Result<Manifest, BackupError> {
+    let last = points
+        .last()
+        .ok_or_else(|| super::damaged(chain, POINTS, "it is empty"))?;
+    let manifest = PointManifest::read(chain, last)?;
+    complete_packs(chain, manifest.packs)?;
+    Ok(manifest.backup)
+}
+
+/// Removes the points and the packs of a chain. After an interruption, no point is left without its packs.
+pub(in super::super) fn remove_points(chain: &Folder) -> io::Result<()> {
+    for name in [POINTS, PACKS, POINTS] {
+        let folder = chain.join(name)?;
+        let mut files = folder.list()?;
+        // Weir's files begin with a point's number.
+        files.retain(|file| {
+            file.split_once('-')
+                .is_some_and(|(number, _)| number.len() >= 7 && number.parse::<u64>().is_ok())
+        });
+        for batch in files.chunks(super::PARALLEL_REQUESTS) {
+            let removed = super::in_parallel(batch, |file| super::super::series::remove_file(&folder, file));
+            removed.into_iter().collect::<io::Result<()>>()?;
+        }
+        if !folder.is_bucket() {
+            // It may be missing, or have a user's files.
+            let _ = fs::remove_dir(folder.path());
+        }
+    }
+    Ok(())
+}
+
+/// A point that is being written.
+pub struct Draft {
+    cluster: String,
+    writer: PackWriter,
+    groups: Groups,
+    ownerships: Ownerships,
+}
+
+impl Draft {
+    /// Where a group's log stood when the chain last took something from it.
+    #[must_use]
+    pub fn history(&self, group: u64) -> Option<LogHistory> {
+        self.groups.points.get(&group).map(|point| point.history)
+    }
+
+    /// Begins to receive a group whose log has come to `history`.
+    ///
+    /// # Errors
+    /// If the cluster was recovered since another group was copied.
+    pub fn begin_group(&self, group: u64, history: LogHistory) -> Result<IncomingCatalog, PointError> {
+        if self
+            .groups
+            .points
+            .values()
+            .any(|other| other.history.epoch != history.epoch)
+        {
+            return Err(PointError::NeedsFullCopy("the cluster was recovered".to_owned()));
+        }
+        Ok(IncomingCatalog::new(&self.cluster, group, history))
+    }
+
+    /// Ends a group's catalog, and finds what the chain lacks of its payload.
+    ///
+    /// # Errors
+    /// [`PointError`].
+    pub fn compare(&mut self, catalog: IncomingCatalog) -> Result<GroupCopy, PointError> {
+        let (mut copy, tier) = catalog.finish()?;
+        // The rows of a failed attempt get a frame of their own, as this one may repeat them.
+        self.writer.end_rows()?;
+        let previous = self.groups.points.get(&copy.group);
+        copy.payload_bytes = previous.map_or(0, |previous| previous.payload_bytes);
+        if previous.is_none_or(|previous| previous.digest != copy.digest) {
+            let previous = self.catalog(copy.group)?;
+            copy.compare(&previous, &tier)?;
+        }
+        Ok(copy)
+    }
+
+    /// A group's catalog at the last point. That of a new group is empty.
+    fn catalog(&mut self, group: u64) -> Result<Catalog, PointError> {
+        if let Some(catalog) = self.groups.catalogs.get(&group) {
+            return Ok(catalog.clone());
+        }
+        let point = self.groups.points.get(&group);
+        let catalog = point.map(|point| read_catalog(&self.writer.packs, point)).transpose();
+        let catalog = catalog.map_err(PointError::of_chain)?.unwrap_or_default();
+        self.groups.catalogs.insert(group, catalog.clone());
+        Ok(catalog)
+    }
+
+    /// Takes the next bytes of the download of a group's payload.
+    ///
+    /// # Errors
+    /// [`PointError`].
+    pub fn put_payload(&mut self, copy: &mut GroupCopy, bytes: &[u8]) -> Result<(), PointError> {
+        copy.put(bytes, &mut self.writer)
+    }
+
+    /// Stores a group's catalog, once all of its payload is stored.
+    ///
+    /// # Errors
+    /// [`PointError`].
+    pub fn finish_group(&mut self, copy: GroupCopy) -> Result<(), PointError> {
+        copy.require_complete()?;
+        let point = match self.groups.points.get(&copy.group).cloned() {
+            Some(previous) if previous.digest == copy.digest => GroupPoint {
+                history: copy.history,
+                ..previous
+            },
+            previous => self.put_catalog(&copy, previous)?,
+        };
+        self.groups.points.insert(copy.group, point);
+        self.ownerships.insert(copy.group, copy.ownership);
+        Ok(())
+    }
+
+    /// Stores a difference from the last whole catalog, until those add up to the size of a whole one.
+    fn put_catalog(&mut self, copy: &GroupCopy, previous: Option<GroupPoint>) -> Result<GroupPoint, PointError> {
+        let whole = Catalog {
+            whole: copy.catalog.clone(),
+            ..Catalog::default()
+        };
+        let mut relative = None;
+        if let Some(previous) = previous {
+            let catalog = Catalog::relative_to(&self.catalog(copy.group)?.whole, &copy.catalog);
+            let total_bytes = previous.difference_bytes + catalog.difference.bytes();
+            if (1..copy.catalog.bytes()).contains(&total_bytes) && catalog.digest() == copy.digest {
+                relative = Some((catalog, previous.whole, total_bytes));
+            }
+        }
+        let (catalog, whole, difference_bytes) = match relative {
+            Some(relative) => relative,
+            None => (whole, self.writer.put_sorted(copy.group, &copy.catalog)?, 0),
+        };
+        let mut difference = None;
+        if catalog.difference.bytes() > 0 {
+            difference = Some(self.writer.put_sorted(copy.group, &catalog.difference)?);
+        }
+        self.groups.catalogs.insert(copy.group, catalog);
+        Ok(GroupPoint {
+            history: copy.history,
+            digest: copy.digest.clone(),
+            payload_bytes: copy.payload_bytes,
+            whole,
+            difference,
+            difference_bytes,
+        })
+    }
+
+    /// See [`Target::is_whole`].
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        self.ownerships.is_whole()
+    }
+
+    /// See [`Target::is_outdated`].
+    #[must_use]
+    pub fn is_outdated(&self, group: u64, slots: usize, has_children: bool) -> bool {
+        self.ownerships.is_outdated(group, slots, has_children)
+    }
+
+    /// Removes what it has written.
+    pub fn abandon(self) {
+        self.writer.abandon();
+    }
+}

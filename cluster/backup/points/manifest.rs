@@ -1,0 +1,63 @@
+//! A point's file: JSON in one compressed frame, as the list of packs grows with every point.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use weir_bucket::Folder;
+
+use super::super::frames::{body_of, compressed_frame};
+use super::super::manifest::{Extras, Versioned};
+use super::super::{BackupError, Manifest};
+use super::pack::PackFile;
+use super::{FORMAT, ListedPoint, LogHistory, POINTS, damaged, subfolder, unreadable};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(in super::super) struct PointManifest {
+    pub(super) format: u32,
+    /// The size of a group is that of its payload.
+    pub(in super::super) backup: Manifest,
+    pub(in super::super) extras: Extras,
+    pub(super) packs: Vec<PackFile>,
+    /// In the order of their ids.
+    pub(super) groups: Vec<GroupPoint>,
+}
+
+/// A group at a point.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct GroupPoint {
+    pub(super) history: LogHistory,
+    /// See [`super::catalog::Digest`].
+    pub(super) digest: String,
+    pub(super) payload_bytes: u64,
+    /// The last whole catalog, and the difference from it to this point's.
+    pub(super) whole: Span,
+    pub(super) difference: Option<Span>,
+    /// The size of all differences from `whole` so far.
+    pub(super) difference_bytes: u64,
+}
+
+/// Consecutive frames in a pack.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Span {
+    /// An index into the point's packs.
+    pub(super) pack: usize,
+    pub(super) bytes: Range<u64>,
+}
+
+impl PointManifest {
+    pub(super) fn encode(&self) -> Result<Bytes, serde_json::Error> {
+        Ok(compressed_frame(&serde_json::to_vec(self)?))
+    }
+
+    pub(in super::super) fn read(chain: &Folder, point: &ListedPoint) -> Result<Self, BackupError> {
+        let folder = subfolder(chain, POINTS)?;
+        let name = &point.name;
+        let frame = folder.read(name).map_err(|error| unreadable(&folder, name, error))?;
+        let text = body_of(&frame).ok_or_else(|| damaged(&folder, name, "its checksum is wrong"))?;
+        let invalid = |error: serde_json::Error| damaged(&folder, name, error.to_string());
+        let versioned: Versioned = serde_json::from_slice(&text).map_err(invalid)?;
+        versioned.require(FORMAT, &folder.path().join(name))?;
+        serde_json::from_slice(&text).map_err(invalid)
+    }
+}

@@ -1,0 +1,233 @@
+//! A node's side of a point. It sends a group's catalog, and then the payload that the job asks for, both from one view.
+
+use std::collections::HashSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use futures_util::future::{self, FutureExt as _};
+use futures_util::stream::Stream;
+use prost::Message as _;
+use serde::{Deserialize, Serialize};
+use weir_proto::raft as pb;
+use weir_storage::tier::{Object, ObjectId};
+use weir_storage::{Export, ForkOf, ProducerTable, StorageError};
+
+use super::super::objects::Hold;
+use super::super::stream::{Origin, stream};
+use super::pack::StreamRanges;
+use crate::group::Group;
+use crate::tier::Tier;
+
+/// Points follow each other closely, and erasures must get a turn between their holds. Most points need none.
+const HOLD: Hold = Hold {
+    delay: Duration::from_secs(2),
+    longest: Duration::from_secs(10),
+};
+
+/// Where a group's log stood at a point. Positions in streams mean the same bytes only while the log continues from there.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogHistory {
+    pub(super) epoch: u64,
+    term: u64,
+    replica: u64,
+    index: u64,
+}
+
+impl LogHistory {
+    fn new(epoch: u64, entry: pb::LogId) -> Self {
+        let leader = entry.leader.unwrap_or_default();
+        Self {
+            epoch,
+            term: leader.term,
+            replica: leader.replica,
+            index: entry.index,
+        }
+    }
+
+    /// Whether a log has this entry. `bounds` are the first and the last entry of each of its recent leaders.
+    fn is_in(self, epoch: u64, bounds: &[pb::LogId]) -> bool {
+        let bounds = Vec::from_iter(bounds.iter().map(|bound| Self::new(epoch, *bound)));
+        let leader = |entry: &Self| (entry.term, entry.replica);
+        let is_later = |entry: &Self| entry.index > self.index && leader(entry) > leader(&self);
+        // The replica may have forgotten the leader, and then knows only later ones.
+        let known = bounds.iter().rposition(|bound| leader(bound) == leader(&self));
+        let later = &bounds[known.map_or(0, |last| last + 1)..];
+        epoch == self.epoch && later.iter().all(is_later)
+    }
+}
+
+/// What a chain lacks of a group.
+#[derive(prost::Message)]
+pub(super) struct Request {
+    #[prost(message, required, tag = "1")]
+    pub(super) rows: StreamRanges,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) objects: Vec<ObjectId>,
+}
+
+/// A view of a group's store.
+pub struct PointView {
+    cluster: String,
+    group: Arc<Group>,
+    tier: Arc<Tier>,
+    export: Arc<dyn Export>,
+    epoch: u64,
+    bounds: Vec<pb::LogId>,
+}
+
+impl PointView {
+    /// `None` if the node no longer has the replica.
+    pub(crate) fn new(
+        cluster: String,
+        epoch: u64,
+        group: Arc<Group>,
+        tier: Arc<Tier>,
+        export: Box<dyn Export>,
+    ) -> Option<Self> {
+        let bounds = group.serving()?.replica.committed_bounds().entries;
+        Some(Self {
+            cluster,
+            group,
+            tier,
+            export: export.into(),
+            epoch,
+            bounds,
+        })
+    }
+
+    /// Where the group's log stands.
+    #[must_use]
+    pub fn history(&self) -> LogHistory {
+        LogHistory::new(self.epoch, self.bounds.last().copied().unwrap_or_default())
+    }
+
+    /// Whether the group has come here from an earlier point, and was neither recovered nor rolled back.
+    #[must_use]
+    pub fn continues(&self, earlier: LogHistory) -> bool {
+        earlier.is_in(self.epoch, &self.bounds)
+    }
+
+    /// A group's file without rows and objects.
+    pub fn catalog(&self) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
+        self.stream(None)
+    }
+
+    /// A group's file with only the requested rows and objects. `None` if the request is invalid.
+    pub fn payload(self, request: Bytes) -> Option<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
+        Some(self.stream(Some(Request::decode(request).ok()?)))
+    }
+
+    fn stream(&self, request: Option<Request>) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
+        let id = self.group.id();
+        let origin = Origin {
+            folder: id,
+            group: Some((Arc::clone(&self.group), HOLD)),
+            compresses: true,
+            disk: Arc::clone(&self.group.context().disk),
+        };
+        let export = Arc::clone(&self.export);
+        let part: Box<dyn Export> = Box::new(Part { export, request });
+        stream(
+            &self.cluster,
+            id,
+            origin,
+            future::ok(part).boxed(),
+            Arc::clone(&self.tier),
+        )
+    }
+}
+
+/// The catalog of an export, or what a request names.
+struct Part {
+    export: Arc<dyn Export>,
+    request: Option<Request>,
+}
+
+impl Export for Part {
+    /// A cursor into a request is the index of a range, and how many bytes of it were sent.
+    fn piece(&self, cursor: &Bytes, max_bytes: usize) -> Result<(Bytes, Option<Bytes>), StorageError> {
+        let Some(request) = &self.request else {
+            return self.export.piece_without_rows(cursor, max_bytes);
+        };
+        let mut cursor = &cursor[..];
+        let mut index = cursor.try_get_u64().unwrap_or(0);
+        let mut sent = cursor.try_get_u64().unwrap_or(0);
+        let mut chunk = BytesMut::new();
+        while let Some((stream_id, positions)) = request.rows.get(index as usize) {
+            if chunk.len() >= max_bytes {
+                let mut next = Vec::new();
+                next.put_u64(index);
+                next.put_u64(sent);
+                return Ok((chunk.freeze(), Some(next.into())));
+            }
+            let start = positions.start + sent;
+            let end = positions.end.min(start.saturating_add(max_bytes as u64));
+            self.export.rows(stream_id, start..end, &mut chunk)?;
+            sent = end - positions.start;
+            if end == positions.end {
+                index += 1;
+                sent = 0;
+            }
+        }
+        Ok((chunk.freeze(), None))
+    }
+
+    fn is_stale(&self) -> bool {
+        self.export.is_stale()
+    }
+
+    fn objects(&self) -> Result<Vec<Object>, StorageError> {
+        let requested: HashSet<&ObjectId> = self.request.iter().flat_map(|request| &request.objects).collect();
+        if requested.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut objects = self.export.objects()?;
+        objects.retain(|object| requested.contains(&object.id));
+        Ok(objects)
+    }
+
+    fn digest(&self) -> Result<u128, StorageError> {
+        self.export.digest()
+    }
+
+    fn producers(&self) -> Result<ProducerTable, StorageError> {
+        self.export.producers()
+    }
+
+    fn forks(&self) -> Result<Vec<ForkOf>, StorageError> {
+        self.export.forks()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry((term, replica, index): (u64, u64, u64)) -> pb::LogId {
+        let leader = Some(pb::LeaderId { term, replica });
+        pb::LogId { leader, index }
+    }
+
+    #[test]
+    fn history_continues_unless_log_went_back() {
+        let earlier = LogHistory::new(0, entry((3, 7, 50)));
+        for (case, bounds, continues) in [
+            ("same leader", &[(2, 1, 1), (3, 7, 10), (3, 7, 60)][..], true),
+            ("next leader", &[(3, 7, 10), (3, 7, 50), (4, 8, 51), (4, 8, 90)], true),
+            ("leader is forgotten", &[(9, 8, 70), (9, 8, 90)], true),
+            (
+                "rolled back within the term",
+                &[(3, 7, 10), (3, 7, 40), (4, 8, 41), (4, 8, 90)],
+                false,
+            ),
+            ("rolled back to an earlier term", &[(1, 1, 1), (2, 8, 5)], false),
+            ("term is won again", &[(2, 1, 1), (3, 8, 10), (3, 8, 90)], false),
+        ] {
+            let bounds = Vec::from_iter(bounds.iter().copied().map(entry));
+            assert_eq!(earlier.is_in(0, &bounds), continues, "{case}");
+            assert!(!earlier.is_in(1, &bounds), "{case}");
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Copies what has changed in a cluster to a chain of backup points.
+
+use std::cell::{Cell, RefCell};
+use std::time::{Duration, SystemTime};
+
+use tokio::time::timeout;
+use weir_cluster::Manifest;
+use weir_cluster::points::{Chain, Draft, GroupCopy, PointError};
+use weir_protocol::Feature;
+use weir_server::exit::Exit;
+
+use super::api::{self, Group, Node, Status};
+use super::backup::{self, Destination};
+use super::download::Download;
+use super::sources::Sources;
+use crate::client::{Client, ClientError};
+use crate::format::size;
+use crate::progress::Progress;
+
+/// A node that takes longer for its status is passed over.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A node that has responded, and its view of the cluster.
+pub(super) struct Contact {
+    pub(super) client: Client,
+    pub(super) status: Status,
+}
+
+impl Contact {
+    /// Asks the given address, and then the nodes that an `earlier` status has named.
+    pub(super) async fn find(given: &Client, earlier: Option<&Status>) -> Result<Self, ClientError> {
+        let error = match Self::ask(given.clone()).await {
+            Err(error) if error.is_transient() => error,
+            result => return result,
+        };
+        let Some(earlier) = earlier else { return Err(error) };
+        let client_of = |node: &Node| given.for_address(&node.admin_address).ok();
+        for client in earlier.nodes.iter().filter_map(client_of) {
+            // An old address may have gone to another cluster.
+            if let Ok(contact) = Self::ask(client).await
+                && contact.status.cluster == earlier.cluster
+            {
+                return Ok(contact);
+            }
+        }
+        Err(error)
+    }
+
+    async fn ask(client: Client) -> Result<Self, ClientError> {
+        let silent = |_| ClientError::Unreachable {
+            url: client.url().to_owned(),
+            cause: format!("no status within {} s", STATUS_TIMEOUT.as_secs()),
+        };
+        let (_, status) = timeout(STATUS_TIMEOUT, api::get(&client, "/v1/cluster"))
+            .await
+            .map_err(silent)??;
+        require_points(&status)?;
+        Ok(Self { client, status })
+    }
+
+    pub(super) fn sources(&self) -> Sources<'_> {
+        Sources::new(&self.client, self.status.answered_by, &self.status.nodes).with_long_retries()
+    }
+
+    /// Brings a chain up to date, without publishing a point. Returns the manifest for one, and the size that was added.
+    pub(super) async fn copy(&self, chain: &mut Chain) -> Result<(Manifest, u64), ClientError> {
+        let mut manifest = backup::begin_manifest(&self.client, &self.status, SystemTime::now())?;
+        let mut sources = self.sources();
+        let destination = PointDestination {
+            draft: RefCell::new(chain.draft()),
+            received_bytes: Cell::new(0),
+        };
+        let copied = async {
+            backup::copy_groups(&self.client, &mut sources, &destination).await?;
+            backup::tokens(&mut sources).await
+        };
+        let tokens = copied.await;
+        let draft = destination.draft.into_inner();
+        match tokens {
+            Ok(tokens) => manifest.tokens = tokens,
+            Err(error) => {
+                draft.abandon();
+                return Err(error);
+            }
+        }
+        Ok((manifest, chain.accept(draft)?))
+    }
+}
+
+/// Older nodes know neither points nor `Weir-Message-Lengths`.
+pub(super) fn require_points(status: &Status) -> Result<(), ClientError> {
+    let version = status.cluster_version.unwrap_or(1);
+    if Feature::BackupPoints.is_in(version) {
+        return Ok(());
+    }
+    Err(ClientError::Incomplete {
+        summary: format!(
+            "backup points and restore-streams need cluster version {}, but the cluster has {version}. Upgrade all nodes, and see \
+             `weir cluster status`",
+            Feature::BackupPoints.version()
+        ),
+        exit: Exit::Conflict,
+    })
+}
+
+struct PointDestination {
+    draft: RefCell<Draft>,
+    received_bytes: Cell<u64>,
+}
+
+impl Destination for PointDestination {
+    fn is_outdated(&self, group: &Group, has_children: bool) -> bool {
+        self.draft.borrow().is_outdated(group.id, group.slots, has_children)
+    }
+
+    fn is_whole(&self) -> bool {
+        self.draft.borrow().is_whole()
+    }
+
+    async fn copy(
+        &self,
+        client: &Client,
+        group: u64,
+        groups: usize,
+        progress: &mut Progress,
+    ) -> Result<(), ClientError> {
+        let after = self.draft.borrow().history(group);
+        let mut download = Download::begin_catalog(client, group, after).await?;
+        let mut show = |bytes: usize| {
+            self.received_bytes.update(|total| total + bytes as u64);
+            let total = size(self.received_bytes.get());
+            progress.show(format!("copying group {group} of {groups}, {total} so far"));
+        };
+        let copied = async {
+            let mut copy = self.receive_catalog(&mut download, group, &mut show).await?;
+            if let Some(request) = copy.request() {
+                download.continue_with_payload(request).await?;
+                while let Some(bytes) = download.next().await? {
+                    self.draft.borrow_mut().put_payload(&mut copy, &bytes)?;
+                    show(bytes.len());
+                }
+            }
+            Ok::<_, ClientError>(copy)
+        };
+        let copy = copied.await;
+        download.end().await;
+        Ok(self.draft.borrow_mut().finish_group(copy?)?)
+    }
+}
+
+impl PointDestination {
+    async fn receive_catalog(
+        &self,
+        download: &mut Download<'_>,
+        group: u64,
+        mut show: impl FnMut(usize),
+    ) -> Result<GroupCopy, ClientError> {
+        let Some(history) = download.history else {
+            let reason = format!("group {group} was recovered or has gone back in time");
+            return Err(PointError::NeedsFullCopy(reason).into());
+        };
+        let mut catalog = self.draft.borrow().begin_group(group, history)?;
+        while let Some(bytes) = download.next().await? {
+            catalog.put(&bytes)?;
+            show(bytes.len());
+        }
+        Ok(self.draft.borrow_mut().compare(catalog)?)
+    }
+}

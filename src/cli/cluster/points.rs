@@ -1,0 +1,296 @@
+//! `backup --every` and `backup --point`: the job that adds points to a series, begins new chains and removes old ones.
+
+use std::io::ErrorKind;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant, SystemTime};
+
+use serde_json::json;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+use weir_cluster::points::{Chain, PointError, Resumed};
+use weir_cluster::{BackupError, ListedPoint, Series};
+use weir_server::exit::Exit;
+use weir_server::signals::{Parent, Signals};
+
+use super::AdminArgs;
+use super::api::{self, Status};
+use super::backup::{describe, with_advice};
+use super::point::Contact;
+use crate::client::{Client, ClientError, print_stderr, report};
+use crate::format::size;
+
+/// The pause after a failure is as long as the failed attempt, within these limits. So a failing full copy loads the cluster at
+/// most half of the time.
+const MIN_PAUSE: Duration = Duration::from_secs(5);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
+
+/// A chain that seems to have begun further in the future is replaced, as it would never become due.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Schedule {
+    /// `None` for a single point.
+    pub(super) every: Option<Duration>,
+    pub(super) full_every: Duration,
+    pub(super) keep: usize,
+}
+
+pub(super) struct Job {
+    admin: AdminArgs,
+    client: Client,
+    series: Series,
+    schedule: Schedule,
+    json: bool,
+    /// The last status, whose nodes stand in for the given one.
+    status: Option<Status>,
+    chain: Option<Chain>,
+    next_chain: NextChain,
+}
+
+/// The full copy for the next chain. It may take hours, so points go to the current chain meanwhile.
+enum NextChain {
+    NotBefore(Instant),
+    Copying {
+        /// The chain that it is to follow.
+        after: String,
+        began: Instant,
+        thread: JoinHandle<Result<Chain, ClientError>>,
+    },
+}
+
+impl Job {
+    pub(super) fn new(admin: &AdminArgs, client: &Client, series: Series, schedule: Schedule, json: bool) -> Self {
+        Self {
+            admin: admin.clone(),
+            client: client.clone(),
+            series,
+            schedule,
+            json,
+            status: None,
+            chain: None,
+            next_chain: NextChain::NotBefore(Instant::now()),
+        }
+    }
+
+    pub(super) async fn run(mut self) -> Result<(), ClientError> {
+        let Some(every) = self.schedule.every else {
+            let point = self.add_point().await?;
+            // Then `restore --at` finds the point for any time after the command.
+            sleep(point.completed_at.duration_since(SystemTime::now()).unwrap_or_default()).await;
+            return Ok(());
+        };
+        let mut signals = Signals::install(Parent::Any).map_err(|error| ClientError::Setup(error.to_string()))?;
+        // Files are written with blocking calls, which must not hold up a signal.
+        let (sender, failure) = oneshot::channel();
+        let runtime = Handle::current();
+        thread::spawn(move || sender.send(runtime.block_on(self.repeat(every))));
+        tokio::select! {
+            failure = failure => Err(failure.unwrap_or_else(|_| panicked())),
+            // An unfinished point harms nothing. The job's threads use the runtime, so it must not shut down first.
+            _ = signals.next() => std::process::exit(0),
+        }
+    }
+
+    /// Returns only with an error of the configuration, before the first point.
+    async fn repeat(mut self, every: Duration) -> ClientError {
+        let mut has_succeeded = false;
+        loop {
+            let began = Instant::now();
+            let pause = match self.add_point().await {
+                Ok(_) => {
+                    has_succeeded = true;
+                    every.saturating_sub(began.elapsed())
+                }
+                Err(error) if !has_succeeded && is_misconfiguration(&error) => return error,
+                Err(error) => {
+                    let pause = began.elapsed().clamp(MIN_PAUSE.min(every), MAX_PAUSE);
+                    print_stderr(format_args!("weir: {error}; retrying in {} s", pause.as_secs().max(1)));
+                    // The token or the certificates may have been replaced.
+                    if !error.is_transient()
+                        && let Ok(client) = self.admin.client()
+                    {
+                        self.client = client;
+                    }
+                    pause
+                }
+            };
+            sleep(pause).await;
+        }
+    }
+
+    async fn add_point(&mut self) -> Result<ListedPoint, ClientError> {
+        let contact = Contact::find(&self.client, self.status.as_ref()).await?;
+        let result = self.add_point_with(&contact).await;
+        self.status = Some(contact.status);
+        match result {
+            Err(error) => Err(with_advice(&contact.client, error).await),
+            result => result,
+        }
+    }
+
+    async fn add_point_with(&mut self, contact: &Contact) -> Result<ListedPoint, ClientError> {
+        if let Some(mut chain) = self.choose_chain(contact)? {
+            match self.add_to(contact, &mut chain).await {
+                Err(ClientError::Point(PointError::NeedsFullCopy(reason))) => {
+                    print_stderr(format_args!("weir: beginning a full copy, as {reason}"));
+                    chain.abandon();
+                }
+                result => {
+                    self.chain = Some(chain);
+                    return result;
+                }
+            }
+        }
+        let mut chain = self.series.begin_chain(&contact.status.cluster, SystemTime::now())?;
+        let result = self.add_to(contact, &mut chain).await;
+        match result {
+            Ok(_) => self.chain = Some(chain),
+            Err(_) => chain.abandon(),
+        }
+        result
+    }
+
+    /// The chain for the next point. `None` if that has to be a full copy.
+    fn choose_chain(&mut self, contact: &Contact) -> Result<Option<Chain>, ClientError> {
+        let cluster = &contact.status.cluster;
+        let known = match self.chain.take() {
+            // Its full copy is done, but its first point has failed.
+            Some(chain) if !chain.has_points() && chain.cluster() == cluster => return Ok(Some(chain)),
+            known => known,
+        };
+        let chain = match self.series.resume_chain(cluster, known)? {
+            Resumed::Chain(chain) => *chain,
+            Resumed::Damaged(reason) => {
+                print_stderr(format_args!("weir: beginning a full copy, as {reason}"));
+                return Ok(None);
+            }
+            Resumed::None => return Ok(None),
+        };
+        let is_due = self.full_due_in(&chain) <= 0;
+        if self.schedule.every.is_none() {
+            return Ok(if is_due { None } else { Some(chain) });
+        }
+        if let Some(next) = self.take_next_chain(&chain) {
+            return Ok(Some(next));
+        }
+        if is_due && matches!(self.next_chain, NextChain::NotBefore(time) if time <= Instant::now()) {
+            self.begin_next_chain(&chain, &contact.client);
+        }
+        Ok(Some(chain))
+    }
+
+    /// The seconds until a chain is to be replaced; negative if that is overdue.
+    fn full_due_in(&self, chain: &Chain) -> i64 {
+        let latest_start = SystemTime::now() + CLOCK_TOLERANCE;
+        let Some(begun_at) = chain.begun_at().filter(|time| *time <= latest_start) else {
+            return 0;
+        };
+        let seconds = |duration: Duration| i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
+        seconds(self.schedule.full_every) - seconds(begun_at.elapsed().unwrap_or_default())
+    }
+
+    fn begin_next_chain(&mut self, current: &Chain, client: &Client) {
+        let runtime = Handle::current();
+        let series = self.series.clone();
+        let client = client.clone();
+        let copy = async move || {
+            let contact = Contact::find(&client, None).await?;
+            let mut chain = series.begin_chain(&contact.status.cluster, SystemTime::now())?;
+            match contact.copy(&mut chain).await {
+                Ok(_) => Ok(chain),
+                Err(error) => {
+                    chain.abandon();
+                    Err(error)
+                }
+            }
+        };
+        self.next_chain = NextChain::Copying {
+            after: current.name().to_owned(),
+            began: Instant::now(),
+            thread: thread::spawn(move || runtime.block_on(copy())),
+        };
+    }
+
+    /// The next chain, once its full copy is done. That copy is older than the last point, so it is not published itself.
+    fn take_next_chain(&mut self, current: &Chain) -> Option<Chain> {
+        let (after, began, thread) = match std::mem::replace(&mut self.next_chain, NextChain::NotBefore(Instant::now()))
+        {
+            NextChain::Copying { after, began, thread } if thread.is_finished() => (after, began, thread),
+            other => {
+                self.next_chain = other;
+                return None;
+            }
+        };
+        match thread.join().unwrap_or_else(|_| Err(panicked())) {
+            Ok(next) if after == current.name() && next.cluster() == current.cluster() => return Some(next),
+            Ok(needless) => needless.abandon(),
+            Err(error) => {
+                print_stderr(format_args!(
+                    "weir: the next full copy has failed, so points continue the last: {error}"
+                ));
+                self.next_chain = NextChain::NotBefore(Instant::now() + began.elapsed().min(MAX_PAUSE));
+            }
+        }
+        None
+    }
+
+    async fn add_to(&self, contact: &Contact, chain: &mut Chain) -> Result<ListedPoint, ClientError> {
+        let (mut manifest, added_bytes) = contact.copy(chain).await?;
+        let (point, location) = chain.publish(&mut manifest, contact.status.requires_auth)?;
+        let point_record = json!({ "point": {
+            "interval_seconds": self.schedule.every.map_or(0, |every| every.as_secs().max(1)),
+            "full_due_in_seconds": self.full_due_in(chain),
+        }});
+        let record =
+            async |client: &Client, _: &mut _| api::post(client, "/v1/cluster/backup/complete", &point_record).await;
+        if let Err(error) = contact.sources().try_nodes(|_| true, record).await {
+            print_stderr(format_args!(
+                "weir: the point is complete, but the cluster's metrics do not show it: {error}"
+            ));
+        }
+        let (mut value, text) = describe(location.path(), &manifest, "a point");
+        value["completed_at"] = json!(point.time());
+        value["added_bytes"] = json!(added_bytes);
+        // A closed stdout must not end the job.
+        let _ = report(self.json, &value, &format!("{text}; {} added", size(added_bytes)));
+        match self.prune(chain) {
+            Err(error) if self.schedule.every.is_some() => print_stderr(format_args!("weir: {error}")),
+            result => result?,
+        }
+        Ok(point)
+    }
+
+    fn prune(&self, chain: &Chain) -> Result<(), ClientError> {
+        let Schedule { keep, full_every, .. } = self.schedule;
+        let kept_time = full_every.saturating_mul(u32::try_from(keep - 1).unwrap_or(u32::MAX));
+        let since = SystemTime::now()
+            .checked_sub(kept_time)
+            .unwrap_or(SystemTime::UNIX_EPOCH);
+        let pruned = self.series.prune_before(chain.name(), keep, Some(since));
+        super::backup::report_pruned(pruned)
+    }
+}
+
+fn panicked() -> ClientError {
+    ClientError::Incomplete {
+        summary: "a thread of the backup has panicked".to_owned(),
+        exit: Exit::Failed,
+    }
+}
+
+/// Whether no retry will help, unlike during an outage of the nodes or the bucket.
+fn is_misconfiguration(error: &ClientError) -> bool {
+    match error {
+        ClientError::Backup(BackupError::File { source, .. }) => matches!(
+            source.kind(),
+            ErrorKind::PermissionDenied
+                | ErrorKind::NotFound
+                | ErrorKind::NotADirectory
+                | ErrorKind::ReadOnlyFilesystem
+                | ErrorKind::InvalidInput
+        ),
+        ClientError::Untrusted { .. } | ClientError::NoAdminPort(_) | ClientError::OlderServer(_) => true,
+        _ => !error.is_transient() && matches!(error.exit(), Exit::Conflict | Exit::Refused | Exit::Usage),
+    }
+}

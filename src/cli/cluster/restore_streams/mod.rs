@@ -1,0 +1,254 @@
+//! `restore-streams`: brings streams of a backup back into the running cluster.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `batch` | cuts a stream's messages into requests |
+//! | `compare` | compares a stream that exists with the backup's |
+//! | `transfer` | creates one stream, or finishes one that an interrupted run has begun |
+//!
+//! The streams themselves are the only record of progress. Each is created with its first messages, and every further append has
+//! preconditions. So the command can be repeated, or run twice at once.
+
+mod batch;
+mod compare;
+mod transfer;
+
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use clap::{ArgGroup, Args};
+use futures_util::{StreamExt as _, stream};
+use serde_json::{Value, json};
+use weir_cluster::LatestBackup;
+use weir_cluster::points::{BackedUpStream, Extractor};
+use weir_protocol::StreamName;
+use weir_server::config;
+use weir_server::exit::Exit;
+use weir_server::text::shown_lines;
+
+use super::api::{self, Status};
+use super::{backups, point};
+use crate::client::{
+    Client, ClientError, Prefix, StreamArg, existing_stream, print_stderr, refuse_mistake, report, stream_prefix,
+};
+use crate::format::{count, size};
+use crate::progress::Progress;
+use transfer::{Outcome, Transfer};
+
+/// How many streams are worked on at a time.
+const JOBS: usize = 16;
+
+/// Bring streams of a backup back into the running cluster.
+///
+/// Creates the streams that are missing, with their messages, content type, lifetime, limits and closed state. Lists those that
+/// exist but differ, and never changes them. After an interruption, run the same command again.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("streams").required(true)))]
+pub(super) struct RestoreStreamsArgs {
+    /// The directory or s3://bucket/path that `weir cluster backup` wrote
+    backup: PathBuf,
+    /// The stream to bring back
+    #[arg(group = "streams", value_parser = existing_stream)]
+    name: Option<StreamArg>,
+    /// Bring back all streams whose names begin with this
+    #[arg(long, group = "streams", value_parser = stream_prefix)]
+    prefix: Option<Prefix>,
+    /// Another name for the stream, or a prefix in the place of --prefix
+    #[arg(long, value_name = "NAME", value_parser = stream_prefix)]
+    to: Option<Prefix>,
+    /// Take the last point that was complete by this time, such as 2026-12-30T14:05:00Z or '10m ago'
+    #[arg(long, value_name = "TIME", value_parser = backups::time)]
+    at: Option<SystemTime>,
+    /// Only show what would be created, and what differs
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl RestoreStreamsArgs {
+    /// The name or the prefix.
+    fn from(&self) -> &str {
+        match (&self.name, &self.prefix) {
+            (Some(name), _) => name.as_str(),
+            (None, prefix) => prefix.as_ref().map_or("", |prefix| &prefix.value),
+        }
+    }
+
+    fn selects(&self, name: &str) -> bool {
+        match self.name {
+            Some(_) => name == self.from(),
+            None => name.starts_with(self.from()),
+        }
+    }
+
+    fn target(&self, name: &StreamName) -> Result<StreamName, ClientError> {
+        let (Some(to), Some(rest)) = (&self.to, name.as_str().strip_prefix(self.from())) else {
+            return Ok(name.clone());
+        };
+        let target = format!("{}{rest}", to.value);
+        StreamName::new(&target)
+            .map_err(|error| ClientError::Argument(format!("--to gives the name {target:?}: {error}")))
+    }
+
+    /// A URL could name another server than `--admin-url` does.
+    fn refuse_urls(&self) -> Result<(), ClientError> {
+        let mut servers = self.prefix.iter().chain(&self.to).map(|prefix| &prefix.server);
+        if self.name.iter().any(|name| name.server.is_some()) || servers.any(Option::is_some) {
+            let advice = "give names without a server: the cluster is the one at --admin-url";
+            return Err(ClientError::Argument(advice.to_owned()));
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, json: bool) -> Result<(), ClientError> {
+    args.refuse_urls()?;
+    let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
+    point::require_points(&status)?;
+    let max_body_bytes = max_body_bytes(client).await?;
+    let backup = backups::select(&args.backup, args.at, "reading")?;
+    if backup.manifest.cluster != status.cluster {
+        print_stderr(format_args!(
+            "weir: the backup is of another cluster than {}",
+            status.cluster
+        ));
+    }
+    let extractor = Extractor::open(&backup.folder)?;
+    let streams = extractor.select(|name| args.selects(name))?;
+    if streams.is_empty() {
+        args.prefix.iter().try_for_each(refuse_mistake)?;
+        return Err(ClientError::Incomplete {
+            summary: format!("{backup} has no such stream. Give --at a time before it was deleted"),
+            exit: Exit::NotFound,
+        });
+    }
+    let mut transfers = Vec::new();
+    for source in &streams {
+        let name = args.target(source.stream.name())?;
+        transfers.push(Transfer::new(client, source, name, max_body_bytes, args.dry_run));
+    }
+    let result = run(&extractor, &mut transfers).await;
+    let summary = summarize(&backup, &transfers, args.dry_run, json);
+    result.and(summary)
+}
+
+/// The node's limit, by which the messages are cut into requests.
+async fn max_body_bytes(client: &Client) -> Result<usize, ClientError> {
+    let (node, _): (Value, Value) = api::get(client, "/v1/node").await?;
+    let bytes = node["settings"]["max_body_bytes"]
+        .as_str()
+        .and_then(|text| config::bytes(text).ok());
+    Ok(bytes
+        .and_then(|bytes| usize::try_from(bytes).ok())
+        .unwrap_or(usize::MAX))
+}
+
+/// Looks at all streams, downloads those whose bytes are needed, and then writes or compares them.
+async fn run(extractor: &Extractor, transfers: &mut [Transfer<'_>]) -> Result<(), ClientError> {
+    let mut progress = Progress::new();
+    each(transfers, &mut progress, "looked at", async |transfer| {
+        transfer.examine().await
+    })
+    .await?;
+    let needed = || {
+        transfers
+            .iter()
+            .filter(|transfer| transfer.outcome.is_none())
+            .map(|transfer| transfer.source)
+    };
+    let total = size(needed().map(readable_bytes).sum());
+    let mut downloaded = 0;
+    let spool = extractor.download(needed(), |bytes| {
+        downloaded += bytes;
+        progress.show(format!("downloaded {} of {total}", size(downloaded)));
+    })?;
+    each(transfers, &mut progress, "finished", async |transfer| {
+        transfer.finish(&spool).await
+    })
+    .await
+}
+
+async fn each<'a>(
+    transfers: &mut [Transfer<'a>],
+    progress: &mut Progress,
+    verb: &str,
+    step: impl AsyncFn(&mut Transfer<'a>) -> Result<(), ClientError>,
+) -> Result<(), ClientError> {
+    let total = count(transfers.len() as u64, "stream");
+    let mut steps = stream::iter(transfers)
+        .map(|transfer| step(transfer))
+        .buffer_unordered(JOBS);
+    let mut done = 0;
+    while let Some(result) = steps.next().await {
+        result?;
+        done += 1;
+        progress.show(format!("{verb} {done} of {total}"));
+    }
+    Ok(())
+}
+
+fn readable_bytes(source: &BackedUpStream) -> u64 {
+    let readable = source.stream.readable();
+    readable.end - readable.start
+}
+
+/// Prints a line for each stream that needs attention, and the totals. Fails if the cluster still lacks any of the backup's data.
+fn summarize(backup: &LatestBackup, transfers: &[Transfer<'_>], dry_run: bool, json: bool) -> Result<(), ClientError> {
+    let mut lines = Vec::new();
+    let mut values = Vec::new();
+    let mut totals = Outcome::KINDS.map(|kind| (kind, 0_u64));
+    let mut created_bytes = 0;
+    for transfer in transfers {
+        let Some(outcome) = &transfer.outcome else { continue };
+        let bytes = readable_bytes(transfer.source);
+        let offset_shift = transfer.source.stream.readable().start;
+        let name = &transfer.name;
+        match outcome {
+            Outcome::Created if offset_shift > 0 => {
+                lines.push(format!(
+                    "{name}: it was trimmed, so its offsets are {offset_shift} lower than they were"
+                ));
+            }
+            Outcome::Created if dry_run => lines.push(format!("{name}: missing, {}", size(bytes))),
+            _ => lines.extend(outcome.reason().map(|reason| format!("{name}: {reason}"))),
+        }
+        if *outcome == Outcome::Created {
+            created_bytes += bytes;
+        }
+        for (_, total) in totals.iter_mut().filter(|(kind, _)| *kind == outcome.kind()) {
+            *total += 1;
+        }
+        values.push(json!({
+            "stream": name.as_str(), "source": transfer.source.stream.name().as_str(), "result": outcome.kind(),
+            "reason": outcome.reason(), "bytes": bytes, "offset_shift": offset_shift,
+        }));
+    }
+    let [(_, created), others @ ..] = totals;
+    let verb = if dry_run { "would create" } else { "created" };
+    let mut summary = format!("{verb} {} with {}", count(created, "stream"), size(created_bytes));
+    for (kind, total) in others.into_iter().filter(|(_, total)| *total > 0) {
+        summary.push_str(&format!(", {total} {kind}"));
+    }
+    lines.push(format!("{summary}; from {backup}"));
+    let mut value = json!({ "backup": backups::describe_selected(backup), "dry_run": dry_run, "streams": values });
+    for (kind, total) in totals {
+        value[kind] = json!(total);
+    }
+    let printed = report(json, &value, &shown_lines(&lines.join("\n")));
+    let outcomes = || transfers.iter().filter_map(|transfer| transfer.outcome.as_ref());
+    let Some(exit) = outcomes().find_map(Outcome::exit) else {
+        return printed;
+    };
+    let lacking = outcomes().filter(|outcome| outcome.exit().is_some()).count();
+    let advice = if exit == Exit::Conflict {
+        ". With --to, they get other names"
+    } else {
+        ""
+    };
+    Err(ClientError::Incomplete {
+        summary: format!(
+            "{lacking} of {} cannot be brought back{advice}",
+            count(transfers.len() as u64, "stream")
+        ),
+        exit,
+    })
+}

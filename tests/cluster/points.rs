@@ -1,0 +1,479 @@
+//! Backup points: restores by time, damage, the job, and bringing streams back.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::SystemTime;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::history::copy_dir;
+use super::operator::{
+    admin, append, assert_holds, client, command, create, delete, metric, noise, read_from, status, stream,
+};
+use super::tier::{fork, offset, usage, wait_until_tiered};
+use crate::harness::alarms::Injected;
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::{Process, eventually, program};
+use crate::harness::s3::{Fault, S3};
+use crate::harness::scratch;
+
+/// The JSON on stdout, whether the command has succeeded or not.
+fn json_of(said: Result<String, String>) -> Value {
+    let text = said.unwrap_or_else(|text| text);
+    let first = serde_json::Deserializer::from_str(&text).into_iter().next();
+    first.and_then(Result::ok).unwrap_or_else(|| panic!("{text}"))
+}
+
+fn add_point(cluster: &Cluster, series: &str) -> Value {
+    json_of(Ok(
+        command(cluster, 0, &["backup", series, "--point", "--json"]).unwrap()
+    ))
+}
+
+fn location(point: &Value) -> &str {
+    point["location"].as_str().unwrap()
+}
+
+fn chain(point: &Value) -> &Path {
+    Path::new(location(point)).ancestors().nth(2).unwrap()
+}
+
+fn now() -> String {
+    chrono::DateTime::<chrono::Utc>::from(SystemTime::now()).to_rfc3339()
+}
+
+fn trim(url: &str, position: usize) {
+    let request = client().post(url).header("weir-trim-before", offset(position));
+    assert!(request.send().unwrap().status().is_success());
+}
+
+fn head_status(url: &str) -> u16 {
+    client().head(url).send().unwrap().status().as_u16()
+}
+
+/// Replaces a cluster by one that is restored with these arguments.
+fn restore(cluster: &mut Cluster, args: &[&str]) -> Value {
+    cluster.stop_all();
+    (0..NODES).for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
+    let dir = cluster.data_dir(0).to_str().unwrap();
+    let said = command(cluster, 0, &[&["restore", "--json", "--data-dir", dir], args].concat());
+    let restored = json_of(Ok(said.unwrap()));
+    cluster.start_all();
+    cluster.wait_until_settled();
+    restored
+}
+
+#[test]
+fn points_store_only_changes_and_restore_by_time_without_dropped_bytes() {
+    let s3 = S3::start();
+    let tier_url = s3.url("tier");
+    let flags = ["--groups", "2", "--tier-url", &tier_url, "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let series = s3.url("backups");
+    let url = |cluster: &Cluster, name| stream(cluster, 0, name);
+    let large = noise("large", 3 << 20);
+    let secret = noise("secret", 4000);
+    let before = now();
+    create(&url(&cluster, "large"), &large);
+    create(&url(&cluster, "deleted"), &secret);
+    create(&url(&cluster, "trimmed"), &secret);
+    create(&url(&cluster, "again"), "old");
+    let first = add_point(&cluster, &series);
+    let after_first = now();
+
+    // What the tier does with old bytes costs nothing.
+    wait_until_tiered(&cluster);
+    append(&url(&cluster, "trimmed"), "rest");
+    trim(&url(&cluster, "trimmed"), secret.len());
+    delete(&url(&cluster, "deleted"));
+    delete(&url(&cluster, "again"));
+    create(&url(&cluster, "again"), "new, and longer");
+    fork(&url(&cluster, "fork"), "large", 0, 1000);
+    append(&url(&cluster, "fork"), "own");
+    wait_until_tiered(&cluster);
+    let second = add_point(&cluster, &series);
+    assert!(second["added_bytes"].as_u64().unwrap() < 3000, "{second}");
+    assert_eq!(chain(&second), chain(&first));
+    let after_second = now();
+    command(&cluster, 0, &["erase", "--wait"]).unwrap();
+    append(&url(&cluster, "large"), "late");
+    assert!(add_point(&cluster, &series)["added_bytes"].as_u64().unwrap() < 3000);
+    wait_until_tiered(&cluster);
+    add_point(&cluster, &series);
+    assert_eq!(add_point(&cluster, &series)["added_bytes"], 0);
+    assert!(status(&cluster, 0)["last_point"]["age_seconds"].is_u64());
+    assert!(
+        command(&cluster, 0, &["backups", &series])
+            .unwrap()
+            .contains("5 points from")
+    );
+    let early = command(&cluster, 0, &["verify", &series, "--at", &before]).unwrap_err();
+    assert!(early.contains("was complete by that time"), "{early}");
+
+    let restored = restore(&mut cluster, &[&series, "--at", &after_second, "--tier-url", &tier_url]);
+    assert_eq!(restored["backup"]["location"], second["location"]);
+    let id = restored["cluster"].as_str().unwrap();
+    let objects = Vec::from_iter(
+        s3.bucket()
+            .objects
+            .iter()
+            .filter(|(key, _)| key.contains(id))
+            .map(|(_, data)| data.clone()),
+    );
+    let has = |text: &str| {
+        objects
+            .iter()
+            .any(|object| memchr::memmem::find(object, &text.as_bytes()[..100]).is_some())
+    };
+    assert_eq!((has(&large), has(&secret)), (true, false));
+    let (all, tiered) = usage(&cluster);
+    assert_eq!(tiered, all);
+    assert_holds(&url(&cluster, "large"), &large);
+    assert_holds(&url(&cluster, "fork"), &format!("{}own", &large[..1000]));
+    assert_holds(&url(&cluster, "trimmed"), "rest");
+    assert_holds(&url(&cluster, "again"), "new, and longer");
+    assert_eq!(head_status(&url(&cluster, "deleted")), 404);
+    command(&cluster, 0, &["scrub"]).unwrap();
+
+    // A point also mends a tier.
+    s3.bucket()
+        .objects
+        .retain(|key, data| !key.contains(id) || data.len() < 1 << 20);
+    cluster.declare(Injected::Damage);
+    command(&cluster, 0, &["tier", "repair", "--from", location(&second)]).unwrap();
+    assert_holds(&url(&cluster, "large"), &large);
+
+    restore(&mut cluster, &[&series, "--at", &after_first, "--tier-url", &tier_url]);
+    assert_holds(&url(&cluster, "deleted"), &secret);
+    assert_holds(&url(&cluster, "again"), "old");
+}
+
+fn pack_of(point: &Value) -> PathBuf {
+    let name = Path::new(location(point)).file_name().unwrap().to_str().unwrap();
+    let packs = fs::read_dir(chain(point).join("packs"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let mut own = packs.filter(|pack| pack.file_name().unwrap().to_str().unwrap().starts_with(&name[..8]));
+    own.next().unwrap()
+}
+
+#[test]
+fn verify_names_points_that_damage_affects_and_next_point_is_whole() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let url = |name| stream(&cluster, 0, name);
+    (0..50).for_each(|number| create(&stream(&cluster, 0, &format!("idle/{number}")), "x"));
+    let mut points = vec![add_point(&cluster, series)];
+    create(&url("passing"), &noise("passing", 10_000));
+    points.push(add_point(&cluster, series));
+    append(&url("passing"), "more");
+    points.push(add_point(&cluster, series));
+    delete(&url("passing"));
+    points.push(add_point(&cluster, series));
+    let intact = |point: &Value| {
+        let verified = json_of(command(&cluster, 0, &["verify", location(point), "--json"]));
+        Vec::from_iter(
+            verified["points"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|point| point["intact"] == true),
+        )
+    };
+    let restores = |point: &Value| {
+        let dir = scratch();
+        command(
+            &cluster,
+            0,
+            &["restore", location(point), "--data-dir", dir.path().to_str().unwrap()],
+        )
+        .is_ok()
+    };
+    assert_eq!(intact(&points[3]), [true; 4]);
+
+    let pack = pack_of(&points[1]);
+    let mut data = fs::read(&pack).unwrap();
+    data[5000] ^= 1;
+    fs::write(&pack, data).unwrap();
+    assert_eq!(intact(&points[3]), [true, false, false, true]);
+    assert_eq!(Vec::from_iter(points.iter().map(restores)), [true, false, false, true]);
+
+    fs::remove_file(&pack).unwrap();
+    fs::remove_file(location(&points[0])).unwrap();
+    let said = command(&cluster, 0, &["verify", series]).unwrap_err();
+    for expected in [
+        "it is missing",
+        "point 1 cannot be restored",
+        "points 2 (",
+        "to 3 (",
+        "3 of 4 points",
+    ] {
+        assert!(said.contains(expected), "{said}");
+    }
+    let next = add_point(&cluster, series);
+    assert_ne!(chain(&next), chain(&points[0]));
+    let said = command(&cluster, 0, &["verify", series]).unwrap();
+    assert!(said.contains("all intact") && said.contains("too: packs/"), "{said}");
+
+    fs::write(location(&add_point(&cluster, series)), "garbage").unwrap();
+    assert_eq!(intact(&next), [true, false]);
+    add_point(&cluster, series);
+    assert_eq!(intact(&next), [true, false, true]);
+}
+
+/// The volumes go back without a recovery, and the stream grows beyond its old tail with other bytes.
+#[test]
+fn rollback_and_recovery_begin_new_chain() {
+    let mut cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().join("series");
+    let series = series.to_str().unwrap();
+    create(&stream(&cluster, 0, "a"), "old ");
+    cluster.stop_all();
+    let snapshot = |node: usize| home.path().join(node.to_string());
+    (0..NODES).for_each(|node| copy_dir(cluster.data_dir(node), &snapshot(node)));
+    cluster.start_all();
+    append(&stream(&cluster, 0, "a"), "lost");
+    let first = add_point(&cluster, series);
+    cluster.stop_all();
+    for node in 0..NODES {
+        fs::remove_dir_all(cluster.data_dir(node)).unwrap();
+        copy_dir(&snapshot(node), cluster.data_dir(node));
+    }
+    cluster.start_all();
+    for text in ["ke", "pt", "!"] {
+        append(&stream(&cluster, 0, "a"), text);
+    }
+    let second = add_point(&cluster, series);
+    assert_ne!(chain(&second), chain(&first));
+    cluster.wait_until_settled();
+    command(&cluster, 0, &["recover", "--yes"]).unwrap();
+    cluster.wait_until_settled();
+    assert_ne!(chain(&add_point(&cluster, series)), chain(&second));
+    restore(&mut cluster, &[location(&second)]);
+    assert_holds(&stream(&cluster, 1, "a"), "old kept!");
+}
+
+#[test]
+fn two_jobs_outlast_outages_and_splits_and_keep_whole_chains() {
+    let s3 = S3::start();
+    let mut cluster = Cluster::start_with_variables(&["--groups", "1"], s3.variables());
+    let series = s3.url("backups");
+    let start_job = || {
+        let mut job = program();
+        job.args([
+            "cluster",
+            "backup",
+            &series,
+            "--every",
+            "300ms",
+            "--full-every",
+            "3s",
+            "--keep",
+            "2",
+            "--json",
+        ]);
+        job.args(["--admin-url", &cluster.admin_urls()[0]]).envs(s3.variables());
+        Process::start(&mut job, Stdio::inherit())
+    };
+    let mut jobs = [start_job(), start_job()];
+    // The second point from now on has begun after this call.
+    let await_point = |job: &Process| {
+        while job.out().try_recv().is_ok() {}
+        let mut lines = Vec::new();
+        eventually("the job takes points", || {
+            lines.extend(job.out().try_recv());
+            lines.len() >= 2
+        });
+        json_of(Ok(lines.remove(1)))
+    };
+    (0..20).for_each(|number| create(&stream(&cluster, 1, &format!("s/{number}")), "before "));
+    let first = await_point(&jobs[0]);
+    await_point(&jobs[1]);
+    assert_eq!(metric(&cluster, 0, "weir_backup_point_interval_seconds"), 1);
+    command(&cluster, 0, &["split", "1", "--wait"]).unwrap();
+    cluster.kill(0);
+    s3.bucket().fault = Fault::Flaky;
+    await_point(&jobs[0]);
+    s3.bucket().fault = Fault::None;
+    cluster.start_all();
+    (0..20).for_each(|number| append(&stream(&cluster, 1, &format!("s/{number}")), "after"));
+    let first_chain = chain(&first).file_name().unwrap().to_str().unwrap();
+    eventually("the first chain is removed", || {
+        !s3.keys("backups").iter().any(|key| key.starts_with(first_chain))
+    });
+    for job in &mut jobs {
+        await_point(job);
+        job.signal(Signal::TERM);
+        eventually("the job ends", || !job.is_running());
+    }
+    add_point(&cluster, &series);
+    let listed = json_of(command(&cluster, 1, &["backups", &series, "--json"]));
+    for backup in listed["backups"].as_array().unwrap() {
+        // The end of a job may have interrupted a removal.
+        if backup["points"][0]["location"]
+            .as_str()
+            .is_some_and(|first| first.contains("/0000001-"))
+        {
+            command(&cluster, 1, &["verify", backup["location"].as_str().unwrap()]).unwrap();
+        }
+    }
+    restore(&mut cluster, &[&series]);
+    (0..20).for_each(|number| assert_holds(&stream(&cluster, 2, &format!("s/{number}")), "before after"));
+}
+
+/// Everything that a list says of the streams below a prefix, except for their names and times.
+fn describe(cluster: &Cluster, prefix: &str) -> Vec<Value> {
+    let listed: Value = serde_json::from_str(&admin(cluster, 0, &format!("/v1/streams?prefix={prefix}")).1).unwrap();
+    let describe = |listed: &Value| {
+        let url = stream(cluster, 0, listed["name"].as_str().unwrap());
+        let head = client().head(&url).send().unwrap();
+        let headers = [
+            "content-type",
+            "stream-closed",
+            "stream-ttl",
+            "weir-retain-bytes",
+            "stream-snapshot-offset",
+        ];
+        let headers = headers.map(|name| head.headers().get(name).map(|value| value.to_str().unwrap().to_owned()));
+        let last_two = client()
+            .get(format!("{url}?offset=-1&tail=2"))
+            .send()
+            .unwrap()
+            .text()
+            .unwrap();
+        let (text, _) = read_from(&url, "-1");
+        json!([headers, last_two.len(), text.len(), crc32c::crc32c(text.as_bytes())])
+    };
+    listed["streams"].as_array().unwrap().iter().map(describe).collect()
+}
+
+#[test]
+fn restore_streams_creates_missing_ones_and_overwrites_none() {
+    let cluster = Cluster::start(&["--groups", "2"]);
+    let home = scratch();
+    let series = home.path().join("series");
+    let series = series.to_str().unwrap();
+    let url = |name: &str| stream(&cluster, 0, &format!("chat/{name}"));
+    let write = |method: &str, name: &str, headers: &[(&str, &str)], body: &str| {
+        let mut request = client()
+            .request(method.parse().unwrap(), url(name))
+            .body(body.to_owned());
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        assert!(request.send().unwrap().status().is_success(), "{name}");
+    };
+    let json_type = ("content-type", "application/json");
+    let text_type = ("content-type", "text/plain");
+    let parts = [noise("one", 700_000), noise("two", 700_000), noise("three", 2_000_000)];
+    create(&url("large"), "");
+    parts.iter().for_each(|part| append(&url("large"), part));
+    create(&url("empty"), "");
+    write(
+        "PUT",
+        "json",
+        &[json_type, ("stream-ttl", "5000")],
+        r#"[{"a": 1}, [2]]"#,
+    );
+    write(
+        "POST",
+        "json",
+        &[json_type, ("weir-snapshot", "true"), ("stream-closed", "true")],
+        "[3, 4]",
+    );
+    write(
+        "PUT",
+        "text",
+        &[
+            text_type,
+            ("weir-retain-bytes", "999999"),
+            ("weir-message-lengths", "1,2,3"),
+        ],
+        "abbccc",
+    );
+    fork(&url("fork"), "chat/text", 3, 1);
+    append(&url("fork"), "own");
+    create(&stream(&cluster, 0, "other"), "untouched");
+    add_point(&cluster, series);
+    let plain = home.path().join("plain");
+    command(&cluster, 0, &["backup", plain.to_str().unwrap()]).unwrap();
+    let expected = describe(&cluster, "chat/");
+    let before_delete = now();
+    for name in ["fork", "large", "empty", "json", "text"] {
+        delete(&url(name));
+    }
+    add_point(&cluster, series);
+
+    let bring_back = |args: &[&str]| {
+        command(
+            &cluster,
+            0,
+            &[&["restore-streams", series, "--at", &before_delete, "--json"], args].concat(),
+        )
+    };
+    let results = |said| {
+        Vec::from_iter(
+            json_of(said)["streams"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|stream| stream["result"].clone()),
+        )
+    };
+    let too_late = command(&cluster, 0, &["restore-streams", series, "--prefix", "chat/"]).unwrap_err();
+    assert!(too_late.contains("a time before it was deleted"), "{too_late}");
+    assert_eq!(results(bring_back(&["--prefix", "chat/", "--dry-run"])), ["created"; 5]);
+    assert!(describe(&cluster, "chat/").is_empty());
+    // As an interrupted run leaves it.
+    create(&url("large"), &parts[0]);
+    assert_eq!(results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())), ["created"; 5]);
+    assert_eq!(describe(&cluster, "chat/"), expected);
+    assert_eq!(
+        results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())),
+        ["unchanged"; 5]
+    );
+
+    append(&url("empty"), "new");
+    trim(&url("large"), parts[0].len());
+    delete(&url("text"));
+    create(&url("text"), "abbcXc");
+    delete(&url("fork"));
+    create(&url("fork"), "");
+    let changed = describe(&cluster, "chat/");
+    let said = bring_back(&["--prefix", "chat/"]).unwrap_err();
+    assert!(said.contains("from byte 4 on"), "{said}");
+    assert_eq!(
+        results(Err(said)),
+        ["grown", "different", "unchanged", "different", "different"]
+    );
+    assert_eq!(describe(&cluster, "chat/"), changed);
+
+    bring_back(&["--prefix", "chat/", "--to", "copy/"]).unwrap();
+    assert_eq!(describe(&cluster, "copy/"), expected);
+    let from_plain = [
+        "restore-streams",
+        plain.to_str().unwrap(),
+        "--prefix",
+        "chat/",
+        "--to",
+        "plain/",
+    ];
+    command(&cluster, 0, &from_plain).unwrap();
+    assert_eq!(describe(&cluster, "plain/"), expected);
+
+    // A trimmed stream comes back with what it had left.
+    add_point(&cluster, series);
+    for result in ["created", "unchanged"] {
+        let said = command(
+            &cluster,
+            0,
+            &["restore-streams", series, "chat/large", "--to", "rest", "--json"],
+        );
+        assert_eq!(results(Ok(said.unwrap())), [result]);
+    }
+    assert_holds(&stream(&cluster, 0, "rest"), &parts[1..].concat());
+}
