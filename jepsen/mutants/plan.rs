@@ -82,8 +82,11 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         Mutant::RejoinWithoutMajority => (Workload::Queue, &[Kind::Journals], 10),
         // The objects that the lost nodes wrote last look like orphans to the survivor.
         Mutant::ForcedClusterSweeps => (Workload::Retention, &[Kind::Force], 10),
+        // A stream grows between two points.
+        Mutant::SkipRangeInPoint => (Workload::Queue, &[Kind::Kill], 15),
     };
     let mut run = Plan::new(workload, nemeses, time_s, 1);
+    run.points = mutant == Mutant::SkipRangeInPoint;
     if mutant == Mutant::ReuseReplicaId {
         // A node with a lost disk must be able to join again while two of its group's three replicas are away.
         run.nodes = 5;

@@ -316,7 +316,7 @@ pub(crate) async fn demand(stage: &Stage, id: u32, args: &[&str]) -> bool {
 }
 
 /// Like [`demand`], but returns what the command has printed.
-pub(super) async fn demand_output(stage: &Stage, id: u32, args: &[&str]) -> Option<String> {
+pub(crate) async fn demand_output(stage: &Stage, id: u32, args: &[&str]) -> Option<String> {
     let mut said = String::new();
     let succeeds = async || {
         let result = stage.cluster.node(id).operate(args).await;

@@ -23,6 +23,8 @@ pub(crate) struct Plan {
     pub(crate) tier: bool,
     /// Whether groups are split all the time.
     pub(crate) splits: bool,
+    /// Whether backup points are taken all the time. That implies a cold tier.
+    pub(crate) points: bool,
 }
 
 impl Plan {
@@ -39,6 +41,7 @@ impl Plan {
             encrypted: false,
             tier: false,
             splits: false,
+            points: false,
         }
     }
 
@@ -77,6 +80,9 @@ impl Plan {
         if self.splits {
             arguments.push("--splits".to_owned());
         }
+        if self.points {
+            arguments.push("--points".to_owned());
+        }
         arguments
     }
 }
@@ -94,6 +100,7 @@ fn ci(seed: u64) -> Vec<Plan> {
     vec![
         Plan {
             splits: true,
+            points: true,
             ..Plan::new(Workload::Queue, &[Kill, Pause, Partition], 32, seed)
         },
         Plan {
@@ -115,7 +122,7 @@ fn ci(seed: u64) -> Vec<Plan> {
 }
 
 /// Every workload with every fault alone, and with a second one; every third of these pairs uses five nodes, half of
-/// them with five replicas, another third has encrypted nodes, and the rest a cold tier. All pairs split their groups, and those with
+/// them with five replicas, another third has encrypted nodes, and the rest a cold tier and backup points. All pairs split their groups, and those with
 /// a recovery have four to seven nodes. In addition, all faults together,
 /// with every workload in turn. The seed determines the order, so that the first runs are a sample of all.
 fn night(seed: u64) -> Vec<Plan> {
@@ -137,6 +144,8 @@ fn night(seed: u64) -> Vec<Plan> {
                 pair.nodes = 4 + (number % 4) as u32;
             }
             pair.splits = true;
+            // The ledgers by which points are judged allow for no loss.
+            pair.points = pair.tier && !pair.nemeses.iter().any(|kind| kind.picks_files());
             plans.push(pair);
         }
         let all: Vec<Kind> = KINDS.iter().map(|(kind, ..)| *kind).collect();
@@ -177,7 +186,11 @@ mod tests {
         // Bootstrap, healing, final reads and the report take about ten seconds per run.
         // A forced new cluster adds two grace periods of the tier.
         let extra_s = |plan: &Plan| if plan.nemeses.contains(&Kind::Force) { 50 } else { 10 };
-        let total: u64 = ci(1).iter().map(|plan| plan.time_s + extra_s(plan)).sum();
+        let points_s = |plan: &Plan| if plan.points { 25 } else { 0 };
+        let total: u64 = ci(1)
+            .iter()
+            .map(|plan| plan.time_s + extra_s(plan) + points_s(plan))
+            .sum();
         assert!(total <= 360, "{total} s");
     }
 }

@@ -9,6 +9,8 @@
 //! | `logs` | Records the alarms in the nodes' logs |
 //! | `tier` | What a run with a cold tier adds |
 //! | `splits` | What a run with splits adds |
+//! | `points/` | What a run with backup points adds |
+//! | `restored` | A second cluster from a backup |
 //! | `finish` | Waits until all replicas agree, and records their states |
 
 mod clients;
@@ -16,6 +18,8 @@ mod finish;
 mod logs;
 mod options;
 mod phases;
+mod points;
+mod restored;
 mod soak;
 mod splits;
 mod tier;

@@ -53,6 +53,9 @@ pub struct RunOptions {
     /// Split one group after the other, beside the faults
     #[arg(long)]
     pub(crate) splits: bool,
+    /// Take backup points beside the faults, and restore each at the end; it implies --tier
+    #[arg(long)]
+    pub(crate) points: bool,
     /// Further settings of all nodes, `KEY=VALUE` by the names that `weir config` has, with commas in between
     #[arg(long = "set", value_delimiter = ',', value_parser = setting)]
     pub(crate) settings: Vec<(String, String)>,
@@ -97,6 +100,9 @@ impl RunOptions {
         if self.splits {
             command.push_str(" --splits");
         }
+        if self.points {
+            command.push_str(" --points");
+        }
         if let Some(mutant) = &self.mutant {
             command.push_str(&format!(" --mutant {mutant}"));
         }
@@ -113,7 +119,7 @@ impl RunOptions {
 
     /// Whether the nodes have a cold tier.
     pub(crate) fn has_tier(&self) -> bool {
-        self.tier || self.nemesis.iter().any(|kind| kind.needs_tier())
+        self.tier || self.points || self.nemesis.iter().any(|kind| kind.needs_tier())
     }
 
     /// How many replicas a group has.

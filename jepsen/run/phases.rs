@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::clients::Clients;
 use super::logs::Logs;
 use super::options::RunOptions;
+use super::points::Points;
 use super::{finish, splits, tier};
 use crate::check::{self, Verdict};
 use crate::cli;
@@ -25,6 +26,8 @@ use crate::workload::Workload;
 
 /// Duration of the load after healing, which shows that everything works again.
 pub(super) const AFTERGLOW: Duration = Duration::from_secs(3);
+
+const POINT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How long a stopped run may continue its current step.
 const STOP_GRACE: Duration = Duration::from_secs(5);
@@ -58,7 +61,7 @@ pub(super) async fn run(options: &RunOptions, place: Place, scratch: &Path) -> R
     let recorder = recorder.map_err(Error::io("the history"))?;
     let cluster = unless_stopped(&stop, Cluster::start(&setup)).await?;
     let cluster = Arc::new(cluster);
-    let driven = drive(options, &cluster, (&recorder, &head), &kinds, stop.clone());
+    let driven = drive(options, &cluster, &setup, (&recorder, &head), &kinds, stop.clone());
     let mut logs = Logs::new(&cluster, &recorder);
     let ended = tokio::select! {
         ended = unless_stopped(&stop, driven) => ended,
@@ -125,6 +128,7 @@ pub(super) async fn crashes(cluster: &Cluster, recorder: &Recorder) {
 async fn drive(
     options: &RunOptions,
     cluster: &Arc<Cluster>,
+    setup: &Setup,
     (recorder, head): (&Recorder, &Run),
     kinds: &[Kind],
     stop: watch::Receiver<bool>,
@@ -146,6 +150,8 @@ async fn drive(
     if options.splits {
         splitting.spawn(splits::keep_splitting(Arc::clone(cluster)));
     }
+    let start_points = || Points::start(cluster, setup, "points", POINT_INTERVAL, options.seed);
+    let points = options.points.then(start_points);
 
     let mut stage = strike(options, cluster, recorder, kinds, stop).await?;
     splitting.shutdown().await;
@@ -156,6 +162,10 @@ async fn drive(
     sleep(AFTERGLOW).await;
     bulk_load.shutdown().await;
     clients.end().await;
+    let points = match points {
+        Some(points) => Some(points.end().await?),
+        None => None,
+    };
     finish::converge(cluster, recorder).await;
     clients.settle().await;
     let streams = clients.load.streams();
@@ -165,6 +175,9 @@ async fn drive(
             tier::observe_background(&stage).await?;
         }
         tier::scrub(&stage).await;
+    }
+    if let Some(points) = points {
+        points.check(&stage, setup).await?;
     }
     for kind in kinds {
         kind.strike_last(&mut stage, &streams).await?;

@@ -5,7 +5,6 @@
 //! | `round` | All workloads at once, below a root of their own, beside an operator |
 //! | `finished` | The streams of earlier rounds, which must stay as they are |
 //! | `keeper` | Streams that are written for the whole soak |
-//! | `restore` | A second cluster from the latest backup |
 //! | `marker` | Bytes that an erasure must remove |
 //! | `gauges` | Memory, disk, files, tasks and latency by quarter |
 //! | `prometheus` | Evaluates the alert rules |
@@ -15,7 +14,6 @@ mod gauges;
 mod keeper;
 mod marker;
 mod prometheus;
-mod restore;
 mod round;
 
 use std::path::{Path, PathBuf};
@@ -117,6 +115,7 @@ impl SoakOptions {
             encrypted: false,
             tier: true,
             splits: false,
+            points: true,
             settings: SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec(),
             mutant: None,
         }

@@ -15,14 +15,15 @@ use tokio::time::sleep;
 use super::finished::Finished;
 use super::keeper::Keeper;
 use super::marker::Marker;
-use super::restore::{self, Restored};
 use crate::check::{self, Verdict};
+use crate::cluster::bucket::Bucket;
 use crate::cluster::{Cluster, Error, Setup};
 use crate::history::{History, Mark, Observation, Recorder, Run};
 use crate::nemesis::{Kind, Stage, operator};
 use crate::run::clients::Clients;
 use crate::run::logs::Logs;
 use crate::run::options::RunOptions;
+use crate::run::restored::Restored;
 use crate::run::{finish, phases};
 use crate::workload::WORKLOADS;
 
@@ -34,6 +35,8 @@ const FAULTS_PER_ROUND: usize = 3;
 const KEPT_ROUNDS: usize = 3;
 const ROUNDS_PER_RESTORE: u64 = 4;
 const KEEPERS: u64 = 8;
+
+const BACKUPS: &str = "backups";
 
 const SPLITS: f64 = 9.0;
 
@@ -177,7 +180,7 @@ impl Rounds {
         }
         operator::demand(&stage, 1, &["scrub"]).await;
         if !has_backup {
-            operator::demand(&stage, 1, &restore::backup_command().each_ref().map(String::as_str)).await;
+            operator::demand(&stage, 1, &backup_command().each_ref().map(String::as_str)).await;
         }
         if self.number % ROUNDS_PER_RESTORE == 2 {
             self.check_restore(&stage, &backed_up).await?;
@@ -189,7 +192,7 @@ impl Rounds {
 
     /// The backup is from this round, so it has the older ones whole, and the keepers as they were at some time in it.
     async fn check_restore(&mut self, stage: &Stage, backed_up: &[Keeper]) -> Result<(), Error> {
-        let restored = Restored::start(&self.cluster, &self.setup).await?;
+        let restored = Restored::start(&self.cluster, &self.setup, &Bucket::url(BACKUPS)).await?;
         for finished in &self.finished {
             finished.check(stage, &restored.node).await;
         }
@@ -213,6 +216,11 @@ impl Rounds {
         self.marker = Some(Marker::create(stage, self.number).await?);
         Ok(())
     }
+}
+
+/// The arguments of `weir cluster`.
+fn backup_command() -> [String; 4] {
+    ["backup", &Bucket::url(BACKUPS), "--keep", "2"].map(str::to_owned)
 }
 
 fn wanted_groups(options: &RunOptions, progress: f64) -> u32 {
@@ -244,7 +252,7 @@ async fn operate(cluster: &Cluster, recorder: &Recorder, options: &RunOptions, g
         sleep(pause).await;
         passed
     };
-    let has_backup = run(2, &restore::backup_command().each_ref().map(String::as_str)).await;
+    let has_backup = run(2, &backup_command().each_ref().map(String::as_str)).await;
     if !faults.iter().any(|kind| kind.picks_files()) {
         run(3, &["erase", "--wait"]).await;
         run(1, &["scrub"]).await;

@@ -1,26 +1,22 @@
-//! A cluster of one node, restored from the latest backup.
+//! A cluster of one node, restored from a backup.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use super::finished::LIMIT;
 use crate::cluster::admin::Admin;
 use crate::cluster::bucket::{Bucket, listen};
 use crate::cluster::node::{Addresses, Launch, Node};
 use crate::cluster::{Cluster, Error, Setup, s3};
 
-const BACKUPS: &str = "backups";
+/// For the restore and the start.
+const LIMIT: Duration = Duration::from_secs(120);
 
 /// Of the bucket and of the run.
 const FOLDER: &str = "restored";
 
 /// Its number in histories.
 const ID: u32 = 9;
-
-/// The arguments of `weir cluster`.
-pub(super) fn backup_command() -> [String; 4] {
-    ["backup", &Bucket::url(BACKUPS), "--keep", "2"].map(str::to_owned)
-}
 
 pub(super) struct Restored {
     pub(super) node: Node,
@@ -29,15 +25,10 @@ pub(super) struct Restored {
 
 impl Restored {
     /// It posts no webhooks, as it may not use private networks.
-    pub(super) async fn start(cluster: &Cluster, setup: &Setup) -> Result<Self, Error> {
+    pub(super) async fn start(cluster: &Cluster, setup: &Setup, backup: &str) -> Result<Self, Error> {
         let free = || listen(Ipv4Addr::LOCALHOST);
         let ((_, client), (_, admin), (_, peer)) = tokio::try_join!(free(), free(), free())?;
-        let flags = [
-            "--restore-from",
-            &Bucket::url(BACKUPS),
-            "--tier-url",
-            &Bucket::url(FOLDER),
-        ];
+        let flags = ["--restore-from", backup, "--tier-url", &Bucket::url(FOLDER)];
         let launch = Launch {
             binary: setup.binary.clone(),
             flags: flags.map(str::to_owned).to_vec(),
