@@ -77,9 +77,12 @@ serviceAccount:
 backup:
   # Schedules backups to s3://BUCKET/PATH. To start a new cluster from the latest, set config.restore_from to the same URL.
   url: ""
+  # Takes a point with what has changed at this interval, such as 1m, and a full copy at the next one. It replaces the schedule.
+  every: ""
+  fullEvery: 1d
   schedule: "0 3 * * *"
   timeZone: Etc/UTC
-  # How many backups stay. Each is a full copy.
+  # How many full copies stay, with their points.
   keep: 7
   # Ends a job that hangs or never starts, as it blocks later ones. Keep it above a backup's duration.
   activeDeadlineSeconds: 82800

@@ -18,6 +18,9 @@ def counter(per_minute: float, since: int = 0) -> Callable[[int], float]:
 
 
 BACKED_UP = "weir_backup_completed_timestamp_seconds"
+POINT = "weir_backup_point_timestamp_seconds"
+POINT_INTERVAL = "weir_backup_point_interval_seconds"
+FULL_DUE = "weir_backup_full_due_timestamp_seconds"
 HEALTHY: dict[str, Value] = {
     "up": 1,
     "process_start_time_seconds": -86400,
@@ -119,9 +122,14 @@ def problem(kind: str, group: int = 0) -> str:
     return f'weir_replica_problem{{group="{group}",kind="{kind}",file="data",stream=""}}'
 
 
+def points(completed_at: Value, full_due_at: int = 86400) -> dict[str, Value]:
+    return {"up": 1, BACKED_UP: completed_at, POINT: completed_at, POINT_INTERVAL: 60, FULL_DUE: full_due_at}
+
+
 def ordinary_events() -> Iterator[Case]:
     yield Case("a healthy cluster", 3 * HOUR)
     yield Case("daily backups", 28 * HOUR, {"up": 1, BACKED_UP: lambda minute: minute // DAY * 86400 + 1})
+    yield Case("points every minute", 3 * HOUR, points(lambda minute: minute * 60))
 
     case = Case("three rolling restarts, as for turning on TLS", 90)
     case.set('weir_group_term{group="1"}', lambda minute: 2 + min(minute - 10, 18) // 2)
@@ -309,6 +317,13 @@ def disks() -> Iterator[Case]:
 def buckets() -> Iterator[Case]:
     case = Case("backups stop", 27 * HOUR, {"up": 1, BACKED_UP: 60})
     yield case.fires("WeirBackupTooOld", 26 * HOUR + 2, "the last complete backup is 1d 2h 1m 0s old")
+
+    case = Case("points stop", HOUR, points(60))
+    yield case.fires("WeirBackupPointTooOld", 15, "the last backup point is 14m 0s old")
+
+    case = Case("full copies fail", 13 * HOUR, points(lambda minute: minute * 60, full_due_at=60))
+    summary = "the next full copy for backup points is overdue by 12h 1m 0s"
+    yield case.fires("WeirFullCopyOverdue", 12 * HOUR + 2, summary)
 
     case = Case("there are no backups", 27 * HOUR, {"up": 1, BACKED_UP: 0})
     yield case.fires("WeirNeverBackedUp", 26 * HOUR, "no backup of this cluster has been completed")

@@ -98,6 +98,7 @@ BAD_VALUES = [
     ({"backup": {"url": "/backups"}}, "url"),
     ({"backup": {"url": "s3://a/b", "keep": 0}}, "keep"),
     ({"backup": {"url": "s3://a/b", "activeDeadlineSeconds": 0}}, "activeDeadlineSeconds"),
+    ({"backup": {"url": "s3://a/b", "every": "0s"}}, "every"),
     ({"backup": {"url": "s3://a/b/"}, "config": {"tier_url": "s3://a/b"}}, "must differ"),
     ({"objectStorage": {"env": {"region": "a"}}}, "region"),
     ({"serviceMonitor": {"enabled": True}}, "networkPolicy.adminFrom"),
@@ -109,6 +110,7 @@ BAD_VALUES = [
 def worlds(chart, image):
     return {
         "chart-cluster": helm.render(chart, {}, image),
+        "chart-points": helm.render(chart, {"backup": {"url": "s3://a/b", "every": "1m"}}, image),
         "chart-logins": helm.render(chart, SECURE, image),
         "chart-single": helm.render(chart, MONITORED | {"replicas": 1}, image, release="true", namespace="123"),
         "chart-custom": helm.render(chart, CUSTOM, image, release=LONGEST_RELEASE),
@@ -125,6 +127,7 @@ def broken(chart, worlds):
     yield from differences("overlay dev", worlds["dev"].environment(0)["WEIR_NODES"], "weir-0.weir-peers:4436")
     yield from ignored_values(worlds["chart-custom"], helm.render(chart, RELAXED))
     yield from broken_backups(worlds["chart-custom"], worlds["chart-cluster"])
+    yield from broken_points(worlds["chart-points"])
     yield from unsafe_upgrades(chart, worlds["chart-cluster"])
     yield from accepted_mistakes(chart)
 
@@ -212,6 +215,19 @@ def broken_backups(custom, plain):
         ("taken for a node", is_subset(custom.workload["spec"]["selector"]["matchLabels"], labels), False),
     ]:
         yield from differences(f"backup: {what}", actual, expected)
+
+
+def broken_points(world):
+    (deployment,), pod = world.all("Deployment"), world.backup
+    args = ["cluster", "backup", "s3://a/b", "--keep", "7", "--every", "1m", "--full-every", "1d"]
+    for what, actual, expected in [
+        ("schedules", world.all("CronJob"), []),
+        ("jobs", deployment["spec"]["replicas"], 1),
+        ("args", pod["spec"]["containers"][0]["args"], args),
+        ("restarts", pod["spec"]["restartPolicy"], "Always"),
+        ("selected", is_subset(deployment["spec"]["selector"]["matchLabels"], pod["metadata"]["labels"]), True),
+    ]:
+        yield from differences(f"points: {what}", actual, expected)
 
 
 def copy_as(chart, target, **fields):

@@ -58,7 +58,9 @@ class World:
     @property
     def backup(self):
         """The template of the pods that take backups, or None."""
-        return next((job["spec"]["jobTemplate"]["spec"]["template"] for job in self.all("CronJob")), None)
+        specs = [job["spec"]["jobTemplate"]["spec"] for job in self.all("CronJob")]
+        specs += [deployment["spec"] for deployment in self.all("Deployment")]
+        return specs[0]["template"] if specs else None
 
     @property
     def ports(self):

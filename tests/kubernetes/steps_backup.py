@@ -43,27 +43,31 @@ def lose_everything(release: Release) -> None:
     kubectl("delete", "pvc", "--all")
 
 
+def points() -> int:
+    return kubectl("logs", "deployment/weir-backup").count("has a point of cluster")
+
+
 def backup(release: Release) -> None:
-    schedule, back_up_now, restore = blocks("Backup and restore")
+    schedule, bring_back, restore = blocks("Backup and restore")
     values = merged(
         schedule.values(), {"objectStorage": {"env": {"AWS_ENDPOINT_URL": f"http://{MINIO[0]}:{MINIO[1]}"}}}
     )
     url, key, secret = values["backup"]["url"], "weir-test", secrets.token_hex(16)
     with minio(url.split("/")[2], key, secret):
-        with release.under_load("a backup by hand, and one by the schedule"):
+        with release.under_load("a backup by the schedule, and then points"):
             keys = (f"--from-literal=AWS_ACCESS_KEY_ID={key}", f"--from-literal=AWS_SECRET_ACCESS_KEY={secret}")
             kubectl("create", "secret", "generic", values["objectStorage"]["secretName"], *keys)
-            release.apply(values)
-            back_up_now.run()
-            kubectl("wait", "--for=condition=Complete", "job/weir-backup-now", "--timeout=2m")
-            # Only the scheduled backup has these.
-            counts = release.load.counts()
-            release.apply({"backup": {"schedule": "* * * * *"}})
-            eventually(
-                lambda: sum(job["status"].get("succeeded", 0) for job in get("jobs")["items"]) > 1, "the schedule"
-            )
-            release.apply({"backup": {"schedule": values["backup"]["schedule"]}})
+            release.apply(merged(values, {"backup": {"every": "", "schedule": "* * * * *"}}))
+            eventually(lambda: any(job["status"].get("succeeded") for job in get("jobs")["items"]), "the schedule")
             expect(not any(job["status"].get("failed") for job in get("jobs")["items"]), "a backup's pod has failed")
+            release.apply({"backup": {"every": "5s"}})
+            kubectl("rollout", "status", "deployment/weir-backup", "--timeout=2m")
+            eventually(lambda: points() > 0, "the first point")
+            # Only a later point has these. The next one may have begun already.
+            counts = release.load.counts()
+            taken = points()
+            eventually(lambda: points() > taken + 1, "further points")
+            bring_back.run({"PREFIX": "''", "TIME": "'0s ago'"})
         lose_everything(release)
         release.apply(restore.values())
         release.load.rewind(counts)

@@ -305,6 +305,26 @@ groups:
           action: "Schedule weir cluster backup, or read the log of the job that runs it."
           runbook_url: src/docs/runbook.md#weirneverbackedup
 
+      # The last condition ends the alert for a cluster that has gone back to backups without points.
+      - alert: WeirBackupPointTooOld
+        expr: |
+          time() - max by (namespace, job) (weir_backup_point_timestamp_seconds)
+            > 3 * max by (namespace, job) (weir_backup_point_interval_seconds > 0) + 600
+          and max by (namespace, job) (weir_backup_completed_timestamp_seconds - weir_backup_point_timestamp_seconds) < 26 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "the last backup point is {{ $value | humanizeDuration }} old"
+          action: "The log of weir cluster backup --every says why. The job retries by itself while it runs."
+          runbook_url: src/docs/runbook.md#weirbackuppointtooold
+
+      - alert: WeirFullCopyOverdue
+        expr: max by (namespace, job) (weir_backup_point_timestamp_seconds - weir_backup_full_due_timestamp_seconds) > 12 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "the next full copy for backup points is overdue by {{ $value | humanizeDuration }}"
+          action: "The log of weir cluster backup --every says why. Points go on, but no old or deleted data leaves the series."
+          runbook_url: src/docs/runbook.md#weirfullcopyoverdue
+
       - alert: WeirErasureOverdue
         expr: weir_erasure_overdue == 1
         for: 10m
