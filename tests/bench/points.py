@@ -83,7 +83,9 @@ class Cluster(WeirServe):
         tier = ["--tier-url", f"s3://{BUCKET}/{name}/tier", "--tier-after", "5s"] if has_tier else []
         super().__init__(weir, home / name, 3, tier)
         self.counter = Counter(minio.port)
-        self.environment = minio.variables() | {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.counter.server_address[1]}"}
+        self.environment = minio.variables() | {
+            "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.counter.server_address[1]}"
+        }
         self.series = f"s3://{BUCKET}/{name}/backups"
         self.has_tier = has_tier
         self.local = threading.local()

@@ -11,7 +11,11 @@ REFUSED = 5
 LIMIT_TOKEN = ("token", "limit", "reader", "--max-requests", "0")
 CREATE_TOKEN = ("token", "create", "limited", "--allow", "read:text", "--max-requests", "1")
 LIMIT_SUBSCRIPTIONS = ("policy", "set", "teams/*", "--max-subscriptions", "1")
-HEADERS = (("PUT", "Weir-Writer-Timeout", "9"), ("PUT", "Weir-Message-Lengths", "1,1"), ("POST", "Weir-Message-Lengths", "1,1"))
+HEADERS = (
+    ("PUT", "Weir-Writer-Timeout", "9"),
+    ("PUT", "Weir-Message-Lengths", "1,1"),
+    ("POST", "Weir-Message-Lengths", "1,1"),
+)
 
 
 def has_limits(node: Node) -> bool:
