@@ -5,7 +5,10 @@ use std::sync::Arc;
 use weir_budget::{Budget, Client, Pressure, Reservation};
 
 use crate::client::ClientName;
-use crate::limits::{COMPRESSOR_SHARES, MIN_REQUESTS_UNDER_PRESSURE, THRESHOLD_BYTES_PER_REQUEST};
+use crate::limits::{
+    COMPRESSOR_SHARES, MARGINS_FOR_MODEST_READS, MARGINS_FOR_MODEST_WRITES, MIN_REQUESTS_UNDER_PRESSURE,
+    THRESHOLD_BYTES_PER_REQUEST,
+};
 use crate::problem::{Code, Problem};
 use crate::refused::{Reason, Refusals};
 use crate::settings::Settings;
@@ -46,7 +49,8 @@ impl Budgets {
 
     /// Counts a request for as long as the result exists. Each takes a connection or a stream, whose buffers no budget covers.
     /// So only so many begin while memory is short, and a client must leave as many of those to others as it has in flight.
-    pub(crate) fn begin_request(&self, client: Client) -> Result<Option<InFlight>, Problem> {
+    /// Clients with few get more room, but a crowd of them is refused too.
+    pub(crate) fn begin_request(&self, client: Client, is_read: bool) -> Result<Option<InFlight>, Problem> {
         let Some(pressure) = Pressure::of_process() else {
             return Ok(None);
         };
@@ -56,12 +60,19 @@ impl Budgets {
         };
         request.counted.force(1);
         let own = request.counted.held_by_client();
-        if own <= MIN_REQUESTS_UNDER_PRESSURE || !pressure.is_high() {
+        let margin = pressure.threshold_bytes() / THRESHOLD_BYTES_PER_REQUEST;
+        let is_modest = own <= MIN_REQUESTS_UNDER_PRESSURE;
+        let is_crowded = || self.requests.limit() - self.requests.free() > margin;
+        if (is_modest && !is_crowded()) || !pressure.is_high() {
             return Ok(Some(request));
         }
-        let margin = pressure.threshold_bytes() / THRESHOLD_BYTES_PER_REQUEST;
-        if own + Arc::strong_count(&self.under_pressure) as u64 > margin {
-            let detail = "the node is short of memory, and this client has many requests in flight";
+        let limit = match (is_modest, is_read) {
+            (false, _) => margin,
+            (true, true) => margin * MARGINS_FOR_MODEST_READS,
+            (true, false) => margin * MARGINS_FOR_MODEST_WRITES,
+        };
+        if own + Arc::strong_count(&self.under_pressure) as u64 > limit {
+            let detail = "the node is short of memory, and has many requests in flight";
             return Err(Problem::new(Code::Overloaded, detail)
                 .because(Reason::Memory)
                 .retry_later());

@@ -14,15 +14,15 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, Version};
 use tower::Service;
-use weir_budget::Client;
+use weir_budget::{Client, Reservation};
 use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_protocol::{Clock, Fault, Streams, headers};
 use weir_subscription::Subscriptions;
 
 use crate::app::{App, Shared};
-use crate::body::Incoming;
+use crate::body::{BodyError, Incoming};
 use crate::budgets::Budgets;
 use crate::catch_up::ResponseLimit;
 use crate::client::{ClientName, Network};
@@ -30,6 +30,7 @@ use crate::compat::Compat;
 use crate::connection::shutdown::ShutdownSignal;
 use crate::connection::table::Connection;
 use crate::envelope::ControlError;
+use crate::limits::H2_STREAM_WINDOW_BYTES;
 use crate::login::{self, Caller, Logins, Session};
 use crate::observe::note_login;
 use crate::problem::{Code, Problem};
@@ -167,7 +168,8 @@ impl FrontEnd {
         request: Request,
     ) -> Response {
         let (parts, mut body) = request.into_parts();
-        let app = match self.admit(route, caller, name).await {
+        let unread_bytes = unread_bytes(&parts, &body);
+        let app = match self.admit(route, caller, name, unread_bytes).await {
             Ok(app) => app,
             Err(refusal) => {
                 Incoming::new(&parts, body).linger();
@@ -233,6 +235,7 @@ impl FrontEnd {
         route: &Route,
         caller: Result<Caller, Box<Response>>,
         name: &str,
+        unread_bytes: u64,
     ) -> Result<Shared, Box<Response>> {
         let Some(logins) = &self.logins else {
             return caller.map(|_| Shared::clone(&self.app));
@@ -247,6 +250,11 @@ impl FrontEnd {
                 return Err(refusal);
             }
         };
+        let mut buffered = Reservation::new(&self.app.budgets.bodies);
+        if unread_bytes > 0 {
+            let reserved = buffered.resize(unread_bytes).map_err(BodyError::from);
+            reserved.map_err(|error| Box::new(route.refuse(error.into())))?;
+        }
         if let Some(delay) = session.delay() {
             // A shutdown ends the wait, so that the write is not lost.
             let _ = tokio::time::timeout(delay, self.app.shutdown.fired()).await;
@@ -269,7 +277,7 @@ async fn serve_for<F: Future<Output = Response>>(
 ) -> Response {
     let client = name.client();
     let claimed = claim_connection(&request, client, is_stranger);
-    let response = match claimed.and_then(|()| app.budgets.begin_request(client)) {
+    let response = match claimed.and_then(|()| app.budgets.begin_request(client, matches!(route, Route::Read))) {
         Ok(mut in_flight) => {
             // A response that goes on reading keeps the request's extensions.
             if matches!(route, Route::Read)
@@ -341,6 +349,15 @@ async fn dispatch(app: &Shared, route: &Route, request: Request) -> Response {
             .or_insert_with(|| bytes.into());
     }
     response
+}
+
+/// How much of a body the connection may buffer while its request waits. HTTP/1.1 leaves it to the kernel.
+fn unread_bytes(request: &Parts, body: &Body) -> u64 {
+    if request.version != Version::HTTP_2 || body.is_end_stream() {
+        return 0;
+    }
+    let window = u64::from(H2_STREAM_WINDOW_BYTES);
+    body.size_hint().upper().map_or(window, |bytes| bytes.min(window))
 }
 
 /// Whether the request is a write of an idempotent producer.

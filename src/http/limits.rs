@@ -109,17 +109,26 @@ pub(crate) const SHARED_READ_ATTEMPTS: usize = 3;
 
 /// While the process is short of memory, clients share one more request in flight per so many bytes of the threshold.
 pub(crate) const THRESHOLD_BYTES_PER_REQUEST: u64 = 256 * 1024;
-/// Any client may have so many in flight, even then.
+/// Clients with at most so many in flight share a multiple of that. Reads may be live, so they must leave room for the rest.
 pub(crate) const MIN_REQUESTS_UNDER_PRESSURE: u64 = 32;
+pub(crate) const MARGINS_FOR_MODEST_READS: u64 = 2;
+pub(crate) const MARGINS_FOR_MODEST_WRITES: u64 = 3;
 
 /// The memory of a new connection, and of one whose buffers have grown to their limit, in bytes.
 pub(crate) const CONNECTION_BYTES: u64 = 24 * 1024;
 pub(crate) const MAX_CONNECTION_BYTES: u64 = 128 * 1024;
+/// The memory of an HTTP/2 stream whose response waits for the client, without its body, in bytes.
+pub(crate) const UNTAKEN_RESPONSE_BYTES: u64 = 2 * 1024;
+/// The unsent bytes of so many sockets amount to the threshold at which memory is short.
+#[cfg(target_os = "linux")]
+pub(crate) const STALLED_SOCKETS_PER_THRESHOLD: u64 = 4096;
 /// A connection reports what it has received in steps of this size, in bytes.
 pub(crate) const RECEIVED_STEP_BYTES: u64 = 8 * 1024;
-/// What the idle connections of a port may take while the process is short of memory, in bytes.
+/// What the connections of a port that wait for their clients may take while the process is short of memory, in bytes.
 pub(crate) const IDLE_BYTES_UNDER_PRESSURE: u64 = 24 * 1024 * 1024;
-/// The shortest interval between two checks of that. A check looks at every connection.
+/// What large reads from the sockets may then add to the buffers of all connections, in bytes.
+pub(crate) const GROWN_BYTES_UNDER_PRESSURE: u64 = 24 * 1024 * 1024;
+/// The shortest interval between two checks of the waiting connections. A check looks at every connection.
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) const SWEEP_INTERVAL_PER_CONNECTION: Duration = Duration::from_micros(2);
 

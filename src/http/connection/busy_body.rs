@@ -11,7 +11,7 @@ use crate::connection::table::Busy;
 
 pub(super) struct BusyBody {
     pub(super) body: Body,
-    pub(super) _busy: Busy,
+    pub(super) busy: Busy,
 }
 
 impl HttpBody for BusyBody {
@@ -19,7 +19,10 @@ impl HttpBody for BusyBody {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let polled = Pin::new(&mut self.body).poll_frame(cx);
+        // hyper asks for the next frame once the client has room for this one.
+        self.busy.set_untaken(polled.is_ready());
+        polled
     }
 
     fn is_end_stream(&self) -> bool {

@@ -33,6 +33,8 @@ pub(crate) struct GuardedIo {
     connection: Arc<Connection>,
     /// What has arrived since `connection` was last told.
     unreported_bytes: u64,
+    /// Begins at the size from which a read makes the buffer grow.
+    largest_read_bytes: u64,
     half_close: Arc<HalfClose>,
     fragments: Arc<Fragments>,
     arrival: Arc<Arrival>,
@@ -90,6 +92,7 @@ impl GuardedIo {
             socket,
             connection,
             unreported_bytes: 0,
+            largest_read_bytes: RECEIVED_STEP_BYTES / 2,
             half_close: Arc::default(),
             fragments: Arc::default(),
             scanner: Some(Scanner::default()),
@@ -130,12 +133,19 @@ impl GuardedIo {
         }
     }
 
-    fn count_received(&mut self, bytes: usize) {
-        self.unreported_bytes += bytes as u64;
+    fn count_received(&mut self, bytes: u64) -> io::Result<()> {
+        if bytes > self.largest_read_bytes {
+            self.largest_read_bytes = bytes;
+            if !self.connection.record_largest_read(bytes) {
+                return Err(io::ErrorKind::OutOfMemory.into());
+            }
+        }
+        self.unreported_bytes += bytes;
         if self.unreported_bytes >= RECEIVED_STEP_BYTES {
             self.connection
                 .record_received(std::mem::take(&mut self.unreported_bytes));
         }
+        Ok(())
     }
 
     fn count_written(&mut self, written: &Poll<io::Result<usize>>) {
@@ -179,7 +189,7 @@ impl AsyncRead for GuardedIo {
         } else {
             ready!(this.socket.poll_read(cx, buf))?;
         }
-        this.count_received(buf.filled().len() - before);
+        this.count_received((buf.filled().len() - before) as u64)?;
         if let Some(scanner) = &mut this.scanner {
             scanner.scan(&buf.filled()[before..], &this.fragments);
             if this.has_responded && buf.filled().len() > before {

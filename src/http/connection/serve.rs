@@ -163,6 +163,7 @@ where
             return;
         };
         set_nodelay(&stream);
+        limit_unsent_bytes(&stream);
         let Some(tls) = self.tls.clone() else {
             self.open.spawn(self.http.connection(stream.into(), address, open));
             return;
@@ -270,7 +271,7 @@ where
             fragments.mark(&mut request);
             request.extensions_mut().insert(Arc::clone(&connection));
             let busy = connection.begin_request();
-            let respond = |response: Response| response.map(|body| BusyBody { body, _busy: busy });
+            let respond = |response: Response| response.map(|body| BusyBody { body, busy });
             service.call(request).map_ok(respond)
         });
         let mut builder = self.builder.clone();
@@ -298,6 +299,22 @@ fn set_nodelay(stream: &TcpStream) {
         tracing::debug!(%error, "TCP_NODELAY could not be set");
     }
 }
+
+/// The kernel would keep megabytes for each client that does not read, and they count against a container's limit.
+#[cfg(target_os = "linux")]
+fn limit_unsent_bytes(stream: &TcpStream) {
+    let Some(pressure) = weir_budget::Pressure::of_process() else {
+        return;
+    };
+    let bytes = pressure.threshold_bytes() / crate::limits::STALLED_SOCKETS_PER_THRESHOLD;
+    let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+    if let Err(error) = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes) {
+        tracing::debug!(%error, "TCP_NOTSENT_LOWAT could not be set");
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_unsent_bytes(_: &TcpStream) {}
 
 pub(super) fn builder(header_timeout: Duration) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());

@@ -4,10 +4,14 @@
 //! the whole port, but gives way to others:
 //!
 //! - At the maximum, a client's new connection displaces one of the client that has the most.
-//! - While memory is short, the clients with the most idle connections lose some. No budget covers their buffers.
+//! - While memory is short, the clients that keep the most connections waiting lose some. No budget covers their buffers.
+//!   A connection waits for its client if it has no request, or a response that the client does not take.
+//! - Thousands of requests in flight may get their bodies at once. So while memory is short, a connection is cut as its buffer
+//!   grows, if its client's have grown beyond their share.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,8 +20,8 @@ use weir_budget::{Client, Pressure};
 
 use crate::backlog::Backlog;
 use crate::limits::{
-    CONNECTION_BYTES, IDLE_BYTES_UNDER_PRESSURE, MAX_CONNECTION_BYTES, MAX_REFUSALS, SWEEP_INTERVAL,
-    SWEEP_INTERVAL_PER_CONNECTION,
+    CONNECTION_BYTES, GROWN_BYTES_UNDER_PRESSURE, IDLE_BYTES_UNDER_PRESSURE, MAX_CONNECTION_BYTES, MAX_REFUSALS,
+    SWEEP_INTERVAL, SWEEP_INTERVAL_PER_CONNECTION, UNTAKEN_RESPONSE_BYTES,
 };
 
 /// The connections of one listener.
@@ -34,6 +38,9 @@ struct TableState {
     admitted: HashMap<u64, Arc<Connection>>,
     /// How many of those each client has.
     counts: HashMap<Client, usize>,
+    /// What the buffers of those have grown by, for each client that has any, and in all.
+    grown: HashMap<Client, u64>,
+    grown_bytes: u64,
     /// The connections beyond the maximum, oldest first. They stay open until a request shows whose they are.
     excess: VecDeque<Arc<Connection>>,
     /// Also counts those that are about to close.
@@ -49,6 +56,8 @@ pub(crate) struct Connection {
     table: Arc<ConnectionTable>,
     pub(super) backlog: Arc<Backlog>,
     state: Mutex<ConnectionState>,
+    /// The responses whose next piece waits for the client.
+    untaken_responses: AtomicU64,
     closing: Notify,
 }
 
@@ -60,6 +69,8 @@ struct ConnectionState {
     /// When it was opened, or a request last began or ended.
     active_at: Instant,
     received_bytes: u64,
+    /// What large reads have added to its buffer.
+    grown_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +86,10 @@ pub(super) struct Open(pub(super) Arc<Connection>);
 
 /// Counts a request of a connection, until its response is dropped.
 #[derive(Debug)]
-pub(super) struct Busy(Arc<Connection>);
+pub(super) struct Busy {
+    connection: Arc<Connection>,
+    is_untaken: bool,
+}
 
 /// The port has reached its maximum, and the client has its share of it.
 #[derive(Debug, PartialEq, Eq)]
@@ -108,7 +122,9 @@ impl ConnectionTable {
                 requests: 0,
                 active_at: Instant::now(),
                 received_bytes: 0,
+                grown_bytes: 0,
             }),
+            untaken_responses: AtomicU64::new(0),
             closing: Notify::new(),
         });
         if table.admitted.len() < self.max_connections {
@@ -143,6 +159,25 @@ impl TableState {
         let mut state = connection.state.lock();
         state.client = client;
         state.standing = Standing::Admitted;
+        self.count_growth(client, 0, state.grown_bytes);
+    }
+
+    fn count_growth(&mut self, client: Client, before: u64, after: u64) {
+        if before == after {
+            return;
+        }
+        self.grown_bytes = self.grown_bytes + after - before;
+        let own = self.grown.entry(client).or_default();
+        *own = *own + after - before;
+        if *own == 0 {
+            self.grown.remove(&client);
+        }
+    }
+
+    /// Whether all buffers have grown by more than `max_bytes`, and those of this client by more than its share.
+    fn has_outgrown_share(&self, client: Client, max_bytes: u64) -> bool {
+        let share = (max_bytes / self.grown.len().max(1) as u64).max(MAX_CONNECTION_BYTES);
+        self.grown_bytes > max_bytes && self.grown.get(&client).is_some_and(|own| *own > share)
     }
 
     fn remove(&mut self, connection: &Connection) {
@@ -150,7 +185,10 @@ impl TableState {
         if self.admitted.remove(&connection.id).is_none() {
             return;
         }
-        let client = connection.state().client;
+        let ConnectionState {
+            client, grown_bytes, ..
+        } = connection.state();
+        self.count_growth(client, grown_bytes, 0);
         match self.counts.get_mut(&client) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(self.counts.remove(&client)),
@@ -189,17 +227,21 @@ impl TableState {
         Ok(())
     }
 
-    /// Closes idle connections until the rest take `max_bytes`. All clients may keep the same amount, of their latest ones.
+    /// Closes waiting connections until the rest take `max_bytes`. All clients may keep the same amount, of their latest ones.
     fn sweep(&self, max_bytes: u64) {
-        let idle = self.admitted.values().filter(|connection| connection.is_idle());
-        let mut idle = Vec::from_iter(idle.map(|connection| (connection, connection.state())));
-        idle.sort_unstable_by_key(|(_, state)| std::cmp::Reverse(state.active_at));
+        let waiting = self
+            .admitted
+            .values()
+            .filter(|connection| connection.waits_for_client());
+        let mut waiting = Vec::from_iter(waiting.map(|connection| (connection, connection.state())));
+        waiting.sort_unstable_by_key(|(_, state)| std::cmp::Reverse(state.active_at));
         let mut of_clients: HashMap<Client, u64> = HashMap::new();
-        let mut ranked = Vec::with_capacity(idle.len());
-        for (connection, state) in idle {
+        let mut ranked = Vec::with_capacity(waiting.len());
+        for (connection, state) in waiting {
+            let bytes = state.bytes() + connection.untaken_responses() * UNTAKEN_RESPONSE_BYTES;
             let of_client = of_clients.entry(state.client).or_default();
-            *of_client += state.bytes();
-            ranked.push((*of_client, state.bytes(), connection));
+            *of_client += bytes;
+            ranked.push((*of_client, bytes, connection));
         }
         ranked.sort_by_key(|(of_client, ..)| *of_client);
         let mut total = 0;
@@ -228,6 +270,14 @@ impl Connection {
         self.state().requests == 0 && self.backlog.is_empty()
     }
 
+    fn untaken_responses(&self) -> u64 {
+        self.untaken_responses.load(Ordering::Relaxed)
+    }
+
+    fn waits_for_client(&self) -> bool {
+        self.state().requests == 0 || self.untaken_responses() > 0
+    }
+
     /// Whether it is within the maximum.
     pub(crate) fn is_admitted(&self) -> bool {
         self.state().standing == Standing::Admitted
@@ -254,7 +304,10 @@ impl Connection {
         let mut state = self.state.lock();
         state.requests += 1;
         state.active_at = Instant::now();
-        Busy(Arc::clone(self))
+        Busy {
+            connection: Arc::clone(self),
+            is_untaken: false,
+        }
     }
 
     pub(super) fn record_received(&self, bytes: u64) {
@@ -262,12 +315,26 @@ impl Connection {
         self.table.sweep_under_pressure();
     }
 
+    /// Records the largest read from the socket so far, after which hyper doubles its buffer. Returns `false` if the connection
+    /// must be cut at once.
+    pub(super) fn record_largest_read(&self, bytes: u64) -> bool {
+        let mut table = self.table.state.lock();
+        let mut state = self.state.lock();
+        let before = std::mem::replace(&mut state.grown_bytes, (2 * bytes).min(MAX_CONNECTION_BYTES));
+        if state.standing != Standing::Admitted || state.grown_bytes == before {
+            return true;
+        }
+        table.count_growth(state.client, before, state.grown_bytes);
+        let is_beyond_share = table.has_outgrown_share(state.client, GROWN_BYTES_UNDER_PRESSURE);
+        !(is_beyond_share && Pressure::of_process().is_some_and(Pressure::is_high))
+    }
+
     /// Completes when the connection must be closed.
     pub(super) async fn closing(&self) {
         loop {
             self.closing.notified().await;
             // A request may have begun since a sweep.
-            if self.is_idle() || self.state().standing == Standing::Displaced {
+            if self.waits_for_client() || self.state().standing == Standing::Displaced {
                 return;
             }
         }
@@ -284,9 +351,22 @@ impl Drop for Open {
     }
 }
 
+impl Busy {
+    /// Records whether the response waits for its client, and not for more to send.
+    pub(super) fn set_untaken(&mut self, is_untaken: bool) {
+        let count = &self.connection.untaken_responses;
+        match (std::mem::replace(&mut self.is_untaken, is_untaken), is_untaken) {
+            (false, true) => _ = count.fetch_add(1, Ordering::Relaxed),
+            (true, false) => _ = count.fetch_sub(1, Ordering::Relaxed),
+            _ => {}
+        }
+    }
+}
+
 impl Drop for Busy {
     fn drop(&mut self) {
-        let mut state = self.0.state.lock();
+        self.set_untaken(false);
+        let mut state = self.connection.state.lock();
         state.requests -= 1;
         state.active_at = Instant::now();
     }

@@ -11,6 +11,7 @@ use futures_util::future::{join_all, poll_immediate};
 use http_body_util::BodyExt as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tower::ServiceExt as _;
 use weir_auth::{Limiter, Limits};
 use weir_budget::Budget;
 use weir_http::{Logins, Settings};
@@ -246,4 +247,35 @@ async fn client_at_max_connections_gives_way_to_another() {
     assert_eq!(follow(&bearer(NOISY)).await.0, 503);
     let refused = server.front.front_end.refused(1);
     assert_eq!((&*refused[0].reason, refused[0].requests), ("max_connections", 2));
+}
+
+/// An HTTP/2 connection buffers the body of a request that waits.
+#[tokio::test(start_paused = true)]
+async fn delayed_producers_count_their_bodies_over_http2() {
+    let front = front(Limits {
+        bytes: 100_000,
+        ..Limits::default()
+    })
+    .await;
+    assert_eq!(append(&front, NOISY, vec![0; LARGE]).await, 204);
+    let produce = |id: usize| {
+        let request = http::Request::post(path("s"))
+            .version(http::Version::HTTP_2)
+            .header("authorization", bearer(NOISY))
+            .header("content-type", BINARY)
+            .header("producer-id", id)
+            .header("producer-epoch", 0)
+            .header("producer-seq", 0);
+        let request = request.body(Body::from(vec![0; LARGE])).unwrap();
+        front.front_end.clone().oneshot(request)
+    };
+    let mut delayed = [0, 1].map(|id| Box::pin(produce(id)));
+    for write in &mut delayed {
+        assert!(poll_immediate(write).await.is_none());
+    }
+    assert_eq!(produce(2).await.unwrap().status(), 429);
+    assert_eq!(append(&front, QUIET, "x").await, 204);
+    for write in delayed {
+        assert_eq!(write.await.unwrap().status(), 200);
+    }
 }

@@ -70,3 +70,44 @@ async fn sweep_closes_oldest_idle_connections_of_largest_clients() {
     assert_eq!(closing(&greedy), [2, 3, 4]);
     assert_eq!(closing(&grown), [0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn sweep_counts_responses_that_client_does_not_take() {
+    let table = ConnectionTable::new(100);
+    let live = open(&table, "quiet", 1).await;
+    let mut event = live[0].0.begin_request();
+    event.set_untaken(true);
+    event.set_untaken(false);
+    let idle = open(&table, "quiet", 1).await;
+    let greedy = open(&table, "greedy", 1).await;
+    let _live = greedy[0].0.begin_request();
+    let mut responses = Vec::from_iter((0..100).map(|_| greedy[0].0.begin_request()));
+    responses.iter_mut().for_each(|response| response.set_untaken(true));
+    table.state.lock().sweep(3 * CONNECTION_BYTES);
+    assert_eq!(closing(&greedy), [0]);
+    assert!(closing(&idle).is_empty());
+    table.state.lock().sweep(0);
+    drop(responses);
+    assert_eq!(closing(&idle), [0]);
+    assert!(closing(&live).is_empty() && closing(&greedy).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn growth_of_buffers_counts_for_their_client() {
+    let table = ConnectionTable::new(100);
+    let quiet = open(&table, "quiet", 1).await;
+    let greedy = open(&table, "greedy", 8).await;
+    for open in quiet.iter().chain(&greedy) {
+        assert!(open.0.record_largest_read(8192) && open.0.record_largest_read(1 << 20));
+    }
+    let is_beyond = |name, connections: u64| {
+        let state = table.state.lock();
+        state.has_outgrown_share(client(name), connections * MAX_CONNECTION_BYTES)
+    };
+    assert!(!is_beyond("greedy", 9) && is_beyond("greedy", 8) && !is_beyond("quiet", 1));
+    greedy[0].0.claim(client("quiet")).unwrap();
+    assert!(is_beyond("quiet", 1));
+    drop((quiet, greedy));
+    let state = table.state.lock();
+    assert_eq!((state.grown_bytes, state.grown.len()), (0, 0));
+}
