@@ -58,7 +58,7 @@ impl Service {
                 .positions(config.streams.clone(), None, Policy::Required)
                 .await?
                 .seen;
-            self.admit_links(id, &seen).await?;
+            self.admit_links(id, &config.streams, &seen).await?;
         }
         drop(existing);
         // The configuration needs all names, but their spellings can follow.

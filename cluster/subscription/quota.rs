@@ -15,11 +15,11 @@ use weir_subscription::{Code, Refusal, StreamPosition};
 use super::{Service, ops};
 use crate::group::Group;
 
-/// By prefix: the lock that a create holds from its count until it is applied.
+/// By prefix or id: the lock that a request holds from its count until it is applied.
 #[derive(Default)]
-pub(super) struct CreateLocks(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
+pub(super) struct CountLocks(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
 
-impl CreateLocks {
+impl CountLocks {
     async fn lock(&self, path: &str) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.0.lock();
@@ -34,16 +34,30 @@ impl CreateLocks {
 
 impl Service {
     /// Refuses links beyond the quota of streams, where subscriptions are limited. Links to missing streams, which no quota
-    /// counts, could otherwise fill the disk.
-    pub(super) async fn admit_links(&self, id: &str, seen: &[StreamPosition]) -> Result<(), Refusal> {
+    /// counts, could otherwise fill the disk. The caller keeps the result until its links are applied.
+    pub(super) async fn admit_links(
+        &self,
+        id: &str,
+        streams: &[String],
+        seen: &[StreamPosition],
+    ) -> Result<Option<OwnedMutexGuard<()>>, Refusal> {
         let Some(limit) = self.streams.quotas.link_limit(id) else {
-            return Ok(());
+            return Ok(None);
         };
-        let existing = self.find(id, ops::Selection::Head).await?;
-        let linked = existing.map_or(0, |existing| existing.link_count());
-        let missing = seen.iter().filter(|seen| !seen.exists()).count();
-        if (linked + missing) as u64 <= limit {
-            return Ok(());
+        let lock = self.link_locks.lock(id).await;
+        let missing = streams.iter().zip(seen).filter(|(_, seen)| !seen.exists());
+        let missing = Vec::from_iter(missing.map(|(stream, _)| stream.clone()));
+        let mut new = missing.len();
+        let existing = self.find(id, ops::Selection::Named(missing)).await?;
+        let mut linked = 0;
+        if let Some(existing) = existing {
+            linked = existing.link_count();
+            let is_linked =
+                |(stream, seen): &(&String, &StreamPosition)| !seen.exists() && existing.links.contains_key(*stream);
+            new -= streams.iter().zip(seen).filter(is_linked).count();
+        }
+        if (linked + new) as u64 <= limit {
+            return Ok(Some(lock));
         }
         let text =
             format!("a policy's max_streams allows this subscription {limit} links: remove some, or raise the limit");

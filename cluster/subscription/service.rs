@@ -21,7 +21,7 @@ use super::counters;
 use super::in_flight::InFlight;
 use super::keys::SecretsCache;
 use super::ops::{self, CommandDelay};
-use super::quota::CreateLocks;
+use super::quota::CountLocks;
 use crate::limits::{LONGEST_GROUP_PAUSE, LONGEST_SUBSCRIPTION_PAUSE};
 use crate::replicas::Router;
 use crate::streams::ClusterStreams;
@@ -49,7 +49,8 @@ pub(crate) struct Service {
     pub(super) upkeep_backoffs: Arc<Backoffs<String>>,
     /// Subscriptions for whose pattern this node lists streams in the background.
     pub(super) scanning: Arc<Mutex<BTreeSet<String>>>,
-    pub(super) create_locks: CreateLocks,
+    pub(super) create_locks: CountLocks,
+    pub(super) link_locks: CountLocks,
     /// By group: the stream at which the next round of notifications begins, unless that is the first.
     pub(super) relay_cursors: Mutex<BTreeMap<u64, String>>,
 }
@@ -93,7 +94,8 @@ impl Service {
             position_backoffs: Backoffs::new("reading a group's stream positions", LONGEST_SUBSCRIPTION_PAUSE),
             upkeep_backoffs: Arc::new(Backoffs::new("subscription upkeep", LONGEST_SUBSCRIPTION_PAUSE)),
             scanning: Arc::default(),
-            create_locks: CreateLocks::default(),
+            create_locks: CountLocks::default(),
+            link_locks: CountLocks::default(),
             relay_cursors: Mutex::default(),
         }
     }

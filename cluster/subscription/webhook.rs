@@ -109,6 +109,7 @@ impl Service {
                 let _memory = self.reserve_body(&webhook)?;
                 // The receiver may take minutes.
                 subscription.links.clear();
+                subscription.config.streams.clear();
                 weir_budget::release_kept();
                 self.post(&subscription, wake, webhook, permit).await
             }

@@ -189,7 +189,12 @@ async fn policy_limits_subscriptions_of_all_groups() {
         linked.map_err(|refusal| refusal.code)
     };
     for (id, second) in [("teams/red//a", Err(Code::TooMany)), ("acme2/a", Ok(()))] {
-        assert_eq!(link(id, "missing/1").await, Ok(()));
-        assert_eq!(link(id, "missing/2").await, second);
+        let results = tokio::join!(link(id, "missing/1"), link(id, "missing/2"));
+        assert!(
+            results == (Ok(()), second) || results == (second, Ok(())),
+            "{results:?}"
+        );
+        let linked = if results.0.is_ok() { "missing/1" } else { "missing/2" };
+        assert_eq!(link(id, linked).await, Ok(()), "a repeat adds no link");
     }
 }

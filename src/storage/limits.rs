@@ -81,3 +81,9 @@ pub(crate) const USAGE_PAGE_STREAMS: usize = 1024;
 
 /// How many prefixes one result of usage adds up.
 pub(crate) const MAX_USAGE_PREFIXES: usize = 100_000;
+
+/// The most bytes of a create's stream names that are read again for each wake.
+pub(crate) const CHECKED_NAMES_BYTES: u64 = 32 << 10;
+
+/// How many of those names one entry has.
+pub(crate) const NAMES_PER_ENTRY: usize = 16;

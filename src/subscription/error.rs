@@ -113,6 +113,12 @@ impl Refusal {
         }
     }
 
+    /// The refusal of a create that differs from the subscription with its id.
+    #[must_use]
+    pub fn exists(id: &str) -> Self {
+        Self::new(Code::Exists, format!("a different subscription has the id '{id}'"))
+    }
+
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self::new(Code::InvalidRequest, message)
     }

@@ -115,17 +115,26 @@ impl Excerpt {
         true
     }
 
+    /// Whether the names that the create had are certainly longer than these.
+    pub(super) fn has_named_more_than(&self, streams: &[String]) -> bool {
+        // A name is stored with a tag and its length.
+        let most_bytes = streams.iter().map(|stream| stream.len() as u64 + 6).sum();
+        self.summary.is_some_and(|summary| summary.named_bytes > most_bytes)
+    }
+
     /// Adds the streams that the create has named.
     pub(super) fn add_named_streams(&mut self, source: &impl Source) -> Result<(), StorageError> {
         let bytes = self.summary.map_or(0, |summary| summary.named_bytes);
-        if bytes > 0
-            && self.take(4 * bytes)
-            && let Some(named) = source.value(EntryKey::NamedStreams {
-                id: &self.subscription.id,
-            })?
-        {
-            self.subscription.config.streams = entry::decode::<StreamPositions>(&named)?.streams;
+        if bytes == 0 || !self.take(4 * bytes) {
+            return Ok(());
         }
+        let id = &self.subscription.id;
+        let [from, until] = [0, u16::MAX].map(|page| EntryKey::NamedStreams { id, page }.encode());
+        let mut streams = Vec::new();
+        for (_, named) in source.scan(&from, &until, usize::MAX)? {
+            streams.extend(entry::decode::<StreamPositions>(&named)?.streams);
+        }
+        self.subscription.config.streams = streams;
         Ok(())
     }
 

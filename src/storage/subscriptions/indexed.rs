@@ -17,7 +17,7 @@ use super::stored::move_in_queues;
 use super::turns;
 use crate::entry;
 use crate::error::StorageError;
-use crate::limits::{REMOVED_LINK_ENTRIES, SPARE_PENDING_LINKS};
+use crate::limits::{NAMES_PER_ENTRY, REMOVED_LINK_ENTRIES, SPARE_PENDING_LINKS};
 use crate::overlay::Overlay;
 use crate::rows::Rows;
 
@@ -87,6 +87,10 @@ pub(super) fn apply<R: Rows>(
             dequeue(overlay, &before);
             remove_links(overlay, &command.key)?;
             return Ok(run(Some(&before), command).1);
+        }
+        // A small request must not make every replica read megabytes of names.
+        Action::Create(create) if before.has_named_more_than(&create.config.streams) => {
+            return Ok(Err(Refusal::exists(&command.key)));
         }
         Action::Create(_) => before.add_named_streams(overlay)?,
         _ => {}
@@ -234,13 +238,8 @@ fn save<R: Rows>(overlay: &mut Overlay<'_, R>, before: Option<Excerpt>, mut afte
     }
     // A create may name 10,000 streams, which no other command needs.
     let streams = std::mem::take(&mut after.config.streams);
-    if old_head.is_none() && !streams.is_empty() {
-        let named = entry::encode(&StreamPositions {
-            streams,
-            ..StreamPositions::default()
-        });
-        summary.named_bytes = named.as_ref().map_or(0, |named| named.len() as u64);
-        overlay.put_entry(EntryKey::NamedStreams { id }.encode(), named);
+    if old_head.is_none() {
+        summary.named_bytes = save_named_streams(overlay, id, &streams);
     }
     let was_due = old_head.as_ref().map(|(head, summary)| summary.due(head));
     move_in_queues(overlay, id, was_due.unwrap_or_default(), summary.due(&after));
@@ -250,6 +249,20 @@ fn save<R: Rows>(overlay: &mut Overlay<'_, R>, before: Option<Excerpt>, mut afte
             Some(summary.encode_with(&after)),
         );
     }
+}
+
+/// Returns their stored size.
+fn save_named_streams<R: Rows>(overlay: &mut Overlay<'_, R>, id: &str, streams: &[String]) -> u64 {
+    let mut bytes = 0;
+    for (page, streams) in (0..).zip(streams.chunks(NAMES_PER_ENTRY)) {
+        let named = entry::encode(&StreamPositions {
+            streams: streams.to_vec(),
+            ..StreamPositions::default()
+        });
+        bytes += named.as_ref().map_or(0, |named| named.len() as u64);
+        overlay.put_entry(EntryKey::NamedStreams { id, page }.encode(), named);
+    }
+    bytes
 }
 
 /// Changes a link, its entry in the index, and the totals.

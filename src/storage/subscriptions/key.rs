@@ -116,8 +116,8 @@ pub(crate) enum EntryKey<'a> {
     QuietLink { id: &'a str, stream: &'a str },
     /// A link in the index of its class, without a value. This and the next two are from version 7 on.
     Indexed { id: &'a str, class: Class, stream: &'a str },
-    /// The streams that a subscription's create has named.
-    NamedStreams { id: &'a str },
+    /// Some of the streams that a subscription's create has named. One large value would slow down every read of its neighbours.
+    NamedStreams { id: &'a str, page: u16 },
     /// The key of the next pattern that a new stream's name is compared with.
     Matching { stream: &'a str },
     /// When a subscription is due. The empty id stands for the rotation of the secrets.
@@ -154,7 +154,7 @@ impl<'a> EntryKey<'a> {
             Self::ActiveLink { id, stream } => pair(Kind::Subscription, id, stream),
             Self::QuietLink { id, stream } => pair(Kind::QuietLink, id, stream),
             Self::Indexed { id, class, stream } => class.range_of(id).0 + stream,
-            Self::NamedStreams { id } => pair(Kind::Index, id, NAMED),
+            Self::NamedStreams { id, page } => pair(Kind::Index, id, &format!("{NAMED}{page:04x}")),
             Self::Matching { stream } => format!("{}{stream}", Kind::Matching.letter()),
             Self::Queued { queue, at, id } => format!("{}{at:0TIME_DIGITS$x}{id}", Kind::from(queue).letter()),
             Self::Watch { stream, id, number } => pair(Kind::Watch, stream, id) + &suffix(number),
@@ -193,7 +193,10 @@ impl<'a> EntryKey<'a> {
             }),
             Kind::QuietLink => pair.map(|(id, stream)| Self::QuietLink { id, stream }),
             Kind::Index => match pair? {
-                (id, NAMED) => Some(Self::NamedStreams { id }),
+                (id, rest) if let Some(page) = rest.strip_prefix(NAMED) => {
+                    let page = u16::from_str_radix(page, 16).ok()?;
+                    Some(Self::NamedStreams { id, page })
+                }
                 (id, rest) => {
                     let has_letter = |class: &Class| rest.starts_with(char::from(*class as u8));
                     let class = Class::ALL.into_iter().find(has_letter)?;
@@ -260,7 +263,7 @@ mod tests {
                 },
                 "ié/1\u{1}pa/b",
             ),
-            (EntryKey::NamedStreams { id }, "ié/1\u{1}n"),
+            (EntryKey::NamedStreams { id, page: 26 }, "ié/1\u{1}n001a"),
             (EntryKey::Matching { stream }, "ma/b"),
             (queued(Queue::Upkeep), "t00000000000000ffé/1"),
             (queued(Queue::Webhooks), "h00000000000000ffé/1"),

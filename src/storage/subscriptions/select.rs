@@ -8,6 +8,7 @@ use super::key::{EntryKey, Kind};
 use super::read::{Links, load_unindexed};
 use crate::contract::Storage;
 use crate::error::StorageError;
+use crate::limits::CHECKED_NAMES_BYTES;
 use crate::split::ownership;
 
 /// With this much memory, a read has all links that the caller depends on: those that it names, its page, and those that a webhook
@@ -109,14 +110,17 @@ pub fn select(
     if matches!(selection, Selection::Active | Selection::All) {
         add_waiting(storage, &mut excerpt)?;
     }
-    // The owner's permissions are checked against these.
+    // The owner's permissions are checked against these. With many, only the links that were read are, as a wake names no others.
     let has_token = excerpt
         .subscription
         .owner
         .as_ref()
         .is_some_and(|owner| owner.token.is_some());
     let is_acted_on = !matches!(selection, Selection::Head | Selection::After(_));
-    if *selection == Selection::All || (has_token && is_acted_on) {
+    let are_few = excerpt
+        .summary
+        .is_none_or(|summary| summary.named_bytes <= CHECKED_NAMES_BYTES);
+    if *selection == Selection::All || (has_token && is_acted_on && are_few) {
         excerpt.add_named_streams(source)?;
     }
     if *selection == Selection::All {

@@ -301,7 +301,7 @@ impl World {
         };
         let head = Subscription::decode(head).unwrap();
         let links = self.entries("qs\u{1}");
-        let mut index = BTreeSet::from(["n".to_owned()]);
+        let mut index = BTreeSet::from(["n0000".to_owned()]);
         let mut summary = Summary {
             has_unindexed: !active.is_empty(),
             ..Summary::default()
@@ -347,7 +347,7 @@ impl World {
             assert!(rounds < 100, "the work does not end");
         }
         self.check();
-        assert_eq!(Vec::from_iter(self.entries("is\u{1}").into_keys()), ["n"]);
+        assert_eq!(Vec::from_iter(self.entries("is\u{1}").into_keys()), ["n0000"]);
         let mut links = self.entries("qs\u{1}");
         assert!(links.remove("named").is_some());
         for (stream, seen) in self.streams.iter().filter(|(_, seen)| seen.exists()) {
@@ -519,4 +519,23 @@ fn bounded_read_has_all_links_that_were_sent() {
     );
     let small = world.select(&Selection::All, 1 << 20);
     assert!(small.is_cut && small.bytes <= 1 << 20);
+}
+
+#[test]
+fn create_with_other_names_is_refused() {
+    let mut world = World::with_backlog(RulesVersion::NEWEST.number(), true, 1);
+    let stored = world.load(&Selection::All).config;
+    assert_eq!(stored.streams, ["named"]);
+    for streams in [&[][..], &["n"], &["other"], &["named", "too"]] {
+        let config = Config {
+            streams: streams.iter().map(|stream| (*stream).to_owned()).collect(),
+            ..stored.clone()
+        };
+        let refusal = world.run(Action::Create(Create {
+            config,
+            ..Create::default()
+        }));
+        assert_eq!(refusal.unwrap_err().code, Code::Exists, "{streams:?}");
+    }
+    world.create().unwrap();
 }

@@ -118,8 +118,7 @@ impl Subscription {
         };
         if let Some(mut before) = before {
             if before.config != create.config {
-                let text = format!("a different subscription has the id '{id}'");
-                return (Change::None, Err(Refusal::new(Code::Exists, text)));
+                return (Change::None, Err(Refusal::exists(&id)));
             }
             let takes_over = create.takes_over && context.rules.records_owners();
             if takes_over {
