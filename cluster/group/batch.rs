@@ -177,7 +177,9 @@ fn needs_room(proposal: &pb::Proposal) -> bool {
     use weir_proto::entry::proposal::Op;
     match &proposal.op {
         Some(Op::Conditional(conditional)) => conditional.write.as_deref().is_some_and(needs_room),
-        Some(Op::Create(_) | Op::Append(_) | Op::Retain(_)) => true,
+        Some(Op::Create(_) | Op::Retain(_)) => true,
+        // A keep-alive is a renewal, and a close is all that a writer can still do.
+        Some(Op::Append(append)) => append.payload.as_ref().is_some_and(|payload| !payload.data.is_empty()),
         // Until a recovery has restored the subscriptions, nobody can delete anything.
         Some(Op::Subscription(command)) => !weir_subscription::Command::is_restore(command),
         Some(Op::Delete(_) | Op::Touch(_) | Op::Expire(_) | Op::Release(_) | Op::Acknowledge(_) | Op::Probe(_)) => {

@@ -49,8 +49,18 @@ fn node_survives_full_disk() {
     let client = http().timeout(REQUEST_TIMEOUT).build().unwrap();
     let mut writers: Vec<Writer> = (0..STREAMS).map(|id| Writer::create(&client, &weir, id)).collect();
 
+    let reply = weir.stream_url("full/reply");
+    client.put(&reply).header("weir-writer-timeout", "3600").send().unwrap();
     let reader = Reader::start(&client, weir.stream_url("full/read"));
     let left = fill(&client, &disk, &mut writers);
+    // Otherwise the timeout would close the streams of live writers.
+    for header in ["weir-keep-alive", "stream-closed"] {
+        assert_eq!(
+            client.post(&reply).header(header, "true").send().unwrap().status(),
+            204,
+            "{header}"
+        );
+    }
     assert!(
         left >= LEFT_BYTES,
         "when the first write was refused, only {left} bytes were left"
