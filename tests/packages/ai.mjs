@@ -47,7 +47,7 @@ function backend(options) {
 }
 
 class Tab extends AbstractChat {
-  constructor({ fetch }, messages = []) {
+  constructor({ fetch }, messages = [], options = {}) {
     // Without a token, it reads by links.
     const transport = new WeirChatTransport({ weir: new Weir({ nodes }), fetch })
     const state = {
@@ -57,7 +57,7 @@ class Tab extends AbstractChat {
       pushMessage: (message) => (state.messages = [...state.messages, structuredClone(message)]),
       replaceMessage: (index, message) => (state.messages = state.messages.with(index, structuredClone(message))),
     }
-    super({ transport, state })
+    super({ transport, state, ...options })
     this.stopReply = () => transport.stop(this.id)
   }
 
@@ -119,6 +119,48 @@ describe("the adapter", { concurrency: true }, () => {
     await tab.stopReply()
     await done
     assert.equal((await until(() => app.ended)).state, "stopped")
+  })
+
+  test("a stop aborts the work before the model, and is no error", async () => {
+    let isPreparing = false
+    const app = backend({ generate: (signal) => ((isPreparing = true), sleep(600_000, null, { signal })) })
+    const tab = new Tab(app)
+    const done = tab.sendMessage({ text: "Count" })
+    await until(() => isPreparing)
+    await tab.stopReply()
+    await done
+    assert.deepEqual([(await until(() => app.ended)).state, tab.status], ["stopped", "ready"])
+  })
+
+  test("a stopped reply is not continued automatically", async () => {
+    const app = backend()
+    const messages = [{ type: "start", messageId: "m" }, { type: "text-start", id: "1" }, { type: "text-delta", id: "1", delta: "half" }]
+    await weir.create(app.name, { messages, closed: true })
+    let asked = 0
+    const tab = new Tab(app, [], { sendAutomaticallyWhen: () => asked++ < 0 })
+    await tab.resumeStream()
+    assert.deepEqual([tab.status, tab.reply, asked], ["ready", "half", 0])
+  })
+
+  test("a trimmed reply is an error", async () => {
+    const app = backend()
+    const { offset } = await weir.create(app.name, { messages: [{ type: "start" }] })
+    await weir.append(app.name, [{ type: "finish" }], { close: true })
+    await weir.trim(app.name, offset)
+    await assert.rejects(readReply(weir, app.name), { reason: "trimmed" })
+    const tab = new Tab(app)
+    await tab.resumeStream()
+    assert.equal(tab.error.reason, "trimmed")
+  })
+
+  test("the stored input of each tool call is one delta", async () => {
+    const app = backend()
+    const ids = ["a", "b"]
+    const deltas = [...`{"n":123}`].flatMap((inputTextDelta) => ids.map((toolCallId) => ({ type: "tool-input-delta", toolCallId, inputTextDelta })))
+    const starts = ids.map((toolCallId) => ({ type: "tool-input-start", toolCallId, toolName: "pay" }))
+    await weir.create(app.name, { messages: [...starts, ...deltas, { type: "finish" }], closed: true })
+    const chunks = await Array.fromAsync(await new WeirChatTransport({ weir, fetch: app.fetch }).reconnectToStream({ chatId: "1" }))
+    assert.deepEqual(chunks.flatMap((chunk) => chunk.inputTextDelta ?? []), [`{"n":123}`, `{"n":123}`])
   })
 
   test("a model's failure ends the reply, and tells no secret", async () => {

@@ -248,6 +248,30 @@ describe("the client", { concurrency: true }, () => {
     assert.deepEqual(await stored(name), range(6))
   })
 
+  test("a repeated conditional append returns its own end", async () => {
+    for (const [contentType, own] of [["application/json", [TEXT, { a: [1.5] }]], ["text/plain", ["Grüße"]]]) {
+      const name = newName()
+      const start = await weir.create(name, { contentType, messages: ["first"] })
+      let end
+      const losesFirstResponse = async (url, init) => {
+        const response = await fetch(url, init)
+        if (end) return response
+        end = response.headers.get("stream-next-offset")
+        await weir.append(name, ["other"], { contentType })
+        throw new Error("lost")
+      }
+      const unlucky = new Weir({ nodes, token, fetch: losesFirstResponse })
+      const { offset } = await unlucky.append(name, own, { contentType, expectedOffset: start.offset })
+      assert.equal(offset, end)
+    }
+  })
+
+  test("a proxy's 404 does not mean that the stream is missing", async () => {
+    const lost = new Weir({ nodes, fetch: async () => new Response(null, { status: 404 }) })
+    await assert.rejects(lost.delete(newName()), { type: "unknown", status: 404 })
+    await assert.rejects(lost.head(newName()), { type: "unknown" })
+  })
+
   test("only a signed webhook of the right subscription verifies", async () => {
     let signed
     const receiver = createServer(async (request, response) => {

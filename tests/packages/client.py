@@ -5,6 +5,7 @@ import os
 import random
 import subprocess
 import sys
+import threading
 import time
 import unittest
 import uuid
@@ -154,6 +155,35 @@ for number in range(50):
         # At exit, the last batch finds its connection too old, or the first batch's still being made.
         subprocess.run([sys.executable, "-c", code], check=True)
         self.assertEqual(weir.read(name).messages, list(range(50)))
+
+    def test_loss_at_exit_fails_the_program(self):
+        code = f"""
+import os, weir_client
+weir = weir_client.Weir({NODES!r}, token=os.environ["TOKEN"])
+writer = weir.writer({(name := new_name())!r}, create={{}})
+weir.close({name!r})
+writer.append(1)
+"""
+        ended = subprocess.run([sys.executable, "-c", code], check=False, capture_output=True, text=True)
+        self.assertEqual((ended.returncode, "closed" in ended.stderr), (1, True))
+
+    def test_unused_client_flushes_and_ends_its_thread(self):
+        name = new_name()
+        before = set(threading.enumerate())
+        writer = Weir(NODES, token=TOKEN).writer(name, create={})
+        [thread] = [thread for thread in set(threading.enumerate()) - before if thread.name == "weir-client"]
+        writer.append(1)
+        del writer
+        thread.join(120)
+        self.assertEqual((thread.is_alive(), weir.read(name).messages), (False, [1]))
+
+    def test_conditional_appends_return_their_own_ends_behind_faulty_proxies(self):
+        name = new_name()
+        position = weir.create(name)
+        with Weir(PROXIES, **PATIENT) as faulty:
+            for number in range(20):
+                position = faulty.append(name, [number, TEXT], expected_offset=position.offset)
+        self.assertEqual(position.offset, weir.head(name).offset)
 
     def test_disconnect_raises_a_loss_that_nobody_has_seen(self):
         name = new_name()

@@ -14,7 +14,7 @@ from typing import TypedDict
 import httpx
 
 from ._credential import Credential, Secret
-from ._errors import TYPE_OF_STATUS, WeirError, parse_problem
+from ._errors import WeirError, parse_problem, type_of_status
 from ._repeat import READS, backoff, is_repeatable, is_worth_repeating, leaves_outcome_unknown, retry_after
 
 # A Kubernetes Service keeps sending new connections to a pod that is cut off, and each of them costs this much.
@@ -187,7 +187,7 @@ class Connection:
             raise WeirError(f"{what} is redirected: give the nodes' final URLs", "redirected", response)
         named, detail = parse_problem(response)
         progress.is_outcome_unknown |= is_write and leaves_outcome_unknown(status, named)
-        type = named or TYPE_OF_STATUS.get(status, "unknown")
+        type = named or type_of_status(response)
         message = f"{what}: {status} {type}: {detail}".removesuffix(": ")
         raise WeirError(message, type, response, is_outcome_unknown=progress.is_outcome_unknown)
 

@@ -76,6 +76,13 @@ def as_restart(error: WeirError, name: str) -> WeirError:
     return error
 
 
+def type_of_status(response: httpx.Response) -> str:
+    type = TYPE_OF_STATUS.get(response.status_code, "unknown")
+    # A proxy that has lost its route says nothing about the stream.
+    is_foreign = not response.headers.get("content-type", "").startswith("application/problem+json")
+    return "unknown" if is_foreign and type in MISSING else type
+
+
 def parse_problem(response: httpx.Response) -> tuple[str | None, str]:
     """The type, if Weir itself has named one, and the explanation."""
     with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):

@@ -12,7 +12,7 @@ import httpx
 
 from ._connection import Call, Connection, Fields, check_options
 from ._errors import MISSING, WeirError, as_restart, restart_error
-from ._messages import JSON_TYPE, decode, encode, format_of, join
+from ._messages import JSON_TYPE, Format, decode, encode, format_of, join
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -111,6 +111,20 @@ def position_of(headers: httpx.Headers) -> Position:
     return Position(offset=info.offset, incarnation=info.incarnation)
 
 
+def position_after(response: httpx.Response, format: Format, body: bytes, expected_offset: str | None) -> Position:
+    """
+    Where a producer's write has ended. Weir responds to a repeated one with the tail, which may be further on. A next write that
+    expected this tail would overlook the messages in between, so the end of a conditional write is calculated.
+    """
+    position = position_of(response.headers)
+    if response.status_code != httpx.codes.NO_CONTENT or not body or expected_offset is None:
+        return position
+    start = 0 if expected_offset == "-1" else int(expected_offset.partition("_")[2])
+    # Each JSON message is stored with a comma, and without the array's brackets.
+    end = start + len(body) - (format == "json")
+    return Position(offset=f"{0:016}_{end:016}", incarnation=position.incarnation)
+
+
 def condition_headers(conditions: Conditions) -> Fields:
     return {
         "stream-incarnation": conditions.get("incarnation"),
@@ -160,7 +174,7 @@ async def append(connection: Connection, name: str, messages: Sequence[object], 
         "stream-closed": options.get("close"),
     }
     response = await connection.call(Call("POST", stream_path(name), headers=headers, body=body))
-    return position_of(response.headers)
+    return position_after(response, format, body, options.get("expected_offset"))
 
 
 async def require_head(

@@ -2,9 +2,12 @@
 
 import asyncio
 import atexit
+import logging
 import multiprocessing.util
 import os
+import sys
 import threading
+import weakref
 from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from types import TracebackType
@@ -14,12 +17,27 @@ import httpx
 
 from ._client import AsyncWeir
 from ._connection import ConnectionOptions
+from ._errors import WeirError
 from ._follow import FollowOptions
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._writer import AsyncWriter, WriterOptions
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+
+# The processes in which a writer has lost messages, and no call could raise that.
+_processes_with_loss: set[int] = set()
+
+
+@atexit.register
+def _fail_after_loss() -> None:
+    """Python ignores the exceptions of exit handlers. This one runs after those that were registered since the import."""
+    if os.getpid() in _processes_with_loss:
+        logging.shutdown()
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(1)
 
 
 class LastingExecutor(ThreadPoolExecutor):
@@ -46,10 +64,10 @@ class Runner:
         self._thread = threading.Thread(target=self._loop.run_forever, name="weir-client", daemon=True)
         self._thread.start()
         # A program that ends without a flush must not lose its last messages.
-        atexit.register(self.stop)
+        atexit.register(self.stop_unattended)
         if multiprocessing.parent_process():
             # Such a child may end without calling those handlers.
-            multiprocessing.util.Finalize(None, self.stop, exitpriority=0)
+            multiprocessing.util.Finalize(None, self.stop_unattended, exitpriority=0)
 
     def run(self, work: Callable[[], Awaitable[T]]) -> T:
         if self.is_stopped or self.process != os.getpid():
@@ -67,8 +85,20 @@ class Runner:
             # After Ctrl-C.
             future.cancel()
 
+    def stop_in_background(self) -> None:
+        """For the garbage collector, which may run in any thread, and must not wait."""
+        if not self.is_stopped and self.process == os.getpid():
+            threading.Thread(target=self.stop_unattended, name="weir-client-stop").start()
+
+    def stop_unattended(self) -> None:
+        try:
+            self.stop()
+        except WeirError:
+            _processes_with_loss.add(self.process)
+            raise
+
     def stop(self) -> None:
-        atexit.unregister(self.stop)
+        atexit.unregister(self.stop_unattended)
         if self.is_stopped or self.process != os.getpid():
             return
         try:
@@ -94,7 +124,9 @@ class Runner:
 class Writer:
     """See `AsyncWriter`."""
 
-    def __init__(self, runner: Runner, writer: AsyncWriter) -> None:
+    def __init__(self, client: "Weir", runner: Runner, writer: AsyncWriter) -> None:
+        # A client stops once nothing refers to it.
+        self._client = client
         self._runner = runner
         self._writer = writer
         self._aborted: threading.Event | None = None
@@ -151,15 +183,20 @@ class Weir:
 
     def __init__(self, nodes: str | Sequence[str], **options: Unpack[ConnectionOptions]) -> None:
         self._connect: Callable[[], AsyncWeir] = lambda: AsyncWeir(nodes, **options)
-        self._runner = Runner(self._connect())
+        self._runner = self._start_runner()
         self._replacing = threading.Lock()
+
+    def _start_runner(self) -> Runner:
+        runner = Runner(self._connect())
+        weakref.finalize(self, runner.stop_in_background).atexit = False
+        return runner
 
     def _own_runner(self) -> Runner:
         # A forked process has its parent's connections, but not its threads.
         if self._runner.process != os.getpid():
             with self._replacing:
                 if self._runner.process != os.getpid():
-                    self._runner = Runner(self._connect())
+                    self._runner = self._start_runner()
         return self._runner
 
     def _run(self, work: Callable[[AsyncWeir], Awaitable[T]]) -> T:
@@ -190,7 +227,7 @@ class Weir:
         self._run(lambda weir: weir.delete(name, **conditions))
 
     def writer(self, name: str, **options: Unpack[WriterOptions]) -> Writer:
-        return Writer(self._own_runner(), self._run(lambda weir: weir.writer(name, **options)))
+        return Writer(self, self._own_runner(), self._run(lambda weir: weir.writer(name, **options)))
 
     def head(self, name: str) -> StreamInfo | None:
         return self._run(lambda weir: weir.head(name))

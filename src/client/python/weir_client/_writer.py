@@ -20,7 +20,7 @@ from ._streams import (
     Position,
     StreamInfo,
     info_of,
-    position_of,
+    position_after,
     producer_headers,
     put,
     require_head,
@@ -195,26 +195,28 @@ class AsyncWriter:
             batch.append(self._queue.popleft())
             size += len(batch[-1])
         closes = self._end == "close" and not self._queue
+        expected_offset = self._expected_offset if self._sequence == 0 else None
+        body = join(self._format, batch)
         headers = {
             **producer_headers(self._producer, self._sequence),
             "content-type": self._stream.content_type,
-            "stream-expected-offset": self._expected_offset if self._sequence == 0 else None,
+            "stream-expected-offset": expected_offset,
             "stream-closed": closes,
         }
-        self.position = position_of(await self._post(headers, join(self._format, batch)))
+        self.position = position_after(await self._post(headers, body), self._format, body, expected_offset)
         self._sequence += 1
         self._steps_done += len(batch) + closes
         async with self._progress:
             self._progress.notify_all()
 
-    async def _post(self, fields: Fields, body: bytes = b"") -> httpx.Headers:
+    async def _post(self, fields: Fields, body: bytes = b"") -> httpx.Response:
         began = time.monotonic()
         headers = {**fields, "stream-incarnation": self._stream.incarnation}
         response = await self._connection.call(
             Call("POST", stream_path(self._name), headers=headers, body=body, timeout=self._timeout)
         )
         self._renewed_at = began
-        return response.headers
+        return response
 
     async def _rest(self) -> None:
         """Waits for work. Without any, keeps the stream open, or checks whether it still is."""

@@ -13,6 +13,8 @@ const TYPE_OF_STATUS: Record<number, string> = {
   504: "unavailable",
 }
 
+const MISSING = ["stream-not-found", "stream-gone"]
+
 interface Details {
   status?: number
   headers?: Headers
@@ -83,11 +85,18 @@ export function parseProblem(body: string): Problem {
   return { detail: body.slice(0, 200) }
 }
 
+function typeOfStatus({ status, headers }: Response): string {
+  const type = TYPE_OF_STATUS[status] ?? "unknown"
+  // A proxy that has lost its route says nothing about the stream.
+  const isForeign = !headers.get("content-type")?.startsWith("application/problem+json")
+  return isForeign && MISSING.includes(type) ? "unknown" : type
+}
+
 export function errorOf(response: Response, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {
   const { status, headers } = response
   // A browser hides the status of a redirect.
   if (status < 400) return new WeirError("redirected", `${what} is redirected: give the nodes' final URLs`, { status, headers })
-  const type = problem.type ?? TYPE_OF_STATUS[status] ?? "unknown"
+  const type = problem.type ?? typeOfStatus(response)
   const message = `${what}: ${status} ${type}${problem.detail ? `: ${problem.detail}` : ""}`
   return new WeirError(type, message, { status, headers, isOutcomeUnknown })
 }
@@ -97,7 +106,7 @@ export function hasType(error: unknown, ...types: string[]): error is WeirError 
 }
 
 export function isMissing(error: unknown): error is WeirError {
-  return hasType(error, "stream-not-found", "stream-gone")
+  return hasType(error, ...MISSING)
 }
 
 /** Whether the same request may succeed later. */

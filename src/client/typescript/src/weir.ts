@@ -42,7 +42,7 @@ export class Weir {
     return positionOf((await put(this.connection, name, options)).headers)
   }
 
-  /** Appends messages atomically and exactly once. Returns the tail. For many appends, a `writer` is cheaper. */
+  /** Appends messages atomically and exactly once. Returns the tail, or with `expectedOffset` their end. For many appends, a `writer` is cheaper. */
   append<T>(name: string, messages: readonly T[], options: AppendOptions = {}): Promise<Position> {
     return append(this.connection, name, messages, options)
   }

@@ -2,7 +2,7 @@
 import type { Connection } from "./connection.ts"
 import { isMissing, WeirError } from "./errors.ts"
 import { encode, formatOf, join, JSON_TYPE, type Encoded } from "./messages.ts"
-import { defined, streamPath, type Query } from "./names.ts"
+import { defined, offsetAt, streamPath, type Query } from "./names.ts"
 import { positionOf, requireHead } from "./read.ts"
 
 /** An offset is valid within one incarnation of its stream, so store both. */
@@ -103,7 +103,20 @@ export async function append(
     "stream-closed": options.close,
   })
   const response = await connection.call({ method: "POST", path: streamPath(name), headers, body, signal: options.signal })
-  return positionOf(response.headers)
+  return positionAfter(response, body, options.expectedOffset)
+}
+
+/**
+ * Where a producer's write has ended. Weir responds to a repeated one with the tail, which may be further on. A next write that
+ * expected this tail would overlook the messages in between, so the end of a conditional write is calculated.
+ */
+export function positionAfter(response: Response, body: Encoded | undefined, expectedOffset: string | undefined): Position {
+  const position = positionOf(response.headers)
+  if (response.status !== 204 || !body || expectedOffset === undefined) return position
+  // Each JSON message is stored with a comma, and without the array's brackets.
+  const bytes = typeof body === "string" ? new TextEncoder().encode(body).length - 1 : body.length
+  const start = expectedOffset === "-1" ? 0 : Number(expectedOffset.split("_")[1])
+  return { ...position, offset: offsetAt(start + bytes) }
 }
 
 export async function trim(connection: Connection, name: string, before: string, conditions: Conditions): Promise<string> {

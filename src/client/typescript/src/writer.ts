@@ -3,8 +3,8 @@ import type { Connection } from "./connection.ts"
 import { isTransient, WeirError } from "./errors.ts"
 import { encode, formatOf, join, type Encoded, type Format } from "./messages.ts"
 import { defined, streamPath, type Query } from "./names.ts"
-import { infoOf, positionOf, requireHead, type StreamInfo } from "./read.ts"
-import { put, randomId, type CreateOptions, type Position } from "./write.ts"
+import { infoOf, requireHead, type StreamInfo } from "./read.ts"
+import { positionAfter, put, randomId, type CreateOptions, type Position } from "./write.ts"
 
 /** A batch ends at this size, in bytes or characters. A larger message is sent alone. */
 const BATCH_SIZE = 256 * 1024
@@ -174,16 +174,18 @@ export class Writer<T = unknown> {
     this.#sentAt = performance.now()
     const batch = this.#takeBatch()
     const closes = this.#end === "close" && this.#queue.length === 0
+    const body = join(this.#format, batch)
+    const expectedOffset = this.#sequence === 0 ? this.#expectedOffset : undefined
     try {
-      const response = await this.#post(join(this.#format, batch), {
+      const response = await this.#post(body, {
         "content-type": this.#stream.contentType,
         "producer-id": this.#producer,
         "producer-epoch": 0,
         "producer-seq": this.#sequence,
-        "stream-expected-offset": this.#sequence === 0 ? this.#expectedOffset : undefined,
+        "stream-expected-offset": expectedOffset,
         "stream-closed": closes,
       })
-      this.#offset = positionOf(response.headers).offset
+      this.#offset = positionAfter(response, body, expectedOffset).offset
     } catch (error) {
       return this.#fail(error)
     }

@@ -1,7 +1,7 @@
 // The backend's work. It keeps no state, so any number of backends can share it.
 import { convertToModelMessages, streamText, toUIMessageStream } from "ai"
 import { HTTPException } from "hono/http-exception"
-import { Weir, WeirError, type Position } from "weir-client"
+import { RestartError, Weir, WeirError, type Batch, type Position } from "weir-client"
 import { readReply, respond, type Reply } from "weir-client/ai"
 import { model } from "../model.ts"
 import { nodes, token } from "../settings.ts"
@@ -27,16 +27,20 @@ async function store(chat: string, position: Position, { message, state }: Reply
 }
 
 /** Reads a chat in which every question has its reply. */
-async function readSettled(user: string, id: string) {
+async function readSettled(user: string, id: string): Promise<Batch<Message>> {
   const chat = chatsOf(user) + id
   const log = await weir.read<Message>(chat)
   const last = log.messages.at(-1)
   if (last?.role !== "user") return log
-  const reply = await readReply<Message>(weir, replyName(user, id, last.id))
+  const reply = await readReply<Message>(weir, replyName(user, id, last.id)).catch((error) => {
+    // A policy has trimmed it.
+    if (!(error instanceof RestartError)) throw error
+  })
   if (reply?.state === "streaming") throw new HTTPException(409, { message: "Wait for the reply, or stop it." })
   const expired: Message = { id: `reply-${last.id}`, role: "assistant", parts: [] }
   await store(chat, log, reply ?? { message: expired, state: "interrupted" })
-  return weir.read<Message>(chat)
+  // Another tab may have asked meanwhile.
+  return readSettled(user, id)
 }
 
 /** Begins the reply to a question in an existing chat. */

@@ -1,12 +1,16 @@
 // Turns a reply's stream into what the AI SDK reads.
 import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
 import { isMissing } from "../errors.ts"
+import { offsetAt } from "../names.ts"
 import type { Batch } from "../read.ts"
 import type { Weir } from "../weir.ts"
 import { chunksOf } from "./rebuild.ts"
 
 /** The message of `useChat`'s error for a reply whose backend is gone. */
 export const INTERRUPTED = "The reply was interrupted."
+
+/** Unlike `-1`, it is refused once a reply has lost its beginning. */
+export const BEGINNING = offsetAt(0)
 
 /** What the backend tells the page of a reply. */
 export interface Ticket {
@@ -39,10 +43,21 @@ export class ReplyChunks {
 
   add(batch: Batch<UIMessageChunk>): UIMessageChunk[] {
     const chunks: UIMessageChunk[] = []
+    const inputs = new Map<string, { inputTextDelta: string }>()
     for (const chunk of batch.messages) {
       if (isClaim(chunk)) {
         if (chunk.continues && this.#isReplay) chunks.push(...chunksOf(chunk.continues))
         continue
+      }
+      if (chunk.type === "tool-input-start") inputs.delete(chunk.toolCallId)
+      if (chunk.type === "tool-input-delta") {
+        // The SDK parses all of a tool's input again for each delta. Those of several calls may alternate.
+        const earlier = inputs.get(chunk.toolCallId)
+        if (earlier) {
+          earlier.inputTextDelta += chunk.inputTextDelta
+          continue
+        }
+        inputs.set(chunk.toolCallId, chunk)
       }
       // `useChat` reads nothing after an error.
       if (chunk.type === "error") chunks.push(...this.#endParts())
@@ -107,14 +122,14 @@ function joinDeltas(first: UIMessageChunk | undefined, second: UIMessageChunk): 
   return { ...second, delta: first.delta + second.delta }
 }
 
-/** A reply as far as it is stored, or `undefined` if it has expired or never began. */
+/** A reply as far as it is stored, or `undefined` if it has expired or never began. Rejects if it is trimmed. */
 export async function readReply<Message extends UIMessage = UIMessage>(
   weir: Weir,
   name: string,
 ): Promise<Reply<Message> | undefined> {
   let batch: Batch<UIMessageChunk>
   try {
-    batch = await weir.read(name)
+    batch = await weir.read(name, { offset: BEGINNING })
   } catch (error) {
     if (isMissing(error)) return undefined
     throw error

@@ -6,7 +6,7 @@ import { onAbort } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { randomId } from "../write.ts"
 import type { Writer } from "../writer.ts"
-import { readReply, type Claim, type Reply, type Ticket } from "./reply.ts"
+import { BEGINNING, readReply, type Claim, type Reply, type Ticket } from "./reply.ts"
 
 const LINK_SECONDS = 3600
 
@@ -35,18 +35,33 @@ export async function respond<Message extends UIMessage = UIMessage>(
   options: RespondOptions<Message>,
 ): Promise<Response> {
   const writer = await claim(weir, options)
-  let chunks: ReadableStream<UIMessageChunk>
+  const chunks = writer && (await begin(weir, writer, options))
+  const finish = async () => {
+    if (writer && chunks) await write(writer, chunks, options)
+    const reply = options.onEnd && (await readReply<Message>(weir, options.name))
+    if (reply) await options.onEnd?.(reply)
+  }
+  const work = finish().catch(options.onError ?? console.error)
+  options.waitUntil?.(work)
+  return ticket(weir, options.name)
+}
+
+/** Starts the model. Returns nothing if a stop has aborted that. */
+async function begin<Message extends UIMessage>(
+  weir: Weir,
+  writer: Writer<UIMessageChunk>,
+  options: RespondOptions<Message>,
+): Promise<ReadableStream<UIMessageChunk> | undefined> {
   try {
-    chunks = await options.generate(writer.signal)
+    return await options.generate(writer.signal)
   } catch (error) {
+    const isAbort = error === writer.signal.reason || (error instanceof Error && error.name === "AbortError")
+    if (isAbort && hasType(writer.signal.reason, "stream-closed")) return undefined
     // The page may send the same message again. If this fails too, the writer timeout ends the reply.
     await writer.release().catch(() => {})
     await weir.delete(options.name, { incarnation: writer.position.incarnation }).catch(() => {})
     throw error
   }
-  const work = write(weir, writer, chunks, options).catch(options.onError ?? console.error)
-  options.waitUntil?.(work)
-  return ticket(weir, options.name)
 }
 
 /** Handles `GET api/ID/stream`: tells the page where to read a reply from its beginning, or that there is none. */
@@ -79,11 +94,14 @@ function continued(messages: readonly UIMessage[]): UIMessage | null {
   return last?.role === "assistant" ? last : null
 }
 
-/** Fails if another request has begun the reply. A repeated create could not tell, but a repeated append can. */
+/**
+ * Fails if another request has begun the reply. A repeated create could not tell, but a repeated append can. Returns nothing if a
+ * stop came first.
+ */
 async function claim<Message extends UIMessage>(
   weir: Weir,
   { name, messages, ttlSeconds = 86_400, writerTimeoutSeconds = 20 }: RespondOptions<Message>,
-): Promise<Writer<UIMessageChunk>> {
+): Promise<Writer<UIMessageChunk> | undefined> {
   const first: Claim = { type: "start", continues: continued(messages) }
   try {
     const create = { ttlSeconds, writerTimeoutSeconds }
@@ -93,15 +111,15 @@ async function claim<Message extends UIMessage>(
     return writer
   } catch (cause) {
     if (!hasType(cause, "offset-mismatch", "stream-closed", "stream-exists")) throw cause
+    if (cause.type === "stream-closed" && (await weir.head(name))?.offset === BEGINNING) return undefined
     throw new WeirError("stream-exists", `${name} is taken: each reply needs a new name`, { status: 409, cause })
   }
 }
 
 async function write<Message extends UIMessage>(
-  weir: Weir,
   writer: Writer<UIMessageChunk>,
   chunks: ReadableStream<UIMessageChunk>,
-  { name, messages, onEnd, onError = console.error }: RespondOptions<Message>,
+  { messages, onError = console.error }: RespondOptions<Message>,
 ): Promise<void> {
   try {
     await copy(chunks, writer, continued(messages)?.id ?? randomId())
@@ -115,11 +133,8 @@ async function write<Message extends UIMessage>(
   try {
     await writer.close()
   } catch (error) {
-    if (isMissing(error)) return
-    if (!hasType(error, "stream-closed")) throw error
+    if (!isMissing(error) && !hasType(error, "stream-closed")) throw error
   }
-  const reply = onEnd && (await readReply<Message>(weir, name))
-  if (reply) await onEnd(reply)
 }
 
 /** Makes sure that the reply begins with its message's id, by which a page replaces a copy that it has, and ends. */

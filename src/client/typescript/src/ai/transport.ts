@@ -3,7 +3,7 @@ import { HttpChatTransport } from "ai"
 import type { ChatTransport, HttpChatTransportInitOptions, UIMessage, UIMessageChunk } from "ai"
 import { onAbort } from "../time.ts"
 import type { Weir } from "../weir.ts"
-import { ReplyChunks, type Ticket } from "./reply.ts"
+import { BEGINNING, ReplyChunks, type Ticket } from "./reply.ts"
 
 /** The options of the SDK's `DefaultChatTransport`, which concern the requests to the backend, and a client. */
 export type WeirChatTransportOptions<Message extends UIMessage = UIMessage> = HttpChatTransportInitOptions<Message> & {
@@ -60,8 +60,15 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
 
   /** Ends a chat's reply in all tabs, and aborts its model. The `stop` of `useChat` only disconnects this tab. */
   async stop(chatId: string): Promise<void> {
-    // The backend may not have begun the reply yet.
-    await this.#sending.get(chatId)?.catch(() => {})
+    const sending = this.#sending.get(chatId)
+    if (sending) {
+      // The backend may be preparing the reply, or may not know of it yet.
+      await Promise.allSettled([this.#requestStop(chatId), sending])
+    }
+    await this.#requestStop(chatId)
+  }
+
+  async #requestStop(chatId: string): Promise<void> {
     await (await this.#stopper.reconnectToStream({ chatId }))?.cancel()
   }
 
@@ -80,12 +87,18 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
       return current?.name === ticket.name ? current.link : ticket.link
     }
     const usesLinks = ticket.link !== undefined && !this.#weir.connection.hasToken
-    const batches = this.#weir.follow<UIMessageChunk>(ticket.name, { signal: reading.signal, link: usesLinks ? link : undefined })
+    const batches = this.#weir.follow<UIMessageChunk>(ticket.name, {
+      offset: BEGINNING,
+      signal: reading.signal,
+      link: usesLinks ? link : undefined,
+    })
     const pull = async (output: ReadableStreamDefaultController<UIMessageChunk>) => {
       for (;;) {
         const { done, value } = await batches.next()
         if (done) {
           stopListening()
+          // After a regular end, `sendAutomaticallyWhen` could start the model again.
+          if (reply.state === "stopped") return output.error(new DOMException("The reply was stopped.", "AbortError"))
           return output.close()
         }
         const chunks = reply.add(value)
