@@ -27,7 +27,8 @@ use crate::nemesis::{Stage, operator};
 const LEDGERS: u64 = 2;
 
 /// Chains follow each other closely, and none is removed before it is checked.
-const SCHEDULE: [&str; 4] = ["--full-every", "12s", "--keep", "1000"];
+const POINTS_PER_CHAIN: u32 = 4;
+const KEEP_ALL: &str = "--keep=1000";
 
 /// A series of points, and the streams by which they are judged.
 pub(super) struct Points {
@@ -86,7 +87,7 @@ pub(super) struct EndedPoints {
 impl EndedPoints {
     /// Adds a last point, and restores every point. Returns their number.
     pub(super) async fn check(self, stage: &Stage, setup: &Setup) -> Result<usize, Error> {
-        operator::demand(stage, 1, &["backup", &self.series, "--point", "--keep", "1000"]).await;
+        operator::demand(stage, 1, &["backup", &self.series, "--point", KEEP_ALL]).await;
         let listed = stage
             .cluster
             .node(1)
@@ -140,7 +141,11 @@ async fn run_job(
         command
             .args(["cluster", "backup", &series, "--admin-url", &format!("http://{admin}")])
             .args(["--every", &format!("{}ms", interval.as_millis())])
-            .args(SCHEDULE)
+            .args([
+                "--full-every",
+                &format!("{}ms", (interval * POINTS_PER_CHAIN).as_millis()),
+            ])
+            .arg(KEEP_ALL)
             .envs(setup.variables.iter().cloned())
             .envs(cluster.bucket()?.variables())
             .stdin(Stdio::null())

@@ -13,16 +13,19 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::finished::Finished;
+use super::greedy;
 use super::keeper::Keeper;
 use super::marker::Marker;
+use super::writers::Writers;
 use crate::check::{self, Verdict};
 use crate::cluster::bucket::Bucket;
-use crate::cluster::{Cluster, Error, Setup};
+use crate::cluster::{Cluster, Error, Setup, s3};
 use crate::history::{History, Mark, Observation, Recorder, Run};
 use crate::nemesis::{Kind, Stage, operator};
 use crate::run::clients::Clients;
 use crate::run::logs::Logs;
 use crate::run::options::RunOptions;
+use crate::run::points::Points;
 use crate::run::restored::Restored;
 use crate::run::{finish, phases};
 use crate::workload::WORKLOADS;
@@ -35,6 +38,12 @@ const FAULTS_PER_ROUND: usize = 3;
 const KEPT_ROUNDS: usize = 3;
 const ROUNDS_PER_RESTORE: u64 = 4;
 const KEEPERS: u64 = 8;
+
+/// Every second round takes points.
+const POINT_INTERVAL: Duration = Duration::from_secs(20);
+
+/// With faults, the rounds end with these in turn. All replicas are level by then, so no earlier stream may be lost.
+const DISASTERS: [Option<Kind>; 4] = [None, Some(Kind::Recover), None, Some(Kind::Restore)];
 
 const BACKUPS: &str = "backups";
 
@@ -143,6 +152,9 @@ impl Rounds {
         }
         recorder.mark(Mark::Started);
         all.iter_mut().for_each(Clients::start);
+        let folder = format!("{root}points");
+        let start_points = || Points::start(&cluster, &self.setup, &folder, POINT_INTERVAL, self.options.seed);
+        let points = (self.number % 2 == 1).then(start_points);
         let backed_up = self.keepers.clone();
         let (end, ended) = watch::channel(false);
         let (options, groups) = (&self.options, wanted_groups(&self.options, progress));
@@ -161,14 +173,24 @@ impl Rounds {
             Ok::<_, Error>((stage, has_backup))
         };
         let work = work.inspect(|_| _ = end.send_replace(true));
-        let writers = self.keepers.iter_mut().map(|keeper| keeper.write(&cluster, &ended));
-        let (stage, has_backup) = tokio::join!(work, join_all(writers)).0?;
+        let (worked, writers, ..) = tokio::join!(
+            work,
+            Writers::run(&cluster, &root, &ended),
+            greedy::run(&cluster, &root, &ended),
+            join_all(self.keepers.iter_mut().map(|keeper| keeper.write(&cluster, &ended))),
+        );
+        let (mut stage, has_backup) = worked?;
         if !(self.keepers.iter().zip(&backed_up)).all(|(keeper, before)| keeper.has_grown_since(before)) {
             return Err(Error::state(
                 "a long-lived stream has taken no append for a whole round",
             ));
         }
         join_all(all.iter_mut().map(Clients::end)).await;
+        let points = match points {
+            Some(points) => Some(points.end().await?),
+            None => None,
+        };
+        writers.check(&stage).await;
         finish::converge(&cluster, recorder).await;
         join_all(all.iter().map(Clients::settle)).await;
         let streams = Vec::from_iter(all.iter().flat_map(|clients| clients.load.streams()));
@@ -185,8 +207,17 @@ impl Rounds {
         if self.number % ROUNDS_PER_RESTORE == 2 {
             self.check_restore(&stage, &backed_up).await?;
         }
+        if let Some(points) = points {
+            points.check(&stage, &self.setup).await?;
+            self.remove_from_bucket(&folder)?;
+        }
         self.finished
             .push_back(Finished::capture(&stage, root, &streams).await?);
+        if !self.faults.is_empty()
+            && let Some(disaster) = DISASTERS[self.number as usize % DISASTERS.len()]
+        {
+            disaster.strike_last(&mut stage, &[]).await?;
+        }
         self.erase_oldest(&stage).await
     }
 
@@ -201,6 +232,11 @@ impl Rounds {
         }
         self.restores += 1;
         restored.remove().await
+    }
+
+    fn remove_from_bucket(&self, folder: &str) -> Result<(), Error> {
+        let Some(minio) = &self.setup.minio else { return Ok(()) };
+        std::fs::remove_dir_all(minio.join(s3::BUCKET).join(folder)).map_err(Error::io(folder))
     }
 
     async fn erase_oldest(&mut self, stage: &Stage) -> Result<(), Error> {
