@@ -2,7 +2,9 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,8 +14,8 @@ use weir_journal::RealDisk;
 use weir_meta::{MetaCommand, MetaState, TokenInfo};
 
 use super::frames::{FrameError, Frames, HEAD_BYTES};
+use super::member::number_of;
 use super::points::{self, PointManifest};
-use super::series::number_of;
 use super::{BackupError, FORMAT, objects, verify_group};
 use crate::disk::write_atomically;
 
@@ -47,6 +49,25 @@ pub(super) struct Extras {
     /// A time by which the backup was complete, in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) completed_at: Option<String>,
+    /// When it began, to the microsecond.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) exactly_begun_at: Option<String>,
+}
+
+impl Extras {
+    pub(super) fn new(had_auth: bool, run: Range<SystemTime>) -> Self {
+        Self {
+            had_auth,
+            completed_at: Some(humantime::format_rfc3339_micros(run.end).to_string()),
+            exactly_begun_at: Some(humantime::format_rfc3339_micros(run.start).to_string()),
+        }
+    }
+
+    /// From the backup's beginning until it was complete.
+    pub(super) fn run(&self) -> Option<Range<SystemTime>> {
+        let parse = |time: &Option<String>| humantime::parse_rfc3339(time.as_ref()?).ok();
+        Some(parse(&self.exactly_begun_at)?..parse(&self.completed_at)?)
+    }
 }
 
 #[derive(Serialize)]

@@ -9,7 +9,9 @@
 //! | `survivors` | the plan of a backup without a majority: which replica each group's file is made of |
 //! | `fit` | making such a replica own exactly its group's slots |
 //! | `target` | the folder that a backup is being written to |
-//! | `series` | a folder of backups: their order and states, and removing old ones |
+//! | `series` | a folder of backups: their order, and which one to restore |
+//! | `member` | one backup of a series, as a listing shows it |
+//! | `prune` | removing the old backups of a series |
 //! | `points/` | backups that store only what has changed |
 //! | `extract` | reading single streams from a backup |
 //! | `latest` | the latest backup of a series, and its age |
@@ -36,8 +38,10 @@ mod forks;
 mod frames;
 mod latest;
 mod manifest;
+mod member;
 mod objects;
 pub(crate) mod points;
+mod prune;
 mod restore;
 mod salvage;
 mod series;
@@ -59,10 +63,12 @@ pub use extract::{BackedUpStream, Extractor, Spool};
 pub(crate) use fit::{FitError, Fitter, remove_scratch};
 pub use latest::Latest;
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
+pub use member::{BackupState, ListedBackup};
 pub(crate) use objects::Hold;
+pub use prune::Retention;
 pub use restore::{Restore, Restored, restore};
 pub use salvage::{BlockSearch, LostBlock};
-pub use series::{BackupState, ListedBackup, Series};
+pub use series::Series;
 pub(crate) use stream::{Origin, stream};
 pub use survivors::{SurvivorGroup, SurvivorSource, SurvivorsPlan};
 pub use target::Target;

@@ -1,238 +1,36 @@
 //! A folder of backups, each in a folder that is named by its time and its cluster: `2026-12-25T03-00-00Z-1a2b3c4d`.
 //!
-//! Clocks may be wrong, so the order comes from a file `number-N` in each backup. It is a name rather than content: a listing
-//! shows it, also for a backup that is unfinished, damaged or archived.
+//! Clocks may be wrong, so the order comes from a file `number-N` in each backup.
 //!
 //! Older releases write no number. A new backup first numbers the unnumbered ones, in the order of their names. So a backup
-//! without a number was made after all numbered ones.
+//! without a number was made after all numbered ones. A chain can only have lost its number, and is ordered by its name.
 //!
 //! A member is a single backup, or a [chain](super::points) of points.
 
+use std::io;
 use std::time::{Duration, SystemTime};
-use std::{fs, io};
 
 use weir_bucket::{Entry, Folder};
 
-use super::manifest::{FILE, UNFINISHED_FILE, failed, group_name};
-use super::points::{self, ListedPoint, PACKS, POINTS};
-use super::{BackupError, Latest, Manifest, Target};
-
-/// The pattern of the time in a backup's name, with 0 for each digit.
-const TIME_PATTERN: &str = "0000-00-00T00-00-00Z-";
-
-/// How many digits of the cluster's id a backup's name has.
-const CLUSTER_DIGITS: usize = 8;
-
-const NUMBER_PREFIX: &str = "number-";
-
-/// The content of a number file, which is not empty because some tools do not copy empty files.
-const NUMBER_TEXT: &[u8] = b"The name of this file orders the backup within its series.\n";
+use super::manifest::{FILE, failed};
+use super::member::{
+    CLUSTER_DIGITS, DAMAGED_FILE, Member, begun_at, cluster_of, entries, entries_if_allowed, has_points,
+    is_backup_file, time_of, write_number,
+};
+use super::{BackupError, Latest, ListedBackup, Manifest, Target, points};
 
 /// Backups of one cluster or several.
 #[derive(Debug, Clone)]
 pub struct Series(pub Folder);
 
-/// A backup in a listing.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct ListedBackup {
-    /// The name of the backup's folder, or `backup.json` for a backup in the series' own folder.
-    pub name: String,
-    /// When it began, in RFC 3339, by the clock of the command that made it.
-    pub begun_at: Option<String>,
-    /// The cluster's id. Without a manifest, only the start of it is known.
-    pub cluster: Option<String>,
-    /// The total size of the group files or packs that exist.
-    pub bytes: u64,
-    /// The state, according to the manifest and the sizes of the files.
-    /// That of a chain is the state of its last point.
-    pub state: BackupState,
-    /// The points of a chain, in order.
-    pub points: Vec<ListedPoint>,
-}
-
-/// Whether a backup can be restored, as far as that shows without reading its data.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum BackupState {
-    /// It has every file of its manifest, in the right size.
-    Complete,
-    /// It has no manifest: it is being written, or was interrupted.
-    Unfinished,
-    /// It cannot be restored, for this reason.
-    Damaged(String),
-    /// It may be intact, but cannot be read, for this reason.
-    Unreadable(String),
-}
-
-/// A backup's folder and its listing.
-struct Member {
-    name: String,
-    folder: Folder,
-    /// `None` without permission to list the folder.
-    files: Option<Vec<Entry>>,
-}
-
-impl Member {
-    fn number(&self) -> Option<u64> {
-        // Backups that begin together may both number a folder.
-        self.files
-            .iter()
-            .flatten()
-            .filter_map(|file| number_of(&file.name))
-            .max()
-    }
-
-    fn is_unfinished(&self) -> bool {
-        let files = self.files.as_ref();
-        files.is_some_and(|files| files.iter().all(|file| file.name != FILE)) && !self.is_chain()
-    }
-
-    fn is_chain(&self) -> bool {
-        self.files.as_deref().is_some_and(has_points)
-    }
-
-    /// Its last point or its only backup, if that was complete by the time `at`.
-    fn select(&self, at: Option<SystemTime>) -> Result<Option<Folder>, BackupError> {
-        let is_in_time = |time: SystemTime| at.is_none_or(|at| time <= at);
-        if self.is_chain() {
-            let points = points::list(&self.folder, None)?;
-            return match points.iter().rfind(|point| is_in_time(point.completed_at)) {
-                Some(point) => point.location(&self.folder).map(Some),
-                // Reading the folder reports the damage.
-                None if points.is_empty() && begun_at(&self.name).is_none_or(is_in_time) => {
-                    Ok(Some(self.folder.clone()))
-                }
-                None => Ok(None),
-            };
-        }
-        if at.is_some() {
-            let time = match Latest::read(self.folder.clone(), Vec::new()) {
-                Ok(backup) => backup
-                    .completed_at
-                    .or(humantime::parse_rfc3339(&backup.manifest.begun_at).ok()),
-                Err(_) => begun_at(&self.name),
-            };
-            if !time.is_none_or(is_in_time) {
-                return Ok(None);
-            }
-        }
-        Ok(Some(self.folder.clone()))
-    }
-
-    fn describe(&self) -> ListedBackup {
-        let groups = self.files.iter().flatten().filter(|file| is_group_file(&file.name));
-        let mut listed = ListedBackup {
-            name: self.name.clone(),
-            begun_at: time_of(&self.name),
-            cluster: cluster_of(&self.name).map(str::to_owned),
-            bytes: groups.filter_map(|file| file.bytes).sum(),
-            state: BackupState::Unfinished,
-            points: Vec::new(),
-        };
-        if self.is_unfinished() {
-            return listed;
-        }
-        if self.is_chain() {
-            listed.state = match self.describe_chain(&mut listed) {
-                Ok(()) => BackupState::Complete,
-                Err(BackupError::Damaged { path, what }) => {
-                    let file = path.strip_prefix(self.folder.path()).unwrap_or(&path);
-                    BackupState::Damaged(format!("{}: {what}", file.display()))
-                }
-                Err(error) => BackupState::Unreadable(error.to_string()),
-            };
-            return listed;
-        }
-        listed.state = match (Manifest::read_in(&self.folder), &self.files) {
-            (Ok(manifest), Some(files)) => {
-                let bad_file = find_bad_file(&manifest, files);
-                listed.begun_at = Some(manifest.begun_at);
-                listed.cluster = Some(manifest.cluster);
-                bad_file.map_or(BackupState::Complete, BackupState::Damaged)
-            }
-            (Ok(_), None) => BackupState::Unreadable("its files cannot be listed".to_owned()),
-            (Err(BackupError::Damaged { what, .. }), _) => BackupState::Damaged(format!("{FILE}: {what}")),
-            (Err(error), _) => BackupState::Unreadable(error.to_string()),
-        };
-        listed
-    }
-
-    fn describe_chain(&self, listed: &mut ListedBackup) -> Result<(), BackupError> {
-        listed.points = points::list(&self.folder, None)?;
-        let packs = self
-            .folder
-            .join(PACKS)
-            .map_err(|source| failed(self.folder.path(), source))?;
-        listed.bytes = entries(&packs)?.iter().filter_map(|pack| pack.bytes).sum();
-        listed.cluster = Some(points::check_last(&self.folder, &listed.points)?.cluster);
-        Ok(())
-    }
-}
-
-fn has_points(files: &[Entry]) -> bool {
-    files.iter().any(|file| file.name == POINTS && file.bytes.is_none())
-}
-
-/// Describes the first file of the manifest that is missing or has another size.
-pub(super) fn find_bad_file(manifest: &Manifest, files: &[Entry]) -> Option<String> {
-    (1..).zip(&manifest.groups).find_map(|(group, written)| {
-        let name = group_name(group);
-        match files.iter().find(|file| file.name == name).and_then(|file| file.bytes) {
-            None => Some(format!("{name} is missing")),
-            Some(bytes) if bytes != written.bytes => Some(format!("{name} has {bytes} of {} bytes", written.bytes)),
-            Some(_) => None,
-        }
-    })
-}
-
-/// The cluster in a backup's name; `None` for any other name.
-fn cluster_of(name: &str) -> Option<&str> {
-    let (time, cluster) = name.split_at_checked(TIME_PATTERN.len())?;
-    let fits = |(letter, wanted): (char, char)| letter == wanted || (wanted == '0' && letter.is_ascii_digit());
-    (time.chars().zip(TIME_PATTERN.chars()).all(fits) && cluster.len() == CLUSTER_DIGITS).then_some(cluster)
-}
-
-pub(super) fn time_of(name: &str) -> Option<String> {
-    let (timestamp, _) = name.split_once('Z')?;
-    let (date, time) = timestamp.split_once('T')?;
-    Some(format!("{date}T{}Z", time.replace('-', ":")))
-}
-
-pub(super) fn begun_at(name: &str) -> Option<SystemTime> {
-    humantime::parse_rfc3339(&time_of(name)?).ok()
-}
-
-pub(super) fn number_of(file: &str) -> Option<u64> {
-    file.strip_prefix(NUMBER_PREFIX)?.parse().ok()
-}
-
-fn is_group_file(file: &str) -> bool {
-    file.strip_prefix("group-")
-        .is_some_and(|number| number.parse::<u64>().is_ok())
-}
-
-fn is_backup_file(file: &str) -> bool {
-    is_group_file(file) || number_of(file).is_some() || file == FILE || file == UNFINISHED_FILE
-}
-
-fn write_number(folder: &Folder, number: u64) -> Result<(), BackupError> {
-    let name = format!("{NUMBER_PREFIX}{number}");
-    folder
-        .write(&name, NUMBER_TEXT)
-        .map_err(|source| failed(&folder.path().join(name), source))
-}
-
-fn entries(folder: &Folder) -> Result<Vec<Entry>, BackupError> {
-    folder.entries().map_err(|source| failed(folder.path(), source))
-}
-
-/// Lists a folder. `None` without permission to list it.
-fn entries_if_allowed(folder: &Folder) -> Result<Option<Vec<Entry>>, BackupError> {
-    match folder.entries() {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(None),
-        result => result.map(Some).map_err(|source| failed(folder.path(), source)),
-    }
+/// The chain that a job would continue.
+pub(super) struct LastChain {
+    pub(super) name: String,
+    pub(super) folder: Folder,
+    /// Whether `verify` has found that its last point cannot be restored.
+    pub(super) is_damaged: bool,
+    /// When a later backup began that is still unfinished.
+    pub(super) successor_begun_at: Option<SystemTime>,
 }
 
 impl Series {
@@ -249,9 +47,9 @@ impl Series {
     pub fn begin(&self, cluster: &str, mut now: SystemTime) -> Result<(String, Target), BackupError> {
         let entries = entries(&self.0)?;
         let members = self.members(&entries)?;
-        let mut last = members.iter().filter_map(Member::number).max().unwrap_or(0);
+        let mut last = members.iter().filter_map(|member| member.number).max().unwrap_or(0);
         for member in &members {
-            if member.files.is_some() && member.number().is_none() {
+            if member.files.is_some() && member.number.is_none() {
                 last = last.saturating_add(1);
                 write_number(&member.folder, last)?;
             }
@@ -283,15 +81,11 @@ impl Series {
     /// The backup in the series' own folder. A backup needs an empty folder, so this one is older than those in subfolders.
     fn top_level(&self, entries: Vec<Entry>) -> Option<Member> {
         let is_backup = entries.iter().any(|entry| is_backup_file(&entry.name));
-        is_backup.then(|| Member {
-            name: FILE.to_owned(),
-            folder: self.0.clone(),
-            files: Some(entries),
-        })
+        is_backup.then(|| Member::new(FILE.to_owned(), self.0.clone(), Some(entries)))
     }
 
-    /// The name and the folder of a cluster's last finished backup, if that is a chain.
-    pub(super) fn last_chain(&self, cluster: &str) -> Result<Option<(String, Folder)>, BackupError> {
+    /// A cluster's last finished backup, if that is a chain.
+    pub(super) fn last_chain(&self, cluster: &str) -> Result<Option<LastChain>, BackupError> {
         let entries = entries(&self.0)?;
         if has_points(&entries) && entries.iter().any(|entry| is_backup_file(&entry.name)) {
             let problem = "it is a folder of a series. Give the series, in which it lies";
@@ -300,12 +94,26 @@ impl Series {
                 io::Error::new(io::ErrorKind::InvalidInput, problem),
             ));
         }
-        let is_own = |member: &Member| cluster_of(&member.name).is_some_and(|start| cluster.starts_with(start));
-        let last = self
+        let mut successor_begun_at = None;
+        for member in self
             .members(&entries)?
             .into_iter()
-            .rfind(|member| is_own(member) && !member.is_unfinished());
-        Ok(last.filter(Member::is_chain).map(|member| (member.name, member.folder)))
+            .rev()
+            .filter(|member| member.is_of(cluster))
+        {
+            if member.is_unfinished() {
+                successor_begun_at = successor_begun_at.or(begun_at(&member.name));
+                continue;
+            }
+            let is_damaged = member.file_names().any(|file| file == DAMAGED_FILE);
+            return Ok(member.is_chain().then_some(LastChain {
+                name: member.name,
+                folder: member.folder,
+                is_damaged,
+                successor_begun_at,
+            }));
+        }
+        Ok(None)
     }
 
     /// The folder of [`Series::find_latest`], or the series' own if it has no backup.
@@ -313,7 +121,7 @@ impl Series {
     /// # Errors
     /// If the series cannot be listed.
     pub fn latest(self) -> Result<Folder, BackupError> {
-        let selected = self.select(None)?;
+        let selected = self.select(None, None)?;
         Ok(selected.map_or(self.0, |(folder, _)| folder))
     }
 
@@ -324,19 +132,21 @@ impl Series {
     /// # Errors
     /// If there is none, or its manifest cannot be read.
     pub fn find_latest(&self) -> Result<Latest, BackupError> {
-        let (folder, warnings) = self.select(None)?.unwrap_or_else(|| (self.0.clone(), Vec::new()));
+        let (folder, warnings) = self.select(None, None)?.unwrap_or_else(|| (self.0.clone(), Vec::new()));
         Latest::read(folder, warnings)
     }
 
-    /// As [`Series::find_latest`], among the backups and points that were complete by a time. `None` if all are later.
+    /// As [`Series::find_latest`], among the backups and points that were complete by a time. `None` if all are later. Another
+    /// cluster's are taken only if `preferred_cluster` has none of those.
     ///
     /// # Errors
     /// As [`Series::find_latest`].
-    pub fn find_at(&self, at: SystemTime) -> Result<Option<Latest>, BackupError> {
-        let Some((folder, warnings)) = self.select(Some(at))? else {
+    pub fn find(&self, at: Option<SystemTime>, preferred_cluster: Option<&str>) -> Result<Option<Latest>, BackupError> {
+        let Some((folder, warnings)) = self.select(at, preferred_cluster)? else {
             return Ok(None);
         };
         let mut found = Latest::read(folder, warnings)?;
+        let Some(at) = at else { return Ok(Some(found)) };
         if found.completed_at.is_none() {
             let warning = "the backup does not record when it was complete, so it may have later changes";
             found.warnings.push(warning.to_owned());
@@ -346,14 +156,18 @@ impl Series {
 
     /// The folder of the last backup by the time `at`, and why another one might have been expected. Without any finished
     /// backup, it is the series' own folder.
-    fn select(&self, at: Option<SystemTime>) -> Result<Option<(Folder, Vec<String>)>, BackupError> {
+    fn select(
+        &self,
+        at: Option<SystemTime>,
+        preferred_cluster: Option<&str>,
+    ) -> Result<Option<(Folder, Vec<String>)>, BackupError> {
         if points::chain_of(&self.0).is_some() {
             return Ok(Some((self.0.clone(), Vec::new())));
         }
         let is_exact = self.0.path().ends_with(FILE);
         if is_exact && let Some(parent) = self.0.parent() {
             let own = Self(parent.clone()).top_level(parent.entries().unwrap_or_default());
-            let selected = own.map_or(Ok(Some(parent)), |own| own.select(at))?;
+            let selected = own.map_or(Ok(vec![parent]), |own| own.choices(at))?.into_iter().next();
             return Ok(selected.map(|folder| (folder, Vec::new())));
         }
         let entries = match self.0.entries() {
@@ -371,75 +185,57 @@ impl Series {
         {
             warnings.push(format!("the later backup {} is unfinished", member.name));
         }
-        let mut has_later = false;
-        for (index, member) in members
-            .iter()
-            .enumerate()
-            .rev()
-            .filter(|(_, member)| !member.is_unfinished())
-        {
-            if let Some(folder) = member.select(at)? {
-                warnings.extend(doubts(member, &members[..index]));
-                return Ok(Some((folder, warnings)));
+        let mut finished = Vec::from_iter(
+            members
+                .iter()
+                .enumerate()
+                .rev()
+                .filter(|(_, member)| !member.is_unfinished()),
+        );
+        // The sort is stable.
+        finished.sort_by_key(|(_, member)| preferred_cluster.is_some_and(|cluster| !member.is_of(cluster)));
+        for (rank, (index, member)) in finished.iter().enumerate() {
+            let mut choices = member.choices(at)?.into_iter();
+            let Some(last) = choices.next() else { continue };
+            if preferred_cluster.is_none_or(|cluster| !member.is_of(cluster)) {
+                self.refuse_rival(member, &members[..*index], at)?;
             }
-            has_later = true;
+            warnings.extend(doubts(member, &members[..*index]));
+            let earlier = finished[rank + 1..].iter().map(|(_, earlier)| earlier);
+            let earlier = earlier.filter(|earlier| cluster_of(&earlier.name) == cluster_of(&member.name));
+            let others = choices.chain(earlier.flat_map(|earlier| earlier.choices(at).unwrap_or_default()));
+            return Ok(Some((last_begun(last, others), warnings)));
         }
         let selected = match self.top_level(entries) {
-            Some(own) if !own.is_unfinished() => own.select(at)?,
-            _ if has_later => None,
+            Some(own) if !own.is_unfinished() => own.choices(at)?.into_iter().next(),
+            _ if !finished.is_empty() => None,
             _ => Some(self.0.clone()),
         };
         Ok(selected.map(|folder| (folder, warnings)))
     }
 
-    /// Keeps the backup `newest` and the complete ones before it, up to `keep` in all. Removes the same cluster's older backups,
-    /// and its unfinished ones before `newest`. Returns the names of the removed backups.
-    ///
-    /// # Errors
-    /// If `newest` is not complete, which removes nothing, or if a file cannot be removed.
-    pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
-        self.prune_before(newest, keep, None)
-    }
-
-    /// As [`Series::prune`], but also keeps what is needed to restore any time from `since` on. Splits and recoveries then cannot
-    /// shorten that time, and a wrong clock cannot remove the last `keep` backups.
-    ///
-    /// # Errors
-    /// As [`Series::prune`].
-    pub fn prune_before(
-        &self,
-        newest: &str,
-        keep: usize,
-        since: Option<SystemTime>,
-    ) -> Result<Vec<String>, BackupError> {
-        let mut members = self.members(&entries(&self.0)?)?;
-        members.retain(|member| cluster_of(&member.name) == cluster_of(newest));
-        members.truncate(
-            members
-                .iter()
-                .position(|member| member.name == newest)
-                .map_or(0, |index| index + 1),
+    /// Fails if another cluster has added points since `selected` began, as a copy's original does.
+    fn refuse_rival(&self, selected: &Member, earlier: &[Member], at: Option<SystemTime>) -> Result<(), BackupError> {
+        let is_foreign = |member: &&Member| member.is_chain() && cluster_of(&member.name) != cluster_of(&selected.name);
+        let Some(rival) = earlier.iter().rfind(is_foreign) else {
+            return Ok(());
+        };
+        let last_point = rival.choices(at)?.first().and_then(points::chain_of);
+        if last_point.map(|(_, point)| point.completed_at) <= begun_at(&selected.name) {
+            return Ok(());
+        }
+        let problem = format!(
+            "two clusters have written to it at the same time. Give one of its folders, such as {} or {}",
+            rival.name, selected.name
         );
-        // A job prunes after every point, while checking a chain lists all its files.
-        if members.last().is_some_and(Member::is_chain) && surplus(&members, keep, since, |_| true).is_empty() {
-            return Ok(Vec::new());
-        }
-        let is_complete = |member: &Member| member.describe().state == BackupState::Complete;
-        if !members.last().is_some_and(is_complete) {
-            let refusal = io::Error::other("it is not complete, so no earlier backup is removed");
-            return Err(failed(&self.0.path().join(newest), refusal));
-        }
-        let mut removed = Vec::new();
-        for member in surplus(&members, keep, since, is_complete) {
-            if remove(&member.folder).map_err(|source| failed(member.folder.path(), source))? {
-                removed.push(member.name.clone());
-            }
-        }
-        Ok(removed)
+        Err(failed(
+            self.0.path(),
+            io::Error::new(io::ErrorKind::InvalidInput, problem),
+        ))
     }
 
     /// The backups in subfolders, in order.
-    fn members(&self, entries: &[Entry]) -> Result<Vec<Member>, BackupError> {
+    pub(super) fn members(&self, entries: &[Entry]) -> Result<Vec<Member>, BackupError> {
         let mut members = Vec::new();
         let subfolders = entries
             .iter()
@@ -455,14 +251,36 @@ impl Series {
                 Some(files) => files.iter().any(|file| is_backup_file(&file.name)),
             };
             if is_backup {
-                let name = name.clone();
-                members.push(Member { name, folder, files });
+                members.push(Member::new(name.clone(), folder, files).without_empty_points()?);
             }
         }
-        // The sort is stable, and the entries are sorted by name.
-        members.sort_by_cached_key(|member| member.number().unwrap_or(u64::MAX));
+        // The entries are sorted by name, and the sort is stable.
+        let mut previous = 0;
+        for member in &mut members {
+            if member.is_chain() {
+                member.number.get_or_insert(previous);
+            }
+            previous = member.number.unwrap_or(previous);
+        }
+        members.sort_by_key(|member| member.number.unwrap_or(u64::MAX));
         Ok(members)
     }
+}
+
+/// A slow backup may end after others that began later, and so have more. Returns the one that began last, among `last` and the
+/// `earlier` ones, which come in reverse order. Only times within one run are compared, so a wrong clock hardly matters.
+fn last_begun(mut last: Folder, mut earlier: impl Iterator<Item = Folder>) -> Folder {
+    let run_of = |folder: &Folder| Manifest::read_with_extras(folder).ok()?.1.run();
+    let mut last_run = run_of(&last);
+    while let Some(run) = last_run
+        && let Some(other) = earlier.next()
+    {
+        last_run = run_of(&other).filter(|other| run.start < other.start && other.start <= run.end);
+        if last_run.is_some() {
+            last = other;
+        }
+    }
+    last
 }
 
 /// Why another backup than `selected` might have been expected.
@@ -489,75 +307,15 @@ fn doubts(selected: &Member, earlier: &[Member]) -> Vec<String> {
     warnings
 }
 
-/// The members that [`Series::prune_before`] removes, the latest first. The last member is complete.
-fn surplus(
-    members: &[Member],
-    keep: usize,
-    since: Option<SystemTime>,
-    is_complete: impl Fn(&Member) -> bool,
-) -> Vec<&Member> {
-    let mut surplus = Vec::new();
-    let mut kept = 0;
-    let mut reaches_since = false;
-    for member in members.iter().rev() {
-        if member.is_unfinished() || (kept >= keep && reaches_since) {
-            surplus.push(member);
-        } else if kept == 0 || is_complete(member) {
-            kept += 1;
-            reaches_since |= since.is_none_or(|since| begun_at(&member.name).is_some_and(|begun| begun <= since));
-        }
-    }
-    surplus
-}
-
-/// Removes a backup, unless it is known to be running. Files that Weir did not write stay.
-///
-/// The manifest sorts first and the number last, so an interruption leaves an unfinished backup at the same position.
-pub(super) fn remove(backup: &Folder) -> io::Result<bool> {
-    if !backup.is_bucket() && Target::is_locked(backup.path()) {
-        return Ok(false);
-    }
-    // An operator has moved this backup elsewhere, so only the link is removed.
-    if !backup.is_bucket() && backup.path().is_symlink() {
-        return fs::remove_file(backup.path()).map(|()| true);
-    }
-    let mut names = backup.list()?;
-    if names.iter().any(|name| name == POINTS || name == PACKS) {
-        if names.iter().any(|name| name == FILE) {
-            remove_file(backup, FILE)?;
-        }
-        points::remove_points(backup)?;
-        names = backup.list()?;
-    }
-    for name in names.iter().filter(|name| is_backup_file(name)) {
-        remove_file(backup, name)?;
-    }
-    if !backup.is_bucket() && backup.list()?.is_empty() {
-        unless_missing(fs::remove_dir(backup.path()))?;
-    }
-    Ok(true)
-}
-
-pub(super) fn remove_file(folder: &Folder, name: &str) -> io::Result<()> {
-    unless_missing(folder.remove(name))
-}
-
-/// Another job may be removing the same backup.
-fn unless_missing(removed: io::Result<()>) -> io::Result<()> {
-    match removed {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::path::PathBuf;
 
     use tempfile::TempDir;
 
     use super::*;
-    use crate::backup::GroupFile;
+    use crate::backup::{GroupFile, Retention};
 
     const CLUSTER: &str = "1a2b3c4d-0000";
 
@@ -679,10 +437,45 @@ mod tests {
     fn prune_keeps_both_count_and_time() {
         let home = Home::new();
         let made = [1, 2, 3, 9, 9, 9].map(|at| home.back_up(day(at)));
-        let prune = |since| home.series().prune_before(&made[5], 2, Some(day(since))).unwrap();
+        let retention = |since| Retention {
+            copies: 2,
+            time: day(since).elapsed().unwrap(),
+        };
+        let prune = |since| home.series().retain(&made[5], retention(since)).unwrap();
         assert!(prune(0).is_empty());
         assert_eq!(prune(8), [&*made[1], &made[0]]);
+        assert!(
+            home.series().prune(&made[5], 1).unwrap().is_empty(),
+            "the time is recorded"
+        );
         assert_eq!(prune(900), [&*made[3], &made[2]]);
+        let (recorded, count) = home.series().retention(CLUSTER).unwrap();
+        assert!(recorded.unwrap().time < retention(899).time && count == 2);
+    }
+
+    #[test]
+    fn slow_backup_does_not_hide_one_that_began_later() {
+        let home = Home::new();
+        let (early, early_target) = home.series().begin(CLUSTER, day(1)).unwrap();
+        let (slow, slow_target) = home.series().begin(CLUSTER, day(2)).unwrap();
+        std::thread::sleep(Duration::from_millis(2));
+        // As a chain does, which gets another point.
+        drop(early_target);
+        let quick_target = Target::begin(Folder::directory(&home.path(&early))).unwrap();
+        write_number(quick_target.folder(), 1).unwrap();
+        Home::finish(&quick_target, day(3));
+        Home::finish(&slow_target, day(2));
+        assert_eq!(home.names(), [&*early, &slow]);
+        assert_eq!(home.latest(), home.path(&early));
+    }
+
+    #[test]
+    fn chain_that_was_killed_at_its_first_point_is_unfinished() {
+        let home = Home::new();
+        let complete = home.back_up(day(1));
+        let (killed, _) = home.series().begin(CLUSTER, day(2)).unwrap();
+        fs::create_dir(home.path(&killed).join(points::POINTS)).unwrap();
+        assert_eq!(home.latest(), home.path(&complete));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use weir_bucket::{FileWriter, Folder};
 
 use super::manifest::{Extras, FILE, UNFINISHED_FILE, failed, group_name, is_unfinished};
-use super::series::find_bad_file;
+use super::member::find_bad_file;
 use super::slots::Ownerships;
 use super::verify::verify;
 use super::{BackupError, GroupFile, Manifest};
@@ -21,6 +21,7 @@ const TAKEN: &str = "another backup is being written to it";
 pub struct Target {
     folder: Folder,
     claim: Claim,
+    begun_at: SystemTime,
     requires_auth: bool,
     /// The groups whose files this backup has stored, and so may replace.
     stored: Mutex<BTreeSet<u64>>,
@@ -46,6 +47,7 @@ impl Target {
         Ok(Self {
             folder,
             claim,
+            begun_at: SystemTime::now(),
             requires_auth: false,
             stored: Mutex::default(),
             ownerships: Mutex::default(),
@@ -132,10 +134,7 @@ impl Target {
     }
 
     fn extras(&self) -> Extras {
-        Extras {
-            had_auth: self.requires_auth,
-            completed_at: Some(humantime::format_rfc3339_millis(SystemTime::now()).to_string()),
-        }
+        Extras::new(self.requires_auth, self.begun_at..SystemTime::now())
     }
 
     /// Files that were verified hours ago may have been removed since.

@@ -84,6 +84,7 @@ pub(crate) enum Kind {
     Exists,
     /// The upload is completed or aborted.
     NoSuchUpload,
+    NoSuchBucket,
     /// A part of the upload has another entity tag, or is missing.
     InvalidPart,
     /// The server lacks a feature that the request uses.
@@ -109,6 +110,7 @@ impl Kind {
                 ),
                 _,
             ) => Self::Transient,
+            (Some("NoSuchBucket"), _) => Self::NoSuchBucket,
             (Some("NoSuchUpload"), _) => Self::NoSuchUpload,
             (Some("InvalidPart"), _) => Self::InvalidPart,
             (Some("NotImplemented"), _) | (_, 501) => Self::Unsupported,
@@ -154,6 +156,8 @@ impl From<Failure> for io::Error {
     fn from(Failure { error, kind }: Failure) -> Self {
         match kind {
             Kind::Denied => Self::new(io::ErrorKind::PermissionDenied, error),
+            // `NotFound` would pass for a missing file.
+            Kind::NoSuchBucket => Self::new(io::ErrorKind::InvalidInput, error),
             Kind::Exists => Self::new(io::ErrorKind::AlreadyExists, error),
             _ => error.into(),
         }

@@ -212,7 +212,8 @@ pub trait Export: Send + Sync {
         Err(only_whole())
     }
 
-    /// Adds the rows with exactly these `positions` of a stream to a chunk.
+    /// Adds the rows with these `positions` of a stream to a chunk, up to the first gap. A gap is no damage, as the caller may
+    /// ask for any positions.
     fn rows(&self, _stream_id: u64, _positions: Range<u64>, _chunk: &mut BytesMut) -> Result<(), StorageError> {
         Err(only_whole())
     }

@@ -1,5 +1,6 @@
 //! Backup points: restores by time, damage, the job, and bringing streams back.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -80,6 +81,8 @@ fn points_store_only_changes_and_restore_by_time_without_dropped_bytes() {
     create(&url(&cluster, "deleted"), &secret);
     create(&url(&cluster, "trimmed"), &secret);
     create(&url(&cluster, "again"), "old");
+    let small = Vec::from_iter((0..8).map(|number| format!("small/{number}")));
+    small.iter().for_each(|name| create(&stream(&cluster, 0, name), name));
     let first = add_point(&cluster, &series);
     let after_first = now();
 
@@ -122,6 +125,13 @@ fn points_store_only_changes_and_restore_by_time_without_dropped_bytes() {
             .filter(|(key, _)| key.contains(id))
             .map(|(_, data)| data.clone()),
     );
+    // Nodes cache blocks by the names of their objects alone.
+    let keys = s3.keys(&format!("tier/{id}"));
+    let names = Vec::from_iter(keys.iter().filter_map(|key| Some(key.split_once('/')?.1)));
+    assert!(
+        names.len() > 1 && BTreeSet::from_iter(&names).len() == names.len(),
+        "{keys:?}"
+    );
     let has = |text: &str| {
         objects
             .iter()
@@ -134,6 +144,9 @@ fn points_store_only_changes_and_restore_by_time_without_dropped_bytes() {
     assert_holds(&url(&cluster, "fork"), &format!("{}own", &large[..1000]));
     assert_holds(&url(&cluster, "trimmed"), "rest");
     assert_holds(&url(&cluster, "again"), "new, and longer");
+    small
+        .iter()
+        .for_each(|name| assert_holds(&stream(&cluster, 0, name), name));
     assert_eq!(head_status(&url(&cluster, "deleted")), 404);
     command(&cluster, 0, &["scrub"]).unwrap();
 
@@ -222,6 +235,41 @@ fn verify_names_points_that_damage_affects_and_next_point_is_whole() {
     assert_eq!(intact(&next), [true, false]);
     add_point(&cluster, series);
     assert_eq!(intact(&next), [true, false, true]);
+
+    // Only `verify` reads old packs, so it tells the job.
+    let pack = pack_of(&next);
+    let mut data = fs::read(&pack).unwrap();
+    data[50] ^= 1;
+    fs::write(&pack, data).unwrap();
+    assert_eq!(intact(&next), [false; 3]);
+    let whole = add_point(&cluster, series);
+    assert_eq!(intact(&whole), [true]);
+
+    fs::remove_file(chain(&next).join("number-2")).unwrap();
+    assert_eq!(chain(&add_point(&cluster, series)), chain(&whole));
+}
+
+#[test]
+fn point_without_keep_removes_nothing_that_series_has_kept() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let back_up = |args: &[&str]| command(&cluster, 0, &[&["backup", series], args].concat());
+    let count = || fs::read_dir(home.path()).unwrap().count();
+    for _ in 0..8 {
+        back_up(&["--keep", "30"]).unwrap();
+    }
+    let refusal = back_up(&["--point"]).unwrap_err();
+    assert!(refusal.contains("has 8 backups"), "{refusal}");
+    back_up(&["--point", "--keep", "30"]).unwrap();
+    back_up(&["--keep", "1"]).unwrap();
+    back_up(&["--point", "--full-every", "1ms"]).unwrap();
+    assert_eq!(count(), 11);
+    // The names of backups in quick succession run ahead of the clock.
+    eventually("an explicit --keep removes the others", || {
+        back_up(&["--point", "--keep", "1"]).unwrap();
+        count() == 1
+    });
 }
 
 /// The volumes go back without a recovery, and the stream grows beyond its old tail with other bytes.
@@ -397,13 +445,15 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     );
     fork(&url("fork"), "chat/text", 3, 1);
     append(&url("fork"), "own");
+    write("PUT", "state", &[json_type], "");
+    write("POST", "state", &[json_type, ("weir-snapshot", "true")], "[1, 2]");
     create(&stream(&cluster, 0, "other"), "untouched");
     add_point(&cluster, series);
     let plain = home.path().join("plain");
     command(&cluster, 0, &["backup", plain.to_str().unwrap()]).unwrap();
     let expected = describe(&cluster, "chat/");
     let before_delete = now();
-    for name in ["fork", "large", "empty", "json", "text"] {
+    for name in ["fork", "large", "empty", "json", "state", "text"] {
         delete(&url(name));
     }
     add_point(&cluster, series);
@@ -426,15 +476,19 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     };
     let too_late = command(&cluster, 0, &["restore-streams", series, "--prefix", "chat/"]).unwrap_err();
     assert!(too_late.contains("a time before it was deleted"), "{too_late}");
-    assert_eq!(results(bring_back(&["--prefix", "chat/", "--dry-run"])), ["created"; 5]);
+    assert_eq!(results(bring_back(&["--prefix", "chat/", "--dry-run"])), ["created"; 6]);
     assert!(describe(&cluster, "chat/").is_empty());
-    // As an interrupted run leaves it.
+    // An application's own stream begins as an interrupted run leaves it, but has no mark.
     create(&url("large"), &parts[0]);
-    assert_eq!(results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())), ["created"; 5]);
+    assert_eq!(results(bring_back(&["chat/large"])), ["different"]);
+    let mark = format!("weir-restore-streams/{:08x}-10", crc32c::crc32c(b"chat/large"));
+    create(&stream(&cluster, 0, &mark), "");
+    assert_eq!(results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())), ["created"; 6]);
     assert_eq!(describe(&cluster, "chat/"), expected);
+    assert!(describe(&cluster, "weir-restore-streams/").is_empty());
     assert_eq!(
         results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())),
-        ["unchanged"; 5]
+        ["unchanged"; 6]
     );
 
     append(&url("empty"), "new");
@@ -448,7 +502,7 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     assert!(said.contains("from byte 4 on"), "{said}");
     assert_eq!(
         results(Err(said)),
-        ["grown", "different", "unchanged", "different", "different"]
+        ["grown", "different", "unchanged", "different", "unchanged", "different"]
     );
     assert_eq!(describe(&cluster, "chat/"), changed);
 
@@ -476,4 +530,23 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
         assert_eq!(results(Ok(said.unwrap())), [result]);
     }
     assert_holds(&stream(&cluster, 0, "rest"), &parts[1..].concat());
+}
+
+#[test]
+fn series_of_two_clusters_never_yields_the_wrong_one() {
+    let clusters = [(); 2].map(|()| Cluster::start(&["--groups", "1"]));
+    let [original, copy] = &clusters;
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    create(&stream(original, 0, "a"), "original");
+    create(&stream(copy, 0, "a"), "copy");
+    for cluster in [original, copy, original] {
+        add_point(cluster, series);
+    }
+    let refusal = command(original, 0, &["verify", series]).unwrap_err();
+    assert!(refusal.contains("two clusters"), "{refusal}");
+    for (cluster, text) in [(original, "original"), (copy, "copy")] {
+        command(cluster, 0, &["restore-streams", series, "a", "--to", "b"]).unwrap();
+        assert_holds(&stream(cluster, 0, "b"), text);
+    }
 }

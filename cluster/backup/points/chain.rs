@@ -9,7 +9,7 @@ use weir_journal::RealDisk;
 
 use super::super::manifest::{Extras, FILE, UNFINISHED_FILE, failed};
 use super::super::slots::{INCONSISTENT, Ownerships};
-use super::super::{BackupError, GroupFile, Manifest, Series, Target};
+use super::super::{BackupError, GroupFile, Manifest, Series, Target, member, prune};
 use super::catalog::Catalog;
 use super::copy::{GroupCopy, IncomingCatalog};
 use super::manifest::{GroupPoint, PointManifest};
@@ -29,6 +29,9 @@ pub struct Chain {
     last: Option<ListedPoint>,
     packs: Packs,
     groups: Groups,
+    /// When the draft began that was accepted last.
+    accepted_begun_at: SystemTime,
+    successor_begun_at: Option<SystemTime>,
 }
 
 /// The groups at the last point, or as far as a draft has copied them since.
@@ -64,6 +67,8 @@ impl Series {
             last: None,
             packs: Packs::list(&folder, Vec::new())?,
             groups: Groups::default(),
+            accepted_begun_at: now,
+            successor_begun_at: None,
             folder,
         })
     }
@@ -74,15 +79,23 @@ impl Series {
     /// # Errors
     /// If the series cannot be read.
     pub fn resume_chain(&self, cluster: &str, known: Option<Chain>) -> Result<Resumed, BackupError> {
-        let Some((name, folder)) = self.last_chain(cluster)? else {
+        let Some(last) = self.last_chain(cluster)? else {
             return Ok(Resumed::None);
         };
+        if last.is_damaged {
+            return Ok(Resumed::Damaged(format!("verify has found damage in {}", last.name)));
+        }
         let resumed = match known {
-            Some(chain) if chain.name == name && list(&folder, chain.last.as_ref())?.is_empty() => chain.relisted(),
-            _ => Chain::open(name, folder, cluster),
+            Some(chain) if chain.name == last.name && list(&last.folder, chain.last.as_ref())?.is_empty() => {
+                chain.relisted()
+            }
+            _ => Chain::open(last.name, last.folder, cluster),
         };
         match resumed.map_err(PointError::of_chain) {
-            Ok(chain) => Ok(Resumed::Chain(Box::new(chain))),
+            Ok(mut chain) => {
+                chain.successor_begun_at = last.successor_begun_at;
+                Ok(Resumed::Chain(Box::new(chain)))
+            }
             Err(PointError::Folder(error)) => Err(error),
             Err(reason) => Ok(Resumed::Damaged(reason.to_string())),
         }
@@ -106,6 +119,8 @@ impl Chain {
             last: Some(last),
             packs: complete_packs(&folder, manifest.packs)?,
             groups,
+            accepted_begun_at: SystemTime::UNIX_EPOCH,
+            successor_begun_at: None,
             folder,
         })
     }
@@ -136,13 +151,20 @@ impl Chain {
     /// When its full copy began.
     #[must_use]
     pub fn begun_at(&self) -> Option<SystemTime> {
-        super::super::series::begun_at(&self.name)
+        member::begun_at(&self.name)
+    }
+
+    /// When a later full copy began that was unfinished when this chain was resumed.
+    #[must_use]
+    pub fn successor_begun_at(&self) -> Option<SystemTime> {
+        self.successor_begun_at
     }
 
     /// Begins the next point.
     #[must_use]
     pub fn draft(&self) -> Draft {
         Draft {
+            begun_at: SystemTime::now(),
             cluster: self.cluster.clone(),
             writer: PackWriter::new(self.packs.clone(), self.next_number()),
             groups: self.groups.clone(),
@@ -173,6 +195,7 @@ impl Chain {
         let bytes = added.map(|file| file.bytes).sum();
         self.packs = draft.writer.packs;
         self.groups = draft.groups;
+        self.accepted_begun_at = draft.begun_at;
         Ok(bytes)
     }
 
@@ -194,10 +217,7 @@ impl Chain {
         let contents = PointManifest {
             format: FORMAT,
             backup: manifest.clone(),
-            extras: Extras {
-                had_auth: requires_auth,
-                completed_at: Some(point.time()),
-            },
+            extras: Extras::new(requires_auth, self.accepted_begun_at..point.completed_at),
             packs: self.packs.files.clone(),
             groups: self.groups.points.values().cloned().collect(),
         };
@@ -237,7 +257,7 @@ impl Chain {
     /// Removes the chain unless it has a point.
     pub fn abandon(mut self) {
         if self.target.take().is_some() && list(&self.folder, None).is_ok_and(|points| points.is_empty()) {
-            let _ = super::super::series::remove(&self.folder);
+            let _ = prune::remove(&self.folder);
         }
     }
 }
@@ -292,7 +312,7 @@ pub(in super::super) fn remove_points(chain: &Folder) -> io::Result<()> {
                 .is_some_and(|(number, _)| number.len() >= 7 && number.parse::<u64>().is_ok())
         });
         for batch in files.chunks(super::PARALLEL_REQUESTS) {
-            let removed = super::in_parallel(batch, |file| super::super::series::remove_file(&folder, file));
+            let removed = super::in_parallel(batch, |file| prune::remove_file(&folder, file));
             removed.into_iter().collect::<io::Result<()>>()?;
         }
         if !folder.is_bucket() {
@@ -305,6 +325,7 @@ pub(in super::super) fn remove_points(chain: &Folder) -> io::Result<()> {
 
 /// A point that is being written.
 pub struct Draft {
+    begun_at: SystemTime,
     cluster: String,
     writer: PackWriter,
     groups: Groups,

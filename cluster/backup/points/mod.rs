@@ -16,6 +16,7 @@
 //! ```text
 //! 2026-12-30T03-00-00Z-1a2b3c4d/                    a member of a series
 //!     number-12, backup.json                        its order, and a format that earlier releases refuse
+//!     keep-7-518400s                                the retention of its job
 //!     points/0000002-2026-12-30T03-01-02Z-9f3a      number, time of completion, random digits
 //!     packs/0000002-5c1e77ab
 //! ```

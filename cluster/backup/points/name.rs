@@ -44,7 +44,7 @@ impl ListedPoint {
         }
         Some(Self {
             number: number.parse().ok()?,
-            completed_at: humantime::parse_rfc3339(&super::super::series::time_of(rest)?).ok()?,
+            completed_at: humantime::parse_rfc3339(&super::super::member::time_of(rest)?).ok()?,
             name: name.to_owned(),
         })
     }

@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 
 use weir_bucket::Folder;
 use weir_storage::catalog::{Assembled, Assembler, Content, Piece, Record};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::super::BackupError;
 use super::catalog::{Catalog, Sorted};
@@ -71,15 +72,21 @@ impl Point {
         BackupError::Damaged { path, what }
     }
 
+    fn group(&self, group: u64) -> Result<&GroupPoint, BackupError> {
+        let point = (1..).zip(&self.groups).find(|(id, _)| *id == group);
+        let (_, point) = point.ok_or_else(|| self.damaged(format!("it has no group {group}")))?;
+        Ok(point)
+    }
+
     /// Visits the records of a group's catalog.
     pub(in super::super) fn visit_catalog(
         &self,
         group: u64,
         visit: impl FnMut(Record) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
-        let point = (1..).zip(&self.groups).find(|(id, _)| *id == group);
-        let (_, point) = point.ok_or_else(|| self.damaged(format!("it has no group {group}")))?;
-        read_catalog(&self.packs, point)?.records().try_for_each(visit)
+        read_catalog(&self.packs, self.group(group)?)?
+            .records()
+            .try_for_each(visit)
     }
 
     /// Visits a group's store as the chunks of an export, and the objects that those refer to.
@@ -90,7 +97,8 @@ impl Point {
     ) -> Result<(), BackupError> {
         let path = self.location.path();
         let invalid = |error| BackupError::of_import(error, path, path);
-        let mut assembler = Assembler::default();
+        let seed = xxh3_64_with_seed(self.group(group)?.digest.as_bytes(), group);
+        let mut assembler = Assembler::new(seed);
         let mut wanted = Wanted::new();
         self.visit_catalog(group, |record| {
             if let Content::Stream(stream) = record.content().map_err(invalid)? {

@@ -8,10 +8,13 @@ use weir_bucket::Folder;
 use weir_storage::catalog::{self, Content, Record};
 
 use super::super::BackupError;
+use super::super::member::DAMAGED_FILE;
 use super::manifest::{GroupPoint, PointManifest, Span};
 use super::pack::{PackFile, Packs};
 use super::read::{read_catalog, read_difference};
 use super::{ListedPoint, PARALLEL_REQUESTS, POINTS, chain_of, in_parallel, list};
+
+const DAMAGED_TEXT: &[u8] = b"The last point here cannot be restored, so the next one is a full copy.\n";
 
 /// The result of [`verify_points`].
 #[derive(Debug, Clone, Default)]
@@ -25,6 +28,8 @@ pub struct VerifiedPoints {
     pub missing: Vec<u64>,
     /// The damaged files, with the first problem of each.
     pub damaged: BTreeMap<PathBuf, String>,
+    /// Whether the last point is damaged, and the chain now has a mark that makes the next point a full copy.
+    pub is_ended: bool,
     /// The size of the packs.
     pub bytes: u64,
 }
@@ -63,6 +68,12 @@ pub fn verify_points(location: &Folder, mut progress: impl FnMut(u64)) -> Result
     if result.damaged.is_empty() && result.points.iter().any(|(_, is_whole)| !is_whole) {
         let problem = "no pack has some bytes of a stream".to_owned();
         result.damaged.insert(chain.path().join(POINTS), problem);
+    }
+    // Later points would need the same packs. A verifier may lack the permission to write.
+    if let Some((last, false)) = result.points.last()
+        && !result.damaged.contains_key(last.location(&chain)?.path())
+    {
+        result.is_ended = chain.write(DAMAGED_FILE, DAMAGED_TEXT).is_ok();
     }
     result.chain = chain.path().to_owned();
     Ok(Some(result))

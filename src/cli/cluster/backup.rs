@@ -31,7 +31,6 @@ const MAX_PASSES: u32 = 20;
 const SPLIT_PAUSE: Duration = Duration::from_millis(500);
 
 const DEFAULT_FULL_EVERY: Duration = Duration::from_secs(86_400);
-const DEFAULT_KEEP: usize = 7;
 
 const SURVIVORS_ADVICE: &str =
     "if a majority is lost, `weir cluster backup --survivors` copies what the other nodes have";
@@ -51,7 +50,7 @@ pub(super) struct BackupArgs {
     /// How often points begin anew with a full copy [default: 1d]
     #[arg(long, value_name = "DURATION", requires = "points", value_parser = interval)]
     full_every: Option<Duration>,
-    /// Write to a new folder in DIR, and keep this cluster's last N full copies there [default with points: 7]
+    /// Write to a new folder in DIR, and keep this cluster's last N full copies there [default with points: as before, at first 7]
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
     /// Copy what the nodes that respond have, without a majority; may lack writes and groups
@@ -86,7 +85,7 @@ pub(super) async fn backup(
         let schedule = Schedule {
             every: args.every,
             full_every: args.full_every.unwrap_or(DEFAULT_FULL_EVERY),
-            keep: args.keep.map_or(DEFAULT_KEEP, NonZeroUsize::get),
+            keep: args.keep.map(NonZeroUsize::get),
         };
         return Job::new(admin, client, Series(given), schedule, json).run().await;
     }

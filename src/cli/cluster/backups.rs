@@ -19,6 +19,9 @@ use crate::format::{count, size, table};
 /// The name under which a series lists a backup in its own folder.
 pub(super) const MANIFEST: &str = "backup.json";
 
+/// How far the clock of a backup's job may be ahead of this machine's.
+pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
+
 /// List the backups in a directory or a bucket, and in its folders, with the times of their points.
 #[derive(Debug, Args)]
 pub(super) struct BackupsArgs {
@@ -145,7 +148,15 @@ pub(super) fn time(text: &str) -> Result<SystemTime, String> {
     };
     let advice =
         "give a time with seconds and a zone, as 2026-12-30T14:05:00Z or 2026-12-30T15:05:00+01:00, or '10m ago'";
-    time.ok_or_else(|| advice.to_owned())
+    let time = time.ok_or(advice)?;
+    let now = SystemTime::now();
+    if time > now + CLOCK_TOLERANCE {
+        return Err(format!(
+            "it is in the future; the time is {}",
+            humantime::format_rfc3339_seconds(now)
+        ));
+    }
+    Ok(time)
 }
 
 /// The chosen backup, for the JSON output of a command.
@@ -161,13 +172,15 @@ pub(super) fn describe_selected(backup: &LatestBackup) -> Value {
 
 /// The backup or the point that an argument refers to: the last one, or the last by the time `at`. If it was chosen from a series,
 /// it is announced before the `action`, which may take hours.
-pub(super) fn select(argument: &Path, at: Option<SystemTime>, action: &str) -> Result<LatestBackup, ClientError> {
+pub(super) fn select(
+    argument: &Path,
+    at: Option<SystemTime>,
+    preferred_cluster: Option<&str>,
+    action: &str,
+) -> Result<LatestBackup, ClientError> {
     let series = Series(folder(argument)?);
-    let found = match at {
-        Some(at) => series.find_at(at),
-        None => series.find_latest().map(Some),
-    };
-    let latest = found
+    let latest = series
+        .find(at, preferred_cluster)
         .map_err(|error| with_hint(&series, error))?
         .ok_or_else(|| ClientError::Incomplete {
             summary: format!(

@@ -8,14 +8,15 @@ use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
-use weir_cluster::points::{Chain, PointError, Resumed};
+use weir_cluster::points::{Chain, PointError, Resumed, Retention};
 use weir_cluster::{BackupError, ListedPoint, Series};
 use weir_server::exit::Exit;
 use weir_server::signals::{Parent, Signals};
 
 use super::AdminArgs;
 use super::api::{self, Status};
-use super::backup::{describe, with_advice};
+use super::backup::{describe, report_pruned, with_advice};
+use super::backups::CLOCK_TOLERANCE;
 use super::point::Contact;
 use crate::client::{Client, ClientError, print_stderr, report};
 use crate::format::size;
@@ -25,15 +26,15 @@ use crate::format::size;
 const MIN_PAUSE: Duration = Duration::from_secs(5);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
-/// A chain that seems to have begun further in the future is replaced, as it would never become due.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
+const DEFAULT_KEEP: usize = 7;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Schedule {
     /// `None` for a single point.
     pub(super) every: Option<Duration>,
     pub(super) full_every: Duration,
-    pub(super) keep: usize,
+    /// `None` to keep what the series has recorded.
+    pub(super) keep: Option<usize>,
 }
 
 pub(super) struct Job {
@@ -44,6 +45,7 @@ pub(super) struct Job {
     json: bool,
     /// The last status, whose nodes stand in for the given one.
     status: Option<Status>,
+    retention: Option<Retention>,
     chain: Option<Chain>,
     next_chain: NextChain,
 }
@@ -68,6 +70,7 @@ impl Job {
             schedule,
             json,
             status: None,
+            retention: None,
             chain: None,
             next_chain: NextChain::NotBefore(Instant::now()),
         }
@@ -130,25 +133,72 @@ impl Job {
     }
 
     async fn add_point_with(&mut self, contact: &Contact) -> Result<ListedPoint, ClientError> {
-        if let Some(mut chain) = self.choose_chain(contact)? {
-            match self.add_to(contact, &mut chain).await {
-                Err(ClientError::Point(PointError::NeedsFullCopy(reason))) => {
-                    print_stderr(format_args!("weir: beginning a full copy, as {reason}"));
-                    chain.abandon();
-                }
-                result => {
-                    self.chain = Some(chain);
-                    return result;
-                }
+        let retention = match self.retention {
+            Some(retention) => retention,
+            None => *self.retention.insert(self.choose_retention(&contact.status.cluster)?),
+        };
+        let Some(mut chain) = self.choose_chain(contact)? else {
+            return self.add_full_copy(contact, retention).await;
+        };
+        let mut failure = None;
+        if self.is_full_copy_due_in_single_run(&chain) {
+            match self.add_full_copy(contact, retention).await {
+                Ok(point) => return Ok(point),
+                // Points go on without it.
+                Err(error) => failure = Some(error),
             }
         }
-        let mut chain = self.series.begin_chain(&contact.status.cluster, SystemTime::now())?;
-        let result = self.add_to(contact, &mut chain).await;
+        match self.add_to(contact, &mut chain, retention).await {
+            Err(ClientError::Point(PointError::NeedsFullCopy(reason))) if failure.is_none() => {
+                print_stderr(format_args!("weir: beginning a full copy, as {reason}"));
+                chain.abandon();
+                self.add_full_copy(contact, retention).await
+            }
+            result => {
+                self.chain = Some(chain);
+                failure.map_or(result, Err)
+            }
+        }
+    }
+
+    async fn add_full_copy(&mut self, contact: &Contact, retention: Retention) -> Result<ListedPoint, ClientError> {
+        let cluster = &contact.status.cluster;
+        let mut chain = self.series.begin_chain(cluster, SystemTime::now())?;
+        let result = self.add_to(contact, &mut chain, retention).await;
         match result {
             Ok(_) => self.chain = Some(chain),
             Err(_) => chain.abandon(),
         }
         result
+    }
+
+    /// Without `--keep`, nothing is removed that the series has kept so far.
+    fn choose_retention(&self, cluster: &str) -> Result<Retention, ClientError> {
+        let of = |copies: usize| Retention {
+            copies,
+            time: self
+                .schedule
+                .full_every
+                .saturating_mul(u32::try_from(copies.saturating_sub(1)).unwrap_or(u32::MAX)),
+        };
+        if let Some(keep) = self.schedule.keep {
+            return Ok(of(keep));
+        }
+        match self.series.retention(cluster)? {
+            (Some(recorded), _) => Ok(recorded.max(of(recorded.copies))),
+            (None, ..=DEFAULT_KEEP) => Ok(of(DEFAULT_KEEP)),
+            (None, count) => Err(ClientError::Argument(format!(
+                "the series has {count} backups of this cluster: say with --keep how many are to stay"
+            ))),
+        }
+    }
+
+    /// Under cron, an earlier run may still be making the copy.
+    fn is_full_copy_due_in_single_run(&self, chain: &Chain) -> bool {
+        let is_recent = |time: SystemTime| time.elapsed().unwrap_or_default() < self.schedule.full_every / 2;
+        self.schedule.every.is_none()
+            && self.full_due_in(chain) <= 0
+            && !chain.successor_begun_at().is_some_and(is_recent)
     }
 
     /// The chain for the next point. `None` if that has to be a full copy.
@@ -167,10 +217,7 @@ impl Job {
             }
             Resumed::None => return Ok(None),
         };
-        let is_due = self.full_due_in(&chain) <= 0;
-        if self.schedule.every.is_none() {
-            return Ok(if is_due { None } else { Some(chain) });
-        }
+        let is_due = self.schedule.every.is_some() && self.full_due_in(&chain) <= 0;
         if let Some(next) = self.take_next_chain(&chain) {
             return Ok(Some(next));
         }
@@ -182,6 +229,7 @@ impl Job {
 
     /// The seconds until a chain is to be replaced; negative if that is overdue.
     fn full_due_in(&self, chain: &Chain) -> i64 {
+        // A chain from the future would never become due.
         let latest_start = SystemTime::now() + CLOCK_TOLERANCE;
         let Some(begun_at) = chain.begun_at().filter(|time| *time <= latest_start) else {
             return 0;
@@ -235,7 +283,12 @@ impl Job {
         None
     }
 
-    async fn add_to(&self, contact: &Contact, chain: &mut Chain) -> Result<ListedPoint, ClientError> {
+    async fn add_to(
+        &self,
+        contact: &Contact,
+        chain: &mut Chain,
+        retention: Retention,
+    ) -> Result<ListedPoint, ClientError> {
         let (mut manifest, added_bytes) = contact.copy(chain).await?;
         let (point, location) = chain.publish(&mut manifest, contact.status.requires_auth)?;
         let point_record = json!({ "point": {
@@ -254,21 +307,18 @@ impl Job {
         value["added_bytes"] = json!(added_bytes);
         // A closed stdout must not end the job.
         let _ = report(self.json, &value, &format!("{text}; {} added", size(added_bytes)));
-        match self.prune(chain) {
+        match report_pruned(self.series.retain(chain.name(), retention)) {
             Err(error) if self.schedule.every.is_some() => print_stderr(format_args!("weir: {error}")),
             result => result?,
         }
+        if point.number == 1
+            && let Ok(Some(foreign)) = self.series.last_foreign(chain.cluster())
+        {
+            print_stderr(format_args!(
+                "weir: the series also has backups of another cluster, such as {foreign}. They keep deleted data until you remove them"
+            ));
+        }
         Ok(point)
-    }
-
-    fn prune(&self, chain: &Chain) -> Result<(), ClientError> {
-        let Schedule { keep, full_every, .. } = self.schedule;
-        let kept_time = full_every.saturating_mul(u32::try_from(keep - 1).unwrap_or(u32::MAX));
-        let since = SystemTime::now()
-            .checked_sub(kept_time)
-            .unwrap_or(SystemTime::UNIX_EPOCH);
-        let pruned = self.series.prune_before(chain.name(), keep, Some(since));
-        super::backup::report_pruned(pruned)
     }
 }
 

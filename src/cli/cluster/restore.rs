@@ -42,7 +42,7 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
     // A wrong argument must leave the directory as it is.
     folder(&args.backup)?;
     let new_dir = data_dir::take_new(&args.data_dir)?;
-    let latest = backups::select(&args.backup, args.at, "restoring")?;
+    let latest = backups::select(&args.backup, args.at, None, "restoring")?;
     if let Err(error) = Restore::remove_orphans(&args.data_dir) {
         print_stderr(format_args!(
             "weir: cannot remove the objects of an interrupted restore; delete their folder by hand: {error}"

@@ -26,7 +26,7 @@ pub(super) struct VerifyArgs {
 }
 
 pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
-    let latest = match backups::select(&args.backup, args.at, "verifying") {
+    let latest = match backups::select(&args.backup, args.at, None, "verifying") {
         // A point's own file is damaged, which says nothing about the other points.
         Err(ClientError::Backup(BackupError::Damaged { path, what })) => {
             let damage = BackupError::Damaged {
@@ -133,8 +133,9 @@ fn report_points(verified: &VerifiedPoints, mut value: Value, detail: &str, json
     let _ = report(json, &value, &lines.join("\n"));
     let lost = verified.points.iter().filter(|(_, is_whole)| !is_whole).count() + verified.missing.len();
     let advice = match verified.points.last() {
+        Some((_, false)) if verified.is_ended => ". No job continues these points: it makes a full copy",
         Some((_, false)) => {
-            ". A job whose last point lacks a pack begins a full copy, so delete any pack that is damaged"
+            ". Later points may need the same files, so run `weir cluster backup DIR --keep N` to begin anew"
         }
         _ => "",
     };

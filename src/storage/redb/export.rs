@@ -149,9 +149,6 @@ impl RedbExport {
             put_row(chunk, id, &part);
             at = part.end();
         }
-        if at < positions.end {
-            return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
-        }
         Ok(())
     }
 }

@@ -30,9 +30,18 @@ pub(crate) struct Rebuild {
     open_bytes: usize,
     pack: Option<Pack>,
     state: State,
+    seed: u64,
 }
 
 impl Rebuild {
+    /// The objects' ids count up from `seed`.
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            seed,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn set_recalls(&mut self, recalls: bool) {
         self.state.recalls = recalls;
     }
@@ -84,7 +93,7 @@ impl Rebuild {
         }
         let id = ObjectId {
             epoch: 0,
-            random: self.state.objects,
+            random: self.seed.wrapping_add(self.state.objects),
         };
         let pack = self.pack.get_or_insert_with(|| Pack::with_index(id, bytes));
         pack.add_built(builder, stream_id, "", positions, None);

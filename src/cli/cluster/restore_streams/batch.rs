@@ -33,7 +33,7 @@ impl Batch {
     }
 }
 
-/// A stream without messages has one empty batch.
+/// A stream without messages has one empty batch. So does one begin whose snapshot is at its start, as no create can mark that.
 pub(super) struct Batches<I: Iterator> {
     messages: Peekable<I>,
     is_json: bool,
@@ -42,6 +42,7 @@ pub(super) struct Batches<I: Iterator> {
     snapshot: Option<u64>,
     /// `None` after the last batch.
     position: Option<u64>,
+    is_first: bool,
 }
 
 impl<I: Iterator<Item = io::Result<Bytes>>> Batches<I> {
@@ -53,6 +54,7 @@ impl<I: Iterator<Item = io::Result<Bytes>>> Batches<I> {
             max_bytes: BATCH_BYTES.min(max_body_bytes.saturating_sub(1)),
             snapshot,
             position: Some(0),
+            is_first: true,
         }
     }
 
@@ -62,10 +64,12 @@ impl<I: Iterator<Item = io::Result<Bytes>>> Batches<I> {
         };
         let mut stored = Vec::new();
         let mut lengths = Vec::new();
+        let stays_empty = std::mem::take(&mut self.is_first) && self.snapshot == Some(0);
         loop {
             let is_cut =
                 self.snapshot == Some(start + stored.len() as u64) || (!self.is_json && lengths.len() == MAX_LENGTHS);
             let fits = |message: &io::Result<Bytes>| match message {
+                Ok(_) if stays_empty => false,
                 Ok(message) => stored.is_empty() || (!is_cut && stored.len() + message.len() <= self.max_bytes),
                 Err(_) => true,
             };
@@ -132,6 +136,7 @@ mod tests {
             cut(&["1,", "[2],", "3,", "4,"], true, 99, Some(6)),
             ["[1,[2]] ", "[3,4] "]
         );
+        assert_eq!(cut(&["1,", "2,"], true, 99, Some(0)), [" ", "[1,2] "]);
         assert_eq!(cut(&["[1],", "234,"], true, 5, None), ["[[1]] ", "234 "]);
     }
 }

@@ -6,8 +6,8 @@
 //! | `compare` | compares a stream that exists with the backup's |
 //! | `transfer` | creates one stream, or finishes one that an interrupted run has begun |
 //!
-//! The streams themselves are the only record of progress. Each is created with its first messages, and every further append has
-//! preconditions. So the command can be repeated, or run twice at once.
+//! A stream is created with its first messages, and every further append has preconditions. While one is unfinished, an empty
+//! stream marks it, as an application's own stream may begin alike. So the command can be repeated, or run twice at once.
 
 mod batch;
 mod compare;
@@ -43,7 +43,10 @@ const JOBS: usize = 16;
 /// Creates the streams that are missing, with their messages, content type, lifetime, limits and closed state. Lists those that
 /// exist but differ, and never changes them. After an interruption, run the same command again.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("streams").required(true)))]
+#[command(
+    group(ArgGroup::new("streams").required(true)),
+    override_usage = "weir cluster restore-streams [OPTIONS] <BACKUP> <NAME>\n       weir cluster restore-streams [OPTIONS] <BACKUP> --prefix <PREFIX>"
+)]
 pub(super) struct RestoreStreamsArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote
     backup: PathBuf,
@@ -89,6 +92,17 @@ impl RestoreStreamsArgs {
             .map_err(|error| ClientError::Argument(format!("--to gives the name {target:?}: {error}")))
     }
 
+    fn refuse_mistaken_target(&self) -> Result<(), ClientError> {
+        let Some(to) = &self.to else { return Ok(()) };
+        let lacks_slash = self.from().ends_with('/') && !to.value.is_empty() && !to.value.ends_with('/');
+        let advice = match &to.advice {
+            Some(advice) => advice,
+            None if lacks_slash => "end it with a slash, as --prefix does",
+            None => return Ok(()),
+        };
+        Err(ClientError::Argument(format!("--to is '{}': {advice}", to.value)))
+    }
+
     /// A URL could name another server than `--admin-url` does.
     fn refuse_urls(&self) -> Result<(), ClientError> {
         let mut servers = self.prefix.iter().chain(&self.to).map(|prefix| &prefix.server);
@@ -102,10 +116,11 @@ impl RestoreStreamsArgs {
 
 pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, json: bool) -> Result<(), ClientError> {
     args.refuse_urls()?;
+    args.refuse_mistaken_target()?;
     let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
     point::require_points(&status)?;
     let max_body_bytes = max_body_bytes(client).await?;
-    let backup = backups::select(&args.backup, args.at, "reading")?;
+    let backup = backups::select(&args.backup, args.at, Some(&status.cluster), "reading")?;
     if backup.manifest.cluster != status.cluster {
         print_stderr(format_args!(
             "weir: the backup is of another cluster than {}",
@@ -239,7 +254,7 @@ fn summarize(backup: &LatestBackup, transfers: &[Transfer<'_>], dry_run: bool, j
         return printed;
     };
     let lacking = outcomes().filter(|outcome| outcome.exit().is_some()).count();
-    let advice = if exit == Exit::Conflict {
+    let advice = if outcomes().any(|outcome| matches!(outcome, Outcome::Different(_))) {
         ". With --to, they get other names"
     } else {
         ""

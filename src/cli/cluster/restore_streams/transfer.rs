@@ -20,6 +20,10 @@ pub(super) const RETRY_TIME: Duration = Duration::from_secs(30);
 /// How often a stream is looked at again after a precondition has failed, as after a lost response or beside another run.
 const MAX_ATTEMPTS: usize = 20;
 
+/// Where unfinished streams are marked. A mark that no run comes back for expires.
+const MARKS_PREFIX: &str = "weir-restore-streams/";
+const MARK_TTL_SECONDS: u64 = 7 * 86_400;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// It was missing or unfinished.
@@ -225,8 +229,18 @@ impl<'a> Transfer<'a> {
                         "it has other messages from byte {position} on"
                     )));
                 }
-                if !self.is_unfinished(&existing, &mut batches)? {
-                    return Ok(existing.compare_ends(source));
+                let outcome = existing.compare_ends(source);
+                if existing.is_original || !self.is_marked().await? {
+                    return Ok(outcome);
+                }
+                if outcome.exit().is_none() {
+                    self.unmark().await?;
+                    return Ok(outcome);
+                }
+                if existing.is_closed() || !self.skip_finished_batches(&existing, &mut batches)? {
+                    let reason =
+                        "an interrupted run has begun it, and it was closed or changed since: delete it, and repeat";
+                    return Ok(Outcome::Different(reason.to_owned()));
                 }
                 existing.incarnation
             }
@@ -235,8 +249,40 @@ impl<'a> Transfer<'a> {
             && let Some(batch) = batches.next().map_err(spool_failed)?
         {
             self.send(|| self.append(&batch, &incarnation)).await?;
+            if batch.is_last {
+                self.unmark().await?;
+            }
         }
         Ok(Outcome::Created)
+    }
+
+    /// Sends a request for the mark of an unfinished stream. Returns whether the mark was there.
+    async fn send_for_mark(&self, method: Method) -> Result<bool, ClientError> {
+        let name = self.name.as_str();
+        let mark = format!("{MARKS_PREFIX}{:08x}-{}", crc32c::crc32c(name.as_bytes()), name.len());
+        let mark = StreamName::new(&mark).map_err(|error| ClientError::Argument(error.to_string()))?;
+        let request = || match method {
+            Method::PUT => self
+                .client
+                .stream(Method::PUT, &mark)
+                .header(headers::STREAM_TTL, MARK_TTL_SECONDS),
+            _ => self.client.stream(method.clone(), &mark),
+        };
+        match self.send(request).await {
+            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    async fn is_marked(&self) -> Result<bool, ClientError> {
+        self.send_for_mark(Method::HEAD).await
+    }
+
+    async fn unmark(&self) -> Result<(), ClientError> {
+        if !self.dry_run {
+            self.send_for_mark(Method::DELETE).await?;
+        }
+        Ok(())
     }
 
     /// The position of the snapshot in the new stream.
@@ -245,16 +291,15 @@ impl<'a> Transfer<'a> {
         source.snapshot()?.checked_sub(source.readable().start)
     }
 
-    /// Whether a stream with the backup's first bytes ends where a batch does, as only an interrupted run leaves it. Skips the
-    /// batches that it has.
-    fn is_unfinished(
+    /// Skips the batches that a stream with the backup's first bytes has. Returns whether it ends where one of them does.
+    fn skip_finished_batches(
         &self,
         existing: &Existing,
         batches: &mut Batches<impl Iterator<Item = io::Result<Bytes>>>,
     ) -> Result<bool, ClientError> {
         let wanted = self.source.stream.readable();
         let is_beginning = existing.readable.start == wanted.start && existing.readable.end < wanted.end;
-        if existing.is_original || existing.is_closed() || !is_beginning {
+        if !is_beginning {
             return Ok(false);
         }
         let end = existing.readable.end - wanted.start;
@@ -273,6 +318,9 @@ impl<'a> Transfer<'a> {
     ) -> Result<String, ClientError> {
         let source = &self.source.stream;
         let batch = batches.next().map_err(spool_failed)?;
+        if batch.as_ref().is_some_and(|batch| !batch.is_last) {
+            self.send_for_mark(Method::PUT).await?;
+        }
         let retention = source.own_retention();
         let mut settings = vec![
             (

@@ -209,8 +209,8 @@ fn restore_refuses_damaged_backup_and_cleans_up() {
         "group-2 is damaged: it is truncated",
     );
     with("backup.json", &|file| file[60] ^= 1, "backup.json is damaged");
-    let newer = |file: &mut Vec<u8>| *file = br#"{"format":2,"something":"new"}"#.to_vec();
-    with("backup.json", &newer, "was written by a newer Weir: it has format 2");
+    let newer = |file: &mut Vec<u8>| *file = br#"{"format":3,"something":"new"}"#.to_vec();
+    with("backup.json", &newer, "was written by a newer Weir: it has format 3");
     let first = fs::read(backup.join("group-1")).unwrap();
     with(
         "group-2",

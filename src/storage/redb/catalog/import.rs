@@ -13,7 +13,7 @@ use crate::tier::{ObjectId, Rebuild};
 const CHUNK_BYTES: usize = 4 << 20;
 
 /// Takes all records of a catalog, and then the pieces of each stream in the order of their positions.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Assembler {
     /// Where the tiered bytes end, for each stream that has some.
     tiered_until: HashMap<u64, u64>,
@@ -31,6 +31,16 @@ pub enum Assembled {
 }
 
 impl Assembler {
+    /// `seed` must be a hash that differs between stores: nodes cache blocks by their objects' ids, whatever their group.
+    #[must_use]
+    pub fn new(seed: u64) -> Self {
+        Self {
+            tiered_until: HashMap::new(),
+            tier: Rebuild::new(seed),
+            chunk: BytesMut::new(),
+        }
+    }
+
     /// Adds a record of the catalog.
     pub fn put_record(&mut self, record: &Record) -> Result<(), StorageError> {
         if let Content::Stream(stream) = record.content()?

@@ -1,0 +1,193 @@
+//! Removes the old members of a series.
+
+use std::time::{Duration, SystemTime};
+use std::{fs, io};
+
+use weir_bucket::Folder;
+
+use super::manifest::{FILE, failed};
+use super::member::{Member, begun_at, cluster_of, entries, is_backup_file};
+use super::points::{self, PACKS, POINTS};
+use super::{BackupError, BackupState, Series, Target};
+
+const RETENTION_TEXT: &[u8] = b"The name of this file says how many full copies the series keeps, and for how long.\n";
+
+/// What a series with points keeps. Its last chain records this, so that a run with other flags does not remove more by accident.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Retention {
+    /// How many full copies. A wrong clock cannot remove these.
+    pub copies: usize,
+    /// How far back any time can be restored. Full copies after recoveries do not shorten this.
+    pub time: Duration,
+}
+
+impl Retention {
+    pub(super) fn parse(file: &str) -> Option<Self> {
+        let (copies, seconds) = file.strip_prefix("keep-")?.strip_suffix('s')?.split_once('-')?;
+        Some(Self {
+            copies: copies.parse().ok()?,
+            time: Duration::from_secs(seconds.parse().ok()?),
+        })
+    }
+
+    fn file(self) -> String {
+        format!("keep-{}-{}s", self.copies, self.time.as_secs())
+    }
+
+    /// The one that the last of these members with any has recorded.
+    fn last_of(members: &[Member]) -> Option<Self> {
+        let of = |member: &Member| member.file_names().filter_map(Self::parse).max();
+        members.iter().rev().find_map(of)
+    }
+
+    fn record(self, member: &Member) -> io::Result<()> {
+        let own = self.file();
+        if !member.file_names().any(|file| file == own) {
+            member.folder.write(&own, RETENTION_TEXT)?;
+        }
+        let mut others = member
+            .file_names()
+            .filter(|file| *file != own && Self::parse(file).is_some());
+        others.try_for_each(|file| remove_file(&member.folder, file))
+    }
+}
+
+impl Series {
+    /// Keeps the backup `newest` and the complete ones before it, up to `keep` in all, and the time for which a job keeps its
+    /// points. Removes the same cluster's older backups, and its unfinished ones before `newest`. Returns the names of the
+    /// removed backups.
+    ///
+    /// # Errors
+    /// If `newest` is not complete, which removes nothing, or if a file cannot be removed.
+    pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
+        let members = self.members_until(newest)?;
+        let time = Retention::last_of(&members).map(|retention| retention.time);
+        self.remove_surplus(&members, newest, keep, time)
+    }
+
+    /// As [`Series::prune`], for the chain `newest`, which then records the retention.
+    #[doc(hidden)]
+    pub fn retain(&self, newest: &str, retention: Retention) -> Result<Vec<String>, BackupError> {
+        let members = self.members_until(newest)?;
+        if let Some(chain) = members.last() {
+            retention
+                .record(chain)
+                .map_err(|source| failed(chain.folder.path(), source))?;
+        }
+        self.remove_surplus(&members, newest, retention.copies, Some(retention.time))
+    }
+
+    /// The retention that the series has recorded, for this cluster or else for another, such as its original. Also returns the
+    /// number of the cluster's finished backups.
+    #[doc(hidden)]
+    pub fn retention(&self, cluster: &str) -> Result<(Option<Retention>, usize), BackupError> {
+        let members = self.members(&entries(&self.0)?)?;
+        let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_of(cluster));
+        let finished = own.iter().filter(|member| !member.is_unfinished()).count();
+        Ok((Retention::last_of(&own).or(Retention::last_of(&others)), finished))
+    }
+
+    /// The last finished backup of another cluster. No job of this one removes it.
+    #[doc(hidden)]
+    pub fn last_foreign(&self, cluster: &str) -> Result<Option<String>, BackupError> {
+        let mut members = self.members(&entries(&self.0)?)?.into_iter();
+        let foreign = members.rfind(|member| !member.is_of(cluster) && !member.is_unfinished());
+        Ok(foreign.map(|member| member.name))
+    }
+
+    /// The members of the same cluster, up to `newest`.
+    fn members_until(&self, newest: &str) -> Result<Vec<Member>, BackupError> {
+        let mut members = self.members(&entries(&self.0)?)?;
+        members.retain(|member| cluster_of(&member.name) == cluster_of(newest));
+        let position = members.iter().position(|member| member.name == newest);
+        members.truncate(position.map_or(0, |index| index + 1));
+        Ok(members)
+    }
+
+    fn remove_surplus(
+        &self,
+        members: &[Member],
+        newest: &str,
+        keep: usize,
+        time: Option<Duration>,
+    ) -> Result<Vec<String>, BackupError> {
+        let since = time.map(|time| SystemTime::now().checked_sub(time).unwrap_or(SystemTime::UNIX_EPOCH));
+        // A job prunes after every point, while checking a chain lists all its files.
+        if members.last().is_some_and(Member::is_chain) && surplus(members, keep, since, |_| true).is_empty() {
+            return Ok(Vec::new());
+        }
+        let is_complete = |member: &Member| member.describe().state == BackupState::Complete;
+        if !members.last().is_some_and(is_complete) {
+            let refusal = io::Error::other("it is not complete, so no earlier backup is removed");
+            return Err(failed(&self.0.path().join(newest), refusal));
+        }
+        let mut removed = Vec::new();
+        for member in surplus(members, keep, since, is_complete) {
+            if remove(&member.folder).map_err(|source| failed(member.folder.path(), source))? {
+                removed.push(member.name.clone());
+            }
+        }
+        Ok(removed)
+    }
+}
+
+/// The members to remove, the latest first. The last member is complete.
+fn surplus(
+    members: &[Member],
+    keep: usize,
+    since: Option<SystemTime>,
+    is_complete: impl Fn(&Member) -> bool,
+) -> Vec<&Member> {
+    let mut surplus = Vec::new();
+    let mut kept = 0;
+    let mut reaches_since = false;
+    for member in members.iter().rev() {
+        if member.is_unfinished() || (kept >= keep && reaches_since) {
+            surplus.push(member);
+        } else if kept == 0 || is_complete(member) {
+            kept += 1;
+            reaches_since |= since.is_none_or(|since| begun_at(&member.name).is_some_and(|begun| begun <= since));
+        }
+    }
+    surplus
+}
+
+/// Removes a backup, unless it is known to be running. Files that Weir did not write stay.
+///
+/// The manifest sorts first and the number last, so an interruption leaves an unfinished backup at the same position.
+pub(super) fn remove(backup: &Folder) -> io::Result<bool> {
+    if !backup.is_bucket() && Target::is_locked(backup.path()) {
+        return Ok(false);
+    }
+    // An operator has moved this backup elsewhere, so only the link is removed.
+    if !backup.is_bucket() && backup.path().is_symlink() {
+        return fs::remove_file(backup.path()).map(|()| true);
+    }
+    let mut names = backup.list()?;
+    if names.iter().any(|name| name == POINTS || name == PACKS) {
+        if names.iter().any(|name| name == FILE) {
+            remove_file(backup, FILE)?;
+        }
+        points::remove_points(backup)?;
+        names = backup.list()?;
+    }
+    for name in names.iter().filter(|name| is_backup_file(name)) {
+        remove_file(backup, name)?;
+    }
+    if !backup.is_bucket() && backup.list()?.is_empty() {
+        unless_missing(fs::remove_dir(backup.path()))?;
+    }
+    Ok(true)
+}
+
+pub(super) fn remove_file(folder: &Folder, name: &str) -> io::Result<()> {
+    unless_missing(folder.remove(name))
+}
+
+/// Another job may be removing the same backup.
+fn unless_missing(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
