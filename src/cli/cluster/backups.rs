@@ -147,7 +147,7 @@ pub(super) fn time(text: &str) -> Result<SystemTime, String> {
         None => Timestamp::parse_rfc3339(text).map(|time| UNIX_EPOCH + Duration::from_millis(time.as_millis())),
     };
     let advice =
-        "give a time with seconds and a zone, as 2026-12-30T14:05:00Z or 2026-12-30T15:05:00+01:00, or '10m ago'";
+        "give a time with seconds and a zone, as 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00, or '10m ago'";
     let time = time.ok_or(advice)?;
     let now = SystemTime::now();
     if time > now + CLOCK_TOLERANCE {

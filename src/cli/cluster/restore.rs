@@ -19,7 +19,7 @@ use crate::format::count;
 pub(super) struct RestoreArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
     backup: PathBuf,
-    /// Take the last point that was complete by this time, such as 2026-12-30T14:05:00Z or '10m ago'
+    /// Take the last point that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
     #[arg(long, value_name = "TIME", value_parser = backups::time)]
     at: Option<SystemTime>,
     /// The data directory of the new cluster's first node; must be new or empty

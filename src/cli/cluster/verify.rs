@@ -20,7 +20,7 @@ use crate::progress::Progress;
 pub(super) struct VerifyArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
     backup: PathBuf,
-    /// Check the full copy and all points around the last one that was complete by this time, such as 2026-12-30T14:05:00Z or '10m ago'
+    /// Check the full copy and all points around the last one that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
     #[arg(long, value_name = "TIME", value_parser = backups::time)]
     at: Option<SystemTime>,
 }

@@ -59,7 +59,7 @@ pub(super) struct RestoreStreamsArgs {
     /// Another name for the stream, or a prefix in the place of --prefix
     #[arg(long, value_name = "NAME", value_parser = stream_prefix)]
     to: Option<Prefix>,
-    /// Take the last point that was complete by this time, such as 2026-12-30T14:05:00Z or '10m ago'
+    /// Take the last point that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
     #[arg(long, value_name = "TIME", value_parser = backups::time)]
     at: Option<SystemTime>,
     /// Only show what would be created, and what differs
