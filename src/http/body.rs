@@ -1,5 +1,7 @@
 //! Receives a request's body completely, with a size limit, a minimum rate and a memory budget shared by all requests.
 
+use std::error::Error as _;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -123,6 +125,12 @@ impl RateCheck {
     }
 }
 
+/// Whether the connection has refused to grow its buffer. The client should retry then, which it would not after 400.
+fn is_cut_for_memory(error: &axum::Error) -> bool {
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    causes.any(|cause| cause.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::OutOfMemory))
+}
+
 impl Incoming {
     pub(crate) fn new(parts: &Parts, body: Body) -> Self {
         let announced = parts
@@ -216,6 +224,7 @@ impl Incoming {
                 // Only the flag END_STREAM ends a request, whatever the library makes of a reset or a lost connection.
                 Ok(None) if self.is_h2 && !self.body.is_end_stream() => return Err(BodyError::Incomplete),
                 Ok(None) => break,
+                Ok(Some(Err(error))) if is_cut_for_memory(&error) => return Err(BodyError::OverBudget),
                 Ok(Some(Err(_))) => return Err(BodyError::Incomplete),
                 Ok(Some(Ok(frame))) => frame,
             };
