@@ -181,6 +181,10 @@ pub async fn run(script: Rc<Script>) -> turmoil::Result {
     }
     script.set_phase(Phase::Glow);
     script.until(Phase::Stop).await;
+    // A connection that a partition has left dead shows only now. The clients go on until it is replaced.
+    for node in 1..=script.plan.cluster.nodes {
+        takes_writes(|| node).await;
+    }
     // Sending fails if all clients have already ended.
     let _ = end_load.send(true);
     for mut clients in clients {
