@@ -368,6 +368,7 @@ mod tests {
         let mut tier = TierStatus::default();
         tier.requests.insert("get", 4);
         lines.object_storage(Some(&tier), 1_798_000_000);
+        lines.backup_points(&Default::default());
         let differing = ["stream_roots".to_owned(), "a\"b".to_owned()];
         lines.history(&Default::default(), differing.iter());
         let text = lines.0;
