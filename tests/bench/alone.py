@@ -6,6 +6,7 @@ import statistics
 import threading
 import time
 
+import scaling
 from figures import Figure, say
 from launcher import Failure, Process, wait_until
 from processes import Home, cpu_seconds, kill_pid, resident_bytes
@@ -227,4 +228,6 @@ LINES = {
     "restart": restart,
     "leader-kill": leader_kill,
     "idle-cpu": idle_cpu,
+    "windows": scaling.windows,
+    "nodes": scaling.nodes,
 }

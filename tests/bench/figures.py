@@ -97,3 +97,8 @@ def show_run(who, run):
         f" p99 {latency['p99'] / 1000:.2f} max {latency['max'] / 1000:.1f} ms  client {run['client_cpu_seconds']:.1f} s"
         f"{usage}  errors {json.dumps(run['errors'])} {json.dumps(run['counts'])}"
     )
+
+
+def server_us(run: Run) -> float:
+    """The CPU time of all nodes per operation, in microseconds."""
+    return float(run["server_us"])

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
-from figures import Run, mib_per_second, p99_ms, throughput
+from figures import Run, mib_per_second, p99_ms, server_us, throughput
 
 
 class Workload(NamedTuple):
@@ -18,9 +18,12 @@ class Workload(NamedTuple):
     def heading(self) -> str:
         return f"{'Three nodes' if self.nodes > 1 else 'One node'}: {self.title}"
 
+    def is_lower_better(self) -> bool:
+        return self.pick in (p99_ms, server_us)
+
     def ratio(self, weir: float, other: float) -> float:
         """Above 1, Weir is faster."""
-        return other / weir if self.pick is p99_ms else weir / other
+        return other / weir if self.is_lower_better() else weir / other
 
 
 APPEND = Workload("256 B appends, 64 connections", "append --connections 64 --streams 100 --size 256", "appends/s")
@@ -44,6 +47,10 @@ SSE = Workload("SSE to 1,000 readers", "sse --connections 1000 --streams 1 --rat
 SSE_FOLLOWER = SSE._replace(title="SSE to 1,000 readers at a follower, one group", nodes=3, at_follower=True)
 CLUSTER_APPEND, CLUSTER_READ = APPEND._replace(nodes=3), READ._replace(nodes=3)
 TOKENS = Workload("token streams", "tokens --stream-rate 20 --size 64", "streams", nodes=3)
+NODE_TOKENS = TOKENS._replace(nodes=1)
+# Their lines search for a number of streams.
+SEARCHED = (TOKENS, NODE_TOKENS)
+TOKENS_300 = Workload("300 token streams", f"{TOKENS.load} --streams 300", "µs of CPU per token", server_us, nodes=3)
 
 SIDES = {
     "weir": "Weir",
@@ -71,7 +78,9 @@ LINES = {
     "cluster-etcd": Line(CLUSTER_APPEND, ["etcd"]),
     "cluster-groups": Line(CLUSTER_APPEND, ["ursula-3", "weir-16"]),
     "cluster-read-8k": Line(CLUSTER_READ, []),
-    "tokens": Line(TOKENS, []),
+    "tokens": Line(TOKENS, ["ursula-3"]),
+    "node-tokens": Line(NODE_TOKENS, ["durable-streams"]),
+    "tokens-300": Line(TOKENS_300, ["durable-streams", "ursula-3"]),
     "sse-follower": Line(SSE_FOLLOWER, ["durable-streams"]),
     "append-64": Line(APPEND, ["durable-streams"]),
     "append-1": Line(APPEND_1, ["durable-streams"]),

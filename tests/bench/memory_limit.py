@@ -7,7 +7,7 @@ import sides
 from cgroup import Cgroup
 from figures import Figure, Run, errors, say, show_run
 from launcher import Failure
-from lines import TOKENS, Workload
+from lines import SEARCHED, Workload
 from processes import Home
 from side_by_side import bench
 from usage import measure
@@ -15,7 +15,7 @@ from usage import measure
 
 def limited(options: Namespace, workload: Workload, name: str) -> list[Figure]:
     """All runs use the same nodes. These survive if none has ended, and each accepts an append afterwards."""
-    load = f"{workload.load} --streams {options.token_streams}" if workload is TOKENS else workload.load
+    load = f"{workload.load} --streams {options.token_streams}" if workload in SEARCHED else workload.load
     runs: list[Run] = []
     with ExitStack() as stack:
         server = sides.weir(options, options.weir, workload, stack.enter_context(Home(options.directory)))

@@ -13,9 +13,9 @@ sys.dont_write_bytecode = True
 
 import alone
 from chart import Panel, draw
-from figures import DISTURBED_CORES, Run, errors, median, number, p99_ms, say, spread
+from figures import DISTURBED_CORES, Run, errors, median, number, p99_ms, say, server_us, spread
 from launcher import Failure
-from lines import LINES, SIDES, TOKENS
+from lines import LINES, SEARCHED, SIDES
 from side_by_side import FULL_RUNS, FULL_SECONDS
 from tokens import LIMIT_MS, runs_at
 
@@ -35,6 +35,8 @@ def check(result: Result) -> None:
     is_repeated = conditions["runs"] >= FULL_RUNS or is_limited(result)
     if conditions["quick"] or conditions["seconds"] < FULL_SECONDS or not is_repeated:
         raise Failure(f"{result['line']} is from a short run")
+    if conditions.get("remote"):
+        raise Failure(f"{result['line']} is from other machines: use --preview")
     if not conditions["default_groups"]:
         raise Failure(f"{result['line']} did not have the default number of groups")
     if result["line"] in LINES:
@@ -68,7 +70,7 @@ def counts(named: dict[str, int]) -> str:
 
 
 def cpu(runs: list[Run]) -> str:
-    return f"{number(median(runs, lambda run: run['server_us']))} µs"
+    return f"{number(median(runs, server_us))} µs" if runs[0]["server_us"] else ""
 
 
 def comparisons(results: list[Result]) -> tuple[str, list[Panel]]:
@@ -82,7 +84,7 @@ def comparisons(results: list[Result]) -> tuple[str, list[Panel]]:
     for (workload, _), block in blocks.items():
         values = {side: [workload.pick(run) for run in runs] for side, runs in block.items()}
         weir = values[SIDES["weir"]]
-        title = f"{workload.heading()} ({workload.unit}{', lower is better' if workload.pick is p99_ms else ''})"
+        title = f"{workload.heading()} ({workload.unit}{', lower is better' if workload.is_lower_better() else ''})"
         if any(panel.title == title for panel in panels):
             title += ", in other runs"
         panels.append(Panel(title, values))
@@ -111,7 +113,7 @@ def token_streams(result: Result) -> tuple[str, Panel]:
         cells = [spread([p99_ms(run) for run in held]), cpu(held)] if held else ["", ""]
         rows.append([SIDES[side], f"{streams:,}", *cells, beyond])
         bars[SIDES[side]] = [streams]
-    title = f"{TOKENS.heading()} with p99 under {LIMIT_MS} ms"
+    title = f"{LINES[result['line']].workload.heading()} with p99 under {LIMIT_MS} ms"
     return table(f"{title} | Streams | p99 in ms (range) | CPU per token | Next step", rows), Panel(title, bars)
 
 
@@ -145,12 +147,11 @@ def provenance(results: list[Result]) -> str:
 def render(results: list[Result]) -> tuple[str, str]:
     """Returns the Markdown and the chart."""
     free = {result["line"]: result for result in results if not is_limited(result)}
-    compared, panels = comparisons([result for name, result in free.items() if name in LINES and name != "tokens"])
-    parts = [provenance(results), compared]
-    if "tokens" in free:
-        text, panel = token_streams(free["tokens"])
-        parts.append(text)
-        panels.insert(0, panel)
+    searched = [name for name in free if name in LINES and LINES[name].workload in SEARCHED]
+    tokens = [token_streams(free[name]) for name in searched]
+    compared, panels = comparisons([result for name, result in free.items() if name in LINES and name not in searched])
+    parts = [provenance(results), *(text for text, _ in tokens), compared]
+    panels = [panel for _, panel in tokens] + panels
     rows = [limited_row(result) for result in results if is_limited(result)]
     parts.append(table("Workload | Limit per node | Peak memory | Refusals | Other errors | Survived", rows))
     rows = [[f"`{name}`", f"{number(each['weir'])} {each['unit']}"] for name, each in free.items() if name not in LINES]

@@ -19,13 +19,29 @@ import alone
 from compare import compare
 from figures import Figure, say
 from launcher import Failure
-from lines import LINES, SIDES, TOKENS, by_workload
+from lines import LINES, SEARCHED, SIDES, TOKENS_300, by_workload
 from memory_limit import limited
 from options import parse, positive, program
+from servers import Remote
 from tokens import capacity
 
 # How many Ursula has.
 GROUPS = 16
+
+
+def can_be_remote(name: str) -> bool:
+    """The other lines start their servers in special ways, or measure their processes."""
+    if name not in LINES or name.startswith("tls-"):
+        return False
+    return LINES[name].workload is not TOKENS_300 and not LINES[name].workload.at_follower
+
+
+def remote_side(text: str) -> tuple[str, list[str]]:
+    side, _, urls = text.partition("=")
+    known = [side for side in SIDES if side.startswith(Remote.TARGETS)]
+    if side not in known or not urls:
+        raise argparse.ArgumentTypeError(f"give SIDE=URL,URL with one of {', '.join(known)}")
+    return side, urls.split(",")
 
 
 def arguments(args: list[str]) -> argparse.Namespace:
@@ -44,10 +60,16 @@ def arguments(args: list[str]) -> argparse.Namespace:
     add("--before", type=program, help="an earlier build of Weir, as one more side")
     add("--memory-limit", type=positive, metavar="MIB", help="run Weir alone, each node in a cgroup with this limit")
     add("--token-streams", type=positive, default=100, help="streams of tokens under a limit (default: %(default)s)")
+    add("--url", type=remote_side, action="append", metavar="SIDE=URL,URL", help="drive nodes that run elsewhere")
     add("--json", type=Path, help="write all runs and figures to this file, which report.py reads")
     options: argparse.Namespace = parse(parser, lines, "what to measure; everything when absent", args=args)
     if options.memory_limit and any(name in alone.LINES or name.startswith("tls-") for name in options.lines):
         parser.error("--memory-limit takes neither the lines of Weir alone nor those of TLS")
+    options.urls = dict(options.url or [])
+    if options.urls and ("weir" not in options.urls or options.before or options.memory_limit):
+        parser.error("--url needs the side weir, and takes neither --before nor --memory-limit")
+    if options.urls and not (options.lines and all(map(can_be_remote, options.lines))):
+        parser.error(f"--url needs some of these lines: {', '.join(filter(can_be_remote, LINES))}")
     if options.json and not options.json.parent.is_dir():
         parser.error(f"there is no directory {options.json.parent}")
     options.lines = options.lines or list(LINES if options.memory_limit else lines)
@@ -59,6 +81,7 @@ def conditions(options: argparse.Namespace) -> dict[str, object]:
     return {
         "started": datetime.now(UTC).isoformat(timespec="seconds"),
         "machine": f"{len(os.sched_getaffinity(0))} cores ({model[1] if model else platform.machine()})",
+        "remote": bool(options.urls),
         "quick": options.quick,
         "runs": options.runs,
         "seconds": options.seconds,
@@ -74,7 +97,7 @@ def measure(options: argparse.Namespace, names: list[str]) -> list[Figure]:
     if options.memory_limit:
         # Without peers, a workload's lines are all the same, so the result goes by the first.
         return limited(options, workload, by_workload(list(LINES))[workload][0])
-    return capacity(options) if workload is TOKENS else compare(options, workload, names)
+    return capacity(options, names[0]) if workload in SEARCHED else compare(options, workload, names)
 
 
 def main(options: argparse.Namespace) -> int:

@@ -69,6 +69,20 @@ class Server:
         wait_until(ready, f"{process.command[0]} to listen on {port}")
 
 
+class Remote(Server):
+    """Nodes that somebody else has started, as on other machines. Their CPU time and memory are not measured."""
+
+    TARGETS = ("weir", "durable-streams", "ursula")
+
+    def __init__(self, side: str, urls: list[str]) -> None:
+        super().__init__()
+        self.target = next(target for target in self.TARGETS if side.startswith(target))
+        self.urls = urls
+
+    def start(self) -> None:
+        """They run already."""
+
+
 class WeirDev(Server):
     """`weir dev`: one node with its defaults."""
 

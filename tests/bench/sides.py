@@ -1,7 +1,7 @@
 """Starts the sides of a comparison, and lets them take turns."""
 
 from argparse import Namespace
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -10,7 +10,7 @@ import peers
 from figures import Run, show_run
 from lines import Workload
 from processes import Home
-from servers import DurableStreams, Etcd, Server, Ursula
+from servers import DurableStreams, Etcd, Remote, Server, Ursula
 from side_by_side import turns
 from usage import measure
 from weir_serve import AtFollower, BehindNginx, Encrypted, WeirServe
@@ -25,8 +25,16 @@ def weir(options: Namespace, program: Path, workload: Workload, home: Path) -> W
     )
 
 
+def sides_of(options: Namespace, peers: Iterable[str]) -> list[str]:
+    """The sides of a comparison. With `--url`, only those that run elsewhere."""
+    builds = ["weir", "before"] if options.before else ["weir"]
+    return [side for side in dict.fromkeys([*builds, *peers]) if not options.urls or side in options.urls]
+
+
 def make(options: Namespace, side: str, workload: Workload, home: Path) -> Server:
     """A side's server, not started yet. Builds its program if the cache lacks it."""
+    if options.urls:
+        return Remote(side, options.urls[side])
     makers: dict[str, Callable[[], Server]] = {
         "weir": lambda: weir(options, options.weir, workload, home),
         "before": lambda: weir(options, options.before, workload, home),

@@ -1,11 +1,11 @@
-"""Searches for the most token streams that three nodes deliver within the latency limit."""
+"""Searches for the most token streams that each side delivers within the latency limit."""
 
 from argparse import Namespace
 
 from figures import Figure, Run, errors, p99_ms, show_run
-from lines import CLUSTER_APPEND, TOKENS
-from sides import running
-from usage import measure, wait_until_idle
+from lines import LINES
+from sides import running, sides_of
+from usage import measure
 
 LIMIT_MS = 50
 # From 10 to 3,700, about 10 % apart and rounded to two digits. Six runs bisect them.
@@ -37,28 +37,28 @@ def search(runs: list[Run], rounds: int) -> tuple[int, bool]:
     return STEPS[low], len(runs_at(runs, STEPS[low])) >= rounds
 
 
-def capacity(options: Namespace) -> list[Figure]:
-    """Searches for each build. The builds take turns."""
-    sides = ["weir", "before"] if options.before else ["weir"]
-    runs: dict[str, list[Run]] = {side: [] for side in sides}
+def capacity(options: Namespace, name: str) -> list[Figure]:
+    """Searches for each side. The sides take turns, and start afresh for each run."""
+    workload = LINES[name].workload
+    runs: dict[str, list[Run]] = {side: [] for side in sides_of(options, LINES[name].peers)}
     held: dict[str, int] = {}
-    with running(options, TOKENS, sides) as servers:
-        # A new node enlarges its journal under the first load. That would fail the first step, and so halve the range.
-        for server in servers.values():
-            measure(options, server, CLUSTER_APPEND.load)
-            wait_until_idle(server)
-        while len(held) < len(sides):
-            for side, server in servers.items():
-                streams, is_result = search(runs[side], options.runs)
-                if is_result:
-                    held[side] = streams
-                    continue
+    while len(held) < len(runs):
+        for side, own in runs.items():
+            streams, is_result = search(own, options.runs)
+            if is_result:
+                held[side] = streams
+                continue
+            with running(options, workload, [side]) as servers:
                 # The timeout keeps an overloaded step from working off its backlog.
-                run = measure(options, server, f"{TOKENS.load} --streams {streams} --timeout 1s", may_fail=True)
-                server.check()
-                show_run(f"{side}, {streams}", run)
-                runs[side].append(run)
-                wait_until_idle(server)
-    weir, before = held["weir"], held.get("before")
-    ratio, more = weir / before if before else None, {"runs": runs, "held": held}
-    return [Figure("tokens", TOKENS.unit, weir, f"p99 under {LIMIT_MS} ms", before, "before", ratio, weir > 0, more)]
+                load = f"{workload.load} --streams {streams} --timeout 1s"
+                own.append(measure(options, servers[side], load, may_fail=True))
+                servers[side].check()
+            show_run(f"{side}, {streams}", own[-1])
+    weir = held["weir"]
+    figure = Figure(
+        name, workload.unit, weir, f"p99 under {LIMIT_MS} ms", met=weir > 0, more={"runs": runs, "held": held}
+    )
+    for peer in [side for side in runs if side != "weir"][-1:]:
+        figure.peer, figure.peer_name = held[peer], peer
+        figure.ratio = weir / held[peer] if held[peer] else None
+    return [figure]

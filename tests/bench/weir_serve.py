@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Self
 
 import peers
-from cgroup import Cgroup
+from cgroup import NodeCgroup
 from launcher import Failure, Process, free_base_port, wait_until
 from processes import children
 from servers import Server, ask_cluster
@@ -62,7 +62,7 @@ class WeirServe(Server):
     def url(self, port: int) -> str:
         return f"{'https' if self.tls else 'http'}://127.0.0.1:{port}"
 
-    def start(self, cgroups: Sequence[Cgroup] = ()) -> Self:
+    def start(self, cgroups: Sequence[NodeCgroup] = ()) -> Self:
         """Starts the nodes, each in its cgroup if there are any, and waits until they serve."""
         self.urls = [self.url(port) for port in self.ports]
         for node, port in enumerate(self.ports):
@@ -107,7 +107,7 @@ class WeirServe(Server):
 class Encrypted(WeirServe):
     """A node with a certificate."""
 
-    def start(self, cgroups: Sequence[Cgroup] = ()) -> Self:
+    def start(self, cgroups: Sequence[NodeCgroup] = ()) -> Self:
         self.certify()
         self.tls = ssl.create_default_context(cafile=self.home / "ca.crt")
         self.args += ["--tls-cert", f"{self.home}/127.0.0.1.crt", "--tls-key", f"{self.home}/127.0.0.1.key"]
@@ -119,7 +119,7 @@ class BehindNginx(WeirServe):
 
     nginx: Process | None = None
 
-    def start(self, cgroups: Sequence[Cgroup] = ()) -> Self:
+    def start(self, cgroups: Sequence[NodeCgroup] = ()) -> Self:
         self.certify()
         super().start(cgroups)
         home, port = self.home, free_base_port([0])
