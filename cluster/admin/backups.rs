@@ -110,8 +110,14 @@ impl Admin {
 
     /// Records that a backup was completed now, so that monitoring can detect when backups stop.
     pub async fn record_backup(&self) -> Result<(), AdminError> {
-        let now_seconds = self.manager.context().time.wall().as_millis() / 1000;
-        self.run(&MetaCommand::RecordBackup(now_seconds)).await.map(drop)
+        self.run(&MetaCommand::RecordBackup(self.now_seconds())).await.map(drop)
+    }
+
+    /// The cluster's time, by which backups are recorded, in seconds since 1970.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn now_seconds(&self) -> u64 {
+        self.manager.context().time.wall().as_millis() / 1000
     }
 
     /// Records that a point was completed now. The next is due after `interval`, unless that is zero, and the next full copy after
@@ -119,7 +125,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn record_point(&self, interval: u64, full_due_in: i64) -> Result<(), AdminError> {
         self.require(Feature::BackupPoints)?;
-        let completed_at = self.manager.context().time.wall().as_millis() / 1000;
+        let completed_at = self.now_seconds();
         let point = BackupPoint {
             completed_at,
             interval,

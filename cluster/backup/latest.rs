@@ -7,8 +7,8 @@ use weir_bucket::Folder;
 
 use super::{BackupError, Manifest, points};
 
-/// How far two clocks may differ without a warning.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
+/// How far the clock of a backup's job may be ahead of this machine's.
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
 
 /// The result of [`super::Series::find_latest`]. It displays as its location, cluster, time and age.
 #[derive(Debug, Clone)]

@@ -61,7 +61,7 @@ use weir_storage::StorageError;
 
 pub use extract::{BackedUpStream, Extractor, Spool};
 pub(crate) use fit::{FitError, Fitter, remove_scratch};
-pub use latest::Latest;
+pub use latest::{CLOCK_TOLERANCE, Latest};
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
 pub use member::{BackupState, ListedBackup};
 pub(crate) use objects::Hold;

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use serde_json::{Value, json};
+use weir_cluster::points::CLOCK_TOLERANCE;
 use weir_cluster::{BackupError, BackupState, LatestBackup, ListedBackup, ListedPoint, Series};
 use weir_protocol::Timestamp;
 use weir_server::config;
@@ -18,9 +19,6 @@ use crate::format::{count, size, table};
 
 /// The name under which a series lists a backup in its own folder.
 pub(super) const MANIFEST: &str = "backup.json";
-
-/// How far the clock of a backup's job may be ahead of this machine's.
-pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
 
 /// List the backups in a directory or a bucket, and in its folders, with the times of their points.
 #[derive(Debug, Args)]

@@ -1,7 +1,5 @@
 //! Reads the state of the cluster. Every node reports on the whole cluster.
 
-use std::time::UNIX_EPOCH;
-
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -107,14 +105,13 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
         None
     };
     let backed_up_at = state.backed_up_at();
-    let now_seconds = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let status = Status {
         splits,
         tier: node.tier(),
         backed_up_at: (backed_up_at > 0).then_some(backed_up_at),
         last_point: state.last_point().map(|point| LastPoint {
             completed_at: point.completed_at,
-            age_seconds: now_seconds.saturating_sub(point.completed_at),
+            age_seconds: node.now_seconds().saturating_sub(point.completed_at),
             interval_seconds: point.interval,
             full_due_at: point.full_due_at,
         }),
