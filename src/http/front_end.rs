@@ -16,7 +16,7 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, StatusCode, Version};
 use tower::Service;
-use weir_budget::{Client, Reservation};
+use weir_budget::Client;
 use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_protocol::{Clock, Fault, Streams, headers};
 use weir_subscription::Subscriptions;
@@ -235,7 +235,7 @@ impl FrontEnd {
         route: &Route,
         caller: Result<Caller, Box<Response>>,
         name: &str,
-        unread_bytes: u64,
+        unread_bytes: Option<u64>,
     ) -> Result<Shared, Box<Response>> {
         let Some(logins) = &self.logins else {
             return caller.map(|_| Shared::clone(&self.app));
@@ -250,10 +250,9 @@ impl FrontEnd {
                 return Err(refusal);
             }
         };
-        let mut buffered = Reservation::new(&self.app.budgets.bodies);
-        if unread_bytes > 0 {
-            let reserved = buffered.resize(unread_bytes).map_err(BodyError::from);
-            reserved.map_err(|error| Box::new(route.refuse(error.into())))?;
+        let buffered = unread_bytes.map(|bytes| self.app.budgets.bodies.try_reserve(bytes));
+        if let Some(Err(error)) = buffered {
+            return Err(Box::new(route.refuse(BodyError::from(error).into())));
         }
         if let Some(delay) = session.delay() {
             // A shutdown ends the wait, so that the write is not lost.
@@ -352,12 +351,12 @@ async fn dispatch(app: &Shared, route: &Route, request: Request) -> Response {
 }
 
 /// How much of a body the connection may buffer while its request waits. HTTP/1.1 leaves it to the kernel.
-fn unread_bytes(request: &Parts, body: &Body) -> u64 {
+fn unread_bytes(request: &Parts, body: &Body) -> Option<u64> {
     if request.version != Version::HTTP_2 || body.is_end_stream() {
-        return 0;
+        return None;
     }
     let window = u64::from(H2_STREAM_WINDOW_BYTES);
-    body.size_hint().upper().map_or(window, |bytes| bytes.min(window))
+    Some(body.size_hint().upper().map_or(window, |bytes| bytes.min(window)))
 }
 
 /// Whether the request is a write of an idempotent producer.

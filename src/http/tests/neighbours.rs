@@ -1,5 +1,6 @@
 //! What one client holds or asks for takes nothing from another, and stays within the budgets.
 
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -95,6 +96,16 @@ async fn stalled_uploads_refuse_only_their_client() {
     assert_eq!(refused, [("token 0", "bodies")]);
     drop(uploads);
     assert_eq!(append(&front, NOISY, vec![0; LARGE]).await, 204);
+}
+
+#[tokio::test]
+async fn upload_cut_for_memory_may_be_retried() {
+    let front = front(Limits::default()).await;
+    for (kind, status) in [(ErrorKind::OutOfMemory, 429), (ErrorKind::ConnectionReset, 400)] {
+        let chunks = [Ok(Bytes::from("x")), Err(io::Error::from(kind))];
+        let body = Body::from_stream(futures_util::stream::iter(chunks));
+        assert_eq!(append(&front, NOISY, body).await, status);
+    }
 }
 
 #[tokio::test(start_paused = true)]
