@@ -5,11 +5,13 @@ import os
 import random
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import httpx
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
@@ -36,6 +38,42 @@ def plan(number):
     rng = random.Random(f"{os.environ['SEED']} {number}")
     messages = [[n, TEXT] if n % 67 else {"large": "x" * rng.randrange(400_000)} for n in range(200)]
     return [(message, rng.random() > 0.05 and rng.random() / 100) for message in messages]
+
+
+def run_program(name, code):
+    start = f"""
+import multiprocessing, os, sys, threading, weir_client
+name = {name!r}
+def connect():
+    return weir_client.Weir({NODES!r}, token=os.environ["TOKEN"])
+def in_child(target):
+    child = multiprocessing.get_context("fork").Process(target=target, daemon=True)
+    child.start()
+    child.join(60)
+    sys.exit(child.exitcode != 0)
+def in_daemon(target):
+    thread = threading.Thread(target=target, daemon=True)
+    thread.start()
+    thread.join()
+"""
+    return subprocess.run(
+        [sys.executable, "-c", start + code], check=False, capture_output=True, text=True, timeout=120
+    )
+
+
+def first_post_gets(replace):
+    """The next POST takes effect, but its response is the result of `replace`."""
+    send = httpx.AsyncClient.send
+    pending = [replace]
+
+    async def replacing(client, request, **options):
+        response = await send(client, request, **options)
+        if request.method != "POST" or not pending:
+            return response
+        await response.aclose()
+        return pending.pop()()
+
+    return mock.patch.object(httpx.AsyncClient, "send", replacing)
 
 
 class Tests(unittest.TestCase):
@@ -126,7 +164,7 @@ class Tests(unittest.TestCase):
         *_, last = weir.follow(name)
         self.assertEqual((last.abandoned, weir.read(name).messages), (True, [1]))
 
-    def test_exit_flushes_also_in_a_forked_process(self):
+    def test_exit_loses_nothing_also_in_a_forked_process(self):
         name = new_name()
         code = f"""
 import multiprocessing, os, weir_client
@@ -142,17 +180,15 @@ weir.writer({name!r}).append("parent" if child else "child")
         subprocess.run([sys.executable, "-c", code], check=True)
         self.assertEqual(weir.read(name).messages, ["worker", "child", "parent"])
 
-    def test_exit_flushes_over_a_new_connection_to_a_host_name(self):
+    def test_last_thread_connects_to_a_host_name(self):
         name = new_name()
         code = f"""
-import os, time, weir_client
+import os, threading, weir_client
 weir = weir_client.Weir({NODES[0].replace("127.0.0.1", "localhost")!r}, token=os.environ["TOKEN"])
 writer = weir.writer({name!r}, create={{}})
-time.sleep(4.5)
-for number in range(50):
-    writer.append(number)
+threading.Timer(4.5, lambda: [writer.append(number) for number in range(50)]).start()
 """
-        # At exit, the last batch finds its connection too old, or the first batch's still being made.
+        # After the main thread's end, the first batch finds its connection too old.
         subprocess.run([sys.executable, "-c", code], check=True)
         self.assertEqual(weir.read(name).messages, list(range(50)))
 
@@ -166,6 +202,80 @@ writer.append(1)
 """
         ended = subprocess.run([sys.executable, "-c", code], check=False, capture_output=True, text=True)
         self.assertEqual((ended.returncode, "closed" in ended.stderr), (1, True))
+
+    def test_dropped_client_loses_nothing_in_a_daemon_thread_or_a_child(self):
+        code = """
+def job():
+    writer = connect().writer(name, create={})
+    for number in range(20):
+        writer.append(number)
+"""
+        for run in ["in_daemon(job)", "in_child(job)"]:
+            with self.subTest(run):
+                ended = run_program(name := new_name(), code + run)
+                self.assertEqual((ended.returncode, ended.stderr, weir.read(name).messages), (0, "", list(range(20))))
+
+    def test_loss_fails_a_child_and_an_exit_and_keeps_buffered_files(self):
+        code = """
+def job():
+    global writer
+    writer = weir.writer(name, create={})
+    weir.close(name)
+    writer.append(1)
+def exits():
+    with weir.writer(name, create={}) as writer:
+        weir.close(name)
+        writer.append(1)
+        sys.exit(0)
+weir = connect()
+"""
+        for run in ["job()", "in_child(job)", "exits()"]:
+            with self.subTest(run), tempfile.NamedTemporaryFile("r") as file:
+                ended = run_program(new_name(), f"{code}own = open({file.name!r}, 'w'); own.write('kept'); {run}")
+                self.assertEqual((ended.returncode, "closed" in ended.stderr, file.read()), (1, True, "kept"))
+
+    def test_block_that_never_ends_reports_its_loss(self):
+        code = """
+def tokens():
+    with connect() as weir, weir.writer(name, create={}) as writer:
+        weir.close(name)
+        yield writer.append(1)
+next(suspended := tokens())
+"""
+        self.assertIn("stream-closed", run_program(new_name(), code).stderr)
+
+    def test_dropped_writer_lets_its_stream_close(self):
+        async def drop_both():
+            async with asyncio.timeout(60), AsyncWeir(NODES, token=TOKEN) as client:
+                name = new_name()
+                weir.writer(name, create={"writer_timeout_seconds": 3}).append(1)
+                (await client.writer(name)).append(2)
+                return [message async for batch in client.follow(name) for message in batch.messages]
+
+        self.assertEqual(asyncio.run(drop_both()), [1, 2])
+
+    def test_repeated_write_spares_a_stream_that_was_created_again(self):
+        def create_again():
+            weir.delete(name)
+            weir.create(name)
+            raise httpx.ReadError("lost")
+
+        weir.create(name := new_name())
+        with Weir(NODES, token=TOKEN) as client:
+            for write in [lambda: client.append(name, [1]), lambda: client.close(name)]:
+                with first_post_gets(create_again):
+                    self.assert_fails("incarnation-mismatch", write)
+                self.assertEqual((weir.read(name).messages, weir.head(name).closed), ([], False))
+
+    def test_idle_writer_survives_a_full_disk(self):
+        refused = threading.Event()
+
+        def refuse():
+            refused.set()
+            return httpx.Response(507, json={"type": "urn:weir:problem:storage-full", "detail": ""})
+
+        with first_post_gets(refuse), weir.writer(new_name(), create={"writer_timeout_seconds": 300}):
+            self.assertTrue(refused.wait(120))
 
     def test_unused_client_flushes_and_ends_its_thread(self):
         name = new_name()
@@ -188,7 +298,7 @@ writer.append(1)
     def test_disconnect_raises_a_loss_that_nobody_has_seen(self):
         name = new_name()
         client = Weir(NODES, token=TOKEN)
-        writer = client.writer(name, create={})
+        writer = client.writer(name, create={}).__enter__()
         weir.close(name)
         writer.append(1)
         self.assertTrue(writer.aborted.wait(120))

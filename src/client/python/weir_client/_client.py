@@ -13,7 +13,7 @@ from ._follow import FollowOptions, follow
 from ._links import sign_link
 from ._messages import JSON_TYPE, encode
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
-from ._writer import AsyncWriter, WriterOptions, open_stream
+from ._writer import AsyncWriter, Sender, WriterOptions, open_stream
 
 
 class AsyncWeir:
@@ -25,7 +25,7 @@ class AsyncWeir:
     def __init__(self, nodes: str | Sequence[str], **options: Unpack[ConnectionOptions]) -> None:
         self._connection = Connection(nodes, options)
         # The event loop alone does not keep their tasks alive.
-        self._writers: set[AsyncWriter] = set()
+        self._senders: set[Sender] = set()
 
     async def request(
         self,
@@ -64,9 +64,9 @@ class AsyncWeir:
     async def writer(self, name: str, **options: Unpack[WriterOptions]) -> AsyncWriter:
         """Opens a writer for an open stream."""
         stream = await open_stream(self._connection, name, options)
-        writer = AsyncWriter(self._connection, name, stream, options.get("expected_offset"))
-        self._writers = {other for other in self._writers if not other._is_settled()} | {writer}
-        return writer
+        sender = Sender(self._connection, name, stream, options.get("expected_offset"))
+        self._senders = {other for other in self._senders if not other.is_settled()} | {sender}
+        return AsyncWriter(sender)
 
     async def head(self, name: str) -> StreamInfo | None:
         """A stream's metadata and its tail, if it exists."""
@@ -96,9 +96,9 @@ class AsyncWeir:
 
     async def disconnect(self) -> None:
         """Releases all writers, and closes the connections. Raises if a writer has lost messages unnoticed."""
-        writers = [writer for writer in self._writers if not writer._is_settled()]
-        results = await asyncio.gather(*(writer.release() for writer in writers), return_exceptions=True)
-        await asyncio.gather(*(writer._task for writer in writers), return_exceptions=True)
+        senders = [sender for sender in self._senders if not sender.is_settled()]
+        results = await asyncio.gather(*(sender.release() for sender in senders), return_exceptions=True)
+        await asyncio.gather(*(sender.task for sender in senders), return_exceptions=True)
         await self._connection.close()
         errors = [result for result in results if isinstance(result, BaseException)]
         for error in errors[1:]:

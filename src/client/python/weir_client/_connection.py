@@ -8,14 +8,22 @@ import re
 import ssl
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypedDict
 
 import httpx
 
 from ._credential import Credential, Secret
 from ._errors import WeirError, parse_problem, type_of_status
-from ._repeat import READS, backoff, is_repeatable, is_worth_repeating, leaves_outcome_unknown, retry_after
+from ._repeat import (
+    READS,
+    backoff,
+    is_repeatable,
+    is_worth_repeating,
+    leaves_outcome_unknown,
+    needs_incarnation,
+    retry_after,
+)
 
 # A Kubernetes Service keeps sending new connections to a pod that is cut off, and each of them costs this much.
 CONNECT_SECONDS = 1
@@ -124,6 +132,9 @@ class Connection:
     async def call(self, call: Call) -> httpx.Response:
         """Returns only a success."""
         headers = httpx.Headers(defined(call.headers))
+        if needs_incarnation(call.method, headers, bool(call.body)):
+            headers.update(defined({"stream-incarnation": await self._incarnation(call.path, headers)}))
+            call = replace(call, headers=headers)
         may_repeat = is_repeatable(call.method, headers, bool(call.body))
         credential = Credential(None) if "authorization" in headers else call.link or self.token
         deadline = time.monotonic() + self._retry_for
@@ -145,6 +156,17 @@ class Connection:
                     raise
                 log.info("repeating a request: %s", error)
             await asyncio.sleep(pause)
+
+    async def _incarnation(self, path: str, headers: httpx.Headers) -> str | None:
+        """If the HEAD is refused, the write goes without, and gets its own response."""
+        try:
+            response = await self.call(Call("HEAD", path, headers={"authorization": headers.get("authorization")}))
+        except WeirError as error:
+            if not error.status or is_worth_repeating(error.status, error.type):
+                raise
+            return None
+        incarnation: str | None = response.headers.get("stream-incarnation")
+        return incarnation
 
     def _move_on(self, node: str, error: WeirError, failures: int) -> float:
         """Returns the pause before the next attempt."""

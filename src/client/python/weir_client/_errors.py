@@ -21,7 +21,15 @@ TYPE_OF_STATUS = {
 }
 MISSING = {"stream-not-found", "stream-gone"}
 # The same request may succeed later.
-TRANSIENT = {"unavailable", "outcome-unknown", "overloaded", "limit-reached", "body-timeout", "internal"}
+TRANSIENT = {
+    "unavailable",
+    "outcome-unknown",
+    "overloaded",
+    "limit-reached",
+    "body-timeout",
+    "internal",
+    "storage-full",
+}
 
 RestartReason = Literal["trimmed", "replaced", "deleted", "snapshot-trimmed"]
 

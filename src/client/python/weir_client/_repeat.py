@@ -20,6 +20,18 @@ def is_repeatable(method: str, headers: httpx.Headers, has_body: bool) -> bool:
         return "stream-incarnation" in headers
     if method != "POST":
         return method in READS
+    return is_idempotent_post(headers, has_body) and not needs_incarnation(method, headers, has_body)
+
+
+def needs_incarnation(method: str, headers: httpx.Headers, has_body: bool) -> bool:
+    """Whether a POST could be repeated, except that another stream may have the name by then."""
+    if method != "POST" or "stream-incarnation" in headers:
+        return False
+    # A new stream refuses a producer's later appends, as a gap.
+    return is_idempotent_post(headers, has_body) and headers.get("producer-seq", "0") == "0"
+
+
+def is_idempotent_post(headers: httpx.Headers, has_body: bool) -> bool:
     if "producer-id" in headers:
         return True
     if "weir-trim-before" in headers:

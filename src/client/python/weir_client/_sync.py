@@ -2,8 +2,7 @@
 
 import asyncio
 import atexit
-import logging
-import multiprocessing.util
+import contextlib
 import os
 import sys
 import threading
@@ -17,7 +16,6 @@ import httpx
 
 from ._client import AsyncWeir
 from ._connection import ConnectionOptions
-from ._errors import WeirError
 from ._follow import FollowOptions
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._writer import AsyncWriter, WriterOptions
@@ -26,22 +24,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-# The processes in which a writer has lost messages, and no call could raise that.
-_processes_with_loss: set[int] = set()
-
-
-@atexit.register
-def _fail_after_loss() -> None:
-    """Python ignores the exceptions of exit handlers. This one runs after those that were registered since the import."""
-    if os.getpid() in _processes_with_loss:
-        logging.shutdown()
-        sys.stdout.flush()
-        sys.stderr.flush()
-        os._exit(1)
-
-
 class LastingExecutor(ThreadPoolExecutor):
-    """Resolves host names and gets tokens also at the program's exit, when Python's executors take no more work."""
+    """Resolves host names and gets tokens also after the main thread's end, when Python's executors take no more work."""
 
     def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         try:
@@ -52,25 +36,38 @@ class LastingExecutor(ThreadPoolExecutor):
             return future
 
 
+_runners: "weakref.WeakSet[Runner]" = weakref.WeakSet()
+
+
+@atexit.register
+def _stop_runners() -> None:
+    """A daemon thread or a suspended generator may never leave its `with` block. The runner's thread prints a loss."""
+    for runner in list(_runners):
+        runner.stop()
+
+
 class Runner:
     """An event loop in a thread, with its client."""
 
     def __init__(self, client: AsyncWeir) -> None:
         self.client = client
         self.process = os.getpid()
-        self.is_stopped = False
+        self._is_stopped = False
+        # No call may reach the loop after its tasks are cancelled, as it would wait for ever.
+        self._submitting = threading.RLock()
+        self._stop = asyncio.Event()
         self._loop = asyncio.new_event_loop()
         self._loop.set_default_executor(LastingExecutor())
-        self._thread = threading.Thread(target=self._loop.run_forever, name="weir-client", daemon=True)
+        self._thread = threading.Thread(target=self._run_loop, name="weir-client", daemon=True)
         self._thread.start()
-        # A program that ends without a flush must not lose its last messages.
-        atexit.register(self.stop_unattended)
-        if multiprocessing.parent_process():
-            # Such a child may end without calling those handlers.
-            multiprocessing.util.Finalize(None, self.stop_unattended, exitpriority=0)
+        _runners.add(self)
+
+    def _is_running(self) -> bool:
+        # The thread neither survives a fork, nor runs while the interpreter is finalized.
+        return not self._is_stopped and self.process == os.getpid() and not sys.is_finalizing()
 
     def run(self, work: Callable[[], Awaitable[T]]) -> T:
-        if self.is_stopped or self.process != os.getpid():
+        if not self._is_running():
             raise ValueError("the client is disconnected, or this writer or reader is the parent process's")
         if threading.current_thread() is self._thread:
             raise ValueError("on_restart cannot use the client")
@@ -78,38 +75,45 @@ class Runner:
         async def run() -> T:
             return await work()
 
-        future = asyncio.run_coroutine_threadsafe(run(), self._loop)
+        with self._submitting:
+            if self._is_stopped:
+                raise ValueError("the client is disconnected")
+            future = asyncio.run_coroutine_threadsafe(run(), self._loop)
         try:
             return future.result()
         finally:
             # After Ctrl-C.
             future.cancel()
 
-    def stop_in_background(self) -> None:
-        """For the garbage collector, which may run in any thread, and must not wait."""
-        if not self.is_stopped and self.process == os.getpid():
-            threading.Thread(target=self.stop_unattended, name="weir-client-stop").start()
-
-    def stop_unattended(self) -> None:
-        try:
-            self.stop()
-        except WeirError:
-            _processes_with_loss.add(self.process)
-            raise
+    def stop_soon(self) -> None:
+        """Does not wait, so the garbage collector can call it in any thread."""
+        if self._is_running():
+            # The loop may have closed since.
+            with contextlib.suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(self._stop.set)
 
     def stop(self) -> None:
-        atexit.unregister(self.stop_unattended)
-        if self.is_stopped or self.process != os.getpid():
+        self.stop_soon()
+        if self.process == os.getpid():
+            self._thread.join()
+
+    def disconnect(self) -> None:
+        if not self._is_running():
             return
         try:
-            self.run(self._disconnect)
+            self.run(self.client.disconnect)
         finally:
-            self.is_stopped = True
-            self._loop.call_soon_threadsafe(self._loop.stop)
-            self._thread.join()
-            self._loop.close()
+            self.stop_soon()
+        self._thread.join()
 
-    async def _disconnect(self) -> None:
+    def _run_loop(self) -> None:
+        with contextlib.closing(self._loop):
+            self._loop.run_until_complete(self._stop.wait())
+            with self._submitting:
+                self._is_stopped = True
+            self._loop.run_until_complete(self._shut_down())
+
+    async def _shut_down(self) -> None:
         try:
             await self.client.disconnect()
         finally:
@@ -122,13 +126,17 @@ class Runner:
 
 
 class Writer:
-    """See `AsyncWriter`."""
+    """
+    See `AsyncWriter`. It queues messages only within its `with` block, whose end stores them or raises. At the program's
+    exit, an error could no longer change the exit code.
+    """
 
     def __init__(self, client: "Weir", runner: Runner, writer: AsyncWriter) -> None:
         # A client stops once nothing refers to it.
         self._client = client
         self._runner = runner
         self._writer = writer
+        self._is_in_block = False
         self._aborted: threading.Event | None = None
 
     @property
@@ -139,7 +147,7 @@ class Writer:
 
             async def watch() -> None:
                 event = self._writer.aborted
-                self._writer._task.add_done_callback(lambda _: aborted.set() if event.is_set() else None)
+                self._writer._sender.task.add_done_callback(lambda _: aborted.set() if event.is_set() else None)
 
             self._runner.run(watch)
         return self._aborted
@@ -150,10 +158,12 @@ class Writer:
         return self._writer.position
 
     def append(self, message: object) -> None:
-        """Queues a message. Raises if the writer has failed."""
+        """Queues a message within `with`, and otherwise waits until it is stored. Raises if the writer has failed."""
 
         async def append() -> None:
             self._writer.append(message)
+            if not self._is_in_block:
+                await self._writer.flush()
 
         self._runner.run(append)
 
@@ -170,6 +180,7 @@ class Writer:
         self._runner.run(self._writer.release)
 
     def __enter__(self) -> Self:
+        self._is_in_block = True
         return self
 
     def __exit__(
@@ -188,7 +199,7 @@ class Weir:
 
     def _start_runner(self) -> Runner:
         runner = Runner(self._connect())
-        weakref.finalize(self, runner.stop_in_background).atexit = False
+        weakref.finalize(self, runner.stop_soon).atexit = False
         return runner
 
     def _own_runner(self) -> Runner:
@@ -246,7 +257,7 @@ class Weir:
         return self._run(lambda weir: weir.link(name, seconds))
 
     def disconnect(self) -> None:
-        self._runner.stop()
+        self._runner.disconnect()
 
     def __enter__(self) -> Self:
         return self

@@ -3,8 +3,10 @@
 import asyncio
 import contextlib
 import math
+import os
 import secrets
 import time
+import weakref
 from collections import deque
 from types import TracebackType
 from typing import Literal, Self
@@ -67,10 +69,53 @@ async def require_open(
 class AsyncWriter:
     """
     Stores messages in order and exactly once, whichever nodes fail. After an error that retries do not cure it stores nothing
-    more, so the stream has no gap. A `with` block closes it, or releases it after an exception.
+    more, so the stream has no gap. A `with` block closes it. It is released after an exception there, or once nothing refers to it.
     """
 
+    def __init__(self, sender: "Sender") -> None:
+        self._sender = sender
+        weakref.finalize(self, sender.release_soon).atexit = False
+
+    @property
+    def aborted(self) -> asyncio.Event:
+        """Set when the writer fails, as when somebody else closes or deletes the stream."""
+        return self._sender.watch()
+
+    @property
+    def position(self) -> Position:
+        """The stream's tail when the last batch was acknowledged."""
+        return self._sender.position
+
+    def append(self, message: object) -> None:
+        """Queues a message. Raises if the writer has failed. A source that never waits must await `flush` now and then."""
+        self._sender.append(message)
+
+    async def flush(self) -> None:
+        """Returns when all messages so far are stored. Raises if the writer has failed."""
+        await self._sender.flush()
+
+    async def close(self) -> None:
+        """Flushes, and closes the stream with the last batch."""
+        await self._sender.close()
+
+    async def release(self) -> None:
+        """Flushes, and leaves the stream open. Its writer timeout then runs out, unless another writer takes over."""
+        await self._sender.release()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._sender.end_block(error)
+
+
+class Sender:
+    """A writer's queue and task. The task refers only to this, so that a writer that is dropped can be collected."""
+
     def __init__(self, connection: Connection, name: str, stream: StreamInfo, expected_offset: str | None) -> None:
+        self._process = os.getpid()
         self._connection = connection
         self._name = name
         self._stream = stream
@@ -96,19 +141,16 @@ class AsyncWriter:
         self._timeout = max(self._keep_alive_seconds, MIN_TIMEOUT_SECONDS)
         self._has_raised = False
         self.position = Position(offset=stream.offset, incarnation=stream.incarnation)
-        """The stream's tail when the last batch was acknowledged."""
-        self._task = asyncio.create_task(self._run())
+        self._has_logged = False
+        self.task = asyncio.create_task(self._run())
 
-    @property
-    def aborted(self) -> asyncio.Event:
-        """Set when the writer fails, as when somebody else closes or deletes the stream."""
+    def watch(self) -> asyncio.Event:
         if not self._is_watched:
             self._is_watched = True
             self._has_work.set()
         return self._aborted
 
     def append(self, message: object) -> None:
-        """Queues a message. Raises if the writer has failed. A source that never waits must await `flush` now and then."""
         self._check()
         if self._end:
             raise ValueError(f"the writer of {self._name} has ended")
@@ -118,7 +160,6 @@ class AsyncWriter:
             self._has_work.set()
 
     async def flush(self) -> None:
-        """Returns when all messages so far are stored. Raises if the writer has failed."""
         self._check()
         steps = self._steps
         self._steps_awaited = steps
@@ -129,7 +170,6 @@ class AsyncWriter:
             self._check()
 
     async def close(self) -> None:
-        """Flushes, and closes the stream with the last batch."""
         if self._end == "release":
             raise ValueError(f"the writer of {self._name} was released")
         if not self._end:
@@ -138,32 +178,55 @@ class AsyncWriter:
         await self.flush()
 
     async def release(self) -> None:
-        """Flushes, and leaves the stream open. Its writer timeout then runs out, unless another writer takes over."""
         self._end = self._end or "release"
         await self.flush()
 
-    async def __aenter__(self) -> Self:
-        return self
+    def release_soon(self) -> None:
+        """Does not wait, so the garbage collector can call it in any thread."""
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        if error:
-            with contextlib.suppress(WeirError):
+        def release() -> None:
+            self._end = self._end or "release"
+            self._has_work.set()
+            self.task.add_done_callback(lambda _: self.log_loss())
+
+        if self.task.done():
+            self.log_loss()
+        elif self._process == os.getpid():
+            try:
+                self.task.get_loop().call_soon_threadsafe(release)
+            except RuntimeError:
+                # The loop is closed.
+                self.log_loss()
+
+    async def end_block(self, error: BaseException | None) -> None:
+        if error is None:
+            await (self.flush() if self._end == "release" else self.close())
+        elif not self.is_settled():
+            try:
                 await self.release()
-        elif self._end == "release":
-            await self.flush()
-        else:
-            await self.close()
+            except WeirError as failure:
+                # The block's own exception goes first, unless it could end the program as a success.
+                if isinstance(error, SystemExit):
+                    raise
+                log.error("the writer of %s has failed: %s", self._name, failure)
+
+    def log_loss(self) -> None:
+        """For when no call is left that could raise."""
+        is_reported = self._has_raised or self._has_logged
+        if self._steps_done < self._steps and not is_reported and self._process == os.getpid():
+            self._has_logged = True
+            log.error(
+                "the writer of %s has unsent messages: %s", self._name, self._failure or "flush or close it first"
+            )
 
     def _check(self) -> None:
         if self._failure:
             self._has_raised = True
             raise self._failure
 
-    def _is_settled(self) -> bool:
+    def is_settled(self) -> bool:
         """Whether it has ended, and nothing is lost that its user does not know of."""
-        return self._task.done() and (self._has_raised or self._steps_done == self._steps)
+        return self.task.done() and (self._has_raised or self._steps_done == self._steps)
 
     async def _run(self) -> None:
         try:
@@ -171,8 +234,7 @@ class AsyncWriter:
                 self._has_work.clear()
                 await (self._send() if self._steps_done < self._steps else self._rest())
         except asyncio.CancelledError:
-            if self._steps_done < self._steps:
-                log.error("the writer of %s was cancelled with unsent messages: flush or close it first", self._name)
+            self.log_loss()
             await self._fail(WeirError(f"the writer of {self._name} was cancelled", is_outcome_unknown=True))
             raise
         except Exception as error:  # noqa: BLE001 (the writer's next call raises it)
