@@ -1,8 +1,9 @@
 // The adapter with the SDK's own chat, in whichever version of `ai` is installed.
 import assert from "node:assert/strict"
+import { once } from "node:events"
 import { describe, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
-import { AbstractChat, streamText } from "ai"
+import { AbstractChat, streamText, validateUIMessages } from "ai"
 import { MockLanguageModelV3 } from "ai/test"
 import { Weir } from "weir-client"
 import { INTERRUPTED, readReply, respond, resume, stop, WeirChatTransport } from "weir-client/ai"
@@ -73,6 +74,8 @@ async function begin(app) {
   return { tab, done }
 }
 
+const toolCall = { type: "tool-input-available", toolCallId: "1", toolName: "pay", input: {} }
+
 describe("the adapter", { concurrency: true }, () => {
   test("a reply arrives once in tabs that send, resume, and resume again", async () => {
     const app = backend()
@@ -140,6 +143,97 @@ describe("the adapter", { concurrency: true }, () => {
     const tab = new Tab(app, [], { sendAutomaticallyWhen: () => asked++ < 0 })
     await tab.resumeStream()
     assert.deepEqual([tab.status, tab.reply, asked], ["ready", "half", 0])
+  })
+
+  test("a stop finds the reply of a request that useChat has aborted", async () => {
+    const app = backend()
+    const arrival = Promise.withResolvers()
+    let posted
+    const fetch = async (url, init) => {
+      if (init.method !== "POST") return app.fetch(url, init).finally(arrival.resolve)
+      posted = arrival.promise.then(() => app.fetch(url, init))
+      if (!init.signal) return posted
+      return Promise.race([posted, once(init.signal, "abort").then(() => init.signal.throwIfAborted())])
+    }
+    const tab = new Tab({ fetch })
+    const done = tab.sendMessage({ text: "Count" })
+    await until(() => posted !== undefined)
+    await Promise.all([tab.stop(), done])
+    await tab.stopReply()
+    app.finish = true
+    assert.equal((await until(() => app.ended)).state, "stopped")
+  })
+
+  for (const isAwaited of [true, false]) {
+    test(`a page's tool does not continue a stopped reply (awaited: ${isAwaited})`, async () => {
+      const app = backend({ generate: () => ReadableStream.from(app.calls++ === 0 ? [toolCall] : []) })
+      const result = Promise.withResolvers()
+      let running
+      const tab = new Tab(app, [], {
+        sendAutomaticallyWhen: () => app.calls === 1 && tab.lastMessage.parts[0].output === "paid",
+        onToolCall() {
+          running = result.promise.then(() => void tab.addToolOutput({ toolCallId: "1", output: "paid" }))
+          return isAwaited ? running : undefined
+        },
+      })
+      const done = tab.sendMessage({ text: "Pay" })
+      await until(() => running && app.ended)
+      await tab.stopReply()
+      app.name = newName()
+      result.resolve()
+      await done
+      await sleep(0)
+      await until(() => tab.status === "ready")
+      assert.deepEqual([app.calls, tab.lastMessage.parts[0].output], [1, "paid"])
+      await tab.sendMessage({ text: "Again" })
+      assert.deepEqual([app.calls, tab.status], [2, "ready"])
+    })
+  }
+
+  test("data before the model's start stays in one message", async () => {
+    for (const transient of [false, true]) {
+      const chunks = [{ type: "data-note", data: 1, transient }, { type: "start", messageId: "own" }, toolCall]
+      const app = backend({ generate: () => ReadableStream.from(chunks) })
+      const tab = new Tab(app)
+      await tab.sendMessage({ text: "Pay" })
+      await tab.resumeStream()
+      const { message } = await until(() => app.ended)
+      assert.deepEqual(tab.messages.slice(1), [message])
+      assert.deepEqual([message.parts.length, message.id === "own"], [transient ? 1 : 2, transient])
+    }
+  })
+
+  test("a tab that resumes repeats no tool and no approval that was answered", async () => {
+    const call = { type: "tool-pay", input: { sum: [1, "€"] } }
+    const parts = [
+      { ...call, toolCallId: "1", state: "output-available", output: "paid" },
+      { ...call, toolCallId: "2", state: "output-error", errorText: "no money" },
+      { ...call, toolCallId: "3", state: "approval-responded", approval: { id: "a", approved: true } },
+    ]
+    const app = backend({ generate: () => ReadableStream.from([]) })
+    await new Tab(app, [{ id: "m", role: "assistant", parts }]).sendMessage()
+    const tab = new Tab(app, [], { onToolCall: () => assert.fail("called again") })
+    await tab.resumeStream()
+    assert.ifError(tab.error)
+    const [paid, failed, approved] = tab.lastMessage.parts
+    assert.partialDeepStrictEqual([paid, failed, approved], [parts[0], parts[1], call])
+    assert.notEqual(approved.state, "approval-requested")
+    await validateUIMessages({ messages: [{ ...tab.lastMessage, parts: [paid, failed] }] })
+  })
+
+  test("a chunk that the SDK refuses fails the reply", async () => {
+    const app = backend({ generate: () => ReadableStream.from([{ type: "tool-output-available", toolCallId: "unknown", output: 1 }]) })
+    await new Tab(app).sendMessage({ text: "Pay" })
+    assert.equal((await until(() => app.ended)).state, "failed")
+  })
+
+  test("a chunk that is too large fails the reply", async () => {
+    const large = { type: "tool-output-available", toolCallId: "1", output: "x".repeat(17e6) }
+    const app = backend({ generate: () => ReadableStream.from([toolCall, large]) })
+    const tab = new Tab(app)
+    await tab.sendMessage({ text: "Pay" })
+    assert.equal(tab.error.message, "An error occurred.")
+    assert.deepEqual([(await until(() => app.ended)).state, app.errors.map(({ type }) => type)], ["failed", ["body-too-large"]])
   })
 
   test("a trimmed reply is an error", async () => {

@@ -255,7 +255,7 @@ describe("the client", { concurrency: true }, () => {
       let end
       const losesFirstResponse = async (url, init) => {
         const response = await fetch(url, init)
-        if (end) return response
+        if (end || init.method !== "POST") return response
         end = response.headers.get("stream-next-offset")
         await weir.append(name, ["other"], { contentType })
         throw new Error("lost")
@@ -264,6 +264,46 @@ describe("the client", { concurrency: true }, () => {
       const { offset } = await unlucky.append(name, own, { contentType, expectedOffset: start.offset })
       assert.equal(offset, end)
     }
+  })
+
+  test("a repeated write spares a stream that was created again", async () => {
+    for (const write of [
+      (client, name) => client.append(name, [2]),
+      (client, name) => client.close(name),
+      (client, name, offset) => client.trim(name, offset),
+      (client, name) => client.fetch(client.url(name), { method: "POST", headers: { "Stream-Closed": "true" } }),
+    ]) {
+      const { name, offset } = await created([1])
+      let posts = 0
+      const losesFirstResponse = async (url, init) => {
+        const response = await fetch(url, init)
+        if (init.method !== "POST" || posts++ > 0) return response
+        await weir.delete(name)
+        await weir.create(name, { messages: [7, 8] })
+        throw new Error("lost")
+      }
+      const { status } = await write(new Weir({ nodes, token, fetch: losesFirstResponse }), name, offset).catch((error) => error)
+      const { messages, closed } = await weir.read(name)
+      assert.deepEqual([status, messages, closed], [412, [7, 8], false])
+    }
+  })
+
+  test("a write needs no permission to read", async () => {
+    const { name, offset } = await created([1])
+    await (await meeting("POST", ["drop response"], { token: jwt(600, "append:tests") })).append(name, [2])
+    await new Weir({ nodes, token: jwt(600, "delete:tests") }).trim(name, offset)
+    assert.deepEqual(await stored(name), [2])
+  })
+
+  test("an idle writer survives a full disk", async () => {
+    let keepAlives = 0
+    const refusesOne = async (url, init) => {
+      if (!init.headers.has("weir-keep-alive") || keepAlives++ > 0) return fetch(url, init)
+      return Response.json({ type: "urn:weir:problem:storage-full" }, { status: 507 })
+    }
+    const writer = await new Weir({ nodes, token, fetch: refusesOne }).writer(newName(), { create: { writerTimeoutSeconds: 300 } })
+    await until(() => keepAlives > 1 || writer.signal.aborted)
+    await writer.close()
   })
 
   test("a proxy's 404 does not mean that the stream is missing", async () => {

@@ -1,9 +1,9 @@
 // Sends a request to one node after the other, until it has a response.
 import { Credential, type Secret } from "./credential.ts"
 import { errorOf, parseProblem, WeirError, type Problem } from "./errors.ts"
-import { withQuery } from "./names.ts"
+import { defined, withQuery } from "./names.ts"
 import { Nodes } from "./nodes.ts"
-import { isRead, isRepeatable, isWorthRepeating, leavesOutcomeUnknown, retryAfterMs, wasNotSent } from "./repeat.ts"
+import { isRead, isRepeatable, isWorthRepeating, leavesOutcomeUnknown, needsIncarnation, retryAfterMs, wasNotSent } from "./repeat.ts"
 import { abortable, backoffMs, sleep, Watchdog } from "./time.ts"
 
 /** `fetch` shows no progress of an upload, so a body gets the time that it takes at this rate. */
@@ -87,6 +87,17 @@ export class Connection {
   }
 
   async send(call: Call): Promise<Outcome> {
+    const { method, headers = {}, body } = call
+    if (!needsIncarnation(method, headers, Boolean(body?.length))) return this.#repeat(call)
+    const login = defined({ authorization: headers.authorization })
+    const head = await this.#repeat({ ...call, method: "HEAD", headers: login, body: undefined })
+    if (!head.response || isWorthRepeating(head.response.status, head.error?.type)) return head
+    // If the HEAD is refused, the write goes without, and gets its own response.
+    const incarnation = head.response.headers.get("stream-incarnation")
+    return this.#repeat(incarnation ? { ...call, headers: { ...headers, "stream-incarnation": incarnation } } : call)
+  }
+
+  async #repeat(call: Call): Promise<Outcome> {
     const mayRepeat = isRepeatable(call.method, call.headers ?? {}, Boolean(call.body?.length))
     const credential = call.headers?.authorization ? new Credential(undefined) : (call.link ?? this.token)
     const deadline = performance.now() + this.#retryForMs

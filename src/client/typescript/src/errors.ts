@@ -111,5 +111,5 @@ export function isMissing(error: unknown): error is WeirError {
 
 /** Whether the same request may succeed later. */
 export function isTransient(error: unknown): boolean {
-  return hasType(error, "unavailable", "outcome-unknown", "overloaded", "limit-reached", "body-timeout", "internal")
+  return hasType(error, "unavailable", "outcome-unknown", "overloaded", "limit-reached", "body-timeout", "internal", "storage-full")
 }

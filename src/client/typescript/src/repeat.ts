@@ -13,12 +13,23 @@ export function isRepeatable(method: string, headers: Record<string, string>, ha
       // Another stream may have the name by then.
       return "stream-incarnation" in headers
     case "POST":
-      if ("producer-id" in headers) return true
-      if ("weir-trim-before" in headers) return headers["weir-trim-before"] !== "now"
-      return !hasBody && ("stream-closed" in headers || "weir-keep-alive" in headers)
+      return isIdempotentPost(headers, hasBody) && !needsIncarnation(method, headers, hasBody)
     default:
       return isRead(method)
   }
+}
+
+/** Whether a POST could be repeated, except that another stream may have the name by then. */
+export function needsIncarnation(method: string, headers: Record<string, string>, hasBody: boolean): boolean {
+  if (method !== "POST" || "stream-incarnation" in headers) return false
+  // A new stream refuses a producer's later appends, as a gap.
+  return isIdempotentPost(headers, hasBody) && (headers["producer-seq"] ?? "0") === "0"
+}
+
+function isIdempotentPost(headers: Record<string, string>, hasBody: boolean): boolean {
+  if ("producer-id" in headers) return true
+  if ("weir-trim-before" in headers) return headers["weir-trim-before"] !== "now"
+  return !hasBody && ("stream-closed" in headers || "weir-keep-alive" in headers)
 }
 
 export function isRead(method: string): boolean {

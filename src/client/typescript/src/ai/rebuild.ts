@@ -27,14 +27,17 @@ function chunksOfTool(part: Loose): Loose[] {
   const dynamic = part.type === "dynamic-tool"
   const call = { toolCallId, providerExecuted, toolMetadata, dynamic }
   const toolName = dynamic ? part.toolName : part.type.slice("tool-".length)
-  const chunks: Loose[] = [
-    { ...call, type: "tool-input-available", toolName, title, input, providerMetadata: part.callProviderMetadata },
-  ]
+  const named = { ...call, toolName, title, providerMetadata: part.callProviderMetadata }
+  if (state === "input-available") return [{ ...named, type: "tool-input-available", input }]
+  // That chunk would run the page's tool again, so the input of any other call comes as a delta.
+  const delta = (inputTextDelta = "") => ({ type: "tool-input-delta", toolCallId, inputTextDelta })
+  const chunks: Loose[] = [{ ...named, type: "tool-input-start" }, delta(JSON.stringify(input ?? part.rawInput))]
   if (part.approval) {
     const { id: approvalId, approved, reason, requestReason, descriptor, ...rest } = part.approval as Loose
     const request = { toolCallId, approvalId, approvalDescriptor: descriptor, reason: requestReason }
     chunks.push({ ...rest, ...request, type: "tool-approval-request" })
-    if (approved !== undefined) chunks.push({ type: "tool-approval-response", approvalId, approved, reason })
+    // `ai` 6 ignores the response. There the empty delta ends the request, so that the user is not asked twice.
+    if (approved !== undefined) chunks.push(delta(), { type: "tool-approval-response", approvalId, approved, reason })
   }
   const result = { ...call, providerMetadata: part.resultProviderMetadata }
   if (state === "output-available") chunks.push({ ...result, type: "tool-output-available", output })

@@ -19,7 +19,7 @@ export interface Ticket {
   link?: string
 }
 
-/** A reply is `stopped` on request, has `failed` if the model has, and is `interrupted` if its backend is gone. */
+/** A reply is `stopped` on request, has `failed` if the model has or a chunk is refused, and is `interrupted` if its backend is gone. */
 export type ReplyState = "streaming" | "complete" | "stopped" | "failed" | "interrupted"
 
 export interface Reply<Message extends UIMessage = UIMessage> {
@@ -118,8 +118,8 @@ function isClaim(chunk: UIMessageChunk | undefined): chunk is Claim {
 
 function joinDeltas(first: UIMessageChunk | undefined, second: UIMessageChunk): UIMessageChunk | undefined {
   if (second.type !== "text-delta" && second.type !== "reasoning-delta") return undefined
-  if (first?.type !== second.type || first.id !== second.id || first.providerMetadata) return undefined
-  return { ...second, delta: first.delta + second.delta }
+  if (first?.type !== second.type || first.id !== second.id) return undefined
+  return { ...second, delta: first.delta + second.delta, providerMetadata: second.providerMetadata ?? first.providerMetadata }
 }
 
 /** A reply as far as it is stored, or `undefined` if it has expired or never began. Rejects if it is trimmed. */
@@ -145,6 +145,11 @@ export async function readReply<Message extends UIMessage = UIMessage>(
   const [first] = batch.messages
   const continues = isClaim(first) ? first.continues : null
   let message = (continues ?? { id: name, role: "assistant", parts: [] }) as Message
-  for await (message of readUIMessageStream<Message>({ message, stream })) continue
-  return { message, state: reply.state }
+  let { state } = reply
+  // The SDK reads nothing after a chunk that it refuses, and a page shows an error there.
+  const onError = () => {
+    if (batch.closed) state = "failed"
+  }
+  for await (message of readUIMessageStream<Message>({ message, stream, onError })) continue
+  return { message, state }
 }

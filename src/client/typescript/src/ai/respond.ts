@@ -9,6 +9,8 @@ import type { Writer } from "../writer.ts"
 import { BEGINNING, readReply, type Claim, type Reply, type Ticket } from "./reply.ts"
 
 const LINK_SECONDS = 3600
+/** The message of the error itself may have secrets. */
+const FAILURE: UIMessageChunk = { type: "error", errorText: "An error occurred." }
 
 export interface RespondOptions<Message extends UIMessage = UIMessage> {
   /** The reply's stream. Each request needs a new one: for a name that is taken, `respond` rejects with `stream-exists`. */
@@ -37,7 +39,7 @@ export async function respond<Message extends UIMessage = UIMessage>(
   const writer = await claim(weir, options)
   const chunks = writer && (await begin(weir, writer, options))
   const finish = async () => {
-    if (writer && chunks) await write(writer, chunks, options)
+    if (writer && chunks) await write(weir, writer, chunks, options)
     const reply = options.onEnd && (await readReply<Message>(weir, options.name))
     if (reply) await options.onEnd?.(reply)
   }
@@ -75,7 +77,7 @@ export async function stop(weir: Weir, name: string | null | undefined): Promise
   try {
     if (name) await weir.close(name)
   } catch (error) {
-    if (!isMissing(error)) throw error
+    if (!isMissing(error) && !hasType(error, "incarnation-mismatch")) throw error
   }
   return noContent()
 }
@@ -117,23 +119,28 @@ async function claim<Message extends UIMessage>(
 }
 
 async function write<Message extends UIMessage>(
+  weir: Weir,
   writer: Writer<UIMessageChunk>,
   chunks: ReadableStream<UIMessageChunk>,
-  { messages, onError = console.error }: RespondOptions<Message>,
+  { name, messages, onError = console.error }: RespondOptions<Message>,
 ): Promise<void> {
   try {
     await copy(chunks, writer, continued(messages)?.id ?? randomId())
   } catch (error) {
     if (!writer.signal.aborted) {
-      // Its message may have secrets.
-      writer.append({ type: "error", errorText: "An error occurred." })
+      writer.append(FAILURE)
       onError(error)
     }
   }
   try {
     await writer.close()
   } catch (error) {
-    if (!isMissing(error) && !hasType(error, "stream-closed")) throw error
+    if (isMissing(error) || hasType(error, "stream-closed")) return
+    // Pages would otherwise wait for the writer timeout. If this fails too, they do.
+    await weir.append(name, [FAILURE], { incarnation: writer.position.incarnation, close: true }).catch((refusal) => {
+      if (!hasType(refusal, "stream-closed")) throw error
+    })
+    onError(error)
   }
 }
 
@@ -142,16 +149,23 @@ async function copy(chunks: ReadableStream<UIMessageChunk>, writer: Writer<UIMes
   const reader = chunks.getReader()
   // The model may ignore its signal.
   const stopListening = onAbort(writer.signal, () => void reader.cancel(writer.signal.reason).catch(() => {}))
+  let hasId = false
   let hasEnd = false
   try {
-    for (let isFirst = true; ; isFirst = false) {
+    for (;;) {
       const { done, value: chunk } = await reader.read()
       if (done) break
-      if (isFirst && chunk.type === "start") {
-        writer.append({ ...chunk, messageId: chunk.messageId ?? messageId })
+      if (chunk.type === "start") {
+        // A page would take a second id for a second message.
+        writer.append({ ...chunk, messageId: hasId ? undefined : (chunk.messageId ?? messageId) })
+        hasId = true
         continue
       }
-      if (isFirst) writer.append({ type: "start", messageId })
+      // Transient data is no part of the message, so the application's own id may still follow.
+      if (!hasId && !("transient" in chunk && chunk.transient)) {
+        writer.append({ type: "start", messageId })
+        hasId = true
+      }
       writer.append(chunk)
       hasEnd = chunk.type === "finish"
     }

@@ -1,7 +1,7 @@
 // The page's side.
 import { HttpChatTransport } from "ai"
 import type { ChatTransport, HttpChatTransportInitOptions, UIMessage, UIMessageChunk } from "ai"
-import { onAbort } from "../time.ts"
+import { abortable, onAbort } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { BEGINNING, ReplyChunks, type Ticket } from "./reply.ts"
 
@@ -27,14 +27,38 @@ async function parseTicket(body: ReadableStream): Promise<Ticket> {
   return ticket
 }
 
+/** What a tab knows of one chat. */
+class ChatState {
+  /** The latest reply. It has a name once the backend has responded. */
+  turn: Turn = { isStopped: false }
+  /** The messages on their way to the backend. */
+  readonly sending = new Set<Promise<unknown>>()
+  /** Settles when no stop is in progress. */
+  stopping: Promise<unknown> = Promise.resolve()
+}
+
+interface Turn {
+  name?: string
+  isStopped: boolean
+}
+
+/** `useChat` shows no error for it. Unlike after a regular end, it does not ask `sendAutomaticallyWhen`. */
+function stoppedError(): Error {
+  return new DOMException("The reply was stopped.", "AbortError")
+}
+
+/** Whether `useChat` may have made this request by itself, for a tool's result. It does not tell. */
+function continuesToolCalls({ trigger, messages }: Send<UIMessage>): boolean {
+  return trigger === "submit-message" && Boolean(messages.at(-1)?.parts.some((part) => "toolCallId" in part))
+}
+
 /** A transport for `useChat`. It sends messages to the backend, and follows each reply on Weir. */
 export class WeirChatTransport<Message extends UIMessage = UIMessage> implements ChatTransport<Message> {
   readonly resumeStreamIsReplay = true
   readonly #weir: Weir
   readonly #backend: Backend<Message>
   readonly #stopper: Backend<Message>
-  /** By chat: the message on its way to the backend. */
-  readonly #sending = new Map<string, Promise<unknown>>()
+  readonly #chats = new Map<string, ChatState>()
 
   constructor({ weir, ...options }: WeirChatTransportOptions<Message>) {
     this.#weir = weir
@@ -44,28 +68,50 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
   }
 
   async sendMessages(options: Send<Message>): Promise<ReadableStream<UIMessageChunk>> {
-    const sent = this.#backend.sendMessages(options).then(parseTicket)
-    this.#sending.set(options.chatId, sent)
-    try {
-      return this.#follow(await sent, options, new ReplyChunks(false))
-    } finally {
-      if (this.#sending.get(options.chatId) === sent) this.#sending.delete(options.chatId)
-    }
+    const chat = this.#chat(options.chatId)
+    if (chat.turn.isStopped && continuesToolCalls(options)) throw stoppedError()
+    const turn: Turn = { isStopped: false }
+    chat.turn = turn
+    // An earlier stop must not reach this reply.
+    const sent = chat.stopping.then(async () => {
+      // The backend would go on after an abort, and only its response says that there is a reply to stop.
+      const ticket = await parseTicket(await this.#backend.sendMessages({ ...options, abortSignal: undefined }))
+      turn.name = ticket.name
+      return ticket
+    })
+    chat.sending.add(sent)
+    const ticket = await abortable(sent.finally(() => chat.sending.delete(sent)), options.abortSignal)
+    return this.#follow(ticket, options, new ReplyChunks(false), turn)
   }
 
   async reconnectToStream(options: Reconnect): Promise<ReadableStream<UIMessageChunk> | null> {
+    const chat = this.#chat(options.chatId)
+    const { stopping } = chat
     const ticket = await this.#currentTicket(options)
-    return ticket && this.#follow(ticket, options, new ReplyChunks(true))
+    if (!ticket) return null
+    const wasStoppedMeanwhile = chat.stopping !== stopping
+    if (chat.turn.name !== ticket.name) chat.turn = { name: ticket.name, isStopped: wasStoppedMeanwhile }
+    return this.#follow(ticket, options, new ReplyChunks(true), chat.turn)
   }
 
-  /** Ends a chat's reply in all tabs, and aborts its model. The `stop` of `useChat` only disconnects this tab. */
+  /**
+   * Ends a chat's reply in all tabs, and aborts its model. This tab then sends no tool's result until the next question or
+   * regeneration. The `stop` of `useChat` only disconnects this tab.
+   */
   async stop(chatId: string): Promise<void> {
-    const sending = this.#sending.get(chatId)
-    if (sending) {
-      // The backend may be preparing the reply, or may not know of it yet.
-      await Promise.allSettled([this.#requestStop(chatId), sending])
-    }
-    await this.#requestStop(chatId)
+    const chat = this.#chat(chatId)
+    chat.turn.isStopped = true
+    // The backend may be preparing the reply, or may not know of it yet.
+    const pending = chat.sending.size > 0 ? [this.#requestStop(chatId), ...chat.sending] : []
+    const stopped = Promise.allSettled(pending).then(() => this.#requestStop(chatId))
+    chat.stopping = Promise.allSettled([chat.stopping, stopped])
+    await stopped
+  }
+
+  #chat(id: string): ChatState {
+    const chat = this.#chats.get(id) ?? new ChatState()
+    this.#chats.set(id, chat)
+    return chat
   }
 
   async #requestStop(chatId: string): Promise<void> {
@@ -77,7 +123,7 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     return body && parseTicket(body)
   }
 
-  #follow(ticket: Ticket, options: Reconnect, reply: ReplyChunks): ReadableStream<UIMessageChunk> {
+  #follow(ticket: Ticket, options: Reconnect, reply: ReplyChunks, turn: Turn): ReadableStream<UIMessageChunk> {
     const reading = new AbortController()
     const stopListening = onAbort(options.abortSignal, () => reading.abort(options.abortSignal?.reason))
     let unusedLink = ticket.link
@@ -97,11 +143,10 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
         const { done, value } = await batches.next()
         if (done) {
           stopListening()
-          // After a regular end, `sendAutomaticallyWhen` could start the model again.
-          if (reply.state === "stopped") return output.error(new DOMException("The reply was stopped.", "AbortError"))
-          return output.close()
+          return turn.isStopped ? output.error(stoppedError()) : output.close()
         }
         const chunks = reply.add(value)
+        turn.isStopped ||= reply.state === "stopped"
         chunks.forEach((chunk) => output.enqueue(chunk))
         if (chunks.length > 0) return
       }
