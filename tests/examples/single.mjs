@@ -4,7 +4,7 @@ import { globSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { before, test } from "node:test"
 import { startModel } from "./model.mjs"
-import { args, ask, basePort, blocks, click, docs, home, openChat, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
+import { args, ask, basePort, blocks, click, docs, home, openChat, openTab, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
 
 const node = `http://127.0.0.1:${basePort}`
 const stored = async (name) => (await fetch(`${node}/v1/stream/${name}`)).json()
@@ -96,6 +96,8 @@ test("the smallest chat has at most 50 lines, survives a reload, and stops", asy
   await replyGrows(page)
   const first = model.finish()
   await shows(page, ["count", first])
+  const stale = await openTab(page)
+  await shows(stale, ["count", first])
   await ask(page, "count")
   await replyGrows(page)
   await click(page, "Stop")
@@ -105,6 +107,8 @@ test("the smallest chat has at most 50 lines, survives a reload, and stops", asy
   assert.deepEqual(all.slice(0, 3), ["count", first, "count"])
   assert.ok(all[3].length > 10 && model.calls[1].text.startsWith(all[3]))
   await shows(page, all)
+  await ask(stale, "hides the second question")
+  await stale.getByRole("alert").getByText("Another tab").waitFor()
   await page.reload()
   await shows(page, all)
 })

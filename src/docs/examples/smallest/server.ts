@@ -17,6 +17,8 @@ async function lastEntry(id: string): Promise<Entry | undefined> {
 
 app.post("/api/chat", async (c) => {
   const { id, messages } = await c.req.json<{ id: string; messages: UIMessage[] }>()
+  const asked = (await lastEntry(id))?.messages.findLast(({ role }) => role === "user")
+  if (asked && !messages.some(({ id }) => id === asked.id)) return c.text("Another tab has asked since. Reload.", 409)
   const prompt = await convertToModelMessages(messages, { ignoreIncompleteToolCalls: true })
   const name = `replies/${crypto.randomUUID()}`
   return respond(weir, {
