@@ -33,7 +33,8 @@ impl Service {
     ) -> Result<Created, Refusal> {
         let mut spellings = std::mem::take(&mut config.spellings);
         let lints = config.lints.take().unwrap_or_default();
-        let existing = self.find(id, Selection::Active).await?;
+        // Any link may be the reason why it is suspended.
+        let existing = self.find(id, Selection::All).await?;
         if existing.is_none() {
             lints.check()?;
         }
@@ -58,7 +59,7 @@ impl Service {
                 .positions(config.streams.clone(), None, Policy::Required)
                 .await?
                 .seen;
-            self.admit_links(id, &config.streams, &seen).await?;
+            self.admit_links(id, &config.streams).await?;
         }
         drop(existing);
         // The configuration needs all names, but their spellings can follow.

@@ -57,7 +57,7 @@ impl Service {
             spellings: requested.spellings,
             ..self.positions(requested.streams, None, Policy::Required).await?
         };
-        let _admitted = self.admit_links(id, &named.streams, &named.seen).await?;
+        let _admitted = self.admit_links(id, &named.streams).await?;
         self.link_in_pages(id, named).await
     }
 

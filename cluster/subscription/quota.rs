@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use weir_protocol::Consistency;
-use weir_subscription::{Code, Refusal, StreamPosition};
+use weir_subscription::{Code, Refusal};
 
 use super::{Service, ops};
 use crate::group::Group;
@@ -39,24 +39,21 @@ impl Service {
         &self,
         id: &str,
         streams: &[String],
-        seen: &[StreamPosition],
     ) -> Result<Option<OwnedMutexGuard<()>>, Refusal> {
         let Some(limit) = self.streams.quotas.link_limit(id) else {
             return Ok(None);
         };
         let lock = self.link_locks.lock(id).await;
-        let missing = streams.iter().zip(seen).filter(|(_, seen)| !seen.exists());
-        let missing = Vec::from_iter(missing.map(|(stream, _)| stream.clone()));
-        let mut new = missing.len();
-        let existing = self.find(id, ops::Selection::Named(missing)).await?;
+        let mut new = streams.len();
         let mut linked = 0;
-        if let Some(existing) = existing {
+        if let Some(existing) = self.find(id, ops::Selection::Named(streams.to_vec())).await? {
             linked = existing.link_count();
-            let is_linked =
-                |(stream, seen): &(&String, &StreamPosition)| !seen.exists() && existing.links.contains_key(*stream);
-            new -= streams.iter().zip(seen).filter(is_linked).count();
+            new -= streams
+                .iter()
+                .filter(|stream| existing.links.contains_key(*stream))
+                .count();
         }
-        if (linked + new) as u64 <= limit {
+        if new == 0 || (linked + new) as u64 <= limit {
             return Ok(Some(lock));
         }
         let text =

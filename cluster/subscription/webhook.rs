@@ -106,11 +106,11 @@ impl Service {
         }
         let attempt = match self.webhook(&subscription, wake).await {
             Ok(webhook) => {
-                let _memory = self.reserve_body(&webhook)?;
                 // The receiver may take minutes.
                 subscription.links.clear();
                 subscription.config.streams.clear();
                 weir_budget::release_kept();
+                let (webhook, _memory) = self.reserve_body(webhook).await?;
                 self.post(&subscription, wake, webhook, permit).await
             }
             Err(reason) => Attempt::NotSent(reason),
@@ -140,14 +140,19 @@ impl Service {
     }
 
     /// Counts a large body against the subscription's tenant, until the receiver has responded.
-    fn reserve_body(&self, webhook: &Webhook) -> Result<Option<Reservation>, Fault> {
+    async fn reserve_body(&self, webhook: Webhook) -> Result<(Webhook, Option<Reservation>), Fault> {
         let bytes = webhook.body.len() as u64;
         if bytes <= UNRESERVED_WEBHOOK_BYTES {
-            return Ok(None);
+            return Ok((webhook, None));
         }
-        let mut memory = Reservation::new(&self.router().context().webhook_memory);
-        memory.resize(bytes).map_err(|_| Fault::Overloaded)?;
-        Ok(Some(memory))
+        let budget = &self.router().context().webhook_memory;
+        if let Ok(memory) = budget.try_reserve(bytes) {
+            return Ok((webhook, Some(memory)));
+        }
+        // Building and signing the body again is costly, so the next attempt waits for room.
+        drop(webhook);
+        let _ = timeout(WEBHOOK_SLOW_AFTER, budget.reserve(bytes)).await;
+        Err(Fault::Overloaded)
     }
 
     async fn post(&self, subscription: &Subscription, wake: &Wake, webhook: Webhook, permit: &mut Permit) -> Attempt {

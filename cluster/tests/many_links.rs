@@ -196,5 +196,7 @@ async fn policy_limits_subscriptions_of_all_groups() {
         );
         let linked = if results.0.is_ok() { "missing/1" } else { "missing/2" };
         assert_eq!(link(id, linked).await, Ok(()), "a repeat adds no link");
+        write(&nodes[0], &format!("existing/{}", id.len())).await;
+        assert_eq!(link(id, &format!("existing/{}", id.len())).await, second);
     }
 }

@@ -108,6 +108,23 @@ async fn subscription_is_suspended_without_owner_permission() {
     .await;
 }
 
+/// The link that suspends it has no news, so no wake reads it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn create_takes_over_subscription_that_quiet_link_suspends() {
+    let mut place = Place::new().await;
+    let node = place.open(|_| {}).await.unwrap();
+    until_led(&node).await;
+    create_token(&node, &["subscribe:s", "read:in", "append:wakes"]).await;
+    create(&node, Some("web")).await;
+    let other = parse_streams(br#"{"streams": ["other"]}"#).unwrap();
+    node.subscriptions().link("s", other).await.unwrap();
+    let get = async || node.subscriptions().get("s").await.unwrap();
+    until("the link is quiet", || async { get().await.links["other"].watched }).await;
+    assert!(get().await.suspended.is_some());
+    create(&node, None).await;
+    assert_eq!(get().await.suspended, None);
+}
+
 /// The owner may not read a stream that was added to the subscription.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unreadable_added_stream_suspends_subscription() {

@@ -85,5 +85,5 @@ pub(crate) const MAX_USAGE_PREFIXES: usize = 100_000;
 /// The most bytes of a create's stream names that are read again for each wake.
 pub(crate) const CHECKED_NAMES_BYTES: u64 = 32 << 10;
 
-/// How many of those names one entry has.
-pub(crate) const NAMES_PER_ENTRY: usize = 16;
+/// How many of those names one entry has. Scans are bounded by a number of entries, so none may be much larger than a link.
+pub(crate) const NAMES_PER_ENTRY: usize = 4;

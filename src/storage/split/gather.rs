@@ -13,7 +13,8 @@ use crate::rows::{Mutations, Rows};
 use crate::version::RulesVersion;
 use crate::{retention, subscriptions, tier};
 
-const PAGE_ENTRIES: usize = 16 * 1024;
+/// An entry may have several KiB.
+const PAGE_ENTRIES: usize = 1024;
 
 /// The state of the child that is accumulated while the leaving streams are added.
 pub(crate) struct ChildState {
