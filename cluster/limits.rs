@@ -11,6 +11,9 @@ pub(crate) const MAX_BATCH_COMMANDS: usize = 1024;
 /// A batch with this many payload bytes takes no further command.
 pub(crate) const MAX_BATCH_BYTES: u64 = 8 * 1024 * 1024;
 
+/// Nor does one with this part of the memory from which a node is short of it: 512 KiB at a budget of 256 MiB.
+pub(crate) const BATCHES_PER_THRESHOLD: u64 = 256;
+
 /// Room for the names and headers of a batch's commands, beside their payload.
 pub(crate) const BATCH_OVERHEAD_BYTES: u64 = 4 * 1024 * 1024;
 
@@ -185,7 +188,7 @@ pub(crate) const LARGE_MESSAGE_BYTES: u64 = 1025 * 1024;
 /// journal and Raft coalesce entries that arrive meanwhile anyway. With a limit of 2, eight writers are a sixth slower.
 pub(crate) const BATCHES_IN_FLIGHT: usize = 8;
 
-/// Batches of one group that may be in flight once they have [`MAX_BATCH_BYTES`] or more together. More of them would only
+/// Batches of one group that may be in flight once they have a full one's size together. More of them would only
 /// take memory.
 pub(crate) const LARGE_BATCHES_IN_FLIGHT: usize = 2;
 

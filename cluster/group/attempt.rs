@@ -21,7 +21,7 @@ use weir_proto::entry as pb;
 use weir_protocol::Fault;
 use weir_storage::split;
 
-use super::batch::{Batch, NO_LEADER, RequestIds, batch_needs_room};
+use super::batch::{Batch, NO_LEADER, RequestIds, batch_needs_room, faults_of};
 use super::trace::{Commit, Spans};
 use super::{Group, LocalReplica, Outcomes};
 use crate::codec::outcome_from_pb;
@@ -164,8 +164,8 @@ impl Group {
                 }
             }
             Err(fault) => {
-                for response in batch.responses {
-                    let _ = response.send(Err(fault.clone()));
+                for (response, fault) in batch.responses.into_iter().zip(faults_of(&batch.message, fault)) {
+                    let _ = response.send(Err(fault));
                 }
             }
         }

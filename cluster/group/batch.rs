@@ -10,13 +10,15 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use weir_budget::{ADMITTED_FROM_BYTES, Reservation};
+use weir_budget::{ADMITTED_FROM_BYTES, Pressure, Reservation};
 use weir_proto::entry as pb;
 use weir_protocol::{Fault, Payload};
 use weir_storage::{ExtendedOp, Op, Outcome, tier};
 
 use super::trace::Spans;
-use crate::limits::{BATCHES_IN_FLIGHT, LARGE_BATCHES_IN_FLIGHT, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
+use crate::limits::{
+    BATCHES_IN_FLIGHT, BATCHES_PER_THRESHOLD, LARGE_BATCHES_IN_FLIGHT, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS,
+};
 
 /// A write in flight.
 pub(super) struct Proposal {
@@ -104,6 +106,12 @@ impl Batch {
     }
 }
 
+/// The size at which a batch is full. Every replica copies it several times without admission, so a small node keeps it small.
+pub(super) fn batch_bytes() -> u64 {
+    let threshold_bytes = Pressure::of_process().map_or(u64::MAX, Pressure::threshold_bytes);
+    MAX_BATCH_BYTES.min(threshold_bytes / BATCHES_PER_THRESHOLD)
+}
+
 /// Limits of a batch.
 pub(super) struct Limits {
     pub(super) max_bytes: u64,
@@ -171,6 +179,18 @@ pub(super) fn batch_needs_room(batch: &pb::Batch) -> bool {
     batch.proposals.iter().any(needs_room)
 }
 
+/// The error for each write of a batch that has failed. A full disk takes those that add no data once they come without the others.
+pub(super) fn faults_of(batch: &pb::Batch, fault: Fault) -> impl Iterator<Item = Fault> {
+    let lacks_room = fault == Fault::StorageFull && batch_needs_room(batch);
+    batch.proposals.iter().map(move |proposal| {
+        if lacks_room && !needs_room(proposal) {
+            Fault::Unavailable("the disk has no space for the writes that this one was sent with")
+        } else {
+            fault.clone()
+        }
+    })
+}
+
 /// Whether a command adds data to a stream. A full disk must still accept all other commands, for which it has a reserve:
 /// without renewals, streams would expire although they are read, and without deletes, the disk would stay full.
 fn needs_room(proposal: &pb::Proposal) -> bool {
@@ -180,8 +200,7 @@ fn needs_room(proposal: &pb::Proposal) -> bool {
         Some(Op::Create(_) | Op::Retain(_)) => true,
         // A keep-alive is a renewal, and a close is all that a writer can still do.
         Some(Op::Append(append)) => append.payload.as_ref().is_some_and(|payload| !payload.data.is_empty()),
-        // Until a recovery has restored the subscriptions, nobody can delete anything.
-        Some(Op::Subscription(command)) => !weir_subscription::Command::is_restore(command),
+        Some(Op::Subscription(command)) => !weir_subscription::Command::is_essential(command),
         Some(Op::Delete(_) | Op::Touch(_) | Op::Expire(_) | Op::Release(_) | Op::Acknowledge(_) | Op::Probe(_)) => {
             false
         }
@@ -248,9 +267,10 @@ impl Batches {
     /// Whether another batch may start.
     pub(super) fn can_start_another(&self) -> bool {
         let counted = || self.0.iter().filter_map(|(_, bytes)| *bytes);
-        let limit = match counted().sum() {
-            ..MAX_BATCH_BYTES => BATCHES_IN_FLIGHT,
-            _ => LARGE_BATCHES_IN_FLIGHT,
+        let limit = if counted().sum::<u64>() < batch_bytes() {
+            BATCHES_IN_FLIGHT
+        } else {
+            LARGE_BATCHES_IN_FLIGHT
         };
         counted().count() < limit
     }
@@ -283,5 +303,29 @@ impl Batches {
             Poll::Ready(Some(()))
         })
         .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use weir_proto::entry::proposal::Op;
+
+    use super::*;
+
+    #[test]
+    fn keep_alive_beside_refused_create_may_be_retried() {
+        let ops = [Op::Create(Default::default()), Op::Append(Default::default())];
+        let proposals = ops.map(|op| pb::Proposal {
+            op: Some(op),
+            ..pb::Proposal::default()
+        });
+        let mut batch = pb::Batch {
+            proposals: proposals.into(),
+            ..pb::Batch::default()
+        };
+        let faults = Vec::from_iter(faults_of(&batch, Fault::StorageFull));
+        assert!(matches!(faults[..], [Fault::StorageFull, Fault::Unavailable(_)]));
+        batch.proposals.remove(0);
+        assert!(faults_of(&batch, Fault::StorageFull).eq([Fault::StorageFull]));
     }
 }

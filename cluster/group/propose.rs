@@ -16,7 +16,7 @@ use weir_protocol::{Fault, Timestamp};
 use weir_storage::{ExtendedOp, Outcome, RulesVersion, split};
 
 use super::Group;
-use super::batch::{Batches, Limits, Proposal, RequestIds, encoded_bytes, gather};
+use super::batch::{Batches, Limits, Proposal, RequestIds, batch_bytes, encoded_bytes, gather};
 use super::read_barrier::NO_MAJORITY;
 use super::trace::Spans;
 use crate::codec::proposal_to_pb;
@@ -190,7 +190,7 @@ pub(super) async fn run(group: Weak<Group>, proposals: Proposals) {
             tokio::task::yield_now().await;
         }
         let limits = Limits {
-            max_bytes: group.fit_to_journal(MAX_BATCH_BYTES),
+            max_bytes: group.fit_to_journal(batch_bytes()),
             // After a refusal, commands that need no space go in batches of their own, which the leader accepts.
             one_kind: group.was_refused_for_space.load(Ordering::Relaxed),
         };

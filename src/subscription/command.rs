@@ -31,15 +31,24 @@ pub struct Command {
 }
 
 impl Command {
-    /// Whether an encoded command is an [`Action::Restore`]. Copies nothing, as a command may name megabytes of streams.
+    /// Whether a full disk must accept an encoded command. Copies nothing, as a command may name megabytes of streams.
+    #[doc(hidden)]
     #[must_use]
-    pub fn is_restore(encoded: &[u8]) -> bool {
-        #[derive(prost::Message)]
-        struct OnlyRestore {
+    pub fn is_essential(encoded: &[u8]) -> bool {
+        #[derive(PartialEq, prost::Message)]
+        struct Essential {
+            #[prost(message, optional, tag = "5")]
+            delete: Option<Nothing>,
+            /// A webhook is posted until its result is recorded.
+            #[prost(message, optional, tag = "14")]
+            deliver: Option<Nothing>,
+            #[prost(message, optional, tag = "19")]
+            drop_pattern: Option<Nothing>,
+            /// Until a recovery has restored the subscriptions, nobody can delete anything.
             #[prost(message, optional, tag = "23")]
             restore: Option<Nothing>,
         }
-        <OnlyRestore as prost::Message>::decode(encoded).is_ok_and(|command| command.restore.is_some())
+        <Essential as prost::Message>::decode(encoded).is_ok_and(|command| command != Essential::default())
     }
 }
 
@@ -477,9 +486,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn restore_is_recognized_without_decoding() {
+    fn essential_command_is_recognized_without_decoding() {
         let positions = StreamPositions::from_iter([("a".to_owned(), StreamPosition::default())]);
-        for (action, is_restore) in [
+        for (action, is_essential) in [
+            (Action::Delete(Nothing {}), true),
+            (Action::Deliver(Deliver::default()), true),
+            (Action::DropPattern(Pattern::default()), true),
             (Action::Restore(positions.clone()), true),
             (Action::Link(positions), false),
         ] {
@@ -487,7 +499,7 @@ mod tests {
                 action: Some(action),
                 ..Command::default()
             };
-            assert_eq!(Command::is_restore(&command.encode_to_vec()), is_restore);
+            assert_eq!(Command::is_essential(&command.encode_to_vec()), is_essential);
         }
     }
 }
