@@ -26,6 +26,9 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Less than this needs no admission. The budgets bound it well enough.
 pub const ADMITTED_FROM_BYTES: u64 = 4 << 20;
 
+/// More than the requests take that may still begin beyond the threshold.
+const MIN_CRITICAL_MARGIN_BYTES: u64 = 40 << 20;
+
 static OF_PROCESS: OnceLock<Pressure> = OnceLock::new();
 
 /// Compares the process's memory with a threshold. It is never high outside Linux.
@@ -115,6 +118,12 @@ impl Pressure {
     /// Whether the memory that the system cannot reclaim has reached the threshold.
     pub fn is_high(&self) -> bool {
         self.used_bytes() >= self.threshold_bytes
+    }
+
+    /// Whether it has gone on growing beyond the threshold. Refusing new work is then not enough.
+    pub fn is_critical(&self) -> bool {
+        let margin_bytes = MIN_CRITICAL_MARGIN_BYTES.max(self.threshold_bytes / 8);
+        self.used_bytes() >= self.threshold_bytes.saturating_add(margin_bytes)
     }
 
     fn used_bytes(&self) -> u64 {

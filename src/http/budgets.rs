@@ -50,7 +50,11 @@ impl Budgets {
     /// Counts a request for as long as the result exists. Each takes a connection or a stream, whose buffers no budget covers.
     /// So only so many begin while memory is short, and a client must leave as many of those to others as it has in flight.
     /// Clients with few get more room, but a crowd of them is refused too.
-    pub(crate) fn begin_request(&self, client: Client, is_read: bool) -> Result<Option<InFlight>, Problem> {
+    pub(crate) fn begin_request(
+        &self,
+        client: Client,
+        is_live: impl FnOnce() -> bool,
+    ) -> Result<Option<InFlight>, Problem> {
         let Some(pressure) = Pressure::of_process() else {
             return Ok(None);
         };
@@ -66,7 +70,7 @@ impl Budgets {
         if (is_modest && !is_crowded()) || !pressure.is_high() {
             return Ok(Some(request));
         }
-        let limit = match (is_modest, is_read) {
+        let limit = match (is_modest, is_live()) {
             (false, _) => margin,
             (true, true) => margin * MARGINS_FOR_MODEST_READS,
             (true, false) => margin * MARGINS_FOR_MODEST_WRITES,

@@ -35,6 +35,7 @@ use crate::login::{self, Caller, Logins, Session};
 use crate::observe::note_login;
 use crate::problem::{Code, Problem};
 use crate::refused::{Reason, Refused};
+use crate::request::Query;
 use crate::route::{Access, Route};
 use crate::settings::Settings;
 use crate::token_lease::TokenLease;
@@ -276,7 +277,8 @@ async fn serve_for<F: Future<Output = Response>>(
 ) -> Response {
     let client = name.client();
     let claimed = claim_connection(&request, client, is_stranger);
-    let response = match claimed.and_then(|()| app.budgets.begin_request(client, matches!(route, Route::Read))) {
+    let begun = claimed.and_then(|()| app.budgets.begin_request(client, || is_live_read(route, &request)));
+    let response = match begun {
         Ok(mut in_flight) => {
             // A response that goes on reading keeps the request's extensions.
             if matches!(route, Route::Read)
@@ -300,6 +302,11 @@ async fn serve_for<F: Future<Output = Response>>(
         app.budgets.pace(name, reason).await;
     }
     response
+}
+
+fn is_live_read(route: &Route, request: &Request) -> bool {
+    let query = Query::of(request.uri());
+    matches!(route, Route::Read) && matches!(query.one("live"), Ok(Some("sse" | "long-poll")))
 }
 
 /// Counts the request's connection for its client. One that has not logged in displaces nobody.

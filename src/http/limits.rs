@@ -109,7 +109,7 @@ pub(crate) const SHARED_READ_ATTEMPTS: usize = 3;
 
 /// While the process is short of memory, clients share one more request in flight per so many bytes of the threshold.
 pub(crate) const THRESHOLD_BYTES_PER_REQUEST: u64 = 256 * 1024;
-/// Clients with at most so many in flight share a multiple of that. Reads may be live, so they must leave room for the rest.
+/// Clients with at most so many in flight share a multiple of that. Live reads last, so they must leave room for the rest.
 pub(crate) const MIN_REQUESTS_UNDER_PRESSURE: u64 = 32;
 pub(crate) const MARGINS_FOR_MODEST_READS: u64 = 2;
 pub(crate) const MARGINS_FOR_MODEST_WRITES: u64 = 3;
@@ -119,6 +119,12 @@ pub(crate) const CONNECTION_BYTES: u64 = 24 * 1024;
 pub(crate) const MAX_CONNECTION_BYTES: u64 = 128 * 1024;
 /// The memory of an HTTP/2 stream whose response waits for the client, without its body, in bytes.
 pub(crate) const UNTAKEN_RESPONSE_BYTES: u64 = 2 * 1024;
+/// The memory of a live read, without its connection, in bytes.
+pub(crate) const READ_BYTES: u64 = 6 * 1024;
+/// While memory is critical, the connections with reads may take one part in so many of the threshold.
+pub(crate) const READER_PARTS: u64 = 4;
+/// The interval between two checks of that.
+pub(crate) const SHED_INTERVAL: Duration = Duration::from_millis(100);
 /// The unsent bytes of so many sockets amount to the threshold at which memory is short.
 #[cfg(target_os = "linux")]
 pub(crate) const STALLED_SOCKETS_PER_THRESHOLD: u64 = 4096;

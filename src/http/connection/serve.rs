@@ -16,9 +16,10 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, yield_now};
-use tokio::time::{sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_rustls::server::TlsStream;
 use tower::Service;
+use weir_budget::Pressure;
 use weir_tls::ClientsTls;
 
 use crate::client::{ClientAddress, ClientName, Network};
@@ -33,7 +34,7 @@ use crate::connection::table::{Connection, ConnectionTable, Open};
 use crate::limits::{
     ACCEPT_RETRY_PAUSE, ACCEPTS_PER_YIELD, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL, H2_PING_TIMEOUT,
     H2_STREAM_WINDOW_BYTES, HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES,
-    MAX_H2_STREAMS, MAX_HEAD_BYTES, MAX_HEADER_FIELDS, REFUSAL_TIMEOUT,
+    MAX_H2_STREAMS, MAX_HEAD_BYTES, MAX_HEADER_FIELDS, REFUSAL_TIMEOUT, SHED_INTERVAL,
 };
 
 /// Limits of connections.
@@ -135,6 +136,9 @@ where
         let shutdown = self.shutdown.clone();
         let mut end = pin!(shutdown.fired());
         let mut count = 0_u64;
+        // Writes at other nodes may fill the memory while all connections are silent.
+        let mut checks = interval(SHED_INTERVAL);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 accepted = listener.accept() => match accepted {
@@ -146,6 +150,10 @@ where
                 },
                 // Removes tasks when they end, so that the set has only open connections.
                 Some(_) = self.open.join_next() => continue,
+                _ = checks.tick(), if !self.open.is_empty() && Pressure::of_process().is_some() => {
+                    self.table.shed_readers_if_critical();
+                    continue;
+                }
                 () = &mut end => return,
             }
             count += 1;
@@ -270,7 +278,7 @@ where
             }
             fragments.mark(&mut request);
             request.extensions_mut().insert(Arc::clone(&connection));
-            let busy = connection.begin_request();
+            let busy = connection.begin_request(request.method() == Method::GET);
             let respond = |response: Response| response.map(|body| BusyBody { body, busy });
             service.call(request).map_ok(respond)
         });
@@ -303,7 +311,7 @@ fn set_nodelay(stream: &TcpStream) {
 /// The kernel would keep megabytes for each client that does not read, and they count against a container's limit.
 #[cfg(target_os = "linux")]
 fn limit_unsent_bytes(stream: &TcpStream) {
-    let Some(pressure) = weir_budget::Pressure::of_process() else {
+    let Some(pressure) = Pressure::of_process() else {
         return;
     };
     let bytes = pressure.threshold_bytes() / crate::limits::STALLED_SOCKETS_PER_THRESHOLD;

@@ -8,6 +8,8 @@
 //!   A connection waits for its client if it has no request, or a response that the client does not take.
 //! - Thousands of requests in flight may get their bodies at once. So while memory is short, a connection is cut as its buffer
 //!   grows, if its client's have grown beyond their share.
+//! - Live reads may have taken memory that caches and writes claim later. So if memory becomes critical, the clients with the most
+//!   reads lose some, and resume them.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -21,7 +23,7 @@ use weir_budget::{Client, Pressure};
 use crate::backlog::Backlog;
 use crate::limits::{
     CONNECTION_BYTES, GROWN_BYTES_UNDER_PRESSURE, IDLE_BYTES_UNDER_PRESSURE, MAX_CONNECTION_BYTES, MAX_REFUSALS,
-    SWEEP_INTERVAL, SWEEP_INTERVAL_PER_CONNECTION, UNTAKEN_RESPONSE_BYTES,
+    READ_BYTES, READER_PARTS, SWEEP_INTERVAL, SWEEP_INTERVAL_PER_CONNECTION, UNTAKEN_RESPONSE_BYTES,
 };
 
 /// The connections of one listener.
@@ -66,6 +68,8 @@ struct ConnectionState {
     client: Client,
     standing: Standing,
     requests: usize,
+    /// How many of those are reads.
+    reads: u64,
     /// When it was opened, or a request last began or ended.
     active_at: Instant,
     received_bytes: u64,
@@ -88,6 +92,7 @@ pub(super) struct Open(pub(super) Arc<Connection>);
 #[derive(Debug)]
 pub(super) struct Busy {
     connection: Arc<Connection>,
+    is_read: bool,
     is_untaken: bool,
 }
 
@@ -120,6 +125,7 @@ impl ConnectionTable {
                 client,
                 standing: Standing::Excess,
                 requests: 0,
+                reads: 0,
                 active_at: Instant::now(),
                 received_bytes: 0,
                 grown_bytes: 0,
@@ -135,6 +141,19 @@ impl ConnectionTable {
         drop(table);
         self.sweep_under_pressure();
         Some(Open(connection))
+    }
+
+    pub(super) fn shed_readers_if_critical(&self) {
+        let Some(pressure) = Pressure::of_process().filter(|pressure| pressure.is_critical()) else {
+            return;
+        };
+        let closed = self
+            .state
+            .lock()
+            .shed_readers(pressure.threshold_bytes() / READER_PARTS);
+        if closed > 0 {
+            tracing::warn!(closed, "closed connections of readers, as the node is short of memory");
+        }
     }
 
     fn sweep_under_pressure(&self) {
@@ -227,17 +246,28 @@ impl TableState {
         Ok(())
     }
 
-    /// Closes waiting connections until the rest take `max_bytes`. All clients may keep the same amount, of their latest ones.
+    /// Closes waiting connections until the rest take `max_bytes`.
     fn sweep(&self, max_bytes: u64) {
-        let waiting = self
-            .admitted
-            .values()
-            .filter(|connection| connection.waits_for_client());
-        let mut waiting = Vec::from_iter(waiting.map(|connection| (connection, connection.state())));
-        waiting.sort_unstable_by_key(|(_, state)| std::cmp::Reverse(state.active_at));
+        for connection in self.surplus(max_bytes, Connection::waits_for_client) {
+            connection.closing.notify_one();
+        }
+    }
+
+    /// Closes connections with reads until the rest take `max_bytes`. Returns how many.
+    fn shed_readers(&mut self, max_bytes: u64) -> usize {
+        let surplus = self.surplus(max_bytes, |connection| connection.state().reads > 0);
+        surplus.iter().for_each(|connection| self.displace(connection));
+        surplus.len()
+    }
+
+    /// The candidates beyond `max_bytes`. All clients may keep the same amount, of their latest ones.
+    fn surplus(&self, max_bytes: u64, is_candidate: fn(&Connection) -> bool) -> Vec<Arc<Connection>> {
+        let candidates = self.admitted.values().filter(|connection| is_candidate(connection));
+        let mut candidates = Vec::from_iter(candidates.map(|connection| (connection, connection.state())));
+        candidates.sort_unstable_by_key(|(_, state)| std::cmp::Reverse(state.active_at));
         let mut of_clients: HashMap<Client, u64> = HashMap::new();
-        let mut ranked = Vec::with_capacity(waiting.len());
-        for (connection, state) in waiting {
+        let mut ranked = Vec::with_capacity(candidates.len());
+        for (connection, state) in candidates {
             let bytes = state.bytes() + connection.untaken_responses() * UNTAKEN_RESPONSE_BYTES;
             let of_client = of_clients.entry(state.client).or_default();
             *of_client += bytes;
@@ -245,19 +275,21 @@ impl TableState {
         }
         ranked.sort_by_key(|(of_client, ..)| *of_client);
         let mut total = 0;
+        let mut surplus = Vec::new();
         for (_, bytes, connection) in ranked {
             total += bytes;
             if total > max_bytes {
-                connection.closing.notify_one();
+                surplus.push(Arc::clone(connection));
             }
         }
+        surplus
     }
 }
 
 impl ConnectionState {
     /// The most that the connection may take. Its buffers grow with what it receives, and do not shrink.
     fn bytes(&self) -> u64 {
-        (CONNECTION_BYTES + 2 * self.received_bytes).min(MAX_CONNECTION_BYTES)
+        (CONNECTION_BYTES + 2 * self.received_bytes).min(MAX_CONNECTION_BYTES) + self.reads * READ_BYTES
     }
 }
 
@@ -300,12 +332,14 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) fn begin_request(self: &Arc<Self>) -> Busy {
+    pub(super) fn begin_request(self: &Arc<Self>, is_read: bool) -> Busy {
         let mut state = self.state.lock();
         state.requests += 1;
+        state.reads += u64::from(is_read);
         state.active_at = Instant::now();
         Busy {
             connection: Arc::clone(self),
+            is_read,
             is_untaken: false,
         }
     }
@@ -368,6 +402,7 @@ impl Drop for Busy {
         self.set_untaken(false);
         let mut state = self.connection.state.lock();
         state.requests -= 1;
+        state.reads -= u64::from(self.is_read);
         state.active_at = Instant::now();
     }
 }
