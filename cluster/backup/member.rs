@@ -83,8 +83,7 @@ impl Member {
 
     /// A job that was killed at its first point leaves a directory without any. Such a chain is unfinished, not damaged.
     pub(super) fn without_empty_points(mut self) -> Result<Self, BackupError> {
-        let is_marked = self.file_names().any(|file| file == FILE);
-        if self.is_chain() && !is_marked && points::list(&self.folder, None)?.is_empty() {
+        if self.is_chain() && !self.has_file(FILE) && points::list(&self.folder, None)?.is_empty() {
             self.files
                 .iter_mut()
                 .for_each(|files| files.retain(|file| file.name != POINTS));
@@ -94,6 +93,10 @@ impl Member {
 
     pub(super) fn file_names(&self) -> impl Iterator<Item = &str> {
         self.files.iter().flatten().map(|file| file.name.as_str())
+    }
+
+    pub(super) fn has_file(&self, name: &str) -> bool {
+        self.file_names().any(|file| file == name)
     }
 
     pub(super) fn is_of(&self, cluster: &str) -> bool {
@@ -141,10 +144,12 @@ impl Member {
             points: Vec::new(),
         };
         if self.is_unfinished() {
+            listed.bytes += self.pack_bytes().unwrap_or(0);
             return listed;
         }
         if self.is_chain() {
             listed.state = match self.describe_chain(&mut listed) {
+                Ok(()) if self.has_file(DAMAGED_FILE) => BackupState::Damaged("verify has found damage".to_owned()),
                 Ok(()) => BackupState::Complete,
                 Err(BackupError::Damaged { path, what }) => {
                     let file = path.strip_prefix(self.folder.path()).unwrap_or(&path);
@@ -168,13 +173,15 @@ impl Member {
         listed
     }
 
+    fn pack_bytes(&self) -> Result<u64, BackupError> {
+        let packs = self.folder.join(PACKS);
+        let packs = packs.map_err(|source| failed(self.folder.path(), source))?;
+        Ok(entries(&packs)?.iter().filter_map(|pack| pack.bytes).sum())
+    }
+
     fn describe_chain(&self, listed: &mut ListedBackup) -> Result<(), BackupError> {
         listed.points = points::list(&self.folder, None)?;
-        let packs = self
-            .folder
-            .join(PACKS)
-            .map_err(|source| failed(self.folder.path(), source))?;
-        listed.bytes = entries(&packs)?.iter().filter_map(|pack| pack.bytes).sum();
+        listed.bytes = self.pack_bytes()?;
         listed.cluster = Some(points::check_last(&self.folder, &listed.points)?.cluster);
         Ok(())
     }
@@ -224,7 +231,12 @@ fn is_group_file(file: &str) -> bool {
 
 pub(super) fn is_backup_file(file: &str) -> bool {
     let is_fact = number_of(file).is_some() || Retention::parse(file).is_some() || file == DAMAGED_FILE;
-    is_group_file(file) || is_fact || file == FILE || file == UNFINISHED_FILE
+    is_group_file(file) || is_fact || marks_finished(file) || file == UNFINISHED_FILE
+}
+
+/// Whether a file says that others are there, and so must be removed before those.
+pub(super) fn marks_finished(file: &str) -> bool {
+    file == FILE || ListedPoint::of_last_mark(file).is_some()
 }
 
 pub(super) fn write_number(folder: &Folder, number: u64) -> Result<(), BackupError> {

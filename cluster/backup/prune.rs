@@ -5,8 +5,8 @@ use std::{fs, io};
 
 use weir_bucket::Folder;
 
-use super::manifest::{FILE, failed};
-use super::member::{Member, begun_at, cluster_of, entries, is_backup_file};
+use super::manifest::failed;
+use super::member::{Member, begun_at, cluster_of, entries, is_backup_file, marks_finished};
 use super::points::{self, PACKS, POINTS};
 use super::{BackupError, BackupState, Series, Target};
 
@@ -42,7 +42,7 @@ impl Retention {
 
     fn record(self, member: &Member) -> io::Result<()> {
         let own = self.file();
-        if !member.file_names().any(|file| file == own) {
+        if !member.has_file(&own) {
             member.folder.write(&own, RETENTION_TEXT)?;
         }
         let mut others = member
@@ -65,10 +65,15 @@ impl Series {
         self.remove_surplus(&members, newest, keep, time)
     }
 
-    /// As [`Series::prune`], for the chain `newest`, which then records the retention.
+    /// As [`Series::prune`], for the chain `newest`, which then records the retention. `choose` gets the one recorded so far.
     #[doc(hidden)]
-    pub fn retain(&self, newest: &str, retention: Retention) -> Result<Vec<String>, BackupError> {
+    pub fn retain(
+        &self,
+        newest: &str,
+        choose: impl FnOnce(Option<Retention>) -> Retention,
+    ) -> Result<Vec<String>, BackupError> {
         let members = self.members_until(newest)?;
+        let retention = choose(Retention::last_of(&members));
         if let Some(chain) = members.last() {
             retention
                 .record(chain)
@@ -85,6 +90,27 @@ impl Series {
         let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_of(cluster));
         let finished = own.iter().filter(|member| !member.is_unfinished()).count();
         Ok((Retention::last_of(&own).or(Retention::last_of(&others)), finished))
+    }
+
+    /// Removes a cluster's interrupted full copies from a directory, where they take the room of the next one. Returns the name of
+    /// one that is still running. A bucket has no locks to tell the two apart.
+    #[doc(hidden)]
+    pub fn remove_interrupted(&self, cluster: &str) -> Result<Option<String>, BackupError> {
+        if self.0.is_bucket() {
+            return Ok(None);
+        }
+        let mut running = None;
+        let members = self.members(&entries(&self.0)?)?.into_iter();
+        for member in members.filter(|member| member.is_of(cluster) && member.is_unfinished() && member.has_file(PACKS))
+        {
+            if Target::is_locked(member.folder.path()) {
+                running = Some(member.name);
+            } else if points::list(&member.folder, None)?.is_empty() {
+                // It may have been finished since the listing. Pruning reports what cannot be removed.
+                let _ = remove(&member.folder);
+            }
+        }
+        Ok(running)
     }
 
     /// The last finished backup of another cluster. No job of this one removes it.
@@ -165,8 +191,8 @@ pub(super) fn remove(backup: &Folder) -> io::Result<bool> {
     }
     let mut names = backup.list()?;
     if names.iter().any(|name| name == POINTS || name == PACKS) {
-        if names.iter().any(|name| name == FILE) {
-            remove_file(backup, FILE)?;
+        for name in names.iter().filter(|name| marks_finished(name)) {
+            remove_file(backup, name)?;
         }
         points::remove_points(backup)?;
         names = backup.list()?;

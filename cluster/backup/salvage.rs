@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use weir_bucket::Folder;
-use weir_storage::catalog;
+use weir_storage::catalog::{self, Content};
 use weir_storage::tier::{Extent, OBJECT_BYTES, ObjectId, Pack, Salvage};
 
 use super::manifest::{GroupReader, Manifest};
-use super::points::{Pieces, Point, Wanted};
+use super::points::{LogHistory, Pieces, Point, Wanted};
 use super::{BackupError, objects};
 
 /// Identifies the content of a lost block of the cold tier.
@@ -71,6 +71,20 @@ impl Source {
     }
 }
 
+fn positions(extents: impl Iterator<Item = Extent>) -> Wanted {
+    let mut positions = Wanted::new();
+    for extent in extents {
+        positions
+            .entry(extent.stream_id)
+            .or_default()
+            .push(extent.start..extent.end);
+    }
+    for ranges in positions.values_mut() {
+        *ranges = catalog::normalized(std::mem::take(ranges));
+    }
+    positions
+}
+
 impl BlockSearch {
     /// Begins a search. Blocks are verified by their checksums, so the backup may also be of the cluster that this one was
     /// restored from.
@@ -88,17 +102,7 @@ impl BlockSearch {
         let source = if group > manifest.groups.len() as u64 {
             None
         } else if let Some(point) = Point::open(backup)? {
-            let mut positions = Wanted::new();
-            for block in lost {
-                positions
-                    .entry(block.stream_id)
-                    .or_default()
-                    .push(block.start..block.end);
-            }
-            for ranges in positions.values_mut() {
-                *ranges = catalog::normalized(std::mem::take(ranges));
-            }
-            Some(Source::Point(point.pieces(group, &positions)?))
+            Some(Source::Point(point.pieces(group, &positions(wanted.clone()))?))
         } else {
             Some(Source::File(GroupReader::open(backup, &manifest.cluster, group)?))
         };
@@ -106,6 +110,51 @@ impl BlockSearch {
             source,
             salvage: Salvage::new(wanted),
         })
+    }
+
+    /// Begins a search of a point for what trims have left of blocks, which is all that a point has of them. No checksum covers
+    /// that, so the caller must check that the group continues the returned history. `None` unless it is a point with this group.
+    #[doc(hidden)]
+    pub fn of_trimmed(
+        backup: &Folder,
+        group: u64,
+        lost: &[LostBlock],
+    ) -> Result<Option<(Self, LogHistory)>, BackupError> {
+        let Some(point) = Point::open(backup)? else {
+            return Ok(None);
+        };
+        let Some(history) = point.history(group) else {
+            return Ok(None);
+        };
+        let mut stored = Wanted::from_iter(lost.iter().map(|block| (block.stream_id, Vec::new())));
+        point.visit_catalog(group, |record| {
+            if let Ok(Content::Stream(stream)) = record.content() {
+                stored
+                    .entry(stream.incarnation().id)
+                    .and_modify(|ranges| *ranges = stream.stored());
+            }
+            Ok(())
+        })?;
+        let mut parts = Vec::new();
+        for block in lost {
+            for range in stored.get(&block.stream_id).into_iter().flatten() {
+                let part = range.start.max(block.start)..range.end.min(block.end);
+                if !part.is_empty() && part != (block.start..block.end) {
+                    parts.push(Extent {
+                        stream_id: block.stream_id,
+                        start: part.start,
+                        end: part.end,
+                        ..Extent::default()
+                    });
+                }
+            }
+        }
+        let pieces = point.pieces(group, &positions(parts.iter().copied()))?;
+        let search = Self {
+            source: Some(Source::Point(pieces)),
+            salvage: Salvage::of_parts(parts),
+        };
+        Ok(Some((search, history)))
     }
 
     /// Continues reading, and returns the next blocks as the argument of [`crate::Admin::restore_blocks`]; `None` after the last.

@@ -89,10 +89,7 @@ impl Series {
         let entries = entries(&self.0)?;
         if has_points(&entries) && entries.iter().any(|entry| is_backup_file(&entry.name)) {
             let problem = "it is a folder of a series. Give the series, in which it lies";
-            return Err(failed(
-                self.0.path(),
-                io::Error::new(io::ErrorKind::InvalidInput, problem),
-            ));
+            return Err(self.refusal(problem));
         }
         let mut successor_begun_at = None;
         for member in self
@@ -105,7 +102,7 @@ impl Series {
                 successor_begun_at = successor_begun_at.or(begun_at(&member.name));
                 continue;
             }
-            let is_damaged = member.file_names().any(|file| file == DAMAGED_FILE);
+            let is_damaged = member.has_file(DAMAGED_FILE);
             return Ok(member.is_chain().then_some(LastChain {
                 name: member.name,
                 folder: member.folder,
@@ -149,6 +146,13 @@ impl Series {
         let Some(at) = at else { return Ok(Some(found)) };
         if found.completed_at.is_none() {
             let warning = "the backup does not record when it was complete, so it may have later changes";
+            found.warnings.push(warning.to_owned());
+        }
+        if let Some((chain, point)) = points::chain_of(&found.folder)
+            && let Some(next) = points::list(&chain, Some(&point))?.first()
+            && next.number > point.number + 1
+        {
+            let warning = "the next point's file is missing, so this may not be the last one by that time";
             found.warnings.push(warning.to_owned());
         }
         Ok(found.completed_at.is_none_or(|time| time <= at).then_some(found))
@@ -199,6 +203,7 @@ impl Series {
             let Some(last) = choices.next() else { continue };
             if preferred_cluster.is_none_or(|cluster| !member.is_of(cluster)) {
                 self.refuse_rival(member, &members[..*index], at)?;
+                self.refuse_unrelated(member, &last, &members[..*index])?;
             }
             warnings.extend(doubts(member, &members[..*index]));
             let earlier = finished[rank + 1..].iter().map(|(_, earlier)| earlier);
@@ -228,10 +233,27 @@ impl Series {
             "two clusters have written to it at the same time. Give one of its folders, such as {} or {}",
             rival.name, selected.name
         );
-        Err(failed(
-            self.0.path(),
-            io::Error::new(io::ErrorKind::InvalidInput, problem),
-        ))
+        Err(self.refusal(&problem))
+    }
+
+    /// Fails for a point of a cluster that began empty after another one. A job follows nodes that have lost all their volumes.
+    fn refuse_unrelated(&self, selected: &Member, point: &Folder, earlier: &[Member]) -> Result<(), BackupError> {
+        let Some(foreign) = last_foreign(selected, earlier) else {
+            return Ok(());
+        };
+        // A restore gives a cluster an epoch.
+        if points::Point::open(point)?.is_none_or(|point| point.epoch() != Some(0)) {
+            return Ok(());
+        }
+        Err(self.refusal(&format!(
+            "its last points are of a cluster that began empty, and lacks the streams of the one before. Give a folder: {} for the \
+             earlier cluster, or {} for the new one",
+            foreign.name, selected.name
+        )))
+    }
+
+    fn refusal(&self, problem: &str) -> BackupError {
+        failed(self.0.path(), io::Error::new(io::ErrorKind::InvalidInput, problem))
     }
 
     /// The backups in subfolders, in order.
@@ -269,18 +291,29 @@ impl Series {
 
 /// A slow backup may end after others that began later, and so have more. Returns the one that began last, among `last` and the
 /// `earlier` ones, which come in reverse order. Only times within one run are compared, so a wrong clock hardly matters.
-fn last_begun(mut last: Folder, mut earlier: impl Iterator<Item = Folder>) -> Folder {
+fn last_begun(mut last: Folder, earlier: impl Iterator<Item = Folder>) -> Folder {
     let run_of = |folder: &Folder| Manifest::read_with_extras(folder).ok()?.1.run();
-    let mut last_run = run_of(&last);
-    while let Some(run) = last_run
-        && let Some(other) = earlier.next()
-    {
-        last_run = run_of(&other).filter(|other| run.start < other.start && other.start <= run.end);
-        if last_run.is_some() {
-            last = other;
+    let Some(mut last_run) = run_of(&last) else { return last };
+    for other in earlier {
+        match run_of(&other) {
+            Some(run) if run.end < last_run.start || last_run.end < run.start => break,
+            Some(run) if last_run.start < run.start => {
+                last = other;
+                last_run = run;
+            }
+            Some(_) => {}
+            None => break,
         }
     }
     last
+}
+
+/// The last finished backup of another cluster.
+fn last_foreign<'a>(selected: &Member, earlier: &'a [Member]) -> Option<&'a Member> {
+    let is_foreign = |member: &Member| cluster_of(&member.name) != cluster_of(&selected.name);
+    earlier
+        .iter()
+        .rfind(|member| !member.is_unfinished() && is_foreign(member))
 }
 
 /// Why another backup than `selected` might have been expected.
@@ -295,10 +328,7 @@ fn doubts(selected: &Member, earlier: &[Member]) -> Vec<String> {
             member.name
         ));
     }
-    let foreign = earlier
-        .iter()
-        .rfind(|member| !member.is_unfinished() && cluster_of(&member.name) != cluster_of(&selected.name));
-    if let Some(member) = foreign {
+    if let Some(member) = last_foreign(selected, earlier) {
         warnings.push(format!(
             "the series also has backups of another cluster, the last of which is {}",
             member.name
@@ -441,7 +471,7 @@ mod tests {
             copies: 2,
             time: day(since).elapsed().unwrap(),
         };
-        let prune = |since| home.series().retain(&made[5], retention(since)).unwrap();
+        let prune = |since| home.series().retain(&made[5], |_| retention(since)).unwrap();
         assert!(prune(0).is_empty());
         assert_eq!(prune(8), [&*made[1], &made[0]]);
         assert!(
@@ -457,6 +487,7 @@ mod tests {
     fn slow_backup_does_not_hide_one_that_began_later() {
         let home = Home::new();
         let (early, early_target) = home.series().begin(CLUSTER, day(1)).unwrap();
+        let (slower, slower_target) = home.series().begin(CLUSTER, day(2)).unwrap();
         let (slow, slow_target) = home.series().begin(CLUSTER, day(2)).unwrap();
         std::thread::sleep(Duration::from_millis(2));
         // As a chain does, which gets another point.
@@ -465,7 +496,8 @@ mod tests {
         write_number(quick_target.folder(), 1).unwrap();
         Home::finish(&quick_target, day(3));
         Home::finish(&slow_target, day(2));
-        assert_eq!(home.names(), [&*early, &slow]);
+        Home::finish(&slower_target, day(2));
+        assert_eq!(home.names(), [&*early, &slower, &slow]);
         assert_eq!(home.latest(), home.path(&early));
     }
 
@@ -476,6 +508,24 @@ mod tests {
         let (killed, _) = home.series().begin(CLUSTER, day(2)).unwrap();
         fs::create_dir(home.path(&killed).join(points::POINTS)).unwrap();
         assert_eq!(home.latest(), home.path(&complete));
+    }
+
+    #[test]
+    fn interrupted_full_copy_is_removed_and_running_one_is_named() {
+        let home = Home::new();
+        let complete = home.back_up(day(1));
+        let (killed, _) = home.series().begin(CLUSTER, day(2)).unwrap();
+        let (running, _target) = home.series().begin(CLUSTER, day(3)).unwrap();
+        for name in [&killed, &running] {
+            fs::create_dir(home.path(name).join(points::PACKS)).unwrap();
+            fs::write(home.path(name).join("packs/0000001-a"), "abc").unwrap();
+        }
+        assert_eq!(home.series().list().unwrap()[1].bytes, 3);
+        assert_eq!(
+            home.series().remove_interrupted(CLUSTER).unwrap(),
+            Some(running.clone())
+        );
+        assert_eq!(home.names(), [complete, running]);
     }
 
     #[test]

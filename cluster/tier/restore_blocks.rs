@@ -2,12 +2,13 @@
 //! objects that the index does not know: the cluster that this one was recovered from may have repacked the blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use weir_consensus::blocking::blocking;
 use weir_proto::meta::Claim;
 use weir_protocol::Fault;
-use weir_storage::tier::{self, Block, Extent, MAX_BLOCK_BYTES, OBJECT_BYTES, ObjectId, Salvage};
+use weir_storage::tier::{self, Block, Cut, Extent, MAX_BLOCK_BYTES, OBJECT_BYTES, ObjectId, Salvage};
 
 use super::cache::spans;
 use super::client::CONFIRMATIONS;
@@ -47,6 +48,12 @@ impl Catalog {
             unowned: Some(Vec::new()),
         }
     }
+}
+
+/// Whether `part` lies within `whole`, and is shorter.
+fn is_part_of(part: &Extent, whole: &Extent) -> bool {
+    let is_within = whole.start <= part.start && part.end <= whole.end;
+    part.stream_id == whole.stream_id && is_within && part.end - part.start < whole.end - whole.start
 }
 
 impl GroupTier {
@@ -126,31 +133,35 @@ impl GroupTier {
             })
         };
         wanted.retain(|extent| pieces_of(*extent).next().is_some());
-        if wanted.is_empty() {
-            return Ok(());
+        for cut in self.cuts_of(wanted).await? {
+            let _memory = self.tier.memory.acquire().await;
+            let mut blocks = Vec::new();
+            for piece in pieces_of(cut.extent) {
+                blocks.extend(self.confirmed_block(*piece).await?);
+            }
+            let mut pack = self.new_pack(cut.extent.decoded_bytes()).await?;
+            pack.add_cut(&cut, &blocks);
+            self.store(pack).await?;
         }
+        Ok(())
+    }
+
+    /// The streams of these extents, and what they still need of them.
+    async fn cuts_of(&self, extents: Vec<Extent>) -> Result<Vec<Cut>, TierError> {
+        let mut cuts = Vec::new();
         let mut after = None;
-        loop {
-            let among = wanted.clone();
+        let mut has_more = !extents.is_empty();
+        while has_more {
+            let among = extents.clone();
             let page = self
                 .group
                 .read_replica_store(move |store| store.scan_cuts(after.as_ref(), Some(&among)))
                 .await?;
-            for cut in &page.cuts {
-                let _memory = self.tier.memory.acquire().await;
-                let mut blocks = Vec::new();
-                for piece in pieces_of(cut.extent) {
-                    blocks.extend(self.confirmed_block(*piece).await?);
-                }
-                let mut pack = self.new_pack(cut.extent.decoded_bytes()).await?;
-                pack.add_cut(cut, &blocks);
-                self.store(pack).await?;
-            }
+            cuts.extend(page.cuts);
             after = page.next;
-            if after.is_none() {
-                return Ok(());
-            }
+            has_more = after.is_some();
         }
+        Ok(cuts)
     }
 
     /// `None` if no read returns the block intact.
@@ -177,9 +188,10 @@ impl GroupTier {
 
     /// Moves the lost extents whose blocks are in `object`, which has format 2. Returns their payload's size.
     pub(crate) async fn restore_from_backup(&self, object: Bytes, extents: Vec<Extent>) -> Result<u64, TierError> {
+        let offered = extents.clone();
         let wanted = self.group.read_after_barrier(move |store| {
             let mut wanted = Vec::new();
-            for extent in extents {
+            for extent in offered {
                 let later = tier::lost_extents(store, (extent.stream_id, extent.start), GAPS_PER_BLOCK)?;
                 let is_part = |lost: &Extent| lost.stream_id == extent.stream_id && lost.end <= extent.end;
                 wanted.extend(later.into_iter().take_while(is_part));
@@ -192,7 +204,48 @@ impl GroupTier {
         salvage.offer_object(ObjectId::default(), &object);
         self.store_found(&mut salvage, 1).await?;
         let restored = wanted.iter().filter(|extent| !salvage.wants(extent));
-        Ok(restored.map(|extent| extent.end - extent.start).sum())
+        let restored_bytes: u64 = restored.map(|extent| extent.end - extent.start).sum();
+        Ok(restored_bytes + self.restore_trimmed(&object, &extents).await?)
+    }
+
+    /// Replaces the lost blocks of which `object` has all that trims have left. Returns the size of that.
+    async fn restore_trimmed(&self, object: &Bytes, extents: &[Extent]) -> Result<u64, TierError> {
+        let offered = extents.to_vec();
+        let lost = self.group.read_after_barrier(move |store| {
+            let mut lost = BTreeMap::new();
+            for part in offered {
+                let next = tier::lost_extents(store, (part.stream_id, part.start), 1)?.pop();
+                if let Some(whole) = next.filter(|whole| is_part_of(&part, whole)) {
+                    lost.insert((whole.stream_id, whole.end), whole);
+                }
+            }
+            Ok(lost.into_values().collect())
+        });
+        let cuts = self.cuts_of(lost.await?).await?;
+        if cuts.is_empty() {
+            return Ok(0);
+        }
+        self.require_bucket(Claim::Any).await?;
+        let _memory = self.tier.memory.acquire().await;
+        let mut pack = self.new_pack(object.len() as u64).await?;
+        let mut restored_bytes = 0;
+        for cut in cuts {
+            let parts = Vec::from_iter(extents.iter().filter(|part| is_part_of(part, &cut.extent)));
+            let is_covered = |kept: &Range<u64>| {
+                parts
+                    .iter()
+                    .any(|part| part.start <= kept.start && kept.end <= part.end)
+            };
+            let blocks: Option<Vec<Block>> = parts.iter().map(|part| Block::extract(part, object, 0)).collect();
+            if let Some(blocks) = blocks
+                && cut.kept.iter().all(is_covered)
+            {
+                pack.add_cut(&cut, &blocks);
+                restored_bytes += cut.kept.iter().map(|kept| kept.end - kept.start).sum::<u64>();
+            }
+        }
+        self.store(pack).await?;
+        Ok(restored_bytes)
     }
 
     /// Stores objects while at least `min_bytes` of found blocks are left.

@@ -242,11 +242,30 @@ fn verify_names_points_that_damage_affects_and_next_point_is_whole() {
     data[50] ^= 1;
     fs::write(&pack, data).unwrap();
     assert_eq!(intact(&next), [false; 3]);
+    let listed = command(&cluster, 0, &["backups", series]).unwrap();
+    assert!(listed.contains("verify has found damage"), "{listed}");
     let whole = add_point(&cluster, series);
     assert_eq!(intact(&whole), [true]);
 
     fs::remove_file(chain(&next).join("number-2")).unwrap();
-    assert_eq!(chain(&add_point(&cluster, series)), chain(&whole));
+    let last = add_point(&cluster, series);
+    assert_eq!(chain(&last), chain(&whole));
+
+    // No later number shows that the last point is gone.
+    fs::remove_file(location(&last)).unwrap();
+    assert_eq!(intact(&whole), [true, false]);
+    assert!(!restores(&json!({ "location": series })));
+    assert!(restores(&add_point(&cluster, series)));
+    let said = command(
+        &cluster,
+        0,
+        &["verify", series, "--at", last["completed_at"].as_str().unwrap()],
+    )
+    .unwrap_err();
+    assert!(
+        said.contains("point 2 cannot be restored") && said.contains("may not be the last"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -270,6 +289,46 @@ fn point_without_keep_removes_nothing_that_series_has_kept() {
         back_up(&["--point", "--keep", "1"]).unwrap();
         count() == 1
     });
+}
+
+#[test]
+fn job_without_keep_follows_recorded_retention() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let keep = |copies| {
+        let args = [
+            "backup",
+            series,
+            "--point",
+            "--full-every",
+            "1h",
+            "--keep",
+            copies,
+            "--json",
+        ];
+        json_of(command(&cluster, 0, &args))
+    };
+    let first = keep("2");
+    let mut job = program();
+    job.args(["cluster", "backup", series, "--every", "100ms", "--json"]);
+    let job = Process::start(job.args(["--admin-url", &cluster.admin_urls()[0]]), Stdio::inherit());
+    await_point(&job);
+    assert!(chain(&first).join("keep-2-3600s").exists());
+    keep("3");
+    await_point(&job);
+    assert!(chain(&first).join("keep-3-7200s").exists());
+}
+
+/// The second point from now on has begun after this call.
+fn await_point(job: &Process) -> Value {
+    while job.out().try_recv().is_ok() {}
+    let mut lines = Vec::new();
+    eventually("the job takes points", || {
+        lines.extend(job.out().try_recv());
+        lines.len() >= 2
+    });
+    json_of(Ok(lines.remove(1)))
 }
 
 /// The volumes go back without a recovery, and the stream grows beyond its old tail with other bytes.
@@ -328,16 +387,6 @@ fn two_jobs_outlast_outages_and_splits_and_keep_whole_chains() {
         Process::start(&mut job, Stdio::inherit())
     };
     let mut jobs = [start_job(), start_job()];
-    // The second point from now on has begun after this call.
-    let await_point = |job: &Process| {
-        while job.out().try_recv().is_ok() {}
-        let mut lines = Vec::new();
-        eventually("the job takes points", || {
-            lines.extend(job.out().try_recv());
-            lines.len() >= 2
-        });
-        json_of(Ok(lines.remove(1)))
-    };
     (0..20).for_each(|number| create(&stream(&cluster, 1, &format!("s/{number}")), "before "));
     let first = await_point(&jobs[0]);
     await_point(&jobs[1]);
@@ -483,6 +532,9 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     assert_eq!(results(bring_back(&["chat/large"])), ["different"]);
     let mark = format!("weir-restore-streams/{:08x}-10", crc32c::crc32c(b"chat/large"));
     create(&stream(&cluster, 0, &mark), "");
+    add_point(&cluster, series);
+    let half = command(&cluster, 0, &["restore-streams", series, "chat/large", "--dry-run"]).unwrap_err();
+    assert!(half.contains("this point is from after that"), "{half}");
     assert_eq!(results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())), ["created"; 6]);
     assert_eq!(describe(&cluster, "chat/"), expected);
     assert!(describe(&cluster, "weir-restore-streams/").is_empty());
@@ -540,13 +592,64 @@ fn series_of_two_clusters_never_yields_the_wrong_one() {
     let series = home.path().to_str().unwrap();
     create(&stream(original, 0, "a"), "original");
     create(&stream(copy, 0, "a"), "copy");
-    for cluster in [original, copy, original] {
-        add_point(cluster, series);
-    }
+    add_point(original, series);
+    add_point(copy, series);
+    let refusal = command(original, 0, &["verify", series]).unwrap_err();
+    assert!(refusal.contains("began empty"), "{refusal}");
+    add_point(original, series);
     let refusal = command(original, 0, &["verify", series]).unwrap_err();
     assert!(refusal.contains("two clusters"), "{refusal}");
     for (cluster, text) in [(original, "original"), (copy, "copy")] {
         command(cluster, 0, &["restore-streams", series, "a", "--to", "b"]).unwrap();
         assert_holds(&stream(cluster, 0, "b"), text);
     }
+}
+
+#[test]
+fn repeated_restore_streams_continues_from_its_point() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let deleted = stream(&cluster, 0, "chat/deleted");
+    let text = noise("deleted", 100_000);
+    create(&deleted, &text);
+    create(&stream(&cluster, 0, "chat/other"), "x");
+    let pack = pack_of(&add_point(&cluster, series));
+    delete(&deleted);
+    let bring_back = || command(&cluster, 0, &["restore-streams", series, "--prefix", "chat/"]);
+    let flip = || {
+        let mut data = fs::read(&pack).unwrap();
+        data[5000] ^= 1;
+        fs::write(&pack, data).unwrap();
+    };
+    flip();
+    bring_back().unwrap_err();
+    flip();
+    add_point(&cluster, series);
+    bring_back().unwrap();
+    assert_holds(&deleted, &text);
+    assert!(describe(&cluster, "weir-restore-streams/").is_empty());
+}
+
+#[test]
+fn point_repairs_partly_trimmed_block() {
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let url = stream(&cluster, 0, "a");
+    let text = noise("a", 100_000);
+    let lengths = format!("1000,{}", text.len() - 1000);
+    let request = client().put(&url).header("weir-message-lengths", lengths);
+    assert_eq!(request.body(text.clone()).send().unwrap().status(), 201);
+    wait_until_tiered(&cluster);
+    trim(&url, 1000);
+    add_point(&cluster, series);
+    cluster.declare(Injected::Damage);
+    s3.bucket().objects.retain(|_, data| data.len() < 10_000);
+    let repaired = command(&cluster, 0, &["tier", "repair", "--from", series, "--json"]).unwrap();
+    assert_eq!(json_of(Ok(repaired))["restored_bytes"], text.len() - 1000);
+    assert_holds(&url, &text[1000..]);
+    command(&cluster, 0, &["scrub"]).unwrap();
 }

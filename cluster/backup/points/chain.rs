@@ -19,6 +19,8 @@ use super::write::{PackWriter, create_subfolder, sync};
 use super::{FORMAT, ListedPoint, LogHistory, PACKS, POINTS, PointError, list, subfolder};
 use crate::disk::write_atomically;
 
+const LAST_TEXT: &[u8] = b"The name of this file says which point was taken last.\n";
+
 /// A chain that a job writes to.
 pub struct Chain {
     name: String,
@@ -31,6 +33,7 @@ pub struct Chain {
     groups: Groups,
     /// When the draft began that was accepted last.
     accepted_begun_at: SystemTime,
+    unpublished_bytes: u64,
     successor_begun_at: Option<SystemTime>,
 }
 
@@ -68,6 +71,7 @@ impl Series {
             packs: Packs::list(&folder, Vec::new())?,
             groups: Groups::default(),
             accepted_begun_at: now,
+            unpublished_bytes: 0,
             successor_begun_at: None,
             folder,
         })
@@ -120,6 +124,7 @@ impl Chain {
             packs: complete_packs(&folder, manifest.packs)?,
             groups,
             accepted_begun_at: SystemTime::UNIX_EPOCH,
+            unpublished_bytes: 0,
             successor_begun_at: None,
             folder,
         })
@@ -146,6 +151,13 @@ impl Chain {
     #[must_use]
     pub fn has_points(&self) -> bool {
         self.last.is_some()
+    }
+
+    /// Whether a pack is known to be missing.
+    #[must_use]
+    pub fn lacks_packs(&self) -> bool {
+        let packs = complete_packs(&self.folder, self.packs.files.clone());
+        matches!(packs, Err(BackupError::Damaged { .. }))
     }
 
     /// When its full copy began.
@@ -176,12 +188,11 @@ impl Chain {
         self.last.as_ref().map_or(1, |last| last.number + 1)
     }
 
-    /// Verifies a draft's packs, and makes it the state that [`Chain::publish`] and later drafts go by. Returns the size of
-    /// what it has added.
+    /// Verifies a draft's packs, and makes it the state that [`Chain::publish`] and later drafts go by.
     ///
     /// # Errors
     /// If a group is missing, or the packs were not stored. The draft's files are then removed.
-    pub fn accept(&mut self, mut draft: Draft) -> Result<u64, BackupError> {
+    pub fn accept(&mut self, mut draft: Draft) -> Result<(), BackupError> {
         let stored = if draft.is_whole() && draft.ownerships.len() == draft.groups.points.len() {
             draft.writer.end_rows().and_then(|()| draft.writer.end_pack())
         } else {
@@ -192,11 +203,17 @@ impl Chain {
             return Err(error);
         }
         let added = draft.writer.packs.files.iter().skip(self.packs.files.len());
-        let bytes = added.map(|file| file.bytes).sum();
+        self.unpublished_bytes += added.map(|file| file.bytes).sum::<u64>();
         self.packs = draft.writer.packs;
         self.groups = draft.groups;
         self.accepted_begun_at = draft.begun_at;
-        Ok(bytes)
+        Ok(())
+    }
+
+    /// The size of what was accepted since the last point.
+    #[must_use]
+    pub fn unpublished_bytes(&self) -> u64 {
+        self.unpublished_bytes
     }
 
     /// Makes the accepted state a point, and fills in the groups of `manifest`. Returns the point and its path.
@@ -233,13 +250,25 @@ impl Chain {
             }
             return Err(PointError::of_chain(error));
         }
-        self.last = Some(point.clone());
+        self.unpublished_bytes = 0;
+        let previous = self.last.replace(point.clone());
         if self.target.take().is_some() {
             self.mark_format()
                 .map_err(|source| failed(self.folder.path(), source))?;
         }
+        self.mark_last(&point, previous)
+            .map_err(|source| failed(self.folder.path(), source))?;
         let location = point.location(&self.folder)?;
         Ok((point, location))
+    }
+
+    fn mark_last(&self, point: &ListedPoint, previous: Option<ListedPoint>) -> io::Result<()> {
+        self.folder.write(&point.last_mark(), LAST_TEXT)?;
+        if let Some(previous) = previous {
+            // A mark that stays does no harm.
+            let _ = self.folder.remove(&previous.last_mark());
+        }
+        Ok(())
     }
 
     /// Without this file, an earlier release would take the chain for unfinished, and restore an older backup.

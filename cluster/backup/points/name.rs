@@ -10,6 +10,9 @@ use super::{POINTS, subfolder};
 
 const RANDOM_DIGITS: usize = 4;
 
+/// Begins the name of a file that repeats the last point's name. No gap in the numbers would show the loss of that point.
+const LAST_PREFIX: &str = "last-";
+
 /// A point in a listing. Points sort in the order in which they were taken.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -49,6 +52,15 @@ impl ListedPoint {
         })
     }
 
+    /// The file that marks it as its chain's last one.
+    pub(super) fn last_mark(&self) -> String {
+        format!("{LAST_PREFIX}{}", self.name)
+    }
+
+    pub(in super::super) fn of_last_mark(file: &str) -> Option<Self> {
+        Self::parse(file.strip_prefix(LAST_PREFIX)?)
+    }
+
     /// Its time in RFC 3339.
     #[must_use]
     pub fn time(&self) -> String {
@@ -77,13 +89,18 @@ pub(in super::super) fn chain_of(location: &Folder) -> Option<(Folder, ListedPoi
     Some((points.parent()?, point))
 }
 
-/// The points of a chain, in order: all of them, or those after a known one.
+/// The points of a chain, in order: all of them, with the last one even if its file is missing, or those after a known one.
 pub(in super::super) fn list(chain: &Folder, after: Option<&ListedPoint>) -> Result<Vec<ListedPoint>, BackupError> {
     let folder = subfolder(chain, POINTS)?;
     let entries = folder.entries_after(after.map_or("", |point| &point.name));
     let entries = entries.map_err(|source| failed(folder.path(), source))?;
     let mut points = Vec::from_iter(entries.iter().filter_map(|entry| ListedPoint::parse(&entry.name)));
+    if after.is_none() {
+        let files = super::super::member::entries(chain)?;
+        points.extend(files.iter().filter_map(|file| ListedPoint::of_last_mark(&file.name)));
+    }
     points.sort();
+    points.dedup();
     Ok(points)
 }
 

@@ -67,6 +67,11 @@ impl Point {
         self.groups.first().map(|group| group.history.epoch)
     }
 
+    /// Where a group's log stood at this point.
+    pub(in super::super) fn history(&self, group: u64) -> Option<super::LogHistory> {
+        self.group(group).ok().map(|group| group.history)
+    }
+
     fn damaged(&self, what: String) -> BackupError {
         let path = self.location.path().to_owned();
         BackupError::Damaged { path, what }

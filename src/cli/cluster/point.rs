@@ -62,8 +62,8 @@ impl Contact {
         Sources::new(&self.client, self.status.answered_by, &self.status.nodes).with_long_retries()
     }
 
-    /// Brings a chain up to date, without publishing a point. Returns the manifest for one, and the size that was added.
-    pub(super) async fn copy(&self, chain: &mut Chain) -> Result<(Manifest, u64), ClientError> {
+    /// Brings a chain up to date, without publishing a point. Returns the manifest for one.
+    pub(super) async fn copy(&self, chain: &mut Chain) -> Result<Manifest, ClientError> {
         let mut manifest = backup::begin_manifest(&self.client, &self.status, SystemTime::now())?;
         let mut sources = self.sources();
         let destination = PointDestination {
@@ -83,7 +83,8 @@ impl Contact {
                 return Err(error);
             }
         }
-        Ok((manifest, chain.accept(draft)?))
+        chain.accept(draft)?;
+        Ok(manifest)
     }
 }
 

@@ -137,11 +137,11 @@ impl Job {
             None => *self.retention.insert(self.choose_retention(&contact.status.cluster)?),
         };
         let Some(mut chain) = self.choose_chain(contact)? else {
-            return self.add_full_copy(contact, retention).await;
+            return self.add_full_copy(contact, retention, false).await;
         };
         let mut failure = None;
         if self.is_full_copy_due_in_single_run(&chain) {
-            match self.add_full_copy(contact, retention).await {
+            match self.add_full_copy(contact, retention, true).await {
                 Ok(point) => return Ok(point),
                 // Points go on without it.
                 Err(error) => failure = Some(error),
@@ -151,7 +151,7 @@ impl Job {
             Err(ClientError::Point(PointError::NeedsFullCopy(reason))) if failure.is_none() => {
                 print_stderr(format_args!("weir: beginning a full copy, as {reason}"));
                 chain.abandon();
-                self.add_full_copy(contact, retention).await
+                self.add_full_copy(contact, retention, false).await
             }
             result => {
                 self.chain = Some(chain);
@@ -160,10 +160,29 @@ impl Job {
         }
     }
 
-    async fn add_full_copy(&mut self, contact: &Contact, retention: Retention) -> Result<ListedPoint, ClientError> {
+    /// With `catches_up`, the point also has what changed during the copy, which other runs have added to the last chain.
+    async fn add_full_copy(
+        &mut self,
+        contact: &Contact,
+        retention: Retention,
+        catches_up: bool,
+    ) -> Result<ListedPoint, ClientError> {
         let cluster = &contact.status.cluster;
+        // Under cron, full copies would pile up until the first is done.
+        if let (Some(running), None) = (self.series.remove_interrupted(cluster)?, self.schedule.every) {
+            return Err(ClientError::Incomplete {
+                summary: format!("the full copy {running} is still being written"),
+                exit: Exit::Failed,
+            });
+        }
         let mut chain = self.series.begin_chain(cluster, SystemTime::now())?;
-        let result = self.add_to(contact, &mut chain, retention).await;
+        let added = async {
+            if catches_up {
+                contact.copy(&mut chain).await?;
+            }
+            self.add_to(contact, &mut chain, retention).await
+        };
+        let result = added.await;
         match result {
             Ok(_) => self.chain = Some(chain),
             Err(_) => chain.abandon(),
@@ -184,7 +203,7 @@ impl Job {
             return Ok(of(keep));
         }
         match self.series.retention(cluster)? {
-            (Some(recorded), _) => Ok(recorded.max(of(recorded.copies))),
+            (Some(recorded), _) => Ok(recorded),
             (None, ..=DEFAULT_KEEP) => Ok(of(DEFAULT_KEEP)),
             (None, count) => Err(ClientError::Argument(format!(
                 "the series has {count} backups of this cluster: say with --keep how many are to stay"
@@ -205,7 +224,9 @@ impl Job {
         let cluster = &contact.status.cluster;
         let known = match self.chain.take() {
             // Its full copy is done, but its first point has failed.
-            Some(chain) if !chain.has_points() && chain.cluster() == cluster => return Ok(Some(chain)),
+            Some(chain) if !chain.has_points() && chain.cluster() == cluster && !chain.lacks_packs() => {
+                return Ok(Some(chain));
+            }
             known => known,
         };
         let chain = match self.series.resume_chain(cluster, known)? {
@@ -243,6 +264,7 @@ impl Job {
         let client = client.clone();
         let copy = async move || {
             let contact = Contact::find(&client, None).await?;
+            series.remove_interrupted(&contact.status.cluster)?;
             let mut chain = series.begin_chain(&contact.status.cluster, SystemTime::now())?;
             match contact.copy(&mut chain).await {
                 Ok(_) => Ok(chain),
@@ -288,7 +310,8 @@ impl Job {
         chain: &mut Chain,
         retention: Retention,
     ) -> Result<ListedPoint, ClientError> {
-        let (mut manifest, added_bytes) = contact.copy(chain).await?;
+        let mut manifest = contact.copy(chain).await?;
+        let added_bytes = chain.unpublished_bytes();
         let (point, location) = chain.publish(&mut manifest, contact.status.requires_auth)?;
         let point_record = json!({ "point": {
             "interval_seconds": self.schedule.every.map_or(0, |every| every.as_secs().max(1)),
@@ -306,7 +329,12 @@ impl Job {
         value["added_bytes"] = json!(added_bytes);
         // A closed stdout must not end the job.
         let _ = report(self.json, &value, &format!("{text}; {} added", size(added_bytes)));
-        match report_pruned(self.series.retain(chain.name(), retention)) {
+        // An operator may have recorded another retention since the job began.
+        let choose = |recorded: Option<Retention>| match self.schedule.keep {
+            Some(_) => retention,
+            None => recorded.unwrap_or(retention),
+        };
+        match report_pruned(self.series.retain(chain.name(), choose)) {
             Err(error) if self.schedule.every.is_some() => print_stderr(format_args!("weir: {error}")),
             result => result?,
         }

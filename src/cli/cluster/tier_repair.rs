@@ -9,10 +9,12 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::timeout;
+use weir_bucket::Folder;
 use weir_cluster::{BlockSearch, LostBlock, Manifest, Series};
 
 use super::api::{self, Group, Status};
 use super::backup::folder;
+use super::download::Download;
 use super::sources::Sources;
 use super::wait;
 use crate::client::{Client, ClientError, report};
@@ -58,6 +60,7 @@ struct Blocks {
 /// Sends requests to the groups' replicas.
 struct Replicas<'a> {
     sources: Sources<'a>,
+    cluster: String,
 }
 
 impl<'a> Replicas<'a> {
@@ -65,7 +68,8 @@ impl<'a> Replicas<'a> {
         let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
         let sources = Sources::new(client, status.answered_by, &status.nodes);
         let (_, groups) = api::groups(client).await?;
-        Ok((Self { sources }, groups))
+        let cluster = status.cluster;
+        Ok((Self { sources, cluster }, groups))
     }
 
     /// Sends a request for `action` below the group's `tier`.
@@ -119,6 +123,51 @@ impl<'a> Replicas<'a> {
                 return Ok(lost);
             }
             lost.extend(blocks);
+        }
+    }
+
+    /// A search for the rest of partly trimmed blocks, if the backup is a point in the group's own history.
+    async fn search_trimmed(&mut self, group: &Group, backup: &Folder) -> Result<Option<BlockSearch>, ClientError> {
+        let lost = self.lost_blocks(group).await?;
+        if lost.is_empty() {
+            return Ok(None);
+        }
+        let Some((search, history)) = BlockSearch::of_trimmed(backup, group.id, &lost)? else {
+            return Ok(None);
+        };
+        let has_replica = |node| group.replicas.iter().any(|replica| replica.node == node);
+        let continues = async |client: &Client, _: &mut _| {
+            let download = Download::begin_catalog(client, group.id, Some(history)).await?;
+            let continues = download.history.is_some();
+            download.end().await;
+            Ok(continues)
+        };
+        Ok(self.sources.try_nodes(has_replica, continues).await?.then_some(search))
+    }
+
+    /// Sends a group what a search finds, and adds its size to `restored`.
+    async fn put_back(
+        &mut self,
+        group: &Group,
+        mut search: BlockSearch,
+        restored: &mut u64,
+    ) -> Result<(), ClientError> {
+        loop {
+            let progress = format!(
+                "searching the backup for group {}, {} put back",
+                group.id,
+                size(*restored)
+            );
+            self.sources.progress.show(progress);
+            let Some(blocks) = search.next_blocks()? else {
+                return Ok(());
+            };
+            let post = |client: &Client, path: &str| {
+                let request = client.long_post(path).header(CONTENT_TYPE, "application/octet-stream");
+                request.body(blocks.clone())
+            };
+            let (_, response): (_, Value) = self.request(group, "blocks", post).await?;
+            *restored += response["restored_bytes"].as_u64().unwrap_or_default();
         }
     }
 }
@@ -218,22 +267,19 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
             unsearched.retain(|(other, _)| other.id != group.id);
             continue;
         }
-        let mut search = BlockSearch::new(&backup, &manifest, source, &lost)?;
-        loop {
-            let progress = format!("searching group {} of the backup, {} put back", source, size(restored));
-            replicas.sources.progress.show(progress);
-            let Some(blocks) = search.next_blocks()? else { break };
-            let post = |client: &Client, path: &str| {
-                let request = client.long_post(path).header(CONTENT_TYPE, "application/octet-stream");
-                request.body(blocks.clone())
-            };
-            let (_, response): (_, Value) = replicas.request(group, "blocks", post).await?;
-            restored += response["restored_bytes"].as_u64().unwrap_or_default();
-        }
+        let search = BlockSearch::new(&backup, &manifest, source, &lost)?;
+        replicas.put_back(group, search, &mut restored).await?;
         // A search finds only one of the blocks that overlap, such as a block and a piece of it.
         let overlap = |pair: &[LostBlock]| pair[0].stream_id == pair[1].stream_id && pair[0].end > pair[1].start;
         if restored > restored_before && lost.windows(2).any(overlap) {
             unsearched.push_front((group, source));
+        }
+    }
+    if manifest.cluster == replicas.cluster {
+        for group in &groups {
+            if let Some(search) = replicas.search_trimmed(group, &backup).await? {
+                replicas.put_back(group, search, &mut restored).await?;
+            }
         }
     }
     let left = if before.lost_bytes > 0 {

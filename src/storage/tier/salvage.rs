@@ -1,12 +1,12 @@
 //! Rebuilds lost blocks from whatever else has their bytes: other objects, and the rows in a backup. A block counts only if it
-//! has the lost extent's checksum, so no source needs to be trusted.
+//! has the lost extent's checksum, so no source needs to be trusted. Only a part of a block has no checksum to match.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::block::Builder;
+use super::block::{Builder, checksum};
 use super::object::row_starts;
 use super::{Block, Extent, Indexed, ObjectId, Pack, origins, read_index};
 use crate::contract::Storage;
@@ -27,6 +27,7 @@ pub struct Salvage {
     gaps: Vec<Extent>,
     /// The useful extents of a backup's index, as objects of format 1 have none of their own.
     listed: BTreeMap<ObjectId, Vec<Extent>>,
+    trusts_rows: bool,
 }
 
 impl Salvage {
@@ -36,6 +37,15 @@ impl Salvage {
         Self {
             wanted: wanted.into_iter().map(entry).collect(),
             ..Self::default()
+        }
+    }
+
+    /// A search for parts of blocks, whose checksums are unknown. The caller vouches that the rows are of the same streams.
+    #[doc(hidden)]
+    pub fn of_parts(wanted: impl IntoIterator<Item = Extent>) -> Self {
+        Self {
+            trusts_rows: true,
+            ..Self::new(wanted)
         }
     }
 
@@ -172,7 +182,7 @@ impl Salvage {
 
     pub(crate) fn offer_row(&mut self, stream_id: u64, row: &RowRef<'_>) {
         for key in self.overlapping(stream_id, row.start..row.end()) {
-            let Some((extent, mut parts)) = self.wanted.remove(&key) else {
+            let Some((mut extent, mut parts)) = self.wanted.remove(&key) else {
                 continue;
             };
             parts.push(row.slice(row.start.max(extent.start)..row.end().min(extent.end)));
@@ -181,6 +191,9 @@ impl Salvage {
                 self.wanted.insert(key, (extent, parts));
                 continue;
             };
+            if self.trusts_rows {
+                extent.checksum = checksum(stream_id, extent.start, &encoded);
+            }
             if let Some(block) = Block::decode(&extent, encoded) {
                 self.found.push((extent, block));
             } else {

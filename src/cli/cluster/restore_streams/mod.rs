@@ -4,13 +4,15 @@
 //! |---|---|
 //! | `batch` | cuts a stream's messages into requests |
 //! | `compare` | compares a stream that exists with the backup's |
+//! | `mark` | records unfinished work for the next run |
 //! | `transfer` | creates one stream, or finishes one that an interrupted run has begun |
 //!
-//! A stream is created with its first messages, and every further append has preconditions. While one is unfinished, an empty
-//! stream marks it, as an application's own stream may begin alike. So the command can be repeated, or run twice at once.
+//! A stream is created with its first messages, and every further append has preconditions. So the command can be repeated, or
+//! run twice at once.
 
 mod batch;
 mod compare;
+mod mark;
 mod transfer;
 
 use std::path::PathBuf;
@@ -33,6 +35,7 @@ use crate::client::{
 };
 use crate::format::{count, size};
 use crate::progress::Progress;
+use mark::{Choice, Mark};
 use transfer::{Outcome, Transfer};
 
 /// How many streams are worked on at a time.
@@ -60,14 +63,53 @@ pub(super) struct RestoreStreamsArgs {
     #[arg(long, value_name = "NAME", value_parser = stream_prefix)]
     to: Option<Prefix>,
     /// Take the last point that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
-    #[arg(long, value_name = "TIME", value_parser = backups::time)]
-    at: Option<SystemTime>,
+    #[arg(long, value_name = "TIME", value_parser = At::parse)]
+    at: Option<At>,
     /// Only show what would be created, and what differs
     #[arg(long)]
     dry_run: bool,
 }
 
+#[derive(Debug, Clone)]
+struct At {
+    text: String,
+    time: SystemTime,
+}
+
+impl At {
+    fn parse(text: &str) -> Result<Self, String> {
+        Ok(Self {
+            text: text.to_owned(),
+            time: backups::time(text)?,
+        })
+    }
+}
+
 impl RestoreStreamsArgs {
+    /// The arguments that choose a point.
+    fn choice(&self) -> String {
+        let at = self.at.as_ref().map_or("", |at| &at.text);
+        format!("{} {at}", self.backup.display())
+    }
+
+    /// The backup or the point to read: the one with which the same command has begun, if that is unfinished.
+    fn select(&self, cluster: &str, unfinished: Option<&Choice>) -> Result<LatestBackup, ClientError> {
+        let at = match unfinished {
+            Some(choice) if choice.arguments == self.choice() => {
+                print_stderr(format_args!(
+                    "weir: continuing an unfinished run from its point; another --at begins anew"
+                ));
+                Some(choice.completed_at)
+            }
+            _ => self.at.as_ref().map(|at| at.time),
+        };
+        let backup = backups::select(&self.backup, at, Some(cluster), "reading")?;
+        if backup.manifest.cluster != cluster {
+            print_stderr(format_args!("weir: the backup is of another cluster than {cluster}"));
+        }
+        Ok(backup)
+    }
+
     /// The name or the prefix.
     fn from(&self) -> &str {
         match (&self.name, &self.prefix) {
@@ -120,13 +162,13 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
     let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
     point::require_points(&status)?;
     let max_body_bytes = max_body_bytes(client).await?;
-    let backup = backups::select(&args.backup, args.at, Some(&status.cluster), "reading")?;
-    if backup.manifest.cluster != status.cluster {
-        print_stderr(format_args!(
-            "weir: the backup is of another cluster than {}",
-            status.cluster
-        ));
-    }
+    let mark = Mark::of_run(
+        client,
+        args.from(),
+        args.to.as_ref().map_or(args.from(), |to| &to.value),
+    );
+    let unfinished = mark.read().await?;
+    let backup = args.select(&status.cluster, unfinished.as_ref())?;
     let extractor = Extractor::open(&backup.folder)?;
     let streams = extractor.select(|name| args.selects(name))?;
     if streams.is_empty() {
@@ -141,7 +183,19 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
         let name = args.target(source.stream.name())?;
         transfers.push(Transfer::new(client, source, name, max_body_bytes, args.dry_run));
     }
-    let result = run(&extractor, &mut transfers).await;
+    let choice = backup.completed_at.map(|completed_at| Choice {
+        arguments: args.choice(),
+        completed_at,
+    });
+    if !args.dry_run && choice != unfinished {
+        mark.delete().await?;
+        mark.create(choice.as_ref()).await?;
+    }
+    let mut result = run(&extractor, &mut transfers).await;
+    let has_failed = |transfer: &Transfer<'_>| matches!(transfer.outcome, Some(Outcome::Failed(..)));
+    if !args.dry_run && result.is_ok() && !transfers.iter().any(has_failed) {
+        result = mark.delete().await;
+    }
     let summary = summarize(&backup, &transfers, args.dry_run, json);
     result.and(summary)
 }

@@ -12,6 +12,7 @@ use weir_server::exit::Exit;
 
 use super::batch::{Batch, Batches};
 use super::compare::{Existing, offset};
+use super::mark::Mark;
 use crate::client::{Client, ClientError, FullResponse, in_incarnation, send_with_retries};
 
 /// How long a request is retried while the cluster is unavailable.
@@ -19,10 +20,6 @@ pub(super) const RETRY_TIME: Duration = Duration::from_secs(30);
 
 /// How often a stream is looked at again after a precondition has failed, as after a lost response or beside another run.
 const MAX_ATTEMPTS: usize = 20;
-
-/// Where unfinished streams are marked. A mark that no run comes back for expires.
-const MARKS_PREFIX: &str = "weir-restore-streams/";
-const MARK_TTL_SECONDS: u64 = 7 * 86_400;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -183,6 +180,10 @@ impl<'a> Transfer<'a> {
             (Found::Stream(existing), _) if !existing.has_type_of(source) => {
                 Outcome::Different("it has another content type".to_owned())
             }
+            (Found::Stream(existing), _) if existing.is_original && self.mark().exists().await? => Outcome::Failed(
+                "an interrupted run has begun it, and this point is from after that: give --at a time before it was deleted".to_owned(),
+                Exit::Failed,
+            ),
             // Within an incarnation, the same positions have the same bytes.
             (Found::Stream(existing), _)
                 if self.name == *source.name() && incarnation.as_ref() == Some(&existing.incarnation) =>
@@ -230,7 +231,7 @@ impl<'a> Transfer<'a> {
                     )));
                 }
                 let outcome = existing.compare_ends(source);
-                if existing.is_original || !self.is_marked().await? {
+                if existing.is_original || !self.mark().exists().await? {
                     return Ok(outcome);
                 }
                 if outcome.exit().is_none() {
@@ -256,31 +257,13 @@ impl<'a> Transfer<'a> {
         Ok(Outcome::Created)
     }
 
-    /// Sends a request for the mark of an unfinished stream. Returns whether the mark was there.
-    async fn send_for_mark(&self, method: Method) -> Result<bool, ClientError> {
-        let name = self.name.as_str();
-        let mark = format!("{MARKS_PREFIX}{:08x}-{}", crc32c::crc32c(name.as_bytes()), name.len());
-        let mark = StreamName::new(&mark).map_err(|error| ClientError::Argument(error.to_string()))?;
-        let request = || match method {
-            Method::PUT => self
-                .client
-                .stream(Method::PUT, &mark)
-                .header(headers::STREAM_TTL, MARK_TTL_SECONDS),
-            _ => self.client.stream(method.clone(), &mark),
-        };
-        match self.send(request).await {
-            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(false),
-            result => result.map(|_| true),
-        }
-    }
-
-    async fn is_marked(&self) -> Result<bool, ClientError> {
-        self.send_for_mark(Method::HEAD).await
+    fn mark(&self) -> Mark<'_> {
+        Mark::of_stream(self.client, &self.name)
     }
 
     async fn unmark(&self) -> Result<(), ClientError> {
         if !self.dry_run {
-            self.send_for_mark(Method::DELETE).await?;
+            self.mark().delete().await?;
         }
         Ok(())
     }
@@ -318,8 +301,9 @@ impl<'a> Transfer<'a> {
     ) -> Result<String, ClientError> {
         let source = &self.source.stream;
         let batch = batches.next().map_err(spool_failed)?;
-        if batch.as_ref().is_some_and(|batch| !batch.is_last) {
-            self.send_for_mark(Method::PUT).await?;
+        let has_steps = batch.as_ref().is_some_and(|batch| !batch.is_last);
+        if has_steps {
+            self.mark().create(None).await?;
         }
         let retention = source.own_retention();
         let mut settings = vec![
@@ -352,7 +336,13 @@ impl<'a> Transfer<'a> {
             }
             request
         };
-        let created = self.send(request).await?;
+        let created = match self.send(request).await {
+            Err(error) if has_steps && is_refusal(&error) => {
+                self.unmark().await?;
+                return Err(error);
+            }
+            created => created?,
+        };
         let incarnation = created
             .incarnation()
             .ok_or(ClientError::NoStreamServer("Stream-Incarnation"))?;
@@ -378,6 +368,12 @@ impl<'a> Transfer<'a> {
         }
         batch.add_to(request)
     }
+}
+
+/// Whether a create has certainly had no effect, and no other run's has.
+fn is_refusal(error: &ClientError) -> bool {
+    let is_final = |status: StatusCode| status.is_client_error() || status == StatusCode::INSUFFICIENT_STORAGE;
+    error.status().is_some_and(is_final) && !is_race(error)
 }
 
 /// Whether the stream has changed during an attempt, perhaps by that attempt's own request.
