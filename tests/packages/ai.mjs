@@ -164,6 +164,40 @@ describe("the adapter", { concurrency: true }, () => {
     assert.equal((await until(() => app.ended)).state, "stopped")
   })
 
+  test("a stop that the backend does not answer neither blocks nor ends the next reply", async () => {
+    const app = backend()
+    const hung = Promise.withResolvers()
+    let posts = 0
+    const tab = new Tab({ fetch: (url, init) => (init.method === "POST" && posts++ === 0 ? hung.promise : app.fetch(url, init)) })
+    const first = tab.sendMessage({ text: "Count" })
+    await until(() => posts === 1)
+    const stopped = tab.stopReply()
+    await Promise.all([tab.stop(), first])
+    const second = tab.sendMessage({ text: "Again" })
+    await until(() => tab.status === "streaming")
+    hung.reject(new Error("timed out"))
+    await assert.rejects(stopped, /may not be stopped/)
+    app.finish = true
+    await second
+    assert.equal((await until(() => app.ended)).state, "complete")
+  })
+
+  test("a stopped reply has ended in its tab, and continues on request after a finished tool", async () => {
+    const chunks = [toolCall, { type: "tool-output-available", toolCallId: "1", output: "paid" }]
+    const endless = new ReadableStream({ start: (output) => chunks.forEach((chunk) => output.enqueue(chunk)) })
+    const app = backend({ generate: () => (app.calls++ === 0 ? endless : ReadableStream.from([])) })
+    const tab = new Tab(app)
+    const done = tab.sendMessage({ text: "Pay" })
+    await until(() => tab.lastMessage?.parts[0]?.output === "paid")
+    const overdue = AbortSignal.timeout(1000)
+    await tab.stopReply()
+    assert.ok(tab.status === "ready" || overdue.aborted)
+    await done
+    app.name = newName()
+    await tab.sendMessage()
+    assert.deepEqual([app.calls, tab.status], [2, "ready"])
+  })
+
   for (const isAwaited of [true, false]) {
     test(`a page's tool does not continue a stopped reply (awaited: ${isAwaited})`, async () => {
       const app = backend({ generate: () => ReadableStream.from(app.calls++ === 0 ? [toolCall] : []) })

@@ -288,6 +288,17 @@ describe("the client", { concurrency: true }, () => {
     }
   })
 
+  test("fetch lets no append overtake the first one of an epoch", async () => {
+    const { name } = await created([])
+    const post = (epoch, seq) => {
+      const headers = { "content-type": "application/json", "producer-id": "p", "producer-epoch": epoch, "producer-seq": seq }
+      return weir.fetch(weir.url(name), { method: "POST", headers, body: `${epoch}${seq}` })
+    }
+    await post(1, 0)
+    await Promise.all([post(2, 0), post(2, 1)])
+    assert.deepEqual(await stored(name), [10, 20, 21])
+  })
+
   test("a write needs no permission to read", async () => {
     const { name, offset } = await created([1])
     await (await meeting("POST", ["drop response"], { token: jwt(600, "append:tests") })).append(name, [2])

@@ -227,9 +227,16 @@ def exits():
         weir.close(name)
         writer.append(1)
         sys.exit(0)
+def tokens():
+    with weir.writer(name, create={}) as writer:
+        weir.close(name)
+        yield writer.append(1)
+def breaks():
+    with weir:
+        next(tokens())
 weir = connect()
 """
-        for run in ["job()", "in_child(job)", "exits()"]:
+        for run in ["job()", "in_child(job)", "exits()", "breaks()"]:
             with self.subTest(run), tempfile.NamedTemporaryFile("r") as file:
                 ended = run_program(new_name(), f"{code}own = open({file.name!r}, 'w'); own.write('kept'); {run}")
                 self.assertEqual((ended.returncode, "closed" in ended.stderr, file.read()), (1, True, "kept"))

@@ -209,6 +209,8 @@ class Sender:
                 if isinstance(error, SystemExit):
                     raise
                 log.error("the writer of %s has failed: %s", self._name, failure)
+                # A generator's caller sees neither exception, so the client's end raises this one.
+                self._has_raised = not isinstance(error, GeneratorExit)
 
     def log_loss(self) -> None:
         """For when no call is left that could raise."""

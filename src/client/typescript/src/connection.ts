@@ -66,6 +66,8 @@ export class Connection {
   readonly #timeoutMs: number
   readonly #retryForMs: number
   readonly #options: ConnectionOptions
+  /** By stream and producer: its first append, while that is in flight. */
+  readonly #firstAppends = new Map<string, Promise<unknown>>()
 
   constructor(options: ConnectionOptions) {
     this.nodes = new Nodes(options.nodes)
@@ -86,7 +88,19 @@ export class Connection {
     return outcome.response as Response
   }
 
+  /** A producer's appends wait for its first one. In a new epoch, one that overtook it would be refused for good. */
   async send(call: Call): Promise<Outcome> {
+    const { "producer-id": id, "producer-seq": sequence } = call.headers ?? {}
+    if (id === undefined) return this.#sendToIncarnation(call)
+    const key = `${call.path} ${id}`
+    for (let first; (first = this.#firstAppends.get(key)); ) await abortable(first, call.signal)
+    const sent = this.#sendToIncarnation(call)
+    const forget = () => this.#firstAppends.delete(key)
+    if (sequence === "0") this.#firstAppends.set(key, sent.then(forget, forget))
+    return sent
+  }
+
+  async #sendToIncarnation(call: Call): Promise<Outcome> {
     const { method, headers = {}, body } = call
     if (!needsIncarnation(method, headers, Boolean(body?.length))) return this.#repeat(call)
     const login = defined({ authorization: headers.authorization })

@@ -31,7 +31,7 @@ function chunksOfTool(part: Loose): Loose[] {
   if (state === "input-available") return [{ ...named, type: "tool-input-available", input }]
   // That chunk would run the page's tool again, so the input of any other call comes as a delta.
   const delta = (inputTextDelta = "") => ({ type: "tool-input-delta", toolCallId, inputTextDelta })
-  const chunks: Loose[] = [{ ...named, type: "tool-input-start" }, delta(JSON.stringify(input ?? part.rawInput))]
+  const chunks: Loose[] = [{ ...named, type: "tool-input-start" }, delta(JSON.stringify(input === undefined ? part.rawInput : input))]
   if (part.approval) {
     const { id: approvalId, approved, reason, requestReason, descriptor, ...rest } = part.approval as Loose
     const request = { toolCallId, approvalId, approvalDescriptor: descriptor, reason: requestReason }

@@ -30,6 +30,8 @@ export interface Reply<Message extends UIMessage = UIMessage> {
 /** Follows the chunks of one reply, and gives it a proper end however its stream ends. */
 export class ReplyChunks {
   state: ReplyState = "streaming"
+  /** The tool calls that have no result in the reply. A page may give them one. */
+  readonly openCalls = new Set<string>()
   /** The state that the writer has announced. */
   #announced: ReplyState | undefined
   /** The chunks that would end the parts in progress. */
@@ -83,6 +85,11 @@ export class ReplyChunks {
       case "text-end":
       case "reasoning-end":
         return void this.#ends.delete(`${chunk.type} ${chunk.id}`)
+      case "tool-input-available":
+        return void this.openCalls.add(chunk.toolCallId)
+      case "tool-output-available":
+      case "tool-output-error":
+        return void this.openCalls.delete(chunk.toolCallId)
       case "finish-step":
       case "reset-step":
         // The SDK may forget the parts here, and would then refuse their ends.

@@ -1,9 +1,14 @@
 // The page's side.
 import { HttpChatTransport } from "ai"
 import type { ChatTransport, HttpChatTransportInitOptions, UIMessage, UIMessageChunk } from "ai"
-import { abortable, onAbort } from "../time.ts"
+import { abortable, onAbort, sleep } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { BEGINNING, ReplyChunks, type Ticket } from "./reply.ts"
+
+/** How long a message waits for an earlier stop, whose requests may never end. */
+const STOP_WAIT_MS = 3000
+/** How long a stop waits for the end of the reply. A tool that runs in the page may hold that up. */
+const LAST_CHUNKS_MS = 1000
 
 /** The options of the SDK's `DefaultChatTransport`, which concern the requests to the backend, and a client. */
 export type WeirChatTransportOptions<Message extends UIMessage = UIMessage> = HttpChatTransportInitOptions<Message> & {
@@ -31,15 +36,20 @@ async function parseTicket(body: ReadableStream): Promise<Ticket> {
 class ChatState {
   /** The latest reply. It has a name once the backend has responded. */
   turn: Turn = { isStopped: false }
-  /** The messages on their way to the backend. */
-  readonly sending = new Set<Promise<unknown>>()
-  /** Settles when no stop is in progress. */
+  /** The latest turn whose message has left for the backend. */
+  posted: Turn | undefined
+  /** Settles with the latest stop, or once that is overdue. */
   stopping: Promise<unknown> = Promise.resolve()
 }
 
 interface Turn {
   name?: string
   isStopped: boolean
+  /** Its message, until the backend has responded. */
+  sending?: Promise<unknown>
+  reply?: ReplyChunks
+  /** Aborts when the tab no longer reads the reply. */
+  reading?: AbortSignal
 }
 
 /** `useChat` shows no error for it. Unlike after a regular end, it does not ask `sendAutomaticallyWhen`. */
@@ -48,7 +58,8 @@ function stoppedError(): Error {
 }
 
 /** Whether `useChat` may have made this request by itself, for a tool's result. It does not tell. */
-function continuesToolCalls({ trigger, messages }: Send<UIMessage>): boolean {
+function continuesToolCalls({ trigger, messages }: Send<UIMessage>, { reply }: Turn): boolean {
+  if (reply?.openCalls.size === 0) return false
   return trigger === "submit-message" && Boolean(messages.at(-1)?.parts.some((part) => "toolCallId" in part))
 }
 
@@ -69,18 +80,19 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
 
   async sendMessages(options: Send<Message>): Promise<ReadableStream<UIMessageChunk>> {
     const chat = this.#chat(options.chatId)
-    if (chat.turn.isStopped && continuesToolCalls(options)) throw stoppedError()
+    if (chat.turn.isStopped && continuesToolCalls(options, chat.turn)) throw stoppedError()
     const turn: Turn = { isStopped: false }
     chat.turn = turn
     // An earlier stop must not reach this reply.
     const sent = chat.stopping.then(async () => {
+      chat.posted = turn
       // The backend would go on after an abort, and only its response says that there is a reply to stop.
       const ticket = await parseTicket(await this.#backend.sendMessages({ ...options, abortSignal: undefined }))
       turn.name = ticket.name
       return ticket
     })
-    chat.sending.add(sent)
-    const ticket = await abortable(sent.finally(() => chat.sending.delete(sent)), options.abortSignal)
+    turn.sending = sent
+    const ticket = await abortable(sent.finally(() => delete turn.sending), options.abortSignal)
     return this.#follow(ticket, options, new ReplyChunks(false), turn)
   }
 
@@ -90,7 +102,7 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     const ticket = await this.#currentTicket(options)
     if (!ticket) return null
     const wasStoppedMeanwhile = chat.stopping !== stopping
-    if (chat.turn.name !== ticket.name) chat.turn = { name: ticket.name, isStopped: wasStoppedMeanwhile }
+    if (chat.turn.name !== ticket.name && !chat.turn.sending) chat.turn = { name: ticket.name, isStopped: wasStoppedMeanwhile }
     return this.#follow(ticket, options, new ReplyChunks(true), chat.turn)
   }
 
@@ -100,12 +112,22 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
    */
   async stop(chatId: string): Promise<void> {
     const chat = this.#chat(chatId)
-    chat.turn.isStopped = true
-    // The backend may be preparing the reply, or may not know of it yet.
-    const pending = chat.sending.size > 0 ? [this.#requestStop(chatId), ...chat.sending] : []
-    const stopped = Promise.allSettled(pending).then(() => this.#requestStop(chatId))
-    chat.stopping = Promise.allSettled([chat.stopping, stopped])
+    const stopped = this.#stopTurn(chatId, chat)
+    chat.stopping = Promise.allSettled([chat.stopping, abortable(stopped, AbortSignal.timeout(STOP_WAIT_MS))])
     await stopped
+  }
+
+  async #stopTurn(chatId: string, chat: ChatState): Promise<void> {
+    const { turn } = chat
+    turn.isStopped = true
+    if (turn.sending) {
+      // The backend may be preparing the reply, or may not know of it yet.
+      await Promise.allSettled([this.#requestStop(chatId), turn.sending])
+      if (chat.posted !== turn) throw new Error("the reply may not be stopped: the backend responded only after the next message")
+    }
+    await this.#requestStop(chatId)
+    // The last chunks would bring back a message that a regeneration has removed. The SDK takes a moment to apply them.
+    if (turn.reading) await sleep(LAST_CHUNKS_MS, turn.reading).catch(() => sleep(0))
   }
 
   #chat(id: string): ChatState {
@@ -125,6 +147,8 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
 
   #follow(ticket: Ticket, options: Reconnect, reply: ReplyChunks, turn: Turn): ReadableStream<UIMessageChunk> {
     const reading = new AbortController()
+    turn.reply = reply
+    turn.reading = reading.signal
     const stopListening = onAbort(options.abortSignal, () => reading.abort(options.abortSignal?.reason))
     let unusedLink = ticket.link
     const link = async () => {
@@ -142,7 +166,7 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
       for (;;) {
         const { done, value } = await batches.next()
         if (done) {
-          stopListening()
+          cancel()
           return turn.isStopped ? output.error(stoppedError()) : output.close()
         }
         const chunks = reply.add(value)
