@@ -21,7 +21,7 @@ use crate::record::StreamRecord;
 use crate::retention::ranges;
 use crate::row::Row;
 use crate::rows::{Mutations, Rows};
-use crate::split::gather::ChildState;
+use crate::split::gather::{ChildState, Members};
 use crate::split::{Built, Ownership, Phase, Split};
 
 /// About how much payload one step copies, and how many records it reads.
@@ -136,6 +136,9 @@ impl ChildStore {
             }
             _ => self.copy_streams(view, split, &mut step)?,
         };
+        if let Err(error) = self.copy_members(view, &step)? {
+            return Ok(Err(error));
+        }
         // Syncing before the fence keeps the pause of writes short.
         let end = match self.child_state {
             None if step.rows.is_empty() => return Ok(Ok(progress)),
@@ -143,6 +146,25 @@ impl ChildStore {
             Some(_) => End::Lazy,
         };
         Ok(self.write(step, end).map(|()| progress))
+    }
+
+    /// Copies the members of the streams that a step adds. The errors are as those of [`Self::step`].
+    fn copy_members(&self, view: &impl Rows, step: &Step) -> Result<Result<(), StorageError>, StorageError> {
+        let mut written = Ok(());
+        let mut members = Members::new(|mutations| {
+            if written.is_ok() {
+                let page = Step {
+                    mutations,
+                    ..Step::default()
+                };
+                written = self.write(page, End::Lazy);
+            }
+        });
+        for record in step.mutations.streams.iter().flat_map(|(_, record)| record) {
+            members.add(view, record.id)?;
+        }
+        members.flush();
+        Ok(written)
     }
 
     fn copy_streams(

@@ -16,6 +16,67 @@ use crate::{retention, subscriptions, tier};
 /// An entry may have several KiB.
 const PAGE_ENTRIES: usize = 1024;
 
+/// How many producers, forks and pins are held at once.
+const PAGE_MEMBERS: usize = 4096;
+
+/// The producers, forks and pins of leaving streams. One stream may have millions, so they are written as they are read.
+pub(crate) struct Members<W> {
+    page: Mutations,
+    count: usize,
+    write: W,
+}
+
+impl<W: FnMut(Mutations)> Members<W> {
+    pub(crate) fn new(write: W) -> Self {
+        Self {
+            page: Mutations::default(),
+            count: 0,
+            write,
+        }
+    }
+
+    pub(crate) fn add(&mut self, view: &impl Rows, id: u64) -> Result<(), StorageError> {
+        view.producers(id, "", &mut |producer, state| {
+            self.page_with_room().producers.insert((id, producer), Some(state));
+            ControlFlow::Continue(())
+        })?;
+        let mut has_forks = false;
+        view.forks(id, &mut |fork| {
+            has_forks = true;
+            self.page_with_room().forks.entry(id).or_default().insert(fork, true);
+            ControlFlow::Continue(())
+        })?;
+        if !has_forks {
+            return Ok(());
+        }
+        for (from, until) in retention::split::pins(id) {
+            let mut next = Some(from);
+            while let Some(from) = next {
+                let pins = view.entries(&from, &until, PAGE_ENTRIES)?;
+                next = pins.get(PAGE_ENTRIES - 1).map(|(key, _)| entry::successor(key));
+                for (key, value) in pins {
+                    self.page_with_room().entries.insert(key, Some(value));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn page_with_room(&mut self) -> &mut Mutations {
+        if self.count == PAGE_MEMBERS {
+            self.flush();
+        }
+        self.count += 1;
+        &mut self.page
+    }
+
+    pub(crate) fn flush(&mut self) {
+        if std::mem::take(&mut self.count) > 0 {
+            (self.write)(std::mem::take(&mut self.page));
+        }
+    }
+}
+
 /// The state of the child that is accumulated while the leaving streams are added.
 pub(crate) struct ChildState {
     policies: retention::split::ChildPolicies,
@@ -33,7 +94,7 @@ impl ChildState {
         })
     }
 
-    /// Adds a leaving stream. Returns how many keys that took.
+    /// Adds a leaving stream, without its [`Members`]. Returns how many keys that took.
     pub(crate) fn add_stream(
         &mut self,
         view: &impl Rows,
@@ -41,29 +102,14 @@ impl ChildState {
         record: StreamRecord,
         child: &mut Mutations,
     ) -> Result<usize, StorageError> {
-        let id = record.id;
-        let before = child.producers.len() + child.entries.len();
-        view.producers(id, "", &mut |producer, state| {
-            child.producers.insert((id, producer), Some(state));
-            ControlFlow::Continue(())
-        })?;
-        view.forks(id, &mut |fork| {
-            child.forks.entry(id).or_default().insert(fork, true);
-            ControlFlow::Continue(())
-        })?;
-        let forks = child.forks.get(&id).map_or(0, |forks| forks.len());
-        if forks > 0 {
-            for keys in retention::split::pins(id) {
-                entry::copy(view, &keys, &mut child.entries)?;
-            }
-        }
+        let before = child.entries.len();
         if let Some(deadline) = record.indexed_deadline {
             child.deadlines.insert((deadline, name.clone()), true);
         }
         self.policies.add(&name, &record, &mut child.entries);
         self.tier.add(view, &record, &mut child.entries)?;
         child.streams.push((name, Some(Arc::new(record))));
-        Ok(1 + forks + child.producers.len() + child.entries.len() - before)
+        Ok(1 + child.entries.len() - before)
     }
 
     /// Adds a page of the entries of subscriptions. Returns whether more are left.

@@ -142,6 +142,21 @@ fn used(group: &Tiered) -> Totals {
 }
 
 #[test]
+fn child_has_all_pages_of_producers() {
+    let mut parent = Tiered::new(RulesVersion::NEWEST);
+    let stream = named("p", true);
+    create(&mut parent, &stream, "x");
+    let append_all = |group: &mut Tiered| {
+        for producer in 0..4200 {
+            group.apply(Op::Append(name(&stream), text("x").by(&producer.to_string(), 0, 0)));
+        }
+        group.store.head(&stream).unwrap().next_offset
+    };
+    assert_eq!(append_all(&mut parent), offset(4201));
+    assert_eq!(append_all(&mut split(&mut parent)), offset(4201));
+}
+
+#[test]
 fn child_is_identical_whenever_copied() {
     let mut parent = Tiered::new(RulesVersion::NEWEST);
     let [grows, trimmed, deleted, tiered, large] = ["g", "t", "d", "c", "l"].map(|prefix| named(prefix, true));
