@@ -149,9 +149,13 @@ impl Service {
         if let Ok(memory) = budget.try_reserve(bytes) {
             return Ok((webhook, Some(memory)));
         }
-        // Building and signing the body again is costly, so the next attempt waits for room.
+        // Building and signing the body again is costly, so the next attempt waits for room. In the budget's queue, it would also wait for
+        // other tenants' slow receivers.
         drop(webhook);
-        let _ = timeout(WEBHOOK_SLOW_AFTER, budget.reserve(bytes)).await;
+        let began = Instant::now();
+        while budget.try_reserve(bytes).is_err() && began.elapsed() < WEBHOOK_SLOW_AFTER {
+            tokio::time::sleep(SUBSCRIPTION_PAUSE).await;
+        }
         Err(Fault::Overloaded)
     }
 

@@ -6,8 +6,8 @@ use weir_budget::{Budget, Client, Pressure, Reservation};
 
 use crate::client::ClientName;
 use crate::limits::{
-    COMPRESSOR_SHARES, MARGINS_FOR_MODEST_READS, MARGINS_FOR_MODEST_WRITES, MIN_REQUESTS_UNDER_PRESSURE,
-    THRESHOLD_BYTES_PER_REQUEST,
+    COMPRESSOR_SHARES, ENCODER_BYTES, MARGINS_FOR_MODEST_READS, MARGINS_FOR_MODEST_WRITES, MIN_ENCODERS,
+    MIN_REQUESTS_UNDER_PRESSURE, THRESHOLD_BYTES_PER_REQUEST,
 };
 use crate::problem::{Code, Problem};
 use crate::refused::{Reason, Refusals};
@@ -18,6 +18,8 @@ pub(crate) struct Budgets {
     /// For large JSON bodies while they are parsed.
     pub(crate) parsing: Arc<Budget>,
     pub(crate) responses: Arc<Budget>,
+    /// For SSE events that each reader encodes for itself. One append may wake thousands of those.
+    pub(crate) encoders: Arc<Budget>,
     pub(crate) compressors: Arc<Budget>,
     /// Only counts the requests in flight.
     requests: Arc<Budget>,
@@ -40,6 +42,7 @@ impl Budgets {
             bodies: Budget::new(settings.max_inflight_body_bytes, largest),
             parsing: Budget::new(settings.max_inflight_body_bytes / 2, 0),
             responses: Budget::with_cache(settings.max_inflight_answer_bytes, largest),
+            encoders: Budget::new(settings.max_inflight_answer_bytes.max(MIN_ENCODERS * ENCODER_BYTES), 0),
             compressors: Budget::new(settings.max_inflight_answer_bytes / COMPRESSOR_SHARES, 0),
             requests: Budget::new(u64::MAX, 0),
             under_pressure: Arc::default(),

@@ -121,6 +121,8 @@ pub(crate) const MAX_CONNECTION_BYTES: u64 = 128 * 1024;
 pub(crate) const UNTAKEN_RESPONSE_BYTES: u64 = 2 * 1024;
 /// The memory of a live read, without its connection, in bytes.
 pub(crate) const READ_BYTES: u64 = 6 * 1024;
+/// It also keeps the buffers that its headers were decoded in, which have up to so many times their size.
+pub(crate) const COPIES_OF_HEADERS: u64 = 3;
 /// While memory is critical, the connections with reads may take one part in so many of the threshold.
 pub(crate) const READER_PARTS: u64 = 4;
 /// The interval between two checks of that.
@@ -128,6 +130,10 @@ pub(crate) const SHED_INTERVAL: Duration = Duration::from_millis(100);
 /// The unsent bytes of so many sockets amount to the threshold at which memory is short.
 #[cfg(target_os = "linux")]
 pub(crate) const STALLED_SOCKETS_PER_THRESHOLD: u64 = 4096;
+/// So do the unsent records of so many connections with TLS, within these bounds in bytes. The upper one is rustls's default.
+pub(crate) const TLS_BUFFERS_PER_THRESHOLD: u64 = 16 * 1024;
+pub(crate) const MIN_TLS_BUFFER_BYTES: u64 = 4 * 1024;
+pub(crate) const MAX_TLS_BUFFER_BYTES: u64 = 64 * 1024;
 /// A connection reports what it has received in steps of this size, in bytes.
 pub(crate) const RECEIVED_STEP_BYTES: u64 = 8 * 1024;
 /// What the connections of a port that wait for their clients may take while the process is short of memory, in bytes.
@@ -149,6 +155,10 @@ pub(crate) const MAX_REFUSED_CLIENTS: usize = 1024;
 
 /// An SSE event that is not shared is encoded so many stored bytes at a time.
 pub(crate) const EVENT_PIECE_BYTES: usize = 24 * 1024;
+/// What the pieces of such an event take at once, as a connection buffers several, in bytes.
+pub(crate) const ENCODER_BYTES: u64 = 128 * 1024;
+/// However small the response budget is, a client may be sent so many such events at once.
+pub(crate) const MIN_ENCODERS: u64 = 128;
 /// How many times larger than its messages an SSE event can be: each line break begins another `data:` line.
 pub(crate) const MAX_EVENT_GROWTH: u64 = 6;
 

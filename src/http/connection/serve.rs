@@ -32,9 +32,10 @@ use crate::connection::shutdown::ShutdownSignal;
 use crate::connection::socket::Socket;
 use crate::connection::table::{Connection, ConnectionTable, Open};
 use crate::limits::{
-    ACCEPT_RETRY_PAUSE, ACCEPTS_PER_YIELD, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL, H2_PING_TIMEOUT,
-    H2_STREAM_WINDOW_BYTES, HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME, MAX_H2_HEADER_LIST_BYTES,
-    MAX_H2_STREAMS, MAX_HEAD_BYTES, MAX_HEADER_FIELDS, REFUSAL_TIMEOUT, SHED_INTERVAL,
+    ACCEPT_RETRY_PAUSE, ACCEPTS_PER_YIELD, COPIES_OF_HEADERS, H2_CONNECTION_WINDOW_BYTES, H2_PING_INTERVAL,
+    H2_PING_TIMEOUT, H2_STREAM_WINDOW_BYTES, HANDSHAKE_TIMEOUT, LAST_REFUSALS_TIME, LAST_REQUEST_TIME,
+    MAX_H2_HEADER_LIST_BYTES, MAX_H2_STREAMS, MAX_HEAD_BYTES, MAX_HEADER_FIELDS, MAX_TLS_BUFFER_BYTES,
+    MIN_TLS_BUFFER_BYTES, READ_BYTES, REFUSAL_TIMEOUT, SHED_INTERVAL, TLS_BUFFERS_PER_THRESHOLD,
 };
 
 /// Limits of connections.
@@ -141,21 +142,22 @@ where
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                accepted = listener.accept() => match accepted {
-                    Ok((stream, _)) => self.serve(stream),
-                    Err(error) => {
-                        tracing::warn!(%error, "accepting a connection failed");
-                        sleep(ACCEPT_RETRY_PAUSE).await;
-                    }
-                },
-                // Removes tasks when they end, so that the set has only open connections.
-                Some(_) = self.open.join_next() => continue,
-                _ = checks.tick(), if !self.open.is_empty() && Pressure::of_process().is_some() => {
-                    self.table.shed_readers_if_critical();
-                    continue;
-                }
-                () = &mut end => return,
-            }
+                           accepted = listener.accept() => match accepted {
+                               Ok((stream, _)) => self.serve(stream),
+                               Err(error) => {
+                                   tracing::warn!(%error, "accepting a connection failed");
+                                   sleep(ACCEPT_RETRY_PAUSE).await;
+                               }
+                           },
+                           // Removes tasks when they end, so that the set has only open connections.
+                           Some(_) = self.open.join_next() => continue,
+                           _ = checks.tick(), if !self.open.is_empty() && Pressure::of_process().is_some() => {
+                               self.table.sweep_under_pressure();
+            self.table.shed_readers_if_critical();
+                               continue;
+                           }
+                           () = &mut end => return,
+                       }
             count += 1;
             // In a flood, new connections then wait in the kernel. As tasks, they would hold up every step of the open ones,
             // and Raft's heartbeats.
@@ -213,7 +215,13 @@ async fn closing(connection: &Connection) {
 async fn tls_handshake(tls: &ClientsTls, stream: TcpStream) -> Option<TlsStream<TcpStream>> {
     let accepted = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await;
     match accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(stream) => Some(stream),
+        Ok(mut stream) => {
+            // One append may fill the buffers of all live readers at once.
+            let threshold_bytes = Pressure::of_process().map_or(u64::MAX, Pressure::threshold_bytes);
+            let bytes = (threshold_bytes / TLS_BUFFERS_PER_THRESHOLD).clamp(MIN_TLS_BUFFER_BYTES, MAX_TLS_BUFFER_BYTES);
+            stream.get_mut().1.set_buffer_limit(usize::try_from(bytes).ok());
+            Some(stream)
+        }
         Err(error) => {
             tracing::debug!(%error, "a TLS handshake failed");
             None
@@ -278,7 +286,7 @@ where
             }
             fragments.mark(&mut request);
             request.extensions_mut().insert(Arc::clone(&connection));
-            let busy = connection.begin_request(request.method() == Method::GET);
+            let busy = connection.begin_request(read_bytes(&request));
             let respond = |response: Response| response.map(|body| BusyBody { body, busy });
             service.call(request).map_ok(respond)
         });
@@ -299,6 +307,19 @@ where
             }
         }
     }
+}
+
+/// The memory that a read keeps while it waits; 0 for any other request.
+fn read_bytes(request: &Request<Incoming>) -> u64 {
+    if request.method() != Method::GET {
+        return 0;
+    }
+    let headers = request
+        .headers()
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len());
+    let bytes = headers.sum::<usize>() + request.uri().query().map_or(0, str::len);
+    READ_BYTES + COPIES_OF_HEADERS * bytes as u64
 }
 
 /// Disables Nagle's algorithm: a client waits for each of the small responses.

@@ -23,7 +23,7 @@ use weir_budget::{Client, Pressure};
 use crate::backlog::Backlog;
 use crate::limits::{
     CONNECTION_BYTES, GROWN_BYTES_UNDER_PRESSURE, IDLE_BYTES_UNDER_PRESSURE, MAX_CONNECTION_BYTES, MAX_REFUSALS,
-    READ_BYTES, READER_PARTS, SWEEP_INTERVAL, SWEEP_INTERVAL_PER_CONNECTION, UNTAKEN_RESPONSE_BYTES,
+    READER_PARTS, SWEEP_INTERVAL, SWEEP_INTERVAL_PER_CONNECTION, UNTAKEN_RESPONSE_BYTES,
 };
 
 /// The connections of one listener.
@@ -68,8 +68,8 @@ struct ConnectionState {
     client: Client,
     standing: Standing,
     requests: usize,
-    /// How many of those are reads.
-    reads: u64,
+    /// The memory of those that are reads.
+    read_bytes: u64,
     /// When it was opened, or a request last began or ended.
     active_at: Instant,
     received_bytes: u64,
@@ -92,7 +92,7 @@ pub(super) struct Open(pub(super) Arc<Connection>);
 #[derive(Debug)]
 pub(super) struct Busy {
     connection: Arc<Connection>,
-    is_read: bool,
+    read_bytes: u64,
     is_untaken: bool,
 }
 
@@ -125,7 +125,7 @@ impl ConnectionTable {
                 client,
                 standing: Standing::Excess,
                 requests: 0,
-                reads: 0,
+                read_bytes: 0,
                 active_at: Instant::now(),
                 received_bytes: 0,
                 grown_bytes: 0,
@@ -156,7 +156,7 @@ impl ConnectionTable {
         }
     }
 
-    fn sweep_under_pressure(&self) {
+    pub(super) fn sweep_under_pressure(&self) {
         let mut table = self.state.lock();
         let most_bytes = table.open as u64 * MAX_CONNECTION_BYTES;
         let now = Instant::now();
@@ -255,7 +255,7 @@ impl TableState {
 
     /// Closes connections with reads until the rest take `max_bytes`. Returns how many.
     fn shed_readers(&mut self, max_bytes: u64) -> usize {
-        let surplus = self.surplus(max_bytes, |connection| connection.state().reads > 0);
+        let surplus = self.surplus(max_bytes, |connection| connection.state().read_bytes > 0);
         surplus.iter().for_each(|connection| self.displace(connection));
         surplus.len()
     }
@@ -289,7 +289,7 @@ impl TableState {
 impl ConnectionState {
     /// The most that the connection may take. Its buffers grow with what it receives, and do not shrink.
     fn bytes(&self) -> u64 {
-        (CONNECTION_BYTES + 2 * self.received_bytes).min(MAX_CONNECTION_BYTES) + self.reads * READ_BYTES
+        (CONNECTION_BYTES + 2 * self.received_bytes).min(MAX_CONNECTION_BYTES) + self.read_bytes
     }
 }
 
@@ -332,14 +332,14 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) fn begin_request(self: &Arc<Self>, is_read: bool) -> Busy {
+    pub(super) fn begin_request(self: &Arc<Self>, read_bytes: u64) -> Busy {
         let mut state = self.state.lock();
         state.requests += 1;
-        state.reads += u64::from(is_read);
+        state.read_bytes += read_bytes;
         state.active_at = Instant::now();
         Busy {
             connection: Arc::clone(self),
-            is_read,
+            read_bytes,
             is_untaken: false,
         }
     }
@@ -402,7 +402,7 @@ impl Drop for Busy {
         self.set_untaken(false);
         let mut state = self.connection.state.lock();
         state.requests -= 1;
-        state.reads -= u64::from(self.is_read);
+        state.read_bytes -= self.read_bytes;
         state.active_at = Instant::now();
     }
 }

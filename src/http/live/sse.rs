@@ -13,7 +13,7 @@ use futures_util::{Stream, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{Extensions, HeaderName, HeaderValue};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
-use weir_budget::Client;
+use weir_budget::{Client, Reservation, hold};
 use weir_mutant::Mutant;
 use weir_protocol::sse::{Control, trimmed_event};
 use weir_protocol::{
@@ -24,7 +24,7 @@ use weir_protocol::{
 use crate::app::Shared;
 use crate::backlog::ResponsePermit;
 use crate::connection::half_close::HalfClose;
-use crate::limits::LIVE_READ_BYTES;
+use crate::limits::{ENCODER_BYTES, LIVE_READ_BYTES};
 use crate::live::broadcast::GroupMembership;
 use crate::live::read_cache::{ReadMiss, SharedRead, WatchedTail};
 use crate::live::socket_writer::{Progress, SocketWriter};
@@ -116,6 +116,8 @@ struct Subscriber {
     client: Client,
     /// The rest of a large data event. It precedes the outbox.
     pieces: Option<Box<dyn Iterator<Item = Bytes> + Send>>,
+    /// The memory for `pieces`. Each piece holds it until it is sent.
+    encoder: Option<Arc<Reservation>>,
     outbox: VecDeque<Bytes>,
     /// The request's extensions.
     extensions: Extensions,
@@ -181,6 +183,7 @@ impl Subscriber {
             next: Next::Read,
             client: Client::current(),
             pieces: None,
+            encoder: None,
             outbox: VecDeque::with_capacity(2),
             extensions,
             sent_at: now,
@@ -237,12 +240,17 @@ impl Subscriber {
     /// all.
     async fn pull(&mut self) -> Option<Bytes> {
         loop {
-            if let Some(mut piece) = self.pieces.as_mut().and_then(Iterator::next) {
+            if self.pieces.is_some() && self.encoder.is_none() {
+                self.encoder = Some(Arc::new(Box::pin(self.reserve_encoder()).await?));
+            }
+            if let Some(piece) = self.pieces.as_mut().and_then(Iterator::next) {
+                let mut piece = hold(piece, self.encoder.clone());
                 let permit = ResponsePermit::forced(&self.app.budgets.responses, &self.extensions, piece.len() as u64);
                 permit.held_by(std::slice::from_mut(&mut piece));
                 return Some(piece);
             }
             self.pieces = None;
+            self.encoder = None;
             if let Some(bytes) = self.outbox.pop_front() {
                 self.sent_at = Instant::now();
                 return Some(bytes);
@@ -254,6 +262,16 @@ impl Subscriber {
                 Next::Wait => self.wait().await,
                 Next::Finish => Box::pin(self.finish()).await,
             }
+        }
+    }
+
+    /// Waits for the memory of an event's pieces. Returns `None` if the response ends first.
+    async fn reserve_encoder(&mut self) -> Option<Reservation> {
+        tokio::select! {
+            biased;
+            memory = self.app.budgets.encoders.reserve(ENCODER_BYTES) => Some(memory),
+            () = &mut self.end_signal => None,
+            () = sleep_until(self.deadline) => None,
         }
     }
 

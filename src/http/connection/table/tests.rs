@@ -3,6 +3,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 
 use super::*;
+use crate::limits::READ_BYTES;
 
 fn client(name: &str) -> Client {
     Client::named(name)
@@ -29,7 +30,7 @@ fn closing(all: &[Open]) -> Vec<usize> {
 async fn claim_displaces_largest_client_until_shares_are_equal() {
     let table = ConnectionTable::new(6);
     let greedy = open(&table, "greedy", 6).await;
-    let _busy = [0, 1, 2, 4].map(|index| greedy[index].0.begin_request(false));
+    let _busy = [0, 1, 2, 4].map(|index| greedy[index].0.begin_request(0));
     let claim = |name| table.open(client("proxy")).unwrap().0.claim(client(name));
     assert_eq!(claim("greedy"), Err(TooManyConnections));
 
@@ -63,9 +64,9 @@ async fn sweep_closes_oldest_idle_connections_of_largest_clients() {
     let greedy = open(&table, "greedy", 8).await;
     let grown = open(&table, "grown", 1).await;
     grown[0].0.record_received(1 << 20);
-    let _busy = greedy[0].0.begin_request(false);
+    let _busy = greedy[0].0.begin_request(0);
     table.state.lock().sweep(5 * CONNECTION_BYTES);
-    let _just_in_time = greedy[1].0.begin_request(false);
+    let _just_in_time = greedy[1].0.begin_request(0);
     assert!(closing(&quiet).is_empty());
     assert_eq!(closing(&greedy), [2, 3, 4]);
     assert_eq!(closing(&grown), [0]);
@@ -75,13 +76,13 @@ async fn sweep_closes_oldest_idle_connections_of_largest_clients() {
 async fn sweep_counts_responses_that_client_does_not_take() {
     let table = ConnectionTable::new(100);
     let live = open(&table, "quiet", 1).await;
-    let mut event = live[0].0.begin_request(false);
+    let mut event = live[0].0.begin_request(0);
     event.set_untaken(true);
     event.set_untaken(false);
     let idle = open(&table, "quiet", 1).await;
     let greedy = open(&table, "greedy", 1).await;
-    let _live = greedy[0].0.begin_request(false);
-    let mut responses = Vec::from_iter((0..100).map(|_| greedy[0].0.begin_request(false)));
+    let _live = greedy[0].0.begin_request(0);
+    let mut responses = Vec::from_iter((0..100).map(|_| greedy[0].0.begin_request(0)));
     responses.iter_mut().for_each(|response| response.set_untaken(true));
     table.state.lock().sweep(3 * CONNECTION_BYTES);
     assert_eq!(closing(&greedy), [0]);
@@ -118,10 +119,10 @@ async fn shedding_closes_readers_of_largest_clients() {
     let quiet = open(&table, "quiet", 2).await;
     let greedy = open(&table, "greedy", 8).await;
     let gateway = open(&table, "gateway", 1).await;
-    drop(greedy[0].0.begin_request(true));
-    let _write = greedy[0].0.begin_request(false);
+    drop(greedy[0].0.begin_request(READ_BYTES));
+    let _write = greedy[0].0.begin_request(0);
     let readers = quiet.iter().chain(&greedy[1..]).chain([&gateway[0]; 100]);
-    let _reads = Vec::from_iter(readers.map(|open| open.0.begin_request(true)));
+    let _reads = Vec::from_iter(readers.map(|open| open.0.begin_request(READ_BYTES)));
     assert_eq!(table.state.lock().shed_readers(5 * (CONNECTION_BYTES + READ_BYTES)), 5);
     assert!(closing(&quiet).is_empty() && closing(&greedy[..1]).is_empty());
     assert_eq!(closing(&gateway), [0]);
