@@ -101,11 +101,10 @@ impl Series {
         }
         let mut running = None;
         let members = self.members(&entries(&self.0)?)?.into_iter();
-        for member in members.filter(|member| member.is_of(cluster) && member.is_unfinished() && member.has_file(PACKS))
-        {
+        for member in members.filter(|member| member.is_of(cluster) && member.is_unfinished()) {
             if Target::is_locked(member.folder.path()) {
                 running = Some(member.name);
-            } else if points::list(&member.folder, None)?.is_empty() {
+            } else if member.has_file(PACKS) && points::list(&member.folder, None)?.is_empty() {
                 // It may have been finished since the listing. Pruning reports what cannot be removed.
                 let _ = remove(&member.folder);
             }

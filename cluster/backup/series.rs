@@ -203,7 +203,7 @@ impl Series {
             let Some(last) = choices.next() else { continue };
             if preferred_cluster.is_none_or(|cluster| !member.is_of(cluster)) {
                 self.refuse_rival(member, &members[..*index], at)?;
-                self.refuse_unrelated(member, &last, &members[..*index])?;
+                self.refuse_unrelated(member, &members[..*index])?;
             }
             warnings.extend(doubts(member, &members[..*index]));
             let earlier = finished[rank + 1..].iter().map(|(_, earlier)| earlier);
@@ -236,19 +236,25 @@ impl Series {
         Err(self.refusal(&problem))
     }
 
-    /// Fails for a point of a cluster that began empty after another one. A job follows nodes that have lost all their volumes.
-    fn refuse_unrelated(&self, selected: &Member, point: &Folder, earlier: &[Member]) -> Result<(), BackupError> {
-        let Some(foreign) = last_foreign(selected, earlier) else {
+    /// Fails if a cluster with points began empty after another one. A job follows nodes that have lost all their volumes.
+    fn refuse_unrelated(&self, selected: &Member, earlier: &[Member]) -> Result<(), BackupError> {
+        if last_foreign(selected, earlier).is_none() {
+            return Ok(());
+        }
+        let is_own_chain =
+            |member: &&Member| member.is_chain() && cluster_of(&member.name) == cluster_of(&selected.name);
+        let Some(first) = earlier.iter().chain([selected]).find(is_own_chain) else {
             return Ok(());
         };
+        let epoch_of = |point: &Folder| points::Point::open(point).ok()??.epoch();
         // A restore gives a cluster an epoch.
-        if points::Point::open(point)?.is_none_or(|point| point.epoch() != Some(0)) {
+        if first.choices(None)?.iter().find_map(epoch_of) != Some(0) {
             return Ok(());
         }
         Err(self.refusal(&format!(
-            "its last points are of a cluster that began empty, and lacks the streams of the one before. Give a folder: {} for the \
-             earlier cluster, or {} for the new one",
-            foreign.name, selected.name
+            "{} is of a cluster that began empty, and lacks the streams of those before it. Give one of the folders that \
+             `weir cluster backups` lists",
+            selected.name
         )))
     }
 

@@ -240,12 +240,17 @@ fn verify_names_points_that_damage_affects_and_next_point_is_whole() {
     let pack = pack_of(&next);
     let mut data = fs::read(&pack).unwrap();
     data[50] ^= 1;
-    fs::write(&pack, data).unwrap();
+    fs::write(&pack, &data).unwrap();
     assert_eq!(intact(&next), [false; 3]);
     let listed = command(&cluster, 0, &["backups", series]).unwrap();
     assert!(listed.contains("verify has found damage"), "{listed}");
     let whole = add_point(&cluster, series);
     assert_eq!(intact(&whole), [true]);
+
+    data[50] ^= 1;
+    fs::write(&pack, data).unwrap();
+    assert_eq!(intact(&next), [true, false, true]);
+    assert!(!chain(&next).join("damaged").exists());
 
     fs::remove_file(chain(&next).join("number-2")).unwrap();
     let last = add_point(&cluster, series);
@@ -594,8 +599,13 @@ fn series_of_two_clusters_never_yields_the_wrong_one() {
     create(&stream(copy, 0, "a"), "copy");
     add_point(original, series);
     add_point(copy, series);
-    let refusal = command(original, 0, &["verify", series]).unwrap_err();
-    assert!(refusal.contains("began empty"), "{refusal}");
+    for next in [&["--keep", "9"][..], &["--point"]] {
+        let refusal = command(original, 0, &["verify", series]).unwrap_err();
+        assert!(refusal.contains("began empty"), "{refusal}");
+        command(copy, 0, &[&["backup", series], next].concat()).unwrap();
+    }
+    // The names of backups in quick succession run ahead of the clock.
+    add_point(original, series);
     add_point(original, series);
     let refusal = command(original, 0, &["verify", series]).unwrap_err();
     assert!(refusal.contains("two clusters"), "{refusal}");
@@ -606,7 +616,7 @@ fn series_of_two_clusters_never_yields_the_wrong_one() {
 }
 
 #[test]
-fn repeated_restore_streams_continues_from_its_point() {
+fn repeated_restore_streams_refuses_later_point() {
     let cluster = Cluster::start(&["--groups", "1"]);
     let home = scratch();
     let series = home.path().to_str().unwrap();
@@ -614,19 +624,31 @@ fn repeated_restore_streams_continues_from_its_point() {
     let text = noise("deleted", 100_000);
     create(&deleted, &text);
     create(&stream(&cluster, 0, "chat/other"), "x");
-    let pack = pack_of(&add_point(&cluster, series));
+    let first = add_point(&cluster, series);
+    let pack = pack_of(&first);
     delete(&deleted);
-    let bring_back = || command(&cluster, 0, &["restore-streams", series, "--prefix", "chat/"]);
+    let bring_back = |args: &[&str]| {
+        command(
+            &cluster,
+            0,
+            &[&["restore-streams", series, "--prefix", "chat/"], args].concat(),
+        )
+    };
     let flip = || {
         let mut data = fs::read(&pack).unwrap();
         data[5000] ^= 1;
         fs::write(&pack, data).unwrap();
     };
     flip();
-    bring_back().unwrap_err();
+    bring_back(&[]).unwrap_err();
     flip();
     add_point(&cluster, series);
-    bring_back().unwrap();
+    let time = first["completed_at"].as_str().unwrap();
+    for args in [&[][..], &["--at", "1ms ago"], &["--to", "copy/"]] {
+        let refusal = bring_back(args).unwrap_err();
+        assert!(refusal.contains(&format!("--at {time} to finish")), "{refusal}");
+    }
+    bring_back(&["--at", time]).unwrap();
     assert_holds(&deleted, &text);
     assert!(describe(&cluster, "weir-restore-streams/").is_empty());
 }
@@ -648,6 +670,9 @@ fn point_repairs_partly_trimmed_block() {
     add_point(&cluster, series);
     cluster.declare(Injected::Damage);
     s3.bucket().objects.retain(|_, data| data.len() < 10_000);
+    command(&cluster, 0, &["tier", "lost"]).unwrap();
+    let said = command(&cluster, 0, &["restore-streams", series, "a", "--dry-run"]).unwrap_err();
+    assert!(said.contains("has lost some of it"), "{said}");
     let repaired = command(&cluster, 0, &["tier", "repair", "--from", series, "--json"]).unwrap();
     assert_eq!(json_of(Ok(repaired))["restored_bytes"], text.len() - 1000);
     assert_holds(&url, &text[1000..]);

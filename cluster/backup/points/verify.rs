@@ -75,6 +75,10 @@ pub fn verify_points(location: &Folder, mut progress: impl FnMut(u64)) -> Result
     {
         result.is_ended = chain.write(DAMAGED_FILE, DAMAGED_TEXT).is_ok();
     }
+    // The files may have been put back.
+    if matches!(result.points.last(), Some((_, true))) && chain.open(DAMAGED_FILE).is_ok() {
+        let _ = chain.remove(DAMAGED_FILE);
+    }
     result.chain = chain.path().to_owned();
     Ok(Some(result))
 }

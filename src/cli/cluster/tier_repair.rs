@@ -1,6 +1,6 @@
 //! `tier lost`, `repair`, `prune`, `claim` and `relocate`: a bucket that differs from the cluster's index.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::time::Duration;
 
@@ -111,6 +111,27 @@ impl<'a> Replicas<'a> {
         Ok(total)
     }
 
+    /// The streams with recorded losses, also as JSON.
+    async fn lost_streams(&mut self, groups: &[Group]) -> Result<(Vec<Value>, Vec<LostStream>), ClientError> {
+        let mut values = Vec::new();
+        let mut streams = Vec::new();
+        for group in groups {
+            let mut after: Option<String> = None;
+            loop {
+                let query = Vec::from_iter(after.as_deref().map(|after| ("after", after)));
+                let get = |client: &Client, path: &str| client.list(path, &query);
+                let (value, page): (_, LostPage) = self.request(group, "lost", get).await?;
+                values.extend(value["streams"].as_array().into_iter().flatten().cloned());
+                streams.extend(page.streams);
+                after = page.next;
+                if after.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok((values, streams))
+    }
+
     async fn lost_blocks(&mut self, group: &Group) -> Result<Vec<LostBlock>, ClientError> {
         let mut lost: Vec<LostBlock> = Vec::new();
         loop {
@@ -126,18 +147,23 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// A search for the rest of partly trimmed blocks, if the backup is a point in the group's own history.
-    async fn search_trimmed(&mut self, group: &Group, backup: &Folder) -> Result<Option<BlockSearch>, ClientError> {
+    /// A search for the rest of partly trimmed blocks, if the backup is a point in the history of `source`, which had the streams.
+    async fn search_trimmed(
+        &mut self,
+        group: &Group,
+        source: &Group,
+        backup: &Folder,
+    ) -> Result<Option<BlockSearch>, ClientError> {
         let lost = self.lost_blocks(group).await?;
         if lost.is_empty() {
             return Ok(None);
         }
-        let Some((search, history)) = BlockSearch::of_trimmed(backup, group.id, &lost)? else {
+        let Some((search, history)) = BlockSearch::of_trimmed(backup, source.id, &lost)? else {
             return Ok(None);
         };
-        let has_replica = |node| group.replicas.iter().any(|replica| replica.node == node);
+        let has_replica = |node| source.replicas.iter().any(|replica| replica.node == node);
         let continues = async |client: &Client, _: &mut _| {
-            let download = Download::begin_catalog(client, group.id, Some(history)).await?;
+            let download = Download::begin_catalog(client, source.id, Some(history)).await?;
             let continues = download.history.is_some();
             download.end().await;
             Ok(continues)
@@ -185,6 +211,14 @@ pub(super) async fn losses(client: &Client) -> Result<Option<String>, ClientErro
     Ok((check.lost_bytes > 0).then(|| check.losses()))
 }
 
+/// The streams with recorded losses, and the forks that those list.
+pub(super) async fn lost_names(client: &Client) -> Result<BTreeSet<String>, ClientError> {
+    let (mut replicas, groups) = Replicas::of(client).await?;
+    let (_, streams) = replicas.lost_streams(&groups).await?;
+    let names = |lost: LostStream| lost.forks.into_iter().chain([lost.stream]);
+    Ok(streams.into_iter().flat_map(names).collect())
+}
+
 /// Deletes the objects that were never published.
 pub(super) async fn sweep(client: &Client) -> Result<(), ClientError> {
     let (mut replicas, groups) = Replicas::of(client).await?;
@@ -198,32 +232,19 @@ pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError>
     let (mut replicas, groups) = Replicas::of(client).await?;
     // Recorded losses are listed even if the bucket cannot be checked.
     let checked = replicas.check(&groups).await;
-    let mut values = Vec::new();
+    let (values, streams) = replicas.lost_streams(&groups).await?;
     let mut rows = Vec::new();
-    for group in &groups {
-        let mut after: Option<String> = None;
-        loop {
-            let query = Vec::from_iter(after.as_deref().map(|after| ("after", after)));
-            let get = |client: &Client, path: &str| client.list(path, &query);
-            let (value, page): (_, LostPage) = replicas.request(group, "lost", get).await?;
-            values.extend(value["streams"].as_array().into_iter().flatten().cloned());
-            for lost in &page.streams {
-                let name = format!("{}{}", lost.stream, if lost.deleted { " (deleted)" } else { "" });
-                let row = |range: &LostRange| {
-                    [
-                        name.clone(),
-                        range.from.clone(),
-                        range.until.clone(),
-                        lost.forks.join(" "),
-                    ]
-                };
-                rows.extend(lost.ranges.iter().map(row));
-            }
-            after = page.next;
-            if after.is_none() {
-                break;
-            }
-        }
+    for lost in &streams {
+        let name = format!("{}{}", lost.stream, if lost.deleted { " (deleted)" } else { "" });
+        let row = |range: &LostRange| {
+            [
+                name.clone(),
+                range.from.clone(),
+                range.until.clone(),
+                lost.forks.join(" "),
+            ]
+        };
+        rows.extend(lost.ranges.iter().map(row));
     }
     drop(replicas);
     rows.sort();
@@ -239,11 +260,16 @@ pub(super) async fn lost(client: &Client, json: bool) -> Result<(), ClientError>
     checked.map(drop)
 }
 
-/// The groups of a backup, in the order in which to search them for the blocks of `group`. The likely one comes first: a backup
-/// from before a split has the streams in the parent. After a restore or a recovery, they may be in any group.
+/// The group that had the streams of `group` at a backup: its parent, if that was before a split.
+fn backed_up_ancestor<'a>(group: &'a Group, groups: &'a [Group], backup_groups: u64) -> Option<&'a Group> {
+    let parent = |child: &&Group| groups.iter().find(|group| Some(group.id) == child.parent);
+    std::iter::successors(Some(group), parent).find(|group| group.id <= backup_groups)
+}
+
+/// The groups of a backup, in the order in which to search them for the blocks of `group`. The likely one comes first. After a
+/// restore or a recovery, they may be in any group.
 fn search_order(group: &Group, groups: &[Group], backup_groups: u64) -> Vec<u64> {
-    let parent = |id: &u64| groups.iter().find(|group| group.id == *id)?.parent;
-    let likely = std::iter::successors(Some(group.id), parent).find(|id| *id <= backup_groups);
+    let likely = backed_up_ancestor(group, groups, backup_groups).map(|group| group.id);
     let others = (1..=backup_groups).filter(|other| Some(*other) != likely);
     likely.into_iter().chain(others).collect()
 }
@@ -277,7 +303,9 @@ pub(super) async fn repair(client: &Client, from: &Path, json: bool) -> Result<(
     }
     if manifest.cluster == replicas.cluster {
         for group in &groups {
-            if let Some(search) = replicas.search_trimmed(group, &backup).await? {
+            if let Some(source) = backed_up_ancestor(group, &groups, manifest.groups.len() as u64)
+                && let Some(search) = replicas.search_trimmed(group, source, &backup).await?
+            {
                 replicas.put_back(group, search, &mut restored).await?;
             }
         }

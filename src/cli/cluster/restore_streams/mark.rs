@@ -1,10 +1,6 @@
 //! Streams that record unfinished work, for the next run.
 
-use std::time::SystemTime;
-
 use reqwest::{Method, RequestBuilder, StatusCode};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 use weir_protocol::{StreamName, headers};
 
 use super::transfer::RETRY_TIME;
@@ -13,22 +9,16 @@ use crate::client::{Client, ClientError, FullResponse, send_with_retries};
 /// Outside the streams' own prefix, where tenants would see marks, and could forge them.
 const PREFIX: &str = "weir-restore-streams";
 
-/// A mark that no run comes back for expires. After a day, the same command is a new request.
-const STREAM_TTL_SECONDS: u64 = 7 * 86_400;
-const RUN_TTL_SECONDS: u64 = 86_400;
-
-/// The point from which a run brings streams back.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Choice {
-    /// The arguments that have led to it.
-    pub(super) arguments: String,
-    pub(super) completed_at: SystemTime,
-}
+/// A mark that no run comes back for expires.
+const TTL_SECONDS: u64 = 7 * 86_400;
 
 pub(super) struct Mark<'a> {
     client: &'a Client,
     name: String,
-    ttl_seconds: u64,
+}
+
+pub(super) fn is_mark(name: &str) -> bool {
+    name.split_once('/').is_some_and(|(first, _)| first == PREFIX)
 }
 
 fn digest(text: &str) -> String {
@@ -41,17 +31,13 @@ impl<'a> Mark<'a> {
         Self {
             client,
             name: format!("{PREFIX}/{}", digest(name.as_str())),
-            ttl_seconds: STREAM_TTL_SECONDS,
         }
     }
 
-    /// Has the [`Choice`] of an unfinished run. By its repetition, the latest point and `10m ago` may be after the delete.
-    pub(super) fn of_run(client: &'a Client, from: &str, to: &str) -> Self {
-        Self {
-            client,
-            name: format!("{PREFIX}/run-{}-{}", digest(from), digest(to)),
-            ttl_seconds: RUN_TTL_SECONDS,
-        }
+    /// Has the time of the point with which an unfinished run has begun, for this name or prefix.
+    pub(super) fn of_run(client: &'a Client, from: &str) -> Self {
+        let name = format!("{PREFIX}/run-{}", digest(from));
+        Self { client, name }
     }
 
     /// `None` if the mark is missing.
@@ -72,17 +58,16 @@ impl<'a> Mark<'a> {
         Ok(head.is_some())
     }
 
-    pub(super) async fn read(&self) -> Result<Option<Choice>, ClientError> {
+    pub(super) async fn read(&self) -> Result<Option<String>, ClientError> {
         let response = self.send(|name| self.client.read(name, "-1", None)).await?;
-        Ok(response.and_then(|response| serde_json::from_slice(&response.body).ok()))
+        Ok(response.map(|response| String::from_utf8_lossy(&response.body).into_owned()))
     }
 
     /// A mark that exists stays as it is.
-    pub(super) async fn create(&self, choice: Option<&Choice>) -> Result<(), ClientError> {
-        let body = choice.map(|choice| json!(choice).to_string()).unwrap_or_default();
+    pub(super) async fn create(&self, text: &str) -> Result<(), ClientError> {
         let create = |name: &StreamName| {
             let request = self.client.stream(Method::PUT, name);
-            request.header(headers::STREAM_TTL, self.ttl_seconds).body(body.clone())
+            request.header(headers::STREAM_TTL, TTL_SECONDS).body(text.to_owned())
         };
         self.send(create).await.map(drop)
     }

@@ -15,8 +15,9 @@ mod compare;
 mod mark;
 mod transfer;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use clap::{ArgGroup, Args};
 use futures_util::{StreamExt as _, stream};
@@ -29,13 +30,13 @@ use weir_server::exit::Exit;
 use weir_server::text::shown_lines;
 
 use super::api::{self, Status};
-use super::{backups, point};
+use super::{backups, point, tier_repair};
 use crate::client::{
     Client, ClientError, Prefix, StreamArg, existing_stream, print_stderr, refuse_mistake, report, stream_prefix,
 };
 use crate::format::{count, size};
 use crate::progress::Progress;
-use mark::{Choice, Mark};
+use mark::{Mark, is_mark};
 use transfer::{Outcome, Transfer};
 
 /// How many streams are worked on at a time.
@@ -72,42 +73,24 @@ pub(super) struct RestoreStreamsArgs {
 
 #[derive(Debug, Clone)]
 struct At {
-    text: String,
+    is_relative: bool,
     time: SystemTime,
 }
 
 impl At {
     fn parse(text: &str) -> Result<Self, String> {
         Ok(Self {
-            text: text.to_owned(),
+            is_relative: text.ends_with("ago"),
             time: backups::time(text)?,
         })
     }
 }
 
 impl RestoreStreamsArgs {
-    /// The arguments that choose a point.
-    fn choice(&self) -> String {
-        let at = self.at.as_ref().map_or("", |at| &at.text);
-        format!("{} {at}", self.backup.display())
-    }
-
-    /// The backup or the point to read: the one with which the same command has begun, if that is unfinished.
-    fn select(&self, cluster: &str, unfinished: Option<&Choice>) -> Result<LatestBackup, ClientError> {
-        let at = match unfinished {
-            Some(choice) if choice.arguments == self.choice() => {
-                print_stderr(format_args!(
-                    "weir: continuing an unfinished run from its point; another --at begins anew"
-                ));
-                Some(choice.completed_at)
-            }
-            _ => self.at.as_ref().map(|at| at.time),
-        };
-        let backup = backups::select(&self.backup, at, Some(cluster), "reading")?;
-        if backup.manifest.cluster != cluster {
-            print_stderr(format_args!("weir: the backup is of another cluster than {cluster}"));
-        }
-        Ok(backup)
+    /// Whether the same arguments choose the same point at any later time.
+    fn is_fixed(&self, backup: &LatestBackup) -> bool {
+        let is_exact = backup.folder.path() == self.backup;
+        self.at.as_ref().is_some_and(|at| !at.is_relative) || is_exact
     }
 
     /// The name or the prefix.
@@ -121,7 +104,7 @@ impl RestoreStreamsArgs {
     fn selects(&self, name: &str) -> bool {
         match self.name {
             Some(_) => name == self.from(),
-            None => name.starts_with(self.from()),
+            None => name.starts_with(self.from()) && !is_mark(name),
         }
     }
 
@@ -162,13 +145,37 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
     let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
     point::require_points(&status)?;
     let max_body_bytes = max_body_bytes(client).await?;
-    let mark = Mark::of_run(
-        client,
-        args.from(),
-        args.to.as_ref().map_or(args.from(), |to| &to.value),
-    );
+    let backup = backups::select(
+        &args.backup,
+        args.at.as_ref().map(|at| at.time),
+        Some(&status.cluster),
+        "reading",
+    )?;
+    if backup.manifest.cluster != status.cluster {
+        print_stderr(format_args!(
+            "weir: the backup is of another cluster than {}",
+            status.cluster
+        ));
+    }
+    let mark = Mark::of_run(client, args.from());
     let unfinished = mark.read().await?;
-    let backup = args.select(&status.cluster, unfinished.as_ref())?;
+    let time = time_of(&backup);
+    if let Some(earlier) = unfinished
+        && earlier != time
+        && !args.is_fixed(&backup)
+    {
+        return Err(ClientError::Incomplete {
+            summary: format!(
+                "an unfinished run has used another point, and this one may be from after the delete. Give --at {earlier} to \
+                 finish that run, or --at {time} for this point"
+            ),
+            exit: Exit::Conflict,
+        });
+    }
+    let lost = match status.tier {
+        Some(_) => tier_repair::lost_names(client).await?,
+        None => BTreeSet::new(),
+    };
     let extractor = Extractor::open(&backup.folder)?;
     let streams = extractor.select(|name| args.selects(name))?;
     if streams.is_empty() {
@@ -181,23 +188,35 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
     let mut transfers = Vec::new();
     for source in &streams {
         let name = args.target(source.stream.name())?;
-        transfers.push(Transfer::new(client, source, name, max_body_bytes, args.dry_run));
+        let mut transfer = Transfer::new(client, source, name, max_body_bytes, args.dry_run);
+        if lost.contains(transfer.name.as_str()) {
+            let reason = "the cold tier has lost some of it, which `weir cluster tier repair` puts back";
+            transfer.outcome = Some(Outcome::Different(reason.to_owned()));
+        }
+        transfers.push(transfer);
     }
-    let choice = backup.completed_at.map(|completed_at| Choice {
-        arguments: args.choice(),
-        completed_at,
-    });
-    if !args.dry_run && choice != unfinished {
-        mark.delete().await?;
-        mark.create(choice.as_ref()).await?;
+    if !args.dry_run && !args.is_fixed(&backup) {
+        mark.create(&time).await.map_err(|error| ClientError::Incomplete {
+            summary: format!("{error}. Repeat with --at {time}, which stays at this point"),
+            exit: error.exit(),
+        })?;
     }
     let mut result = run(&extractor, &mut transfers).await;
-    let has_failed = |transfer: &Transfer<'_>| matches!(transfer.outcome, Some(Outcome::Failed(..)));
-    if !args.dry_run && result.is_ok() && !transfers.iter().any(has_failed) {
+    let is_lacking = |transfer: &Transfer<'_>| transfer.outcome.as_ref().and_then(Outcome::exit).is_some();
+    if !args.dry_run && result.is_ok() && !transfers.iter().any(is_lacking) {
         result = mark.delete().await;
     }
     let summary = summarize(&backup, &transfers, args.dry_run, json);
     result.and(summary)
+}
+
+/// The value of `--at` that chooses a backup.
+fn time_of(backup: &LatestBackup) -> String {
+    match backup.completed_at {
+        Some(time) if backup.is_point => humantime::format_rfc3339_seconds(time).to_string(),
+        Some(time) => humantime::format_rfc3339_millis(time + Duration::from_millis(1)).to_string(),
+        None => backup.manifest.begun_at.clone(),
+    }
 }
 
 /// The node's limit, by which the messages are cut into requests.
@@ -298,6 +317,15 @@ fn summarize(backup: &LatestBackup, transfers: &[Transfer<'_>], dry_run: bool, j
         summary.push_str(&format!(", {total} {kind}"));
     }
     lines.push(format!("{summary}; from {backup}"));
+    if dry_run {
+        lines.push(format!("--at {} chooses the same point later", time_of(backup)));
+    }
+    if transfers
+        .iter()
+        .all(|transfer| matches!(transfer.outcome, Some(Outcome::Unchanged | Outcome::Grown(_))))
+    {
+        lines.push("streams that were deleted before this point need an earlier --at".to_owned());
+    }
     let mut value = json!({ "backup": backups::describe_selected(backup), "dry_run": dry_run, "streams": values });
     for (kind, total) in totals {
         value[kind] = json!(total);
@@ -309,9 +337,9 @@ fn summarize(backup: &LatestBackup, transfers: &[Transfer<'_>], dry_run: bool, j
     };
     let lacking = outcomes().filter(|outcome| outcome.exit().is_some()).count();
     let advice = if outcomes().any(|outcome| matches!(outcome, Outcome::Different(_))) {
-        ". With --to, they get other names"
+        format!(". With --to and --at {}, they get other names", time_of(backup))
     } else {
-        ""
+        String::new()
     };
     Err(ClientError::Incomplete {
         summary: format!(

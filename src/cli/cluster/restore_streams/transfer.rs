@@ -112,6 +112,9 @@ impl<'a> Transfer<'a> {
 
     /// Decides what needs no bytes of the backup. Fails only with an error that affects all streams.
     pub(super) async fn examine(&mut self) -> Result<(), ClientError> {
+        if self.outcome.is_some() {
+            return Ok(());
+        }
         match self.find().await {
             Ok(Found::Decided(outcome)) => self.outcome = Some(outcome),
             Ok(Found::Nothing) if self.dry_run => self.outcome = Some(Outcome::Created),
@@ -303,7 +306,7 @@ impl<'a> Transfer<'a> {
         let batch = batches.next().map_err(spool_failed)?;
         let has_steps = batch.as_ref().is_some_and(|batch| !batch.is_last);
         if has_steps {
-            self.mark().create(None).await?;
+            self.mark().create("").await?;
         }
         let retention = source.own_retention();
         let mut settings = vec![
