@@ -198,6 +198,21 @@ describe("the adapter", { concurrency: true }, () => {
     assert.deepEqual([app.calls, tab.status], [2, "ready"])
   })
 
+  test("after a stop, an approval continues the reply, but no tool of an earlier request does", async () => {
+    const asks = [toolCall, { type: "tool-approval-request", toolCallId: "1", approvalId: "a" }]
+    const running = { type: "tool-pay", toolCallId: "0", state: "input-available", input: {} }
+    for (const [parts, calls] of [[[], 2], [[running], 1]]) {
+      const app = backend({ generate: () => ReadableStream.from(app.calls++ === 0 ? asks : []) })
+      const tab = new Tab(app, [{ id: "m", role: "assistant", parts }])
+      await tab.sendMessage()
+      await tab.stopReply()
+      app.name = newName()
+      await tab.addToolApprovalResponse({ id: "a", approved: true })
+      await tab.sendMessage()
+      assert.equal(app.calls, calls)
+    }
+  })
+
   for (const isAwaited of [true, false]) {
     test(`a page's tool does not continue a stopped reply (awaited: ${isAwaited})`, async () => {
       const app = backend({ generate: () => ReadableStream.from(app.calls++ === 0 ? [toolCall] : []) })

@@ -1,6 +1,8 @@
 """The Python package. PROXIES are faulty proxies before the NODES."""
 
 import asyncio
+import contextlib
+import gc
 import os
 import random
 import subprocess
@@ -10,6 +12,7 @@ import threading
 import time
 import unittest
 import uuid
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -250,6 +253,20 @@ def tokens():
 next(suspended := tokens())
 """
         self.assertIn("stream-closed", run_program(new_name(), code).stderr)
+
+    def test_failed_writer_is_freed(self):
+        async def fail():
+            async with AsyncWeir(NODES, token=TOKEN) as client:
+                writer = await client.writer(name := new_name(), create={})
+                await client.close(name)
+                writer.append(1)
+                with contextlib.suppress(WeirError):
+                    await writer.flush()
+                return weakref.ref(writer)
+
+        writer = asyncio.run(fail())
+        gc.collect()
+        self.assertIsNone(writer())
 
     def test_dropped_writer_lets_its_stream_close(self):
         async def drop_both():

@@ -5,8 +5,8 @@ import contextlib
 import math
 import os
 import secrets
+import sys
 import time
-import weakref
 from collections import deque
 from types import TracebackType
 from typing import Literal, Self
@@ -74,7 +74,11 @@ class AsyncWriter:
 
     def __init__(self, sender: "Sender") -> None:
         self._sender = sender
-        weakref.finalize(self, sender.release_soon).atexit = False
+
+    def __del__(self) -> None:
+        # `weakref.finalize` would keep a failed writer for ever, as the sender's error has a traceback that refers to it.
+        if not sys.is_finalizing():
+            self._sender.release_soon()
 
     @property
     def aborted(self) -> asyncio.Event:

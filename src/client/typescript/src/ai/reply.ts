@@ -30,7 +30,7 @@ export interface Reply<Message extends UIMessage = UIMessage> {
 /** Follows the chunks of one reply, and gives it a proper end however its stream ends. */
 export class ReplyChunks {
   state: ReplyState = "streaming"
-  /** The tool calls that have no result in the reply. A page may give them one. */
+  /** The tool calls that wait for a result, and not for the user. A page may give them one at any time. */
   readonly openCalls = new Set<string>()
   /** The state that the writer has announced. */
   #announced: ReplyState | undefined
@@ -48,7 +48,9 @@ export class ReplyChunks {
     const inputs = new Map<string, { inputTextDelta: string }>()
     for (const chunk of batch.messages) {
       if (isClaim(chunk)) {
-        if (chunk.continues && this.#isReplay) chunks.push(...chunksOf(chunk.continues))
+        const earlier = chunk.continues ? chunksOf(chunk.continues) : []
+        earlier.forEach((chunk) => this.#track(chunk))
+        if (this.#isReplay) chunks.push(...earlier)
         continue
       }
       if (chunk.type === "tool-input-start") inputs.delete(chunk.toolCallId)
@@ -87,6 +89,7 @@ export class ReplyChunks {
         return void this.#ends.delete(`${chunk.type} ${chunk.id}`)
       case "tool-input-available":
         return void this.openCalls.add(chunk.toolCallId)
+      case "tool-approval-request":
       case "tool-output-available":
       case "tool-output-error":
         return void this.openCalls.delete(chunk.toolCallId)

@@ -102,8 +102,9 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     const ticket = await this.#currentTicket(options)
     if (!ticket) return null
     const wasStoppedMeanwhile = chat.stopping !== stopping
-    if (chat.turn.name !== ticket.name && !chat.turn.sending) chat.turn = { name: ticket.name, isStopped: wasStoppedMeanwhile }
-    return this.#follow(ticket, options, new ReplyChunks(true), chat.turn)
+    const turn = chat.turn.name === ticket.name ? chat.turn : { name: ticket.name, isStopped: wasStoppedMeanwhile }
+    if (!chat.turn.sending) chat.turn = turn
+    return this.#follow(ticket, options, new ReplyChunks(true), turn)
   }
 
   /**
