@@ -11,6 +11,9 @@ use crate::client::Client;
 use crate::pressure::{Room, admission};
 use crate::shares::Shares;
 
+/// How far a release looks for a waiting client that fits. Thousands may wait.
+const MAX_PASSED_CLIENTS: usize = 16;
+
 /// An amount that clients share: bytes, or places in a queue.
 #[derive(Debug)]
 pub struct Budget {
@@ -25,7 +28,7 @@ struct State {
     held: HashMap<Client, u64, foldhash::fast::FixedState>,
     /// The sum of `held`, with no client beyond [`Shares::per_client`].
     counted: u64,
-    /// The clients in the order of their turns. None has an empty queue.
+    /// The clients in the order of their turns.
     waiting: VecDeque<(Client, VecDeque<Waiter>)>,
 }
 
@@ -126,8 +129,7 @@ impl Budget {
         let (grant, granted) = oneshot::channel();
         {
             let mut state = self.state.lock();
-            // A large reservation would wait for ever if all others could pass it.
-            let may_pass = state.waiting.is_empty() || state.held_by(client) + amount <= self.shares.reserve();
+            let may_pass = state.waiting.is_empty() || self.may_pass(&state, client, amount);
             if may_pass && state.admits(self.shares, client, 0, amount) {
                 return self.grant(&mut state, client, amount);
             }
@@ -155,24 +157,37 @@ impl Budget {
         }
     }
 
-    /// Grants one reservation to each waiting client in turn, until the next one does not fit.
+    /// Whether a client may go before those that wait. A large reservation would wait for ever if all others could.
+    fn may_pass(&self, state: &State, client: Client, amount: u64) -> bool {
+        state.held_by(client) + amount <= self.shares.reserve()
+    }
+
+    /// Grants one reservation to each waiting client in turn. One that does not fit keeps its place.
     fn serve_waiters(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let mut granted = Vec::new();
+        let mut blocked = VecDeque::new();
         while let Some((client, mut queue)) = state.waiting.pop_front() {
             while queue.pop_front_if(|waiter| waiter.grant.is_closed()).is_some() {}
-            let fits = |waiter: &mut Waiter| state.admits(self.shares, client, 0, waiter.amount);
+            let fits = |waiter: &mut Waiter| {
+                let has_turn = blocked.is_empty() || self.may_pass(&state, client, waiter.amount);
+                has_turn && state.admits(self.shares, client, 0, waiter.amount)
+            };
             match queue.pop_front_if(fits) {
-                Some(waiter) => granted.push((waiter.grant, self.grant(&mut state, client, waiter.amount))),
-                None if queue.is_empty() => {}
-                None => {
-                    state.waiting.push_front((client, queue));
-                    break;
+                Some(waiter) => {
+                    granted.push((waiter.grant, self.grant(&mut state, client, waiter.amount)));
+                    state.waiting.push_back((client, queue));
                 }
+                None if queue.is_empty() => {}
+                None => blocked.push_back((client, queue)),
             }
-            if !queue.is_empty() {
-                state.waiting.push_back((client, queue));
+            if blocked.len() == MAX_PASSED_CLIENTS {
+                break;
             }
         }
+        blocked
+            .into_iter()
+            .rev()
+            .for_each(|waiting| state.waiting.push_front(waiting));
         // A reservation that cannot be delivered is dropped, which takes the lock.
         drop(state);
         for (grant, reservation) in granted {

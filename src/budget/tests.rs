@@ -155,3 +155,17 @@ fn pressure_follows_the_threshold() {
     assert!(Pressure::new(4096).is_high());
     assert!(!Pressure::new(1 << 50).is_high());
 }
+
+#[tokio::test]
+async fn client_beyond_its_share_holds_up_no_other() {
+    let budget = Budget::new(80, 0);
+    let reserve = |name, amount| Box::pin(Client::named(name).run(budget.reserve(amount)));
+    let _stalled = reserve("greedy", 80).await;
+    let mut greedy = reserve("greedy", 10);
+    assert!(greedy.as_mut().now_or_never().is_none());
+    let first = reserve("quiet", 10).await;
+    let mut second = reserve("quiet", 10);
+    assert!(second.as_mut().now_or_never().is_none());
+    drop(first);
+    assert!(second.now_or_never().is_some());
+}

@@ -21,7 +21,11 @@ impl HttpBody for BusyBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         // hyper asks for the next frame once the client has room for this one.
-        self.busy.set_untaken(polled.is_ready());
+        self.busy.set_untaken(match &polled {
+            Poll::Ready(Some(Ok(frame))) => Some(frame.data_ref().map_or(0, Bytes::len) as u64),
+            Poll::Ready(_) => Some(0),
+            Poll::Pending => None,
+        });
         polled
     }
 

@@ -58,8 +58,8 @@ pub(crate) struct Connection {
     table: Arc<ConnectionTable>,
     pub(super) backlog: Arc<Backlog>,
     state: Mutex<ConnectionState>,
-    /// The responses whose next piece waits for the client.
-    untaken_responses: AtomicU64,
+    /// The memory of the responses whose next piece waits for the client.
+    untaken_bytes: AtomicU64,
     closing: Notify,
 }
 
@@ -93,7 +93,7 @@ pub(super) struct Open(pub(super) Arc<Connection>);
 pub(super) struct Busy {
     connection: Arc<Connection>,
     read_bytes: u64,
-    is_untaken: bool,
+    untaken_bytes: u64,
 }
 
 /// The port has reached its maximum, and the client has its share of it.
@@ -130,7 +130,7 @@ impl ConnectionTable {
                 received_bytes: 0,
                 grown_bytes: 0,
             }),
-            untaken_responses: AtomicU64::new(0),
+            untaken_bytes: AtomicU64::new(0),
             closing: Notify::new(),
         });
         if table.admitted.len() < self.max_connections {
@@ -158,9 +158,8 @@ impl ConnectionTable {
 
     pub(super) fn sweep_under_pressure(&self) {
         let mut table = self.state.lock();
-        let most_bytes = table.open as u64 * MAX_CONNECTION_BYTES;
         let now = Instant::now();
-        if most_bytes <= IDLE_BYTES_UNDER_PRESSURE || table.next_sweep.is_some_and(|at| now < at) {
+        if table.next_sweep.is_some_and(|at| now < at) {
             return;
         }
         let open = u32::try_from(table.open).unwrap_or(u32::MAX);
@@ -268,7 +267,7 @@ impl TableState {
         let mut of_clients: HashMap<Client, u64> = HashMap::new();
         let mut ranked = Vec::with_capacity(candidates.len());
         for (connection, state) in candidates {
-            let bytes = state.bytes() + connection.untaken_responses() * UNTAKEN_RESPONSE_BYTES;
+            let bytes = state.bytes() + connection.untaken_bytes();
             let of_client = of_clients.entry(state.client).or_default();
             *of_client += bytes;
             ranked.push((*of_client, bytes, connection));
@@ -302,12 +301,12 @@ impl Connection {
         self.state().requests == 0 && self.backlog.is_empty()
     }
 
-    fn untaken_responses(&self) -> u64 {
-        self.untaken_responses.load(Ordering::Relaxed)
+    fn untaken_bytes(&self) -> u64 {
+        self.untaken_bytes.load(Ordering::Relaxed)
     }
 
     fn waits_for_client(&self) -> bool {
-        self.state().requests == 0 || self.untaken_responses() > 0
+        self.state().requests == 0 || self.untaken_bytes() > 0
     }
 
     /// Whether it is within the maximum.
@@ -340,7 +339,7 @@ impl Connection {
         Busy {
             connection: Arc::clone(self),
             read_bytes,
-            is_untaken: false,
+            untaken_bytes: 0,
         }
     }
 
@@ -386,20 +385,21 @@ impl Drop for Open {
 }
 
 impl Busy {
-    /// Records whether the response waits for its client, and not for more to send.
-    pub(super) fn set_untaken(&mut self, is_untaken: bool) {
-        let count = &self.connection.untaken_responses;
-        match (std::mem::replace(&mut self.is_untaken, is_untaken), is_untaken) {
-            (false, true) => _ = count.fetch_add(1, Ordering::Relaxed),
-            (true, false) => _ = count.fetch_sub(1, Ordering::Relaxed),
-            _ => {}
-        }
+    /// Records the size of the piece that waits for the client, or `None` if the response waits for more to send.
+    pub(super) fn set_untaken(&mut self, piece_bytes: Option<u64>) {
+        // The response budget refuses larger pieces, but not these.
+        let bytes = piece_bytes.map_or(0, |bytes| UNTAKEN_RESPONSE_BYTES + bytes.min(MAX_CONNECTION_BYTES));
+        let before = std::mem::replace(&mut self.untaken_bytes, bytes);
+        // Wraps around when it shrinks.
+        self.connection
+            .untaken_bytes
+            .fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
     }
 }
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.set_untaken(false);
+        self.set_untaken(None);
         let mut state = self.connection.state.lock();
         state.requests -= 1;
         state.read_bytes -= self.read_bytes;

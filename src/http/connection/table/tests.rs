@@ -77,13 +77,13 @@ async fn sweep_counts_responses_that_client_does_not_take() {
     let table = ConnectionTable::new(100);
     let live = open(&table, "quiet", 1).await;
     let mut event = live[0].0.begin_request(0);
-    event.set_untaken(true);
-    event.set_untaken(false);
+    event.set_untaken(Some(0));
+    event.set_untaken(None);
     let idle = open(&table, "quiet", 1).await;
     let greedy = open(&table, "greedy", 1).await;
     let _live = greedy[0].0.begin_request(0);
     let mut responses = Vec::from_iter((0..100).map(|_| greedy[0].0.begin_request(0)));
-    responses.iter_mut().for_each(|response| response.set_untaken(true));
+    responses.iter_mut().for_each(|response| response.set_untaken(Some(0)));
     table.state.lock().sweep(3 * CONNECTION_BYTES);
     assert_eq!(closing(&greedy), [0]);
     assert!(closing(&idle).is_empty());
@@ -126,4 +126,16 @@ async fn shedding_closes_readers_of_largest_clients() {
     assert_eq!(table.state.lock().shed_readers(5 * (CONNECTION_BYTES + READ_BYTES)), 5);
     assert!(closing(&quiet).is_empty() && closing(&greedy[..1]).is_empty());
     assert_eq!(closing(&gateway), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sweep_counts_size_of_untaken_piece() {
+    let table = ConnectionTable::new(100);
+    let stalled = open(&table, "greedy", 1).await;
+    let mut event = stalled[0].0.begin_request(0);
+    for (bytes, closed) in [(100_000, 1), (100, 0)] {
+        event.set_untaken(Some(bytes));
+        table.state.lock().sweep(2 * CONNECTION_BYTES);
+        assert_eq!(closing(&stalled).len(), closed);
+    }
 }
