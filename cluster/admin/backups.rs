@@ -54,6 +54,7 @@ impl Admin {
         let origin = backup::Origin {
             folder: group,
             group: Some((hosted, Hold::FULL_BACKUP)),
+            extents: Vec::new(),
             compresses,
             disk: Arc::clone(&self.manager.context().disk),
         };

@@ -144,6 +144,7 @@ impl Fitter {
         let origin = Origin {
             folder: self.source.replica.map_or(self.group, |replica| replica.group),
             group: None,
+            extents: Vec::new(),
             compresses: store.rules()?.has(Feature::CompressedBackups),
             disk: Arc::clone(&self.manager.context().disk),
         };

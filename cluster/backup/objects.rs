@@ -11,12 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{ConstantBuilder, Retryable as _};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::future::try_join_all;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
-use weir_storage::tier::{Command, Object, ObjectId, index_bytes};
+use weir_storage::catalog::Piece;
+use weir_storage::tier::{Command, Extent, Object, ObjectId, index_bytes};
 
 use super::frames::{compressed_frame, frame_of};
 use super::stream::Origin;
@@ -61,7 +62,13 @@ pub(super) async fn send(
 ) -> io::Result<()> {
     let fetch_frame = |object: Object| async move {
         let id = object.id;
-        let Some(data) = with_retries(began, || tier.client.get(origin.folder, object)).await? else {
+        let start = origin.extents.partition_point(|extent| extent.object < id);
+        let end = origin.extents.partition_point(|extent| extent.object <= id);
+        let frame = match &origin.extents[start..end] {
+            [] => object_frame(tier, origin, object, began).await?,
+            extents => rows_frame(tier, origin, extents, began).await?,
+        };
+        let Some(frame) = frame else {
             // After this check, the next attempt finds the intact blocks in a new object, or reports the lost streams.
             if let Some((group, _)) = &origin.group
                 && let Some(check) = tier.of(Arc::clone(group)).and_then(|tier| tier.start_verification(id))
@@ -70,18 +77,7 @@ pub(super) async fn send(
             }
             return Err(io::Error::other(format!("the object {id} is missing or damaged")));
         };
-        // An object with an index has compressed blocks.
-        let compresses = origin.compresses && index_bytes(&data).is_none();
-        let frame = blocking(move || {
-            let id = id.to_string();
-            let parts = [&[MARK], id.as_bytes(), &data];
-            if compresses {
-                compressed_frame(&parts.concat())
-            } else {
-                frame_of(&parts)
-            }
-        });
-        frame.await
+        Ok(frame)
     };
     // One object is downloaded while another is verified. No download is open while a slow client holds up the frames.
     for pair in objects.chunks(2) {
@@ -90,6 +86,41 @@ pub(super) async fn send(
         }
     }
     Ok(())
+}
+
+/// `None` if the object is missing or damaged.
+async fn object_frame(tier: &Tier, origin: &Origin, object: Object, began: Instant) -> io::Result<Option<Bytes>> {
+    let Some(data) = with_retries(began, || tier.client.get(origin.folder, object)).await? else {
+        return Ok(None);
+    };
+    // An object with an index has compressed blocks.
+    let compresses = origin.compresses && index_bytes(&data).is_none();
+    let frame = blocking(move || {
+        let id = object.id.to_string();
+        let parts = [&[MARK], id.as_bytes(), &data];
+        if compresses {
+            compressed_frame(&parts.concat())
+        } else {
+            frame_of(&parts)
+        }
+    });
+    frame.await.map(Some)
+}
+
+/// The rows of some extents of one object, as a chunk. `None` if any is missing or damaged.
+async fn rows_frame(tier: &Tier, origin: &Origin, extents: &[Extent], began: Instant) -> io::Result<Option<Bytes>> {
+    let blocks = with_retries(began, || tier.client.get_blocks(origin.folder, extents)).await?;
+    let blocks = Vec::from_iter(extents.iter().map(|extent| extent.stream_id).zip(blocks));
+    let frame = blocking(move || {
+        let mut chunk = BytesMut::new();
+        for (stream_id, block) in blocks {
+            Piece::of_block(stream_id, block?)
+                .iter()
+                .for_each(|piece| piece.put(&mut chunk));
+        }
+        Some(compressed_frame(&chunk))
+    });
+    frame.await
 }
 
 /// Retries `read` for as long as the download has already run since `began`, because a failure restarts the download.

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use weir_consensus::blocking::blocking;
 use weir_storage::Export;
+use weir_storage::tier::Extent;
 
 use super::frames::{compressed_frame, filler, frame};
 use super::manifest::title;
@@ -45,6 +46,8 @@ pub(crate) struct Origin {
     pub(crate) folder: u64,
     /// The group, which keeps its objects meanwhile and verifies suspect ones. `None` if the backup must not change it.
     pub(crate) group: Option<(Arc<Group>, Hold)>,
+    /// Of objects that have any of these extents, only those are sent, as rows. Sorted by object and offset.
+    pub(crate) extents: Vec<Extent>,
     pub(crate) compresses: bool,
     pub(crate) disk: Arc<DiskSpace>,
 }

@@ -252,7 +252,7 @@ impl Client {
     }
 
     /// Reads extents of one object, given in its order, with one request. A block that is missing or damaged is `None`.
-    pub(super) async fn get_blocks(&self, group: u64, extents: &[Extent]) -> Result<Vec<Option<Block>>, BucketError> {
+    pub(crate) async fn get_blocks(&self, group: u64, extents: &[Extent]) -> Result<Vec<Option<Block>>, BucketError> {
         let mut blocks = Vec::with_capacity(extents.len());
         let mut count = extents.len();
         while let [first, .., last] | [first @ last] = &extents[blocks.len()..][..count] {

@@ -18,6 +18,9 @@ use super::view::Request;
 use super::write::PackWriter;
 use super::{LogHistory, PointError};
 
+/// With more, as in a full copy, a request only names their objects.
+const MAX_REQUESTED_EXTENTS: usize = 20_000;
+
 fn invalid(what: &str) -> PointError {
     PointError::Received(what.to_owned())
 }
@@ -183,6 +186,10 @@ impl GroupCopy {
             }
         }
         self.request.objects = self.extents.keys().copied().collect();
+        // The tier merges new blocks with those of small objects, which the chain has already.
+        if self.extents.values().map(Vec::len).sum::<usize>() <= MAX_REQUESTED_EXTENTS {
+            self.request.extents = self.extents.values().flatten().copied().collect();
+        }
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use futures_util::stream::Stream;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use weir_proto::raft as pb;
-use weir_storage::tier::{Object, ObjectId};
+use weir_storage::tier::{Extent, Object, ObjectId};
 use weir_storage::{Export, ForkOf, ProducerTable, StorageError};
 
 use super::super::objects::Hold;
@@ -65,6 +65,9 @@ pub(super) struct Request {
     pub(super) rows: StreamRanges,
     #[prost(message, repeated, tag = "2")]
     pub(super) objects: Vec<ObjectId>,
+    /// The parts of those objects that suffice. Without any, they are sent whole.
+    #[prost(message, repeated, tag = "3")]
+    pub(super) extents: Vec<Extent>,
 }
 
 /// A view of a group's store.
@@ -119,11 +122,18 @@ impl PointView {
         Some(self.stream(Some(Request::decode(request).ok()?)))
     }
 
-    fn stream(&self, request: Option<Request>) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
+    fn stream(&self, mut request: Option<Request>) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
         let id = self.group.id();
+        let mut extents = Vec::from_iter(
+            request
+                .iter_mut()
+                .flat_map(|request| std::mem::take(&mut request.extents)),
+        );
+        extents.sort_by_key(|extent| (extent.object, extent.offset));
         let origin = Origin {
             folder: id,
             group: Some((Arc::clone(&self.group), HOLD)),
+            extents,
             compresses: true,
             disk: Arc::clone(&self.group.context().disk),
         };

@@ -35,9 +35,14 @@ impl Piece {
     /// The pieces in an extent's block. `None` unless `object` has that block intact.
     #[must_use]
     pub fn of_extent(extent: &Extent, object: &Bytes) -> Option<Vec<Self>> {
-        let rows = Block::extract(extent, object, 0)?.into_rows();
-        let stream_id = extent.stream_id;
-        Some(rows.into_iter().map(|row| Self { stream_id, row }).collect())
+        Some(Self::of_block(extent.stream_id, Block::extract(extent, object, 0)?))
+    }
+
+    /// The rows of one of a stream's blocks.
+    #[must_use]
+    pub fn of_block(stream_id: u64, block: Block) -> Vec<Self> {
+        let rows = block.into_rows().into_iter();
+        rows.map(|row| Self { stream_id, row }).collect()
     }
 
     /// The stream's id within its group.
