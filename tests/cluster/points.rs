@@ -538,8 +538,15 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     let mark = format!("weir-restore-streams/{:08x}-10", crc32c::crc32c(b"chat/large"));
     create(&stream(&cluster, 0, &mark), "");
     add_point(&cluster, series);
-    let half = command(&cluster, 0, &["restore-streams", series, "chat/large", "--dry-run"]).unwrap_err();
-    assert!(half.contains("this point is from after that"), "{half}");
+    for to in ["chat/large", "half"] {
+        let half = command(
+            &cluster,
+            0,
+            &["restore-streams", series, "chat/large", "--to", to, "--dry-run"],
+        )
+        .unwrap_err();
+        assert!(half.contains("this point is from after that"), "{half}");
+    }
     assert_eq!(results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())), ["created"; 6]);
     assert_eq!(describe(&cluster, "chat/"), expected);
     assert!(describe(&cluster, "weir-restore-streams/").is_empty());
@@ -582,7 +589,16 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
         let said = command(
             &cluster,
             0,
-            &["restore-streams", series, "chat/large", "--to", "rest", "--json"],
+            &[
+                "restore-streams",
+                series,
+                "chat/large",
+                "--at",
+                &now(),
+                "--to",
+                "rest",
+                "--json",
+            ],
         );
         assert_eq!(results(Ok(said.unwrap())), [result]);
     }
@@ -610,47 +626,36 @@ fn series_of_two_clusters_never_yields_the_wrong_one() {
     let refusal = command(original, 0, &["verify", series]).unwrap_err();
     assert!(refusal.contains("two clusters"), "{refusal}");
     for (cluster, text) in [(original, "original"), (copy, "copy")] {
-        command(cluster, 0, &["restore-streams", series, "a", "--to", "b"]).unwrap();
+        command(
+            cluster,
+            0,
+            &["restore-streams", series, "a", "--at", &now(), "--to", "b"],
+        )
+        .unwrap();
         assert_holds(&stream(cluster, 0, "b"), text);
     }
 }
 
 #[test]
-fn repeated_restore_streams_refuses_later_point() {
+fn restore_streams_refuses_time_that_moves() {
     let cluster = Cluster::start(&["--groups", "1"]);
     let home = scratch();
     let series = home.path().to_str().unwrap();
-    let deleted = stream(&cluster, 0, "chat/deleted");
-    let text = noise("deleted", 100_000);
-    create(&deleted, &text);
-    create(&stream(&cluster, 0, "chat/other"), "x");
-    let first = add_point(&cluster, series);
-    let pack = pack_of(&first);
-    delete(&deleted);
-    let bring_back = |args: &[&str]| {
-        command(
-            &cluster,
-            0,
-            &[&["restore-streams", series, "--prefix", "chat/"], args].concat(),
-        )
-    };
-    let flip = || {
-        let mut data = fs::read(&pack).unwrap();
-        data[5000] ^= 1;
-        fs::write(&pack, data).unwrap();
-    };
-    flip();
-    bring_back(&[]).unwrap_err();
-    flip();
-    add_point(&cluster, series);
-    let time = first["completed_at"].as_str().unwrap();
-    for args in [&[][..], &["--at", "1ms ago"], &["--to", "copy/"]] {
+    let url = stream(&cluster, 0, "a");
+    create(&url, "deleted");
+    let point = add_point(&cluster, series);
+    let time = point["completed_at"].as_str().unwrap();
+    delete(&url);
+    let bring_back = |args: &[&str]| command(&cluster, 0, &[&["restore-streams", series, "a"], args].concat());
+    for args in [&[][..], &["--at", "1ms ago"]] {
         let refusal = bring_back(args).unwrap_err();
-        assert!(refusal.contains(&format!("--at {time} to finish")), "{refusal}");
+        let plan = bring_back(&[args, &["--dry-run"]].concat()).unwrap();
+        assert!(refusal.contains(&format!("--at {time}")), "{refusal}");
+        assert!(plan.contains(&format!("--at {time}")), "{plan}");
     }
+    assert_eq!(head_status(&url), 404);
     bring_back(&["--at", time]).unwrap();
-    assert_holds(&deleted, &text);
-    assert!(describe(&cluster, "weir-restore-streams/").is_empty());
+    assert_holds(&url, "deleted");
 }
 
 #[test]
@@ -671,10 +676,11 @@ fn point_repairs_partly_trimmed_block() {
     cluster.declare(Injected::Damage);
     s3.bucket().objects.retain(|_, data| data.len() < 10_000);
     command(&cluster, 0, &["tier", "lost"]).unwrap();
-    let said = command(&cluster, 0, &["restore-streams", series, "a", "--dry-run"]).unwrap_err();
-    assert!(said.contains("has lost some of it"), "{said}");
+    // The node that checked the trim still has the block in its cache.
+    let said = command(&cluster, 1, &["restore-streams", series, "a", "--dry-run"]).unwrap_err();
+    assert!(said.contains("1 failed"), "{said}");
     let repaired = command(&cluster, 0, &["tier", "repair", "--from", series, "--json"]).unwrap();
     assert_eq!(json_of(Ok(repaired))["restored_bytes"], text.len() - 1000);
-    assert_holds(&url, &text[1000..]);
+    assert_holds(&stream(&cluster, 1, "a"), &text[1000..]);
     command(&cluster, 0, &["scrub"]).unwrap();
 }

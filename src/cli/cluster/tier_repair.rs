@@ -1,6 +1,6 @@
 //! `tier lost`, `repair`, `prune`, `claim` and `relocate`: a bucket that differs from the cluster's index.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
@@ -211,12 +211,11 @@ pub(super) async fn losses(client: &Client) -> Result<Option<String>, ClientErro
     Ok((check.lost_bytes > 0).then(|| check.losses()))
 }
 
-/// The streams with recorded losses, and the forks that those list.
-pub(super) async fn lost_names(client: &Client) -> Result<BTreeSet<String>, ClientError> {
+/// Unlike [`losses`], it does not ask the bucket.
+pub(super) async fn has_recorded_losses(client: &Client) -> Result<bool, ClientError> {
     let (mut replicas, groups) = Replicas::of(client).await?;
     let (_, streams) = replicas.lost_streams(&groups).await?;
-    let names = |lost: LostStream| lost.forks.into_iter().chain([lost.stream]);
-    Ok(streams.into_iter().flat_map(names).collect())
+    Ok(!streams.is_empty())
 }
 
 /// Deletes the objects that were never published.

@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 
 use bytes::{Buf as _, Bytes};
+use reqwest::StatusCode;
 use serde_json::value::RawValue;
 use weir_cluster::points::Stream;
 use weir_protocol::{Offset, StreamName, headers};
@@ -109,7 +110,12 @@ impl Existing {
         while at < end {
             let from = offset(at - self.shift);
             let read = || in_incarnation(client.read(name, &from, None), Some(&self.incarnation));
-            let page = send_with_retries(client, RETRY_TIME, read).await?;
+            let page = match client.send(read()).await {
+                // Lost data does not return by waiting, and may affect thousands of streams.
+                Err(error) if error.status() == Some(StatusCode::INTERNAL_SERVER_ERROR) => return Err(error),
+                Err(_) => send_with_retries(client, RETRY_TIME, read).await?,
+                Ok(page) => page,
+            };
             let next = (next_position(&page)? + self.shift).min(end);
             if source.content_type().is_json() {
                 at += expected.equal_json_bytes(&page.body)?;

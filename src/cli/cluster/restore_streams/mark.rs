@@ -1,4 +1,4 @@
-//! Streams that record unfinished work, for the next run.
+//! An empty stream marks one that is written in steps, as an application's own stream may begin alike.
 
 use reqwest::{Method, RequestBuilder, StatusCode};
 use weir_protocol::{StreamName, headers};
@@ -26,18 +26,11 @@ fn digest(text: &str) -> String {
 }
 
 impl<'a> Mark<'a> {
-    /// Exists while a stream is written in steps, as an application's own stream may begin alike.
     pub(super) fn of_stream(client: &'a Client, name: &StreamName) -> Self {
         Self {
             client,
             name: format!("{PREFIX}/{}", digest(name.as_str())),
         }
-    }
-
-    /// Has the time of the point with which an unfinished run has begun, for this name or prefix.
-    pub(super) fn of_run(client: &'a Client, from: &str) -> Self {
-        let name = format!("{PREFIX}/run-{}", digest(from));
-        Self { client, name }
     }
 
     /// `None` if the mark is missing.
@@ -58,16 +51,10 @@ impl<'a> Mark<'a> {
         Ok(head.is_some())
     }
 
-    pub(super) async fn read(&self) -> Result<Option<String>, ClientError> {
-        let response = self.send(|name| self.client.read(name, "-1", None)).await?;
-        Ok(response.map(|response| String::from_utf8_lossy(&response.body).into_owned()))
-    }
-
-    /// A mark that exists stays as it is.
-    pub(super) async fn create(&self, text: &str) -> Result<(), ClientError> {
+    pub(super) async fn create(&self) -> Result<(), ClientError> {
         let create = |name: &StreamName| {
             let request = self.client.stream(Method::PUT, name);
-            request.header(headers::STREAM_TTL, TTL_SECONDS).body(text.to_owned())
+            request.header(headers::STREAM_TTL, TTL_SECONDS)
         };
         self.send(create).await.map(drop)
     }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `batch` | cuts a stream's messages into requests |
 //! | `compare` | compares a stream that exists with the backup's |
-//! | `mark` | records unfinished work for the next run |
+//! | `mark` | marks an unfinished stream for the next run |
 //! | `transfer` | creates one stream, or finishes one that an interrupted run has begun |
 //!
 //! A stream is created with its first messages, and every further append has preconditions. So the command can be repeated, or
@@ -15,7 +15,6 @@ mod compare;
 mod mark;
 mod transfer;
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -36,8 +35,8 @@ use crate::client::{
 };
 use crate::format::{count, size};
 use crate::progress::Progress;
-use mark::{Mark, is_mark};
-use transfer::{Outcome, Transfer};
+use mark::is_mark;
+use transfer::{Outcome, Target, Transfer};
 
 /// How many streams are worked on at a time.
 const JOBS: usize = 16;
@@ -63,7 +62,7 @@ pub(super) struct RestoreStreamsArgs {
     /// Another name for the stream, or a prefix in the place of --prefix
     #[arg(long, value_name = "NAME", value_parser = stream_prefix)]
     to: Option<Prefix>,
-    /// Take the last point that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
+    /// Take the last point that was complete by this time, such as 2026-12-24T14:05:00Z; with --dry-run also '10m ago'
     #[arg(long, value_name = "TIME", value_parser = At::parse)]
     at: Option<At>,
     /// Only show what would be created, and what differs
@@ -157,25 +156,6 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
             status.cluster
         ));
     }
-    let mark = Mark::of_run(client, args.from());
-    let unfinished = mark.read().await?;
-    let time = time_of(&backup);
-    if let Some(earlier) = unfinished
-        && earlier != time
-        && !args.is_fixed(&backup)
-    {
-        return Err(ClientError::Incomplete {
-            summary: format!(
-                "an unfinished run has used another point, and this one may be from after the delete. Give --at {earlier} to \
-                 finish that run, or --at {time} for this point"
-            ),
-            exit: Exit::Conflict,
-        });
-    }
-    let lost = match status.tier {
-        Some(_) => tier_repair::lost_names(client).await?,
-        None => BTreeSet::new(),
-    };
     let extractor = Extractor::open(&backup.folder)?;
     let streams = extractor.select(|name| args.selects(name))?;
     if streams.is_empty() {
@@ -185,27 +165,25 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
             exit: Exit::NotFound,
         });
     }
+    // After an interruption, the same command would take a point from after the delete, and find nothing missing.
+    if !args.dry_run && !args.is_fixed(&backup) {
+        return Err(ClientError::Argument(format!(
+            "give --at a date, so that the command can be repeated. For this point, which has {}, it is --at {}",
+            count(streams.len() as u64, "such stream"),
+            time_of(&backup)
+        )));
+    }
+    let target = Target {
+        client,
+        max_body_bytes,
+        dry_run: args.dry_run,
+        has_lost_data: status.tier.is_some() && tier_repair::has_recorded_losses(client).await.unwrap_or(true),
+    };
     let mut transfers = Vec::new();
     for source in &streams {
-        let name = args.target(source.stream.name())?;
-        let mut transfer = Transfer::new(client, source, name, max_body_bytes, args.dry_run);
-        if lost.contains(transfer.name.as_str()) {
-            let reason = "the cold tier has lost some of it, which `weir cluster tier repair` puts back";
-            transfer.outcome = Some(Outcome::Different(reason.to_owned()));
-        }
-        transfers.push(transfer);
+        transfers.push(Transfer::new(target, source, args.target(source.stream.name())?));
     }
-    if !args.dry_run && !args.is_fixed(&backup) {
-        mark.create(&time).await.map_err(|error| ClientError::Incomplete {
-            summary: format!("{error}. Repeat with --at {time}, which stays at this point"),
-            exit: error.exit(),
-        })?;
-    }
-    let mut result = run(&extractor, &mut transfers).await;
-    let is_lacking = |transfer: &Transfer<'_>| transfer.outcome.as_ref().and_then(Outcome::exit).is_some();
-    if !args.dry_run && result.is_ok() && !transfers.iter().any(is_lacking) {
-        result = mark.delete().await;
-    }
+    let result = run(&extractor, &mut transfers).await;
     let summary = summarize(&backup, &transfers, args.dry_run, json);
     result.and(summary)
 }

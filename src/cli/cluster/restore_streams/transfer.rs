@@ -80,31 +80,31 @@ enum Found {
     Decided(Outcome),
 }
 
+/// The cluster that gets the streams.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'a> {
+    pub(super) client: &'a Client,
+    pub(super) max_body_bytes: usize,
+    pub(super) dry_run: bool,
+    /// Whether its cold tier has lost any data. Only a read then shows that a stream has its bytes.
+    pub(super) has_lost_data: bool,
+}
+
 pub(super) struct Transfer<'a> {
-    client: &'a Client,
+    target: Target<'a>,
     pub(super) source: &'a BackedUpStream,
     pub(super) name: StreamName,
-    max_body_bytes: usize,
-    dry_run: bool,
     /// `None` while it is undecided.
     pub(super) outcome: Option<Outcome>,
     is_missing: bool,
 }
 
 impl<'a> Transfer<'a> {
-    pub(super) fn new(
-        client: &'a Client,
-        source: &'a BackedUpStream,
-        name: StreamName,
-        max_body_bytes: usize,
-        dry_run: bool,
-    ) -> Self {
+    pub(super) fn new(target: Target<'a>, source: &'a BackedUpStream, name: StreamName) -> Self {
         Self {
-            client,
+            target,
             source,
             name,
-            max_body_bytes,
-            dry_run,
             outcome: None,
             is_missing: false,
         }
@@ -112,12 +112,14 @@ impl<'a> Transfer<'a> {
 
     /// Decides what needs no bytes of the backup. Fails only with an error that affects all streams.
     pub(super) async fn examine(&mut self) -> Result<(), ClientError> {
-        if self.outcome.is_some() {
+        if self.is_source_unfinished().await? {
+            let reason = "an interrupted run has begun it, and this point is from after that: give --at a time before it was deleted";
+            self.outcome = Some(Outcome::Failed(reason.to_owned(), Exit::Failed));
             return Ok(());
         }
         match self.find().await {
             Ok(Found::Decided(outcome)) => self.outcome = Some(outcome),
-            Ok(Found::Nothing) if self.dry_run => self.outcome = Some(Outcome::Created),
+            Ok(Found::Nothing) if self.target.dry_run => self.outcome = Some(Outcome::Created),
             Ok(Found::Nothing) => self.is_missing = true,
             Ok(Found::Stream(_)) => {}
             Err(error) => self.fail(error)?,
@@ -164,12 +166,27 @@ impl<'a> Transfer<'a> {
     }
 
     async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {
-        send_with_retries(self.client, RETRY_TIME, request).await
+        send_with_retries(self.target.client, RETRY_TIME, request).await
+    }
+
+    /// Whether the backup's stream is one that an interrupted run has left.
+    async fn is_source_unfinished(&self) -> Result<bool, ClientError> {
+        let source = &self.source.stream;
+        if !Mark::of_stream(self.target.client, source.name()).exists().await? {
+            return Ok(false);
+        }
+        match self
+            .send(|| self.target.client.stream(Method::HEAD, source.name()))
+            .await
+        {
+            Err(error) if error.status().is_some_and(|status| status.is_client_error()) => Ok(false),
+            head => Ok(Existing::new(head?, source)?.is_original),
+        }
     }
 
     async fn find(&self) -> Result<Found, ClientError> {
         let source = &self.source.stream;
-        let found = match self.send(|| self.client.stream(Method::HEAD, &self.name)).await {
+        let found = match self.send(|| self.target.client.stream(Method::HEAD, &self.name)).await {
             Ok(head) => Found::Stream(Box::new(Existing::new(head, source)?)),
             Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Found::Nothing,
             Err(error) if error.status() == Some(StatusCode::GONE) => Found::Decided(Outcome::Different(
@@ -183,13 +200,11 @@ impl<'a> Transfer<'a> {
             (Found::Stream(existing), _) if !existing.has_type_of(source) => {
                 Outcome::Different("it has another content type".to_owned())
             }
-            (Found::Stream(existing), _) if existing.is_original && self.mark().exists().await? => Outcome::Failed(
-                "an interrupted run has begun it, and this point is from after that: give --at a time before it was deleted".to_owned(),
-                Exit::Failed,
-            ),
             // Within an incarnation, the same positions have the same bytes.
             (Found::Stream(existing), _)
-                if self.name == *source.name() && incarnation.as_ref() == Some(&existing.incarnation) =>
+                if !self.target.has_lost_data
+                    && self.name == *source.name()
+                    && incarnation.as_ref() == Some(&existing.incarnation) =>
             {
                 existing.compare_ends(source)
             }
@@ -216,17 +231,17 @@ impl<'a> Transfer<'a> {
         let mut batches = Batches::new(
             spool.messages(self.source),
             is_json,
-            self.max_body_bytes,
+            self.target.max_body_bytes,
             self.snapshot(),
         );
         let incarnation = match found {
             Found::Decided(outcome) => return Ok(outcome),
-            Found::Nothing if self.dry_run => return Ok(Outcome::Created),
+            Found::Nothing if self.target.dry_run => return Ok(Outcome::Created),
             Found::Nothing => self.create(&mut batches).await?,
             Found::Stream(existing) => {
                 let messages = spool.messages(self.source);
                 if let Some(position) = existing
-                    .first_difference(self.client, &self.name, source, messages)
+                    .first_difference(self.target.client, &self.name, source, messages)
                     .await?
                 {
                     return Ok(Outcome::Different(format!(
@@ -249,7 +264,7 @@ impl<'a> Transfer<'a> {
                 existing.incarnation
             }
         };
-        while !self.dry_run
+        while !self.target.dry_run
             && let Some(batch) = batches.next().map_err(spool_failed)?
         {
             self.send(|| self.append(&batch, &incarnation)).await?;
@@ -261,11 +276,11 @@ impl<'a> Transfer<'a> {
     }
 
     fn mark(&self) -> Mark<'_> {
-        Mark::of_stream(self.client, &self.name)
+        Mark::of_stream(self.target.client, &self.name)
     }
 
     async fn unmark(&self) -> Result<(), ClientError> {
-        if !self.dry_run {
+        if !self.target.dry_run {
             self.mark().delete().await?;
         }
         Ok(())
@@ -306,7 +321,7 @@ impl<'a> Transfer<'a> {
         let batch = batches.next().map_err(spool_failed)?;
         let has_steps = batch.as_ref().is_some_and(|batch| !batch.is_last);
         if has_steps {
-            self.mark().create("").await?;
+            self.mark().create().await?;
         }
         let retention = source.own_retention();
         let mut settings = vec![
@@ -363,7 +378,7 @@ impl<'a> Transfer<'a> {
 
     fn write(&self, method: Method, batch: Option<&Batch>) -> RequestBuilder {
         let source = &self.source.stream;
-        let mut request = self.client.stream(method, &self.name);
+        let mut request = self.target.client.stream(method, &self.name);
         request = request.header(CONTENT_TYPE, source.content_type().as_str());
         let Some(batch) = batch else { return request };
         if batch.is_last && source.is_closed() {
