@@ -662,7 +662,7 @@ fn restore_streams_refuses_time_that_moves() {
 fn point_repairs_partly_trimmed_block() {
     let s3 = S3::start();
     let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
-    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
     let home = scratch();
     let series = home.path().to_str().unwrap();
     let url = stream(&cluster, 0, "a");
@@ -672,11 +672,14 @@ fn point_repairs_partly_trimmed_block() {
     assert_eq!(request.body(text.clone()).send().unwrap().status(), 201);
     wait_until_tiered(&cluster);
     trim(&url, 1000);
+    // The trim has left the block in a cache, from which all nodes would get it.
+    cluster.stop_all();
+    cluster.start_all();
+    cluster.wait_until_settled();
     add_point(&cluster, series);
     cluster.declare(Injected::Damage);
     s3.bucket().objects.retain(|_, data| data.len() < 10_000);
     command(&cluster, 0, &["tier", "lost"]).unwrap();
-    // The node that checked the trim still has the block in its cache.
     let said = command(&cluster, 1, &["restore-streams", series, "a", "--dry-run"]).unwrap_err();
     assert!(said.contains("1 failed"), "{said}");
     let repaired = command(&cluster, 0, &["tier", "repair", "--from", series, "--json"]).unwrap();
