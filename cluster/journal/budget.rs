@@ -19,8 +19,8 @@ pub(crate) struct Load {
     period_bytes: u64,
     /// Quiet periods since the journal was opened or last busy.
     quiet_periods: u64,
-    /// The number of quiet periods after which segments become small. Doubles each time, as growing again writes three
-    /// full segments of zeros.
+    /// The number of quiet periods after which segments become small. Doubles each time, as new segments cost more
+    /// to write than recycled ones.
     periods_to_shrink: u64,
     has_grown: bool,
     keeps_full_segments: bool,

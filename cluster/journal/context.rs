@@ -65,8 +65,6 @@ pub(crate) struct Counters {
     /// The number of the last synced frame.
     pub(crate) synced_frame: AtomicU64,
     pub(crate) frame_bytes: AtomicU64,
-    /// Moving average of the frames' size.
-    pub(crate) recent_frame_bytes: AtomicU64,
     pub(crate) write_time_us: AtomicU64,
     pub(crate) write_times: [AtomicU64; WRITE_TIME_BOUNDS_US.len() + 1],
     pub(crate) moved: AtomicU64,
@@ -80,9 +78,6 @@ impl Counters {
         let bucket = WRITE_TIME_BOUNDS_US.partition_point(|bound| *bound < took_us);
         Context::count(&self.frames, 1);
         Context::count(&self.frame_bytes, bytes);
-        let recent = self.recent_frame_bytes.load(Ordering::Relaxed);
-        self.recent_frame_bytes
-            .store((15 * recent + bytes) / 16, Ordering::Relaxed);
         Context::count(&self.write_time_us, took_us);
         Context::count(&self.write_times[bucket], 1);
     }

@@ -22,12 +22,14 @@ pub(crate) const READ_SPAN_BYTES: u64 = 1 << 20;
 pub(crate) const READ_GAP_BYTES: u64 = 16 * 1024;
 /// Bytes of live entries that one frame moves forward. Submissions behind such a frame wait for it.
 pub(crate) const MOVE_BYTES: u64 = 512 * 1024;
-/// A new segment is filled with zeros in chunks of this size, each synced, so that no sync of the log queues behind a
-/// huge one.
-pub(crate) const PREWRITE_BYTES: usize = 1 << 20;
-/// While frames have this size on average, new segments are only allocated. Zeros would double the bytes written, to save
-/// one update of the file's metadata per frame.
-pub(crate) const LARGE_FRAME_BYTES: u64 = 128 << 10;
+/// A segment that cannot be allocated is filled with zeros in chunks of this size, each synced, so that no sync of the log
+/// queues behind a huge one.
+pub(crate) const PREWRITE_BYTES: u64 = 1 << 20;
+/// A frame that reaches unwritten blocks brings so many zeros along. That takes 2 ms on a disk of 125 MB/s, and one in about
+/// 600 single appends waits for it.
+pub(crate) const ZEROS_AHEAD_BYTES: u64 = 256 << 10;
+/// A frame of this size brings none. They would double the bytes written, to save a few updates of the file's metadata.
+pub(crate) const LARGE_FRAME_BYTES: usize = 48 << 10;
 /// Size of the writes that fill a new segment through the page cache. The page cache keeps a file in units as large as
 /// the writes that filled it, and a short write into a large unit costs more: 519 B take 6.2 us in a file filled 1 MiB
 /// at a time, and 3.7 us in one filled 4 to 64 KiB at a time (Linux, ext4, medians of 6,400).

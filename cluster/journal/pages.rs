@@ -1,14 +1,14 @@
 //! Laying out frames in whole pages, as direct I/O requires.
 
-use std::io;
+use std::{io, sync::atomic::Ordering};
 
 use crate::{
-    limits::{KEPT_FRAME_BYTES, PAGE_BYTES},
+    limits::{KEPT_FRAME_BYTES, LARGE_FRAME_BYTES, PAGE_BYTES, ZEROS_AHEAD_BYTES},
     segment::Segment,
 };
 
 /// The pages that a frame touches: the existing bytes before it in its first page, the frame, and zeros to the end of
-/// its last page. The existing bytes are written again unchanged. Nothing after a frame is ever needed.
+/// its last page, or further. The existing bytes are written again unchanged. Nothing after a frame is ever needed.
 #[derive(Default)]
 pub(crate) struct Pages {
     /// The buffer, with a page to spare for alignment.
@@ -27,7 +27,7 @@ impl Pages {
     pub(crate) fn lay_out(&mut self, segment: &Segment, offset: u64, frame: &[u8]) -> io::Result<(&[u8], u64)> {
         let before = (offset % PAGE_BYTES as u64) as usize;
         let end = before + frame.len();
-        let length = end.next_multiple_of(PAGE_BYTES);
+        let length = end.next_multiple_of(PAGE_BYTES) + zeros_ahead(segment, offset, frame.len());
         self.make_room(length, before);
         let is_known = self.next.take() == Some((segment.number, offset));
         let pages = &mut self.memory[self.start..self.start + length];
@@ -68,10 +68,47 @@ impl Pages {
     }
 }
 
+/// How many further pages of zeros follow a frame, in bytes. The next frames then overwrite blocks, which changes no metadata.
+fn zeros_ahead(segment: &Segment, offset: u64, frame_bytes: usize) -> usize {
+    let end = (offset + frame_bytes as u64).next_multiple_of(PAGE_BYTES as u64);
+    if end <= segment.written_bytes.load(Ordering::Relaxed) || frame_bytes >= LARGE_FRAME_BYTES {
+        return 0;
+    }
+    let whole_pages_end = segment.bytes - segment.bytes % PAGE_BYTES as u64;
+    whole_pages_end.saturating_sub(end).min(ZEROS_AHEAD_BYTES) as usize
+}
+
 /// Allocates zeros. Returns the buffer and a page-aligned start in it, with at least `length` bytes after that.
-pub(crate) fn aligned_zeros(length: usize) -> (Vec<u8>, usize) {
+fn aligned_zeros(length: usize) -> (Vec<u8>, usize) {
     let memory = vec![0; length + PAGE_BYTES];
     // `align_offset` may fail to find an aligned start. Direct I/O is then refused, and the page cache is used instead.
     let start = memory.as_ptr().align_offset(PAGE_BYTES).min(PAGE_BYTES);
     (memory, start)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{Disk as _, RealDisk};
+
+    #[test]
+    fn only_small_frames_in_unwritten_blocks_bring_zeros() {
+        const MIB: u64 = 1 << 20;
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("segment");
+        let segment = Segment {
+            number: 1,
+            seed: 0,
+            bytes: 2 * MIB,
+            skipped_bytes: 0.into(),
+            synced_bytes: 0.into(),
+            written_bytes: MIB.into(),
+            file: RealDisk.create(&path).unwrap(),
+            path,
+        };
+        assert_eq!(zeros_ahead(&segment, MIB - 100, 100), 0);
+        assert_eq!(zeros_ahead(&segment, MIB - 100, 101) as u64, ZEROS_AHEAD_BYTES);
+        assert_eq!(zeros_ahead(&segment, MIB, LARGE_FRAME_BYTES), 0);
+        assert_eq!(zeros_ahead(&segment, 2 * MIB - 8192, 100), PAGE_BYTES);
+    }
 }

@@ -1,4 +1,4 @@
-//! Preparing segments ahead of need: creating files filled with zeros, or recycling freed segments.
+//! Preparing segments ahead of need: allocating files, or recycling freed segments.
 
 use std::{
     io,
@@ -11,8 +11,7 @@ use crate::{
     disk::DiskFile,
     error::{Failure, is_lost_name, is_out_of_space, is_too_many_open_files},
     format::header::SegmentHeader,
-    limits::{LARGE_FRAME_BYTES, PREWRITE_BYTES, PREWRITE_PIECE_BYTES, SEGMENT_HEADER_BYTES},
-    pages::aligned_zeros,
+    limits::{PREWRITE_BYTES, PREWRITE_PIECE_BYTES, SEGMENT_HEADER_BYTES},
     segment::{self, Segment},
 };
 
@@ -126,6 +125,8 @@ impl Preparer {
     /// name. Recovery ignores it, as a synced frame has recorded that the segment of that name is not needed.
     fn recycle(&self, old: &Segment) -> io::Result<Segment> {
         let segment = finish(&self.context, self.next_number, old.bytes, old.file.clone(), &old.path)?;
+        let written_bytes = old.written_bytes.load(Ordering::Relaxed);
+        segment.written_bytes.store(written_bytes, Ordering::Relaxed);
         self.context.counters.recycled.fetch_add(1, Ordering::Relaxed);
         Ok(segment)
     }
@@ -140,37 +141,34 @@ impl Drop for Preparer {
     }
 }
 
-/// Creates a segment and fills it with zeros, so that later writes to it change no metadata and need no space. Under a
-/// load of large frames, only its space is reserved.
+/// Creates a segment with all its space, so that later writes to it need none.
 pub(crate) fn create(context: &Context, number: u32, bytes: u64) -> io::Result<Segment> {
     let spare = segment::spare_path_of(&context.dir, number);
     let file = context.disk.create(&spare)?;
-    let (memory, start) = aligned_zeros(PREWRITE_BYTES.min(bytes as usize));
+    if file.allocate(bytes)? {
+        return finish(context, number, bytes, file, &spare);
+    }
+    fill_with_zeros(context, file.as_ref(), bytes)?;
+    let segment = finish(context, number, bytes, file, &spare)?;
+    segment.written_bytes.store(bytes, Ordering::Relaxed);
+    Ok(segment)
+}
+
+fn fill_with_zeros(context: &Context, file: &dyn DiskFile, bytes: u64) -> io::Result<()> {
+    let zeros = vec![0; PREWRITE_PIECE_BYTES];
     let mut offset = 0;
     while offset < bytes {
-        let has_large_frames = context.counters.recent_frame_bytes.load(Ordering::Relaxed) >= LARGE_FRAME_BYTES;
-        if has_large_frames && file.allocate(bytes)? {
-            break;
-        }
-        let length = (bytes - offset).min(PREWRITE_BYTES as u64);
-        let zeros = &memory[start..start + length as usize];
-        // Direct I/O keeps the zeros out of the page cache. Otherwise, each later direct write would first have to
-        // evict pages.
-        if !file.write_through(zeros, offset)? {
-            for (piece, at) in zeros
-                .chunks(PREWRITE_PIECE_BYTES)
-                .zip((offset..).step_by(PREWRITE_PIECE_BYTES))
-            {
-                file.write_at(piece, at)?;
-            }
-            file.sync()?;
-        }
+        let length = (bytes - offset).min(PREWRITE_PIECE_BYTES as u64);
+        file.write_at(&zeros[..length as usize], offset)?;
         offset += length;
-        if context.queue().failure().is_some() {
-            return Err(io::ErrorKind::Interrupted.into());
+        if offset.is_multiple_of(PREWRITE_BYTES) {
+            file.sync()?;
+            if context.queue().failure().is_some() {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
         }
     }
-    finish(context, number, bytes, file, &spare)
+    Ok(())
 }
 
 /// Writes a segment's header into the file at `from`, and only then renames it to a segment.
@@ -187,6 +185,7 @@ fn finish(context: &Context, number: u32, bytes: u64, file: Arc<dyn DiskFile>, f
         bytes,
         skipped_bytes: 0.into(),
         synced_bytes: SEGMENT_HEADER_BYTES.into(),
+        written_bytes: 0.into(),
         path,
         file,
     })

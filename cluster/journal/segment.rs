@@ -19,6 +19,8 @@ pub(crate) struct Segment {
     pub(crate) skipped_bytes: AtomicU64,
     /// Where the synced frames end.
     pub(crate) synced_bytes: AtomicU64,
+    /// Up to here, the file's blocks are known to have been written. The first write to a later one also changes metadata.
+    pub(crate) written_bytes: AtomicU64,
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn DiskFile>,
 }

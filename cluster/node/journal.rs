@@ -49,7 +49,7 @@ pub(super) async fn open_journal(
     // Entries are appended on the runtime's own threads, which must not block.
     options.waits_for_room = false;
     let disk: Arc<dyn Disk> = if data_dir.in_memory {
-        // Segments are filled with zeros ahead of use. In memory, that only costs time.
+        // Segments are allocated ahead of use. In memory, that only costs time.
         options.segment_bytes = 32 << 20;
         Arc::new(MemoryDisk::default())
     } else {

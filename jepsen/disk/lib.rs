@@ -180,7 +180,7 @@ impl SimDisk {
         self
     }
 
-    /// Sets whether the disk supports direct I/O.
+    /// Sets whether the disk supports direct I/O, and allocating without writing.
     pub fn set_direct_io(&self, has_direct_io: bool) {
         self.lock().has_direct_io = has_direct_io;
     }
@@ -600,6 +600,15 @@ impl DiskFile for SimFile {
             (false, true) => Err(io::ErrorKind::StorageFull.into()),
             (false, false) => Ok(()),
         }
+    }
+
+    fn allocate(&self, bytes: u64) -> io::Result<bool> {
+        if !self.state()?.has_direct_io {
+            return Ok(false);
+        }
+        let size = self.size()?;
+        self.write_at(&vec![0; bytes.saturating_sub(size) as usize], size)
+            .map(|()| true)
     }
 
     fn write_through(&self, pages: &[u8], offset: u64) -> io::Result<bool> {

@@ -167,6 +167,7 @@ fn open_segment(dir: &Path, number: u32, options: &Options, disk: &dyn Disk) -> 
         bytes: size,
         skipped_bytes: 0.into(),
         synced_bytes: SEGMENT_HEADER_BYTES.into(),
+        written_bytes: 0.into(),
         path,
         file,
     })))

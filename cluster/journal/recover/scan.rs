@@ -208,6 +208,7 @@ mod tests {
             bytes,
             skipped_bytes: AtomicU64::default(),
             synced_bytes: AtomicU64::default(),
+            written_bytes: AtomicU64::default(),
             path,
             file,
         };

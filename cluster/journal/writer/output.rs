@@ -66,6 +66,9 @@ impl Writer {
                 Ok((pages, from)) if from + pages.len() as u64 <= segment.bytes => {
                     self.uses_direct_io = segment.file.write_through(pages, from)?;
                     if self.uses_direct_io {
+                        segment
+                            .written_bytes
+                            .fetch_max(from + pages.len() as u64, Ordering::Relaxed);
                         self.pages.keep(segment, from, next);
                         return Ok(Written::Disk);
                     }
