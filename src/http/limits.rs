@@ -159,7 +159,7 @@ pub(crate) const EVENT_PIECE_BYTES: usize = 24 * 1024;
 pub(crate) const ENCODER_BYTES: u64 = 128 * 1024;
 /// However small the response budget is, a client may be sent so many such events at once.
 pub(crate) const MIN_ENCODERS: u64 = 128;
-/// How long a further one waits for its turn although the process has memory to spare.
+/// If nobody gets a turn for this long, slow clients hold them all.
 pub(crate) const ENCODER_PATIENCE: Duration = Duration::from_secs(1);
 /// How many times larger than its messages an SSE event can be: each line break begins another `data:` line.
 pub(crate) const MAX_EVENT_GROWTH: u64 = 6;

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
+use weir_budget::hold;
 
 use crate::connection::table::Busy;
 
@@ -20,13 +21,12 @@ impl HttpBody for BusyBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
-        // hyper asks for the next frame once the client has room for this one.
-        self.busy.set_untaken(match &polled {
-            Poll::Ready(Some(Ok(frame))) => Some(frame.data_ref().map_or(0, Bytes::len) as u64),
-            Poll::Ready(_) => Some(0),
-            Poll::Pending => None,
-        });
-        polled
+        // hyper asks for the next frame while it still buffers this one, so only the bytes themselves show when they are sent.
+        let count = |piece: Bytes| {
+            let untaken = self.busy.untaken(piece.len() as u64);
+            hold(piece, untaken)
+        };
+        polled.map_ok(|frame| frame.map_data(count))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -58,7 +58,7 @@ pub(crate) struct Connection {
     table: Arc<ConnectionTable>,
     pub(super) backlog: Arc<Backlog>,
     state: Mutex<ConnectionState>,
-    /// The memory of the responses whose next piece waits for the client.
+    /// The memory of the pieces of responses that wait for the client.
     untaken_bytes: AtomicU64,
     closing: Notify,
 }
@@ -93,7 +93,6 @@ pub(super) struct Open(pub(super) Arc<Connection>);
 pub(super) struct Busy {
     connection: Arc<Connection>,
     read_bytes: u64,
-    untaken_bytes: u64,
 }
 
 /// The port has reached its maximum, and the client has its share of it.
@@ -339,7 +338,6 @@ impl Connection {
         Busy {
             connection: Arc::clone(self),
             read_bytes,
-            untaken_bytes: 0,
         }
     }
 
@@ -385,21 +383,30 @@ impl Drop for Open {
 }
 
 impl Busy {
-    /// Records the size of the piece that waits for the client, or `None` if the response waits for more to send.
-    pub(super) fn set_untaken(&mut self, piece_bytes: Option<u64>) {
+    /// Counts a piece of the response as waiting for the client, until the result is dropped.
+    pub(super) fn untaken(&self, piece_bytes: u64) -> Untaken {
         // The response budget refuses larger pieces, but not these.
-        let bytes = piece_bytes.map_or(0, |bytes| UNTAKEN_RESPONSE_BYTES + bytes.min(MAX_CONNECTION_BYTES));
-        let before = std::mem::replace(&mut self.untaken_bytes, bytes);
-        // Wraps around when it shrinks.
-        self.connection
-            .untaken_bytes
-            .fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        let bytes = UNTAKEN_RESPONSE_BYTES + piece_bytes.min(MAX_CONNECTION_BYTES);
+        self.connection.untaken_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let connection = Arc::clone(&self.connection);
+        Untaken { connection, bytes }
+    }
+}
+
+/// See [`Busy::untaken`].
+pub(super) struct Untaken {
+    connection: Arc<Connection>,
+    bytes: u64,
+}
+
+impl Drop for Untaken {
+    fn drop(&mut self) {
+        self.connection.untaken_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.set_untaken(None);
         let mut state = self.connection.state.lock();
         state.requests -= 1;
         state.read_bytes -= self.read_bytes;

@@ -13,7 +13,7 @@ use futures_util::{Stream, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{Extensions, HeaderName, HeaderValue};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
-use weir_budget::{Client, Pressure, Reservation, hold};
+use weir_budget::{Client, Reservation, hold};
 use weir_mutant::Mutant;
 use weir_protocol::sse::{Control, trimmed_event};
 use weir_protocol::{
@@ -24,7 +24,7 @@ use weir_protocol::{
 use crate::app::Shared;
 use crate::backlog::ResponsePermit;
 use crate::connection::half_close::HalfClose;
-use crate::limits::{ENCODER_BYTES, ENCODER_PATIENCE, LIVE_READ_BYTES};
+use crate::limits::LIVE_READ_BYTES;
 use crate::live::broadcast::GroupMembership;
 use crate::live::read_cache::{ReadMiss, SharedRead, WatchedTail};
 use crate::live::socket_writer::{Progress, SocketWriter};
@@ -82,16 +82,6 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
         );
     }
     Ok(response)
-}
-
-/// Waits for a moment, and then until the process is known not to be short of memory.
-async fn until_memory_is_ample() {
-    loop {
-        sleep(ENCODER_PATIENCE).await;
-        if Pressure::of_process().is_some_and(|pressure| !pressure.is_high()) {
-            return;
-        }
-    }
 }
 
 /// A subscriber's next step.
@@ -279,13 +269,7 @@ impl Subscriber {
     async fn reserve_encoder(&mut self) -> Option<Reservation> {
         tokio::select! {
             biased;
-            memory = self.app.budgets.encoders.reserve(ENCODER_BYTES) => Some(memory),
-            // Slow clients may hold all turns.
-            () = until_memory_is_ample() => {
-                let mut memory = Reservation::new(&self.app.budgets.encoders);
-                memory.force(ENCODER_BYTES);
-                Some(memory)
-            }
+            memory = self.app.budgets.reserve_encoder() => Some(memory),
             () = &mut self.end_signal => None,
             () = sleep_until(self.deadline) => None,
         }

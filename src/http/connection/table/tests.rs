@@ -1,8 +1,10 @@
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use http_body_util::BodyExt as _;
 
 use super::*;
+use crate::connection::busy_body::BusyBody;
 use crate::limits::READ_BYTES;
 
 fn client(name: &str) -> Client {
@@ -76,14 +78,12 @@ async fn sweep_closes_oldest_idle_connections_of_largest_clients() {
 async fn sweep_counts_responses_that_client_does_not_take() {
     let table = ConnectionTable::new(100);
     let live = open(&table, "quiet", 1).await;
-    let mut event = live[0].0.begin_request(0);
-    event.set_untaken(Some(0));
-    event.set_untaken(None);
+    let event = live[0].0.begin_request(0);
+    drop(event.untaken(0));
     let idle = open(&table, "quiet", 1).await;
     let greedy = open(&table, "greedy", 1).await;
     let _live = greedy[0].0.begin_request(0);
-    let mut responses = Vec::from_iter((0..100).map(|_| greedy[0].0.begin_request(0)));
-    responses.iter_mut().for_each(|response| response.set_untaken(Some(0)));
+    let responses = Vec::from_iter((0..100).map(|_| greedy[0].0.begin_request(0).untaken(0)));
     table.state.lock().sweep(3 * CONNECTION_BYTES);
     assert_eq!(closing(&greedy), [0]);
     assert!(closing(&idle).is_empty());
@@ -132,9 +132,14 @@ async fn shedding_closes_readers_of_largest_clients() {
 async fn sweep_counts_size_of_untaken_piece() {
     let table = ConnectionTable::new(100);
     let stalled = open(&table, "greedy", 1).await;
-    let mut event = stalled[0].0.begin_request(0);
     for (bytes, closed) in [(100_000, 1), (100, 0)] {
-        event.set_untaken(Some(bytes));
+        let events = stream::iter([Ok::<_, std::io::Error>(vec![0; bytes])]).chain(stream::pending());
+        let mut body = BusyBody {
+            body: axum::body::Body::from_stream(events),
+            busy: stalled[0].0.begin_request(0),
+        };
+        let _buffered = body.frame().await;
+        assert!(body.frame().now_or_never().is_none());
         table.state.lock().sweep(2 * CONNECTION_BYTES);
         assert_eq!(closing(&stalled).len(), closed);
     }
