@@ -647,7 +647,9 @@ fn restore_streams_refuses_time_that_moves() {
     let time = point["completed_at"].as_str().unwrap();
     delete(&url);
     let bring_back = |args: &[&str]| command(&cluster, 0, &[&["restore-streams", series, "a"], args].concat());
-    for args in [&[][..], &["--at", "1ms ago"]] {
+    let soon = SystemTime::now() + std::time::Duration::from_secs(280);
+    let soon = chrono::DateTime::<chrono::Utc>::from(soon).to_rfc3339();
+    for args in [&[][..], &["--at", "1ms ago"], &["--at", &soon]] {
         let refusal = bring_back(args).unwrap_err();
         let plan = bring_back(&[args, &["--dry-run"]].concat()).unwrap();
         assert!(refusal.contains(&format!("--at {time}")), "{refusal}");

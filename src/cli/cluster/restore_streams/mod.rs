@@ -89,7 +89,9 @@ impl RestoreStreamsArgs {
     /// Whether the same arguments choose the same point at any later time.
     fn is_fixed(&self, backup: &LatestBackup) -> bool {
         let is_exact = backup.folder.path() == self.backup;
-        self.at.as_ref().is_some_and(|at| !at.is_relative) || is_exact
+        // A point's own time may be ahead of this machine's clock.
+        let is_past = |at: &At| at.time <= SystemTime::now() || Some(at.time) == backup.completed_at;
+        self.at.as_ref().is_some_and(|at| !at.is_relative && is_past(at)) || is_exact
     }
 
     /// The name or the prefix.
@@ -168,7 +170,7 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
     // After an interruption, the same command would take a point from after the delete, and find nothing missing.
     if !args.dry_run && !args.is_fixed(&backup) {
         return Err(ClientError::Argument(format!(
-            "give --at a date, so that the command can be repeated. For this point, which has {}, it is --at {}",
+            "give --at a date in the past, so that the command can be repeated. For this point, which has {}, it is --at {}",
             count(streams.len() as u64, "such stream"),
             time_of(&backup)
         )));
