@@ -155,7 +155,10 @@ async fn groups(State(admin): State<Admin>) -> Result<Response, Problem> {
 }
 
 async fn splits(State(admin): State<Admin>) -> Result<Response, Problem> {
-    Ok(response(StatusCode::OK, &node(&admin)?.splits().await))
+    let node = node(&admin)?;
+    // Another node may just have accepted a request. Without a majority, the last known state is shown.
+    node.confirm_state().await;
+    Ok(response(StatusCode::OK, &node.splits().await))
 }
 
 async fn scrub_progress(State(admin): State<Admin>) -> Result<Response, Problem> {
