@@ -142,22 +142,22 @@ where
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                           accepted = listener.accept() => match accepted {
-                               Ok((stream, _)) => self.serve(stream),
-                               Err(error) => {
-                                   tracing::warn!(%error, "accepting a connection failed");
-                                   sleep(ACCEPT_RETRY_PAUSE).await;
-                               }
-                           },
-                           // Removes tasks when they end, so that the set has only open connections.
-                           Some(_) = self.open.join_next() => continue,
-                           _ = checks.tick(), if !self.open.is_empty() && Pressure::of_process().is_some() => {
-                               self.table.sweep_under_pressure();
-            self.table.shed_readers_if_critical();
-                               continue;
-                           }
-                           () = &mut end => return,
-                       }
+                accepted = listener.accept() => match accepted {
+                    Ok((stream, _)) => self.serve(stream),
+                    Err(error) => {
+                        tracing::warn!(%error, "accepting a connection failed");
+                        sleep(ACCEPT_RETRY_PAUSE).await;
+                    }
+                },
+                // Removes tasks when they end, so that the set has only open connections.
+                Some(_) = self.open.join_next() => continue,
+                _ = checks.tick(), if !self.open.is_empty() && Pressure::of_process().is_some() => {
+                    self.table.sweep_under_pressure();
+                    self.table.shed_readers_if_critical();
+                    continue;
+                }
+                () = &mut end => return,
+            }
             count += 1;
             // In a flood, new connections then wait in the kernel. As tasks, they would hold up every step of the open ones,
             // and Raft's heartbeats.
