@@ -136,10 +136,10 @@ pub(crate) const MIN_TLS_BUFFER_BYTES: u64 = 4 * 1024;
 pub(crate) const MAX_TLS_BUFFER_BYTES: u64 = 64 * 1024;
 /// A connection reports what it has received in steps of this size, in bytes.
 pub(crate) const RECEIVED_STEP_BYTES: u64 = 8 * 1024;
-/// What the connections of a port that wait for their clients may take while the process is short of memory, in bytes.
-pub(crate) const IDLE_BYTES_UNDER_PRESSURE: u64 = 24 * 1024 * 1024;
-/// What large reads from the sockets may then add to the buffers of all connections, in bytes.
-pub(crate) const GROWN_BYTES_UNDER_PRESSURE: u64 = 24 * 1024 * 1024;
+/// While the process is short of memory, the connections of a port that wait for their clients may take one part in so many of
+/// the threshold. Large reads from the sockets may add as much to the buffers of all connections.
+pub(crate) const BUFFER_PARTS: u64 = 16;
+pub(crate) const MIN_BUFFER_BYTES_UNDER_PRESSURE: u64 = 24 * 1024 * 1024;
 /// The shortest interval between two checks of the waiting connections. A check looks at every connection.
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) const SWEEP_INTERVAL_PER_CONNECTION: Duration = Duration::from_micros(2);

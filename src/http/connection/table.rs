@@ -22,8 +22,8 @@ use weir_budget::{Client, Pressure};
 
 use crate::backlog::Backlog;
 use crate::limits::{
-    CONNECTION_BYTES, GROWN_BYTES_UNDER_PRESSURE, IDLE_BYTES_UNDER_PRESSURE, MAX_CONNECTION_BYTES, MAX_REFUSALS,
-    READER_PARTS, SWEEP_INTERVAL, SWEEP_INTERVAL_PER_CONNECTION, UNTAKEN_RESPONSE_BYTES,
+    BUFFER_PARTS, CONNECTION_BYTES, MAX_CONNECTION_BYTES, MAX_REFUSALS, MIN_BUFFER_BYTES_UNDER_PRESSURE, READER_PARTS,
+    SWEEP_INTERVAL, SWEEP_INTERVAL_PER_CONNECTION, UNTAKEN_RESPONSE_BYTES,
 };
 
 /// The connections of one listener.
@@ -163,10 +163,14 @@ impl ConnectionTable {
         }
         let open = u32::try_from(table.open).unwrap_or(u32::MAX);
         table.next_sweep = Some(now + SWEEP_INTERVAL + SWEEP_INTERVAL_PER_CONNECTION * open);
-        if Pressure::of_process().is_some_and(Pressure::is_high) {
-            table.sweep(IDLE_BYTES_UNDER_PRESSURE);
+        if let Some(pressure) = Pressure::of_process().filter(|pressure| pressure.is_high()) {
+            table.sweep(max_buffer_bytes(pressure));
         }
     }
+}
+
+fn max_buffer_bytes(pressure: &Pressure) -> u64 {
+    (pressure.threshold_bytes() / BUFFER_PARTS).max(MIN_BUFFER_BYTES_UNDER_PRESSURE)
 }
 
 impl TableState {
@@ -356,8 +360,11 @@ impl Connection {
             return true;
         }
         table.count_growth(state.client, before, state.grown_bytes);
-        let is_beyond_share = table.has_outgrown_share(state.client, GROWN_BYTES_UNDER_PRESSURE);
-        !(is_beyond_share && Pressure::of_process().is_some_and(Pressure::is_high))
+        let Some(pressure) = Pressure::of_process() else {
+            return true;
+        };
+        let is_beyond_share = table.has_outgrown_share(state.client, max_buffer_bytes(pressure));
+        !(is_beyond_share && pressure.is_high())
     }
 
     /// Completes when the connection must be closed.
