@@ -158,26 +158,41 @@ fn damaged_or_missing_files_are_detected() {
 /// Size of the data appended to one stream, which is large enough that the log's beginning is purged.
 const BIG_BYTES: usize = 8 << 20;
 const BIG_MESSAGES: usize = 16;
+const MAX_BIG_ROUNDS: usize = 3;
 
 #[test]
 fn lost_store_is_not_served_from_purged_log() {
-    let home = scratch();
     let mut weir = Weir::start(Storage::Redb);
     let client = http().build().unwrap();
-    let url = weir.stream_url("damage/big");
-    let created = client.put(&url).header("content-type", "text/plain").send().unwrap();
-    assert_eq!(created.status(), 201);
+    let created = client
+        .put(weir.stream_url("damage/big"))
+        .header("content-type", "text/plain");
+    assert_eq!(created.send().unwrap().status(), 201);
     let mut contents = Vec::new();
-    for number in 0..BIG_MESSAGES {
-        let message = vec![b'a' + number as u8; BIG_BYTES];
-        contents.extend_from_slice(&message);
-        let appended = client.post(&url).header("content-type", "text/plain").body(message);
-        assert_eq!(appended.send().unwrap().status(), 204);
-        // Checkpoints follow after a certain amount of data, and only a checkpoint allows the log to be purged.
-        thread::sleep(Duration::from_millis(300));
+    // The log is purged up to a checkpoint that enough data follows. A slow disk makes so few that there may be none.
+    for _ in 0..MAX_BIG_ROUNDS {
+        let url = weir.stream_url("damage/big");
+        for number in 0..BIG_MESSAGES {
+            let message = vec![b'a' + number as u8; BIG_BYTES];
+            contents.extend_from_slice(&message);
+            let appended = client.post(&url).header("content-type", "text/plain").body(message);
+            assert_eq!(appended.send().unwrap().status(), 204);
+            thread::sleep(Duration::from_millis(300));
+        }
+        thread::sleep(CHECKPOINT);
+        weir.kill();
+        match start_without_store(&weir, &contents) {
+            Came::Refused(line) if line.contains("the state was lost") => return,
+            // Every byte was verified, so the log was still whole.
+            Came::Served => weir.restart(),
+            outcome => panic!("{outcome:?}"),
+        }
     }
-    thread::sleep(CHECKPOINT);
-    weir.kill();
+    panic!("the log was never purged");
+}
+
+fn start_without_store(weir: &Weir, contents: &[u8]) -> Came {
+    let home = scratch();
     let case = home.path().join("case");
     copy(&weir.data_dir(), &case);
     let stores = fs::read_dir(case.join("groups")).unwrap();
@@ -185,13 +200,8 @@ fn lost_store_is_not_served_from_purged_log() {
     let store = stores.max_by_key(|store| fs::metadata(store).unwrap().len()).unwrap();
     assert!(fs::metadata(&store).unwrap().len() >= contents.len() as u64);
     fs::remove_file(store).unwrap();
-    let expected = Contents::from([("damage/big".to_owned(), contents)]);
-    let outcome = try_start(&case, &expected, "a lost store");
-    println!("{outcome:?}");
-    assert!(
-        matches!(&outcome, Came::Refused(line) if line.contains("the state was lost")),
-        "{outcome:?}"
-    );
+    let expected = Contents::from([("damage/big".to_owned(), contents.to_vec())]);
+    try_start(&case, &expected, "a lost store")
 }
 
 /// Prepares the data directory after a crash (`new`), an older copy of it (`old`), and their content.
