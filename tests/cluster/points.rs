@@ -538,7 +538,10 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     let mark = format!("weir-restore-streams/{:08x}-10", crc32c::crc32c(b"chat/large"));
     create(&stream(&cluster, 0, &mark), "");
     add_point(&cluster, series);
-    for to in ["chat/large", "half"] {
+    for (to, is_deleted) in [("chat/large", false), ("half", false), ("chat/large", true)] {
+        if is_deleted {
+            delete(&url("large"));
+        }
         let half = command(
             &cluster,
             0,
@@ -547,6 +550,7 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
         .unwrap_err();
         assert!(half.contains("this point is from after that"), "{half}");
     }
+    create(&url("large"), &parts[0]);
     assert_eq!(results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())), ["created"; 6]);
     assert_eq!(describe(&cluster, "chat/"), expected);
     assert!(describe(&cluster, "weir-restore-streams/").is_empty());

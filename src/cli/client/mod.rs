@@ -53,7 +53,7 @@ pub(crate) use http::{Client, FullResponse, in_incarnation, server_address, with
 pub(crate) use list::{Listing, each_page, print_lines};
 pub(crate) use output::{page as print_page, print_stderr, report};
 pub(crate) use pages::Pages;
-pub(crate) use retry::{delays, send as send_with_retries};
+pub(crate) use retry::{delays, retry, send as send_with_retries};
 pub(crate) use stream_name::{Prefix, StreamArg, existing as existing_stream, prefix as stream_prefix, refuse_mistake};
 pub(crate) use token::TokenArgs;
 

@@ -91,7 +91,8 @@ pub(crate) async fn begin_within(
     retry(retry_for, || client.send(request()), is_unavailable).await
 }
 
-async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
+/// Repeats `attempt` for `retry_for`, as long as its error is retryable.
+pub(crate) async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
     retry_for: Duration,
     attempt: impl Fn() -> F,
     is_retryable: impl Fn(&ClientError) -> bool,

@@ -1,6 +1,6 @@
 //! `tier lost`, `repair`, `prune`, `claim` and `relocate`: a bucket that differs from the cluster's index.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::time::Duration;
 
@@ -211,11 +211,11 @@ pub(super) async fn losses(client: &Client) -> Result<Option<String>, ClientErro
     Ok((check.lost_bytes > 0).then(|| check.losses()))
 }
 
-/// Unlike [`losses`], it does not ask the bucket.
-pub(super) async fn has_recorded_losses(client: &Client) -> Result<bool, ClientError> {
+/// The names of the streams with lost data. Unlike [`losses`], it does not ask the bucket.
+pub(super) async fn recorded_losses(client: &Client) -> Result<BTreeSet<String>, ClientError> {
     let (mut replicas, groups) = Replicas::of(client).await?;
     let (_, streams) = replicas.lost_streams(&groups).await?;
-    Ok(!streams.is_empty())
+    Ok(streams.into_iter().map(|lost| lost.stream).collect())
 }
 
 /// Deletes the objects that were never published.

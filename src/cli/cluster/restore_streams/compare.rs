@@ -10,7 +10,7 @@ use weir_cluster::points::Stream;
 use weir_protocol::{Offset, StreamName, headers};
 
 use super::transfer::{Outcome, RETRY_TIME, spool_failed};
-use crate::client::{Client, ClientError, FullResponse, in_incarnation, is_same_json, send_with_retries};
+use crate::client::{Client, ClientError, FullResponse, in_incarnation, is_same_json, retry};
 use crate::format::size;
 
 /// A stream in the cluster.
@@ -35,6 +35,11 @@ pub(super) fn next_position(response: &FullResponse) -> Result<u64, ClientError>
 
 pub(super) fn offset(position: u64) -> String {
     Offset::new(position).unwrap_or(Offset::MAX).to_string()
+}
+
+/// Lost data does not return by waiting, and may affect thousands of streams.
+fn is_worth_waiting(error: &ClientError) -> bool {
+    error.is_transient() && error.status() != Some(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 impl Existing {
@@ -110,12 +115,7 @@ impl Existing {
         while at < end {
             let from = offset(at - self.shift);
             let read = || in_incarnation(client.read(name, &from, None), Some(&self.incarnation));
-            let page = match client.send(read()).await {
-                // Lost data does not return by waiting, and may affect thousands of streams.
-                Err(error) if error.status() == Some(StatusCode::INTERNAL_SERVER_ERROR) => return Err(error),
-                Err(_) => send_with_retries(client, RETRY_TIME, read).await?,
-                Ok(page) => page,
-            };
+            let page = retry(RETRY_TIME, || client.send(read()), is_worth_waiting).await?;
             let next = (next_position(&page)? + self.shift).min(end);
             if source.content_type().is_json() {
                 at += expected.equal_json_bytes(&page.body)?;

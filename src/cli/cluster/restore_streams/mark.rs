@@ -21,15 +21,17 @@ pub(super) fn is_mark(name: &str) -> bool {
     name.split_once('/').is_some_and(|(first, _)| first == PREFIX)
 }
 
-fn digest(text: &str) -> String {
-    format!("{:08x}-{}", crc32c::crc32c(text.as_bytes()), text.len())
+/// The name of a stream's mark.
+pub(super) fn mark_name(stream: &StreamName) -> String {
+    let name = stream.as_str();
+    format!("{PREFIX}/{:08x}-{}", crc32c::crc32c(name.as_bytes()), name.len())
 }
 
 impl<'a> Mark<'a> {
     pub(super) fn of_stream(client: &'a Client, name: &StreamName) -> Self {
         Self {
             client,
-            name: format!("{PREFIX}/{}", digest(name.as_str())),
+            name: mark_name(name),
         }
     }
 

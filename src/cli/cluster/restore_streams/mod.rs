@@ -15,6 +15,7 @@ mod compare;
 mod mark;
 mod transfer;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -35,7 +36,7 @@ use crate::client::{
 };
 use crate::format::{count, size};
 use crate::progress::Progress;
-use mark::is_mark;
+use mark::{is_mark, mark_name};
 use transfer::{Outcome, Target, Transfer};
 
 /// How many streams are worked on at a time.
@@ -105,7 +106,7 @@ impl RestoreStreamsArgs {
     fn selects(&self, name: &str) -> bool {
         match self.name {
             Some(_) => name == self.from(),
-            None => name.starts_with(self.from()) && !is_mark(name),
+            None => name.starts_with(self.from()),
         }
     }
 
@@ -159,7 +160,9 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
         ));
     }
     let extractor = Extractor::open(&backup.folder)?;
-    let streams = extractor.select(|name| args.selects(name))?;
+    let mut streams = extractor.select(|name| args.selects(name) || is_mark(name))?;
+    let marks = streams.extract_if(.., |found| is_mark(found.stream.name().as_str()));
+    let marks = BTreeSet::from_iter(marks.map(|mark| mark.stream.name().as_str().to_owned()));
     if streams.is_empty() {
         args.prefix.iter().try_for_each(refuse_mistake)?;
         return Err(ClientError::Incomplete {
@@ -175,17 +178,26 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
             time_of(&backup)
         )));
     }
+    let lost_streams = match status.tier {
+        Some(_) => tier_repair::recorded_losses(client).await.ok(),
+        None => Some(BTreeSet::new()),
+    };
     let target = Target {
         client,
         max_body_bytes,
         dry_run: args.dry_run,
-        has_lost_data: status.tier.is_some() && tier_repair::has_recorded_losses(client).await.unwrap_or(true),
+        lost_streams: lost_streams.as_ref(),
     };
     let mut transfers = Vec::new();
     for source in &streams {
         transfers.push(Transfer::new(target, source, args.target(source.stream.name())?));
     }
     let result = run(&extractor, &mut transfers).await;
+    for transfer in &mut transfers {
+        if marks.contains(&mark_name(transfer.source.stream.name())) {
+            transfer.report_unfinished_source();
+        }
+    }
     let summary = summarize(&backup, &transfers, args.dry_run, json);
     result.and(summary)
 }

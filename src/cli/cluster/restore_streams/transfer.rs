@@ -1,5 +1,6 @@
 //! Creates one stream, or finishes one that an interrupted run has begun.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -86,8 +87,8 @@ pub(super) struct Target<'a> {
     pub(super) client: &'a Client,
     pub(super) max_body_bytes: usize,
     pub(super) dry_run: bool,
-    /// Whether its cold tier has lost any data. Only a read then shows that a stream has its bytes.
-    pub(super) has_lost_data: bool,
+    /// The streams of which its cold tier has lost data. `None` if it cannot tell.
+    pub(super) lost_streams: Option<&'a BTreeSet<String>>,
 }
 
 pub(super) struct Transfer<'a> {
@@ -112,11 +113,6 @@ impl<'a> Transfer<'a> {
 
     /// Decides what needs no bytes of the backup. Fails only with an error that affects all streams.
     pub(super) async fn examine(&mut self) -> Result<(), ClientError> {
-        if self.is_source_unfinished().await? {
-            let reason = "an interrupted run has begun it, and this point is from after that: give --at a time before it was deleted";
-            self.outcome = Some(Outcome::Failed(reason.to_owned(), Exit::Failed));
-            return Ok(());
-        }
         match self.find().await {
             Ok(Found::Decided(outcome)) => self.outcome = Some(outcome),
             Ok(Found::Nothing) if self.target.dry_run => self.outcome = Some(Outcome::Created),
@@ -148,6 +144,16 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
+    /// Reports that the backup has the stream with its mark. It is brought back all the same, as an application may have gone on
+    /// with it.
+    pub(super) fn report_unfinished_source(&mut self) {
+        if matches!(self.outcome, Some(Outcome::Created | Outcome::Unchanged)) {
+            let reason = "it may lack messages: an interrupted run had begun it, and this point is from after that. Give --at \
+                          a time before it was first deleted";
+            self.outcome = Some(Outcome::Failed(reason.to_owned(), Exit::Failed));
+        }
+    }
+
     fn fail(&mut self, error: ClientError) -> Result<(), ClientError> {
         let affects_all = match error.status() {
             Some(StatusCode::UNAUTHORIZED) => true,
@@ -169,19 +175,11 @@ impl<'a> Transfer<'a> {
         send_with_retries(self.target.client, RETRY_TIME, request).await
     }
 
-    /// Whether the backup's stream is one that an interrupted run has left.
-    async fn is_source_unfinished(&self) -> Result<bool, ClientError> {
-        let source = &self.source.stream;
-        if !Mark::of_stream(self.target.client, source.name()).exists().await? {
-            return Ok(false);
-        }
-        match self
-            .send(|| self.target.client.stream(Method::HEAD, source.name()))
-            .await
-        {
-            Err(error) if error.status().is_some_and(|status| status.is_client_error()) => Ok(false),
-            head => Ok(Existing::new(head?, source)?.is_original),
-        }
+    /// Only a read shows that such a stream has its bytes. A fork may have inherited any loss.
+    fn may_have_lost_data(&self) -> bool {
+        let is_fork = self.source.stream.source().is_some();
+        let is_affected = |lost: &BTreeSet<String>| lost.contains(self.name.as_str()) || (is_fork && !lost.is_empty());
+        self.target.lost_streams.is_none_or(is_affected)
     }
 
     async fn find(&self) -> Result<Found, ClientError> {
@@ -202,7 +200,7 @@ impl<'a> Transfer<'a> {
             }
             // Within an incarnation, the same positions have the same bytes.
             (Found::Stream(existing), _)
-                if !self.target.has_lost_data
+                if !self.may_have_lost_data()
                     && self.name == *source.name()
                     && incarnation.as_ref() == Some(&existing.incarnation) =>
             {
