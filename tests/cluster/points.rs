@@ -554,6 +554,8 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     assert_eq!(results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())), ["created"; 6]);
     assert_eq!(describe(&cluster, "chat/"), expected);
     assert!(describe(&cluster, "weir-restore-streams/").is_empty());
+    let grown = command(&cluster, 0, &["restore-streams", series, "chat/large", "--dry-run"]).unwrap_err();
+    assert!(grown.contains("chat/large was unfinished"), "{grown}");
     assert_eq!(
         results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())),
         ["unchanged"; 6]

@@ -193,13 +193,34 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
         transfers.push(Transfer::new(target, source, args.target(source.stream.name())?));
     }
     let result = run(&extractor, &mut transfers).await;
-    for transfer in &mut transfers {
-        if marks.contains(&mark_name(transfer.source.stream.name())) {
-            transfer.report_unfinished_source();
-        }
-    }
     let summary = summarize(&backup, &transfers, args.dry_run, json);
-    result.and(summary)
+    result.and(summary).and(report_unfinished(&streams, &marks))
+}
+
+/// Fails if the backup has a stream with its mark. That is brought back all the same, as an application may have gone on with it.
+fn report_unfinished(streams: &[BackedUpStream], marks: &BTreeSet<String>) -> Result<(), ClientError> {
+    // Groups are copied one after the other, so a stream may also lack its mark.
+    if !marks.is_empty() {
+        print_stderr(
+            "weir: an earlier restore-streams was unfinished at this point, which may have only part of its streams",
+        );
+    }
+    let names = streams.iter().map(|source| source.stream.name());
+    let unfinished = Vec::from_iter(names.filter(|name| marks.contains(&mark_name(name))));
+    if unfinished.is_empty() {
+        return Ok(());
+    }
+    for name in &unfinished {
+        print_stderr(format_args!("weir: {name} was unfinished"));
+    }
+    Err(ClientError::Incomplete {
+        summary: format!(
+            "{} may lack messages: a run had begun to bring them back, and this point is from after that. To get all, give --at \
+             a time before they were first deleted, and --to",
+            count(unfinished.len() as u64, "stream")
+        ),
+        exit: Exit::Failed,
+    })
 }
 
 /// The value of `--at` that chooses a backup.

@@ -144,16 +144,6 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
-    /// Reports that the backup has the stream with its mark. It is brought back all the same, as an application may have gone on
-    /// with it.
-    pub(super) fn report_unfinished_source(&mut self) {
-        if matches!(self.outcome, Some(Outcome::Created | Outcome::Unchanged)) {
-            let reason = "it may lack messages: an interrupted run had begun it, and this point is from after that. Give --at \
-                          a time before it was first deleted";
-            self.outcome = Some(Outcome::Failed(reason.to_owned(), Exit::Failed));
-        }
-    }
-
     fn fail(&mut self, error: ClientError) -> Result<(), ClientError> {
         let affects_all = match error.status() {
             Some(StatusCode::UNAUTHORIZED) => true,
