@@ -1,14 +1,13 @@
 //! What all requests of a node share, on both of its ports.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use weir_budget::{Budget, Client, Pressure, Reservation};
 
 use crate::client::ClientName;
 use crate::limits::{
-    COMPRESSOR_SHARES, ENCODER_BYTES, ENCODER_PATIENCE, MARGINS_FOR_MODEST_READS, MARGINS_FOR_MODEST_WRITES,
-    MIN_ENCODERS, MIN_REQUESTS_UNDER_PRESSURE, THRESHOLD_BYTES_PER_REQUEST,
+    COMPRESSOR_SHARES, MARGINS_FOR_MODEST_READS, MARGINS_FOR_MODEST_WRITES, MIN_EVENT_BUDGET_BYTES,
+    MIN_REQUESTS_UNDER_PRESSURE, THRESHOLD_BYTES_PER_REQUEST,
 };
 use crate::problem::{Code, Problem};
 use crate::refused::{Reason, Refusals};
@@ -19,10 +18,8 @@ pub(crate) struct Budgets {
     /// For large JSON bodies while they are parsed.
     pub(crate) parsing: Arc<Budget>,
     pub(crate) responses: Arc<Budget>,
-    /// For SSE events that each reader encodes for itself. One append may wake thousands of those.
-    encoders: Arc<Budget>,
-    /// How many readers have had their turn in that budget.
-    encoder_turns: AtomicU64,
+    /// For SSE events that each reader encodes for itself.
+    pub(crate) large_events: Arc<Budget>,
     pub(crate) compressors: Arc<Budget>,
     /// Only counts the requests in flight.
     requests: Arc<Budget>,
@@ -45,8 +42,7 @@ impl Budgets {
             bodies: Budget::new(settings.max_inflight_body_bytes, largest),
             parsing: Budget::new(settings.max_inflight_body_bytes / 2, 0),
             responses: Budget::with_cache(settings.max_inflight_answer_bytes, largest),
-            encoders: Budget::new(settings.max_inflight_answer_bytes.max(MIN_ENCODERS * ENCODER_BYTES), 0),
-            encoder_turns: AtomicU64::new(0),
+            large_events: Budget::new(settings.max_inflight_answer_bytes.max(MIN_EVENT_BUDGET_BYTES), 0),
             compressors: Budget::new(settings.max_inflight_answer_bytes / COMPRESSOR_SHARES, 0),
             requests: Budget::new(u64::MAX, 0),
             under_pressure: Arc::default(),
@@ -90,24 +86,6 @@ impl Budgets {
         }
         request.under_pressure = Some(Arc::clone(&self.under_pressure));
         Ok(Some(request))
-    }
-
-    /// Waits for a turn to encode an event. Goes without one if slow clients hold them all, and memory is not short.
-    pub(crate) async fn reserve_encoder(&self) -> Reservation {
-        let mut turn = std::pin::pin!(self.encoders.reserve(ENCODER_BYTES));
-        loop {
-            let turns = self.encoder_turns.load(Ordering::Relaxed);
-            if let Ok(memory) = tokio::time::timeout(ENCODER_PATIENCE, &mut turn).await {
-                self.encoder_turns.fetch_add(1, Ordering::Relaxed);
-                return memory;
-            }
-            let is_stuck = self.encoder_turns.load(Ordering::Relaxed) == turns;
-            if is_stuck && Pressure::of_process().is_some_and(|pressure| !pressure.is_high()) {
-                let mut memory = Reservation::new(&self.encoders);
-                memory.force(ENCODER_BYTES);
-                return memory;
-            }
-        }
     }
 
     /// Records a refusal, and holds it back if its client retries without a pause.

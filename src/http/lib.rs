@@ -25,6 +25,7 @@
 //! | `live/long_poll`, `live/sse` | the live modes of `read` |
 //! | `live/read_cache` | reads and encodings shared by all clients that wait on one stream |
 //! | `live/broadcast`, `live/socket_writer` | many SSE clients of one stream served by one task, bypassing hyper |
+//! | `live/large_event` | an event that each reader encodes for itself, piece by piece |
 //! | `live/text` | where text may be cut into events |
 //! | `live/ttl_keep_alive` | renews the TTL of a stream while clients wait for it |
 //! | `response` | a read's result as a response: entity tag, the protocol's headers |

@@ -154,13 +154,13 @@ pub(crate) const REFUSALS_SHOWN_FOR: Duration = Duration::from_secs(60);
 pub(crate) const MAX_REFUSED_CLIENTS: usize = 1024;
 
 /// An SSE event that is not shared is encoded so many stored bytes at a time.
-pub(crate) const EVENT_PIECE_BYTES: usize = 24 * 1024;
-/// What the pieces of such an event take at once, as a connection buffers several, in bytes.
-pub(crate) const ENCODER_BYTES: u64 = 128 * 1024;
-/// However small the response budget is, a client may be sent so many such events at once.
-pub(crate) const MIN_ENCODERS: u64 = 128;
-/// If nobody gets a turn for this long, slow clients hold them all.
-pub(crate) const ENCODER_PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const EVENT_STEP_BYTES: usize = 192;
+/// It is sent in pieces of one part in so many of their free budget.
+pub(crate) const EVENT_PIECE_SHARES: u64 = 512;
+pub(crate) const MIN_EVENT_PIECE_BYTES: u64 = 512;
+pub(crate) const MAX_EVENT_PIECE_BYTES: u64 = 64 * 1024;
+/// The smallest budget for those pieces.
+pub(crate) const MIN_EVENT_BUDGET_BYTES: u64 = 16 * 1024 * 1024;
 /// How many times larger than its messages an SSE event can be: each line break begins another `data:` line.
 pub(crate) const MAX_EVENT_GROWTH: u64 = 6;
 

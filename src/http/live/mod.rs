@@ -9,6 +9,7 @@ use crate::app::App;
 use crate::connection::half_close::HalfClose;
 
 pub(crate) mod broadcast;
+mod large_event;
 pub(crate) mod long_poll;
 pub(crate) mod read_cache;
 pub(crate) mod socket_writer;

@@ -24,7 +24,7 @@ use weir_protocol::{
 use crate::backlog::ResponsePermit;
 use crate::compat::Compat;
 use crate::limits::{
-    EVENT_PIECE_BYTES, LIVE_READ_BYTES, MAX_BROADCAST_BYTES, MAX_EVENT_GROWTH, READ_CACHE_BYTES, READ_CACHE_RETENTION,
+    EVENT_STEP_BYTES, LIVE_READ_BYTES, MAX_BROADCAST_BYTES, MAX_EVENT_GROWTH, READ_CACHE_BYTES, READ_CACHE_RETENTION,
     SHARED_READ_ATTEMPTS,
 };
 use crate::live::text;
@@ -48,6 +48,8 @@ pub(crate) struct SharedRead {
     /// How many bytes at the read's end an SSE event leaves to the next event.
     held_back: usize,
     event: OnceLock<Event>,
+    /// The input of [`Self::event_steps`], with its memory if it is a copy.
+    event_chunks: OnceLock<(Vec<Bytes>, Reservation)>,
 }
 
 /// A data event and the control event after it, in one buffer.
@@ -66,6 +68,7 @@ impl SharedRead {
             result: result.value,
             reservation,
             event: OnceLock::new(),
+            event_chunks: OnceLock::new(),
         }
     }
 
@@ -117,16 +120,24 @@ impl SharedRead {
     }
 
     /// The data event, encoded as it is sent. The iterator keeps the read's memory reserved.
-    pub(crate) fn event_pieces(self: Arc<Self>, compat: Compat) -> impl Iterator<Item = Bytes> + Send + use<> {
-        let chunks = text::without_end(compat.pieces(&self.result), self.held_back);
-        let mut copy = self.reservation.another();
-        if compat.rewrites(&self.result.content_type) {
-            copy.force(chunks.iter().map(|chunk| chunk.len() as u64).sum());
-        }
-        let mut pieces = sse::data_event_pieces(&self.result.content_type, chunks, self.event_end(), EVENT_PIECE_BYTES);
+    pub(crate) fn event_steps(self: Arc<Self>, compat: Compat) -> impl Iterator<Item = Bytes> + Send + use<> {
+        let (chunks, _) = self.event_chunks.get_or_init(|| {
+            let chunks = text::without_end(compat.pieces(&self.result), self.held_back);
+            let mut copy = self.reservation.another();
+            if compat.rewrites(&self.result.content_type) {
+                copy.force(chunks.iter().map(|chunk| chunk.len() as u64).sum());
+            }
+            (chunks, copy)
+        });
+        let mut steps = sse::data_event_pieces(
+            &self.result.content_type,
+            chunks.clone(),
+            self.event_end(),
+            EVENT_STEP_BYTES,
+        );
         std::iter::from_fn(move || {
-            let _reserved = (&self, &copy);
-            pieces.next()
+            let _reserved = &self;
+            steps.next()
         })
     }
 

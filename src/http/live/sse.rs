@@ -13,7 +13,7 @@ use futures_util::{Stream, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{Extensions, HeaderName, HeaderValue};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
-use weir_budget::{Client, Reservation, hold};
+use weir_budget::Client;
 use weir_mutant::Mutant;
 use weir_protocol::sse::{Control, trimmed_event};
 use weir_protocol::{
@@ -26,6 +26,7 @@ use crate::backlog::ResponsePermit;
 use crate::connection::half_close::HalfClose;
 use crate::limits::LIVE_READ_BYTES;
 use crate::live::broadcast::GroupMembership;
+use crate::live::large_event::LargeEvent;
 use crate::live::read_cache::{ReadMiss, SharedRead, WatchedTail};
 use crate::live::socket_writer::{Progress, SocketWriter};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
@@ -115,9 +116,7 @@ struct Subscriber {
     next: Next,
     client: Client,
     /// The rest of a large data event. It precedes the outbox.
-    pieces: Option<Box<dyn Iterator<Item = Bytes> + Send>>,
-    /// The memory for `pieces`. Each piece holds it until it is sent.
-    encoder: Option<Arc<Reservation>>,
+    large_event: Option<LargeEvent>,
     outbox: VecDeque<Bytes>,
     /// The request's extensions.
     extensions: Extensions,
@@ -182,8 +181,7 @@ impl Subscriber {
             min_cursor: app.cursor(request.cursor),
             next: Next::Read,
             client: Client::current(),
-            pieces: None,
-            encoder: None,
+            large_event: None,
             outbox: VecDeque::with_capacity(2),
             extensions,
             sent_at: now,
@@ -240,17 +238,12 @@ impl Subscriber {
     /// all.
     async fn pull(&mut self) -> Option<Bytes> {
         loop {
-            if self.pieces.is_some() && self.encoder.is_none() {
-                self.encoder = Some(Arc::new(Box::pin(self.reserve_encoder()).await?));
-            }
-            if let Some(piece) = self.pieces.as_mut().and_then(Iterator::next) {
-                let mut piece = hold(piece, self.encoder.clone());
-                let permit = ResponsePermit::forced(&self.app.budgets.responses, &self.extensions, piece.len() as u64);
-                permit.held_by(std::slice::from_mut(&mut piece));
+            if let Some(event) = &mut self.large_event
+                && let Some(piece) = event.next_piece(&self.app.budgets.large_events, &self.extensions).await
+            {
                 return Some(piece);
             }
-            self.pieces = None;
-            self.encoder = None;
+            self.large_event = None;
             if let Some(bytes) = self.outbox.pop_front() {
                 self.sent_at = Instant::now();
                 return Some(bytes);
@@ -262,16 +255,6 @@ impl Subscriber {
                 Next::Wait => self.wait().await,
                 Next::Finish => Box::pin(self.finish()).await,
             }
-        }
-    }
-
-    /// Waits for the memory of an event's pieces. Returns `None` if the response ends first.
-    async fn reserve_encoder(&mut self) -> Option<Reservation> {
-        tokio::select! {
-            biased;
-            memory = self.app.budgets.reserve_encoder() => Some(memory),
-            () = &mut self.end_signal => None,
-            () = sleep_until(self.deadline) => None,
         }
     }
 
@@ -351,7 +334,7 @@ impl Subscriber {
         if batch.is_event_empty() {
             self.outbox.push_back(control.event_alone().into());
         } else if !batch.can_share_event(&self.app.budgets.responses) {
-            self.pieces = Some(Box::new(Arc::clone(&batch).event_pieces(self.app.compat())));
+            self.large_event = Some(LargeEvent::new(Arc::clone(&batch).event_steps(self.app.compat())));
             self.outbox.push_back(control.event().into());
         } else {
             let (mut event, own_control) = batch.event(control, self.app.compat());

@@ -205,27 +205,22 @@ async fn many_readers_load_large_message_within_budgets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn readers_take_turns_to_encode_large_event() {
+async fn pieces_of_large_event_fit_their_budget() {
     let front = front(Limits::default()).await;
     let mut readers = Vec::new();
-    for client in [NOISY; 200].into_iter().chain([QUIET]) {
+    for client in [NOISY; 2000].into_iter().chain([QUIET]) {
         let mut body = read(&front, client, "offset=now&live=sse").await.into_body();
         body.frame().await.unwrap().unwrap();
         readers.push(body);
     }
     assert_eq!(append(&front, QUIET, vec![0; LARGE]).await, 204);
-    let begin_all = async |readers: &mut [Body]| {
-        let frames = readers
-            .iter_mut()
-            .map(|body| timeout(Duration::from_secs(1), body.frame()));
-        Vec::from_iter(join_all(frames).await.iter().map(|frame| matches!(frame, Ok(Some(_)))))
-    };
-    let begun = begin_all(&mut readers).await;
-    assert!(begun[200], "the quiet client does not wait");
-    let mut begun = begun.into_iter();
-    readers.retain(|_| !begun.next().unwrap());
-    assert!((72..=73).contains(&readers.len()), "{} wait", readers.len());
-    assert!(!begin_all(&mut readers).await.contains(&false));
+    let frames = join_all(readers.iter_mut().map(|body| body.frame()));
+    let frames = timeout(Duration::from_secs(1), frames).await.expect("no reader waits");
+    let pieces = frames
+        .into_iter()
+        .map(|frame| frame.unwrap().unwrap().into_data().unwrap());
+    let bytes: usize = pieces.map(|piece| piece.len()).sum();
+    assert!((15 << 20..17 << 20).contains(&bytes), "{bytes}");
 }
 
 #[tokio::test(start_paused = true)]
