@@ -134,6 +134,10 @@ pub(crate) const STALLED_SOCKETS_PER_THRESHOLD: u64 = 4096;
 pub(crate) const TLS_BUFFERS_PER_THRESHOLD: u64 = 16 * 1024;
 pub(crate) const MIN_TLS_BUFFER_BYTES: u64 = 4 * 1024;
 pub(crate) const MAX_TLS_BUFFER_BYTES: u64 = 64 * 1024;
+/// While memory is short, an HTTP/2 connection pauses after it has read so many bytes at once.
+pub(crate) const BURST_BYTES: u64 = 16 * 1024;
+pub(crate) const BURST_PAUSE: Duration = Duration::from_millis(1);
+pub(crate) const CRITICAL_BURST_PAUSE: Duration = Duration::from_millis(100);
 /// A connection reports what it has received in steps of this size, in bytes.
 pub(crate) const RECEIVED_STEP_BYTES: u64 = 8 * 1024;
 /// While the process is short of memory, the connections of a port that wait for their clients may take one part in so many of

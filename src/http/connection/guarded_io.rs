@@ -12,8 +12,10 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
+use weir_budget::Pressure;
 
 use crate::connection::arrival::Arrival;
+use crate::connection::burst::Burst;
 use crate::connection::fragment::{Fragments, Scanner};
 use crate::connection::half_close::HalfClose;
 use crate::connection::socket::Socket;
@@ -42,6 +44,8 @@ pub(crate) struct GuardedIo {
     has_responded: bool,
     /// Present while the client may speak HTTP/1.1.
     scanner: Option<Scanner>,
+    /// Present if it speaks HTTP/2.
+    burst: Option<Burst>,
     /// Present until the client's protocol is known.
     opening: Option<Opening>,
     /// Runs while a write is pending.
@@ -96,6 +100,7 @@ impl GuardedIo {
             half_close: Arc::default(),
             fragments: Arc::default(),
             scanner: Some(Scanner::default()),
+            burst: None,
             opening: Some(Opening {
                 deadline: Box::pin(sleep(opening_timeout)),
                 matched: 0,
@@ -179,8 +184,14 @@ impl AsyncRead for GuardedIo {
             this.opening = None;
             if buf.filled()[before..].starts_with(H2_PREFACE) {
                 this.scanner = None;
+                this.burst = Some(Burst::default());
                 this.arrival.end();
             }
+        } else if let Some(burst) = &mut this.burst {
+            ready!(burst.poll_ready(cx));
+            let read = this.socket.poll_read(cx, buf);
+            burst.record((buf.filled().len() - before) as u64, Pressure::of_process());
+            ready!(read)?;
         } else if max_read_bytes < buf.remaining() {
             let mut part = ReadBuf::new(buf.initialize_unfilled_to(max_read_bytes));
             ready!(this.socket.poll_read(cx, &mut part))?;

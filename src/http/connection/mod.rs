@@ -7,6 +7,7 @@
 //! | `socket` | a client's connection, with or without TLS |
 //! | `guarded_io` | the connection's deadlines that hyper lacks: the first bytes, and a stalled reader |
 //! | `accept_queue`, `arrival` | graceful shutdown: connections not accepted yet, and requests still arriving |
+//! | `burst` | paces the reads of HTTP/2 while memory is short |
 //! | `head_timer` | one timer for the heads of all requests of a connection |
 //! | `half_close` | clients that have closed their sending side |
 //! | `fragment` | request targets with a `#`, whose fragment the parser drops |
@@ -15,6 +16,7 @@
 
 mod accept_queue;
 mod arrival;
+mod burst;
 mod busy_body;
 pub(crate) mod drain;
 pub(crate) mod fragment;
