@@ -34,6 +34,7 @@ use crate::limits::H2_STREAM_WINDOW_BYTES;
 use crate::login::{self, Caller, Logins, Session};
 use crate::observe::note_login;
 use crate::problem::{Code, Problem};
+use crate::read_ahead::read_ahead;
 use crate::refused::{Reason, Refused};
 use crate::request::Query;
 use crate::route::{Access, Route};
@@ -169,8 +170,7 @@ impl FrontEnd {
         request: Request,
     ) -> Response {
         let (parts, mut body) = request.into_parts();
-        let unread_bytes = unread_bytes(&parts, &body);
-        let app = match self.admit(route, caller, name, unread_bytes).await {
+        let app = match self.admit(route, caller, name, &parts, &mut body).await {
             Ok(app) => app,
             Err(refusal) => {
                 Incoming::new(&parts, body).linger();
@@ -236,7 +236,8 @@ impl FrontEnd {
         route: &Route,
         caller: Result<Caller, Box<Response>>,
         name: &str,
-        unread_bytes: Option<u64>,
+        request: &Parts,
+        body: &mut Body,
     ) -> Result<Shared, Box<Response>> {
         let Some(logins) = &self.logins else {
             return caller.map(|_| Shared::clone(&self.app));
@@ -251,13 +252,15 @@ impl FrontEnd {
                 return Err(refusal);
             }
         };
+        let unread_bytes = unread_bytes(request, body);
         let buffered = unread_bytes.map(|bytes| self.app.budgets.bodies.try_reserve(bytes));
         if let Some(Err(error)) = buffered {
             return Err(Box::new(route.refuse(BodyError::from(error).into())));
         }
         if let Some(delay) = session.delay() {
             // A shutdown ends the wait, so that the write is not lost.
-            let _ = tokio::time::timeout(delay, self.app.shutdown.fired()).await;
+            let wait = tokio::time::timeout(delay, self.app.shutdown.fired());
+            Box::pin(read_ahead(body, unread_bytes, wait)).await;
         }
         if let Some(lease) = self.app.token_lease.get() {
             lease.covers(session.login()).await.map_err(refuse)?;

@@ -33,7 +33,7 @@
 //! | `conditions` | what `If-Match` and other conditional headers mean for writes |
 //! | `request` | names, headers and query parameters, parsed strictly |
 //! | `framing` | a body as messages of its content type |
-//! | `body` | receiving a body under a size limit, a minimum rate and a memory budget |
+//! | `body`, `read_ahead` | receiving a body under a size limit, a minimum rate and a memory budget |
 //! | `budgets`, `client` | the budgets that all requests share; who a request counts for |
 //! | `refused` | who has been refused lately, and how long a further refusal waits |
 //! | `backlog` | the memory of unsent responses, and whether their clients read them |
@@ -101,6 +101,7 @@ mod openapi;
 mod problem;
 mod public_url;
 mod read;
+mod read_ahead;
 mod refusal;
 mod refused;
 mod request;
