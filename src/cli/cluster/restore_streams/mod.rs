@@ -194,7 +194,7 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
     }
     let result = run(&extractor, &mut transfers).await;
     let summary = summarize(&backup, &transfers, args.dry_run, json);
-    result.and(summary).and(report_unfinished(&streams, &marks))
+    result.and(report_unfinished(&streams, &marks)).and(summary)
 }
 
 /// Fails if the backup has a stream with its mark. That is brought back all the same, as an application may have gone on with it.
