@@ -117,7 +117,12 @@ impl Pressure {
 
     /// Whether the memory that the system cannot reclaim has reached the threshold.
     pub fn is_high(&self) -> bool {
-        self.used_bytes() >= self.threshold_bytes
+        self.is_high_with(0)
+    }
+
+    /// Whether it would reach the threshold with so many bytes more.
+    pub fn is_high_with(&self, bytes: u64) -> bool {
+        self.used_bytes().saturating_add(bytes) >= self.threshold_bytes
     }
 
     /// Whether it has gone on growing beyond the threshold. Refusing new work is then not enough.

@@ -7,7 +7,7 @@ use weir_budget::{Budget, Client, Pressure, Reservation};
 use crate::client::ClientName;
 use crate::limits::{
     COMPRESSOR_SHARES, MARGINS_FOR_MODEST_READS, MARGINS_FOR_MODEST_WRITES, MIN_EVENT_BUDGET_BYTES,
-    MIN_REQUESTS_UNDER_PRESSURE, THRESHOLD_BYTES_PER_REQUEST,
+    MIN_REQUESTS_UNDER_PRESSURE, THRESHOLD_BYTES_PER_REQUEST, WAKE_BYTES,
 };
 use crate::problem::{Code, Problem};
 use crate::refused::{Reason, Refusals};
@@ -56,9 +56,10 @@ impl Budgets {
     pub(crate) fn begin_request(
         &self,
         client: Client,
+        pressure: Option<&Pressure>,
         is_live: impl FnOnce() -> bool,
     ) -> Result<Option<InFlight>, Problem> {
-        let Some(pressure) = Pressure::of_process() else {
+        let Some(pressure) = pressure else {
             return Ok(None);
         };
         let mut request = InFlight {
@@ -69,8 +70,9 @@ impl Budgets {
         let own = request.counted.held_by_client();
         let margin = pressure.threshold_bytes() / THRESHOLD_BYTES_PER_REQUEST;
         let is_modest = own <= MIN_REQUESTS_UNDER_PRESSURE;
-        let is_crowded = || self.requests.limit() - self.requests.free() > margin;
-        if (is_modest && !is_crowded()) || !pressure.is_high() {
+        let in_flight = self.requests.limit() - self.requests.free();
+        let is_crowded = in_flight > margin;
+        if (is_modest && !is_crowded) || !pressure.is_high_with(in_flight * WAKE_BYTES) {
             return Ok(Some(request));
         }
         let limit = match (is_modest, is_live()) {
@@ -95,5 +97,20 @@ impl Budgets {
         if !delay.is_zero() && !matches!(reason, Reason::Memory | Reason::Connections) {
             Box::pin(tokio::time::sleep(delay)).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_reads_leave_room_for_their_responses() {
+        let budgets = Budgets::new(&Settings::default());
+        let pressure = Pressure::new(1 << 30);
+        let begin = |_| budgets.begin_request(Client::NODE, Some(&pressure), || true).ok();
+        let reads = Vec::from_iter((0..200_000).map_while(begin));
+        assert!(!pressure.is_high());
+        assert!((100_000..180_000).contains(&reads.len()), "{}", reads.len());
     }
 }

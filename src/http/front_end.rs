@@ -16,7 +16,7 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, StatusCode, Version};
 use tower::Service;
-use weir_budget::Client;
+use weir_budget::{Client, OverBudget, Pressure};
 use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_protocol::{Clock, Fault, Streams, headers};
 use weir_subscription::Subscriptions;
@@ -252,15 +252,18 @@ impl FrontEnd {
                 return Err(refusal);
             }
         };
-        let unread_bytes = unread_bytes(request, body);
-        let buffered = unread_bytes.map(|bytes| self.app.budgets.bodies.try_reserve(bytes));
-        if let Some(Err(error)) = buffered {
-            return Err(Box::new(route.refuse(BodyError::from(error).into())));
-        }
+        let over_budget = |error: OverBudget| Box::new(route.refuse(BodyError::from(error).into()));
+        let buffered = unread_bytes(request, body).map(|bytes| self.app.budgets.bodies.try_reserve(bytes));
+        let mut buffered = buffered.transpose().map_err(over_budget)?;
         if let Some(delay) = session.delay() {
             // A shutdown ends the wait, so that the write is not lost.
             let wait = tokio::time::timeout(delay, self.app.shutdown.fired());
-            Box::pin(read_ahead(body, unread_bytes, wait)).await;
+            if let Some(memory) = &mut buffered {
+                let received = Box::pin(read_ahead(body, memory, self.app.settings.max_body_bytes, wait));
+                received.await.map_err(over_budget)?;
+            } else {
+                let _ = wait.await;
+            }
         }
         if let Some(lease) = self.app.token_lease.get() {
             lease.covers(session.login()).await.map_err(refuse)?;
@@ -280,7 +283,10 @@ async fn serve_for<F: Future<Output = Response>>(
 ) -> Response {
     let client = name.client();
     let claimed = claim_connection(&request, client, is_stranger);
-    let begun = claimed.and_then(|()| app.budgets.begin_request(client, || is_live_read(route, &request)));
+    let begun = claimed.and_then(|()| {
+        app.budgets
+            .begin_request(client, Pressure::of_process(), || is_live_read(route, &request))
+    });
     let response = match begun {
         Ok(mut in_flight) => {
             // A response that goes on reading keeps the request's extensions.

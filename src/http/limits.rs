@@ -109,6 +109,8 @@ pub(crate) const SHARED_READ_ATTEMPTS: usize = 3;
 
 /// While the process is short of memory, clients share one more request in flight per so many bytes of the threshold.
 pub(crate) const THRESHOLD_BYTES_PER_REQUEST: u64 = 256 * 1024;
+/// What is kept free for each request in flight. One append can wake all live reads, which then each begin a response.
+pub(crate) const WAKE_BYTES: u64 = 6 * 1024;
 /// Clients with at most so many in flight share a multiple of that. Live reads last, so they must leave room for the rest.
 pub(crate) const MIN_REQUESTS_UNDER_PRESSURE: u64 = 32;
 pub(crate) const MARGINS_FOR_MODEST_READS: u64 = 2;

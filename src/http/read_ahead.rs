@@ -9,6 +9,7 @@ use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};
 use http_body::Frame;
 use http_body_util::BodyExt as _;
+use weir_budget::{OverBudget, Reservation};
 
 type Next = Option<Result<Frame<Bytes>, axum::Error>>;
 
@@ -20,33 +21,34 @@ struct ReadAhead {
     rest: Body,
 }
 
-/// Waits for `delay`. Meanwhile it receives a body that is known to have at most `reserved_bytes`.
-pub(crate) async fn read_ahead(body: &mut Body, reserved_bytes: Option<u64>, delay: impl Future) {
-    let Some(bytes) = body.size_hint().upper().filter(|bytes| Some(*bytes) <= reserved_bytes) else {
-        delay.await;
-        return;
-    };
-    let mut ahead = ReadAhead {
-        data: BytesMut::with_capacity(bytes as usize),
-        end: None,
-        rest: std::mem::take(body),
-    };
+/// Waits for `delay`, and receives the body meanwhile. Stops once that has more than `max_bytes`, which its handler will refuse.
+pub(crate) async fn read_ahead(
+    body: &mut Body,
+    memory: &mut Reservation,
+    max_bytes: u64,
+    delay: impl Future,
+) -> Result<(), OverBudget> {
+    let mut data = BytesMut::new();
+    let mut end = None;
     let mut delay = pin!(delay);
-    loop {
+    while data.len() as u64 <= max_bytes {
         let next = tokio::select! {
             biased;
             _ = &mut delay => break,
-            next = ahead.rest.frame(), if ahead.end.is_none() => next,
+            next = body.frame(), if end.is_none() => next,
         };
         if let Some(Ok(frame)) = &next
-            && let Some(data) = frame.data_ref()
+            && let Some(chunk) = frame.data_ref()
         {
-            ahead.data.extend_from_slice(data);
+            data.extend_from_slice(chunk);
+            memory.resize(memory.amount().max(data.len() as u64))?;
         } else {
-            ahead.end = Some(next);
+            end = Some(next);
         }
     }
-    *body = Body::new(ahead);
+    let rest = std::mem::take(body);
+    *body = Body::new(ReadAhead { data, end, rest });
+    Ok(())
 }
 
 impl HttpBody for ReadAhead {
@@ -76,29 +78,38 @@ mod tests {
     use std::time::Duration;
 
     use futures_util::stream;
-    use http_body_util::Limited;
     use tokio::time::sleep;
-    use weir_budget::hold;
+    use weir_budget::{Budget, hold};
 
     use super::*;
 
+    async fn wait(body: &mut Body) -> Result<u64, OverBudget> {
+        let mut memory = Reservation::new(&Budget::new(100, 0));
+        read_ahead(body, &mut memory, 10, sleep(Duration::from_secs(1))).await?;
+        Ok(memory.amount())
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn only_reserved_body_is_taken() {
-        for (reserved_bytes, is_taken) in [(Some(3), true), (Some(2), false), (None, false)] {
-            let buffer = Arc::new(());
-            let mut body = Body::from(hold(Bytes::from("abc"), Arc::clone(&buffer)));
-            read_ahead(&mut body, reserved_bytes, sleep(Duration::from_secs(1))).await;
-            assert_eq!(Arc::strong_count(&buffer) == 1, is_taken);
-            assert!(!body.is_end_stream());
-            assert_eq!(body.collect().await.unwrap().to_bytes(), "abc");
-        }
+    async fn body_leaves_its_connection_and_is_counted() {
+        let buffer = Arc::new(());
+        let mut body = Body::from(hold(Bytes::from("abc"), Arc::clone(&buffer)));
+        assert_eq!(wait(&mut body).await, Ok(3));
+        assert_eq!(Arc::strong_count(&buffer), 1);
+        assert!(!body.is_end_stream());
+        assert_eq!(body.collect().await.unwrap().to_bytes(), "abc");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn endless_body_is_read_just_beyond_its_limit() {
+        let mut body = Body::from_stream(stream::repeat_with(|| io::Result::Ok("a")));
+        assert_eq!(wait(&mut body).await, Ok(11));
     }
 
     #[tokio::test(start_paused = true)]
     async fn broken_body_stays_broken() {
         let chunks = stream::iter([Ok("a"), Ok("b"), Err(io::Error::other("reset"))]);
-        let mut body = Body::new(Limited::new(Body::from_stream(chunks), 3));
-        read_ahead(&mut body, Some(3), sleep(Duration::from_secs(1))).await;
+        let mut body = Body::from_stream(chunks);
+        assert_eq!(wait(&mut body).await, Ok(2));
         assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "ab");
         assert!(body.frame().await.unwrap().is_err());
     }
