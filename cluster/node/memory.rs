@@ -35,11 +35,11 @@ impl MemoryBudget {
         self.bytes
     }
 
-    /// From how much memory on the node is short of it. The rest must hold the requests that it has admitted, and the entries
-    /// that other nodes send.
+    /// From how much memory on the node is short of it. The rest must hold both the requests that it has admitted, whose
+    /// shares grow with the budget, and the entries that other nodes send.
     #[must_use]
     pub fn pressure_bytes(self) -> u64 {
-        self.beyond_fixed().bytes.min(self.bytes / 4 * 3)
+        (self.bytes / 4 * 3).saturating_sub(FIXED_BYTES).max(self.bytes / 2)
     }
 
     /// The share for [`NodeOptions::cache_bytes`](super::NodeOptions::cache_bytes).
@@ -109,5 +109,16 @@ impl MemoryBudget {
 
     fn share(self, parts: u64, ceiling_bytes: u64) -> u64 {
         (self.bytes / parts).clamp(MIB, ceiling_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn room_beyond_threshold_grows_with_budget() {
+        let room_mib = [256, 512, 1024, 4096].map(|mib| mib - MemoryBudget::new(mib * MIB).pressure_bytes() / MIB);
+        assert_eq!(room_mib, [128, 256, 384, 1152]);
     }
 }

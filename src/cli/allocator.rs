@@ -12,11 +12,21 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Adds to the options in `malloc_conf.c`.
 const OPTIONS_VARIABLE: &str = "_RJEM_MALLOC_CONF";
 
+/// On a busy machine, the runtime's pool grows to over a hundred threads. Their default caches would take 50 MiB and more.
+const SMALL_CACHES: &str = ",tcache_max:1024,tcache_nslots_small_max:20,narenas:2";
+
 /// For how many milliseconds the allocator may keep freed memory under this limit. `None`: its default of 10 s, in which a few
 /// large writes free more than a small container has.
 fn decay_ms(limit_bytes: u64) -> Option<u64> {
     let limit_mib = limit_bytes >> 20;
     (limit_mib < 2048).then(|| limit_mib.saturating_sub(256))
+}
+
+/// The allocator's options under this limit, unless its defaults serve.
+fn options(limit_bytes: u64) -> Option<String> {
+    let decay_ms = decay_ms(limit_bytes)?;
+    let caches = if limit_bytes < 1 << 30 { SMALL_CACHES } else { "" };
+    Some(format!("dirty_decay_ms:{decay_ms}{caches}"))
 }
 
 /// In a small container, replaces this process by one whose allocator returns memory sooner. Its options are read only at the
@@ -25,12 +35,12 @@ pub(crate) fn fit_to_memory_limit() {
     if !cfg!(all(feature = "jemalloc", target_os = "linux")) || env::var_os(OPTIONS_VARIABLE).is_some() {
         return;
     }
-    if let Some(decay_ms) = weir_server::config::memory_limit().and_then(decay_ms)
+    if let Some(options) = weir_server::config::memory_limit().and_then(options)
         && let Ok(program) = env::current_exe()
     {
         let mut command = Command::new(program);
         command.args(env::args_os().skip(1));
-        command.env(OPTIONS_VARIABLE, format!("dirty_decay_ms:{decay_ms}"));
+        command.env(OPTIONS_VARIABLE, options);
         // After a failure, this process goes on as it is.
         let _ = command.exec();
     }
@@ -44,5 +54,15 @@ mod tests {
     fn small_limits_shorten_the_decay() {
         let decays = [128, 256, 512, 2047, 2048].map(|mib| decay_ms(mib << 20));
         assert_eq!(decays, [Some(0), Some(0), Some(256), Some(1791), None]);
+    }
+
+    #[test]
+    fn only_smallest_limits_shrink_the_caches() {
+        assert!(
+            options(512 << 20)
+                .unwrap()
+                .starts_with("dirty_decay_ms:256,tcache_max:")
+        );
+        assert_eq!(options(1 << 30).unwrap(), "dirty_decay_ms:768");
     }
 }
