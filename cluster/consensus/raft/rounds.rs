@@ -31,14 +31,20 @@ const BUSY_DELAY: Duration = Duration::from_micros(25);
 /// The limit in simulations. tokio has no shorter timer.
 const SIMULATED_WAIT: Duration = Duration::from_millis(1);
 
-/// The longest that a round waits for its usual size.
-const MAX_LINGER: Duration = Duration::from_millis(3);
+/// How long a round waits for its usual size: one part in so many of the limit on waiting, but at least [`LINGER`] of it.
+const LINGER_PARTS: u32 = 6;
+const LINGER: Duration = Duration::from_millis(3);
 
 /// The part of the usual size that suffices. Writers move between groups, and so between leaders.
 const MIN_FILL_RATIO: f64 = 0.8;
 
 /// The longest that a slow group, or one without a quorum, delays the next round.
 const MAX_WAIT: Duration = Duration::from_millis(20);
+
+/// On a node that is starved of CPU time, as by a quota, every round takes longer than that. Rounds that overlap are smaller, and
+/// cost yet more. So the limit is at least this multiple of the scheduling delay, up to [`MAX_STARVED_WAIT`].
+const DELAYS_PER_STARVED_ROUND: u32 = 40;
+const MAX_STARVED_WAIT: Duration = Duration::from_millis(120);
 
 /// The cost of a command of this size is in its bytes, so it gains nothing from sharing a round.
 const LARGE_COMMAND_BYTES: usize = 32 * 1024;
@@ -156,7 +162,7 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
         // Without followers, a round costs less than the wait for a fuller one.
         let should_linger = round.len() > 1 && round.iter().any(|queued| queued.has_followers);
         linger = match limit {
-            Some(limit) if should_linger => Some(limit.min(MAX_LINGER)),
+            Some(limit) if should_linger => Some(limit.min(LINGER).max(limit / LINGER_PARTS)),
             _ => None,
         };
         // openraft merges the commands that it finds in its queue together. The sort is stable.
@@ -196,7 +202,8 @@ fn wait_limit(scheduling_delay: Duration) -> Option<Duration> {
     if !has_threads() {
         return Some(SIMULATED_WAIT);
     }
-    (scheduling_delay >= BUSY_DELAY).then(|| MAX_WAIT.min(scheduling_delay * DELAYS_PER_ROUND))
+    let max_wait = (scheduling_delay * DELAYS_PER_STARVED_ROUND).clamp(MAX_WAIT, MAX_STARVED_WAIT);
+    (scheduling_delay >= BUSY_DELAY).then(|| max_wait.min(scheduling_delay * DELAYS_PER_ROUND))
 }
 
 #[cfg(test)]
@@ -206,7 +213,9 @@ mod tests {
     #[test]
     fn wait_is_bounded_and_only_on_busy_node() {
         assert_eq!(wait_limit(Duration::from_micros(5)), None);
-        assert_eq!(wait_limit(Duration::from_millis(10)), Some(MAX_WAIT));
+        assert_eq!(wait_limit(Duration::from_micros(300)), Some(MAX_WAIT));
+        assert_eq!(wait_limit(Duration::from_millis(1)), Some(2 * MAX_WAIT));
+        assert_eq!(wait_limit(Duration::from_millis(10)), Some(MAX_STARVED_WAIT));
     }
 
     #[tokio::test(start_paused = true)]
@@ -215,9 +224,9 @@ mod tests {
         let mut round = vec![1];
         let began = Instant::now();
         (2..=4).for_each(|command| sender.send(command).unwrap());
-        fill(&mut round, &mut queue, 3, MAX_LINGER).await;
+        fill(&mut round, &mut queue, 3, LINGER).await;
         assert_eq!((round.len(), began.elapsed()), (4, Duration::ZERO));
-        fill(&mut round, &mut queue, 5, MAX_LINGER).await;
-        assert_eq!((round.len(), began.elapsed()), (4, MAX_LINGER));
+        fill(&mut round, &mut queue, 5, LINGER).await;
+        assert_eq!((round.len(), began.elapsed()), (4, LINGER));
     }
 }
