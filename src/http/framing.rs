@@ -31,8 +31,9 @@ pub(crate) async fn frame(
     } else {
         Payload::single(body).ok_or_else(|| Problem::new(Code::BodyTooLarge, "the message is too large"))?
     };
-    // The body has arrived already, so it is no longer refused.
-    reservation.force(payload.memory_bytes());
+    // The body has arrived already, so it is no longer refused. The lengths of tiny messages add up to half its size, which
+    // must not take the margin that other clients count on.
+    let _ = reservation.resize(payload.memory_bytes());
     Ok(payload.held(|bytes| hold(bytes, reservation)))
 }
 

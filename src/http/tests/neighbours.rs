@@ -27,6 +27,7 @@ const LARGE: usize = 300_000;
 const BINARY: &str = "application/octet-stream";
 const NOISY: usize = 0;
 const QUIET: usize = 1;
+const ALSO_NOISY: usize = 2;
 
 /// A front end whose budgets have room for two of the largest messages each. Its stream `s` is empty.
 async fn front(limits: Limits) -> Front {
@@ -39,7 +40,7 @@ async fn front(limits: Limits) -> Front {
     });
     front.create("s", BINARY, "").await;
     front.front_end = front.front_end.with_logins(Logins {
-        policies: watch::channel(Arc::new(policy(&["all:/"; 2]))).1,
+        policies: watch::channel(Arc::new(policy(&["all:/"; 3]))).1,
         limiter: Limiter::new(limits),
     });
     front
@@ -96,6 +97,24 @@ async fn stalled_uploads_refuse_only_their_client() {
     assert_eq!(refused, [("token 0", "bodies")]);
     drop(uploads);
     assert_eq!(append(&front, NOISY, vec![0; LARGE]).await, 204);
+}
+
+#[tokio::test]
+async fn parsed_body_leaves_margin_to_others() {
+    let front = front(Limits::default()).await;
+    let headers = [
+        ("authorization", &*bearer(ALSO_NOISY)),
+        ("content-type", "application/json"),
+    ];
+    assert_eq!(front.send("PUT", &path("json"), &headers, "").await.status, 201);
+    *front.fake.kept_appends.lock() = Some(Vec::new());
+    // With the three bytes of their lengths, two of these fill the budget.
+    for status in [204, 204, 429] {
+        assert_eq!(append(&front, NOISY, vec![0; LARGE - 3]).await, status);
+    }
+    let digits = format!("[{}1]", "1,".repeat(LARGE / 2 - 2));
+    assert_eq!(front.send("POST", &path("json"), &headers, digits).await.status, 204);
+    assert_eq!(append(&front, QUIET, vec![0; 256]).await, 204);
 }
 
 #[tokio::test]
