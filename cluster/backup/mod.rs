@@ -11,6 +11,7 @@
 //! | `target` | the folder that a backup is being written to |
 //! | `series` | a folder of backups: their order, and which one to restore |
 //! | `member` | one backup of a series, as a listing shows it |
+//! | `gaps` | the times for which a series has lost its points |
 //! | `prune` | removing the old backups of a series |
 //! | `points/` | backups that store only what has changed |
 //! | `extract` | reading single streams from a backup |
@@ -36,6 +37,7 @@ mod extract;
 mod fit;
 mod forks;
 mod frames;
+mod gaps;
 mod latest;
 mod manifest;
 mod member;
@@ -61,6 +63,7 @@ use weir_storage::StorageError;
 
 pub use extract::{BackedUpStream, Extractor, Spool};
 pub(crate) use fit::{FitError, Fitter, remove_scratch};
+pub use gaps::Gap;
 pub use latest::{CLOCK_TOLERANCE, Latest};
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
 pub use member::{BackupState, ListedBackup};

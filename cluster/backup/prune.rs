@@ -53,16 +53,17 @@ impl Retention {
 }
 
 impl Series {
-    /// Keeps the backup `newest` and the complete ones before it, up to `keep` in all, and the time for which a job keeps its
-    /// points. Removes the same cluster's older backups, and its unfinished ones before `newest`. Returns the names of the
+    /// Keeps the backup `newest` and the complete ones before it, up to `keep` in all, and whatever a job that takes points
+    /// keeps. Removes the same cluster's older backups, and its unfinished ones before `newest`. Returns the names of the
     /// removed backups.
     ///
     /// # Errors
     /// If `newest` is not complete, which removes nothing, or if a file cannot be removed.
     pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
         let members = self.members_until(newest)?;
-        let time = Retention::last_of(&members).map(|retention| retention.time);
-        self.remove_surplus(&members, newest, keep, time)
+        let recorded = Retention::last_of(&members);
+        let copies = recorded.map_or(keep, |recorded| recorded.copies.max(keep));
+        self.remove_surplus(&members, newest, copies, recorded.map(|recorded| recorded.time))
     }
 
     /// As [`Series::prune`], for the chain `newest`, which then records the retention. `choose` gets the one recorded so far.

@@ -79,7 +79,7 @@ impl Series {
     }
 
     /// The backup in the series' own folder. A backup needs an empty folder, so this one is older than those in subfolders.
-    fn top_level(&self, entries: Vec<Entry>) -> Option<Member> {
+    pub(super) fn top_level(&self, entries: Vec<Entry>) -> Option<Member> {
         let is_backup = entries.iter().any(|entry| is_backup_file(&entry.name));
         is_backup.then(|| Member::new(FILE.to_owned(), self.0.clone(), Some(entries)))
     }
@@ -148,12 +148,9 @@ impl Series {
             let warning = "the backup does not record when it was complete, so it may have later changes";
             found.warnings.push(warning.to_owned());
         }
-        if let Some((chain, point)) = points::chain_of(&found.folder)
-            && let Some(next) = points::list(&chain, Some(&point))?.first()
-            && next.number > point.number + 1
-        {
-            let warning = "the next point's file is missing, so this may not be the last one by that time";
-            found.warnings.push(warning.to_owned());
+        for gap in self.gaps()?.iter().filter(|gap| gap.contains(at)) {
+            let warning = format!("{gap}, so this may not be the last one by that time");
+            found.warnings.push(warning);
         }
         Ok(found.completed_at.is_none_or(|time| time <= at).then_some(found))
     }
@@ -219,14 +216,16 @@ impl Series {
         Ok(selected.map(|folder| (folder, warnings)))
     }
 
-    /// Fails if another cluster has added points since `selected` began, as a copy's original does.
+    /// Fails if another cluster has added points since the first backup of `selected`'s, as a copy's original does.
     fn refuse_rival(&self, selected: &Member, earlier: &[Member], at: Option<SystemTime>) -> Result<(), BackupError> {
         let is_foreign = |member: &&Member| member.is_chain() && cluster_of(&member.name) != cluster_of(&selected.name);
         let Some(rival) = earlier.iter().rfind(is_foreign) else {
             return Ok(());
         };
         let last_point = rival.choices(at)?.first().and_then(points::chain_of);
-        if last_point.map(|(_, point)| point.completed_at) <= begun_at(&selected.name) {
+        let is_own = |member: &&Member| cluster_of(&member.name) == cluster_of(&selected.name);
+        let first = earlier.iter().find(is_own).unwrap_or(selected);
+        if last_point.map(|(_, point)| point.completed_at) <= begun_at(&first.name) {
             return Ok(());
         }
         let problem = format!(
@@ -485,6 +484,10 @@ mod tests {
             "the time is recorded"
         );
         assert_eq!(prune(900), [&*made[3], &made[2]]);
+        assert!(
+            home.series().prune(&made[5], 1).unwrap().is_empty(),
+            "the count is recorded"
+        );
         let (recorded, count) = home.series().retention(CLUSTER).unwrap();
         assert!(recorded.unwrap().time < retention(899).time && count == 2);
     }

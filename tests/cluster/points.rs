@@ -33,6 +33,11 @@ fn add_point(cluster: &Cluster, series: &str) -> Value {
     ))
 }
 
+fn add_full_copy(cluster: &Cluster, series: &str) -> Value {
+    let args = ["backup", series, "--point", "--full-every", "1s", "--json"];
+    json_of(Ok(command(cluster, 0, &args).unwrap()))
+}
+
 fn location(point: &Value) -> &str {
     point["location"].as_str().unwrap()
 }
@@ -612,6 +617,31 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
 }
 
 #[test]
+fn points_that_are_lost_between_chains_are_reported() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let [oldest, _, middle, last] = [(); 4].map(|()| add_full_copy(&cluster, series));
+    add_point(&cluster, series);
+    let said = |args: &[&str]| command(&cluster, 0, args).unwrap_or_else(|text| text);
+    fs::remove_dir_all(chain(&oldest)).unwrap();
+    assert!(!said(&["verify", series]).contains("are lost"));
+
+    let assert_reported = |lost: &Value, cause: &str| {
+        let time = lost["completed_at"].as_str().unwrap();
+        for text in [said(&["backups", series]), said(&["verify", series])] {
+            assert!(text.contains(&format!("are lost ({cause}")), "{text}");
+        }
+        let text = said(&["verify", series, "--at", time]);
+        assert!(text.contains("may not be the last"), "{text}");
+    };
+    fs::remove_file(location(&last)).unwrap();
+    assert_reported(&last, "files of");
+    fs::remove_dir_all(chain(&middle)).unwrap();
+    assert_reported(&middle, "the folder");
+}
+
+#[test]
 fn series_of_two_clusters_never_yields_the_wrong_one() {
     let clusters = [(); 2].map(|()| Cluster::start(&["--groups", "1"]));
     let [original, copy] = &clusters;
@@ -629,8 +659,11 @@ fn series_of_two_clusters_never_yields_the_wrong_one() {
     // The names of backups in quick succession run ahead of the clock.
     add_point(original, series);
     add_point(original, series);
-    let refusal = command(original, 0, &["verify", series]).unwrap_err();
-    assert!(refusal.contains("two clusters"), "{refusal}");
+    for _ in 0..2 {
+        let refusal = command(original, 0, &["verify", series]).unwrap_err();
+        assert!(refusal.contains("two clusters"), "{refusal}");
+        add_full_copy(copy, series);
+    }
     for (cluster, text) in [(original, "original"), (copy, "copy")] {
         command(
             cluster,

@@ -63,6 +63,7 @@ impl Series {
     pub fn begin_chain(&self, cluster: &str, now: SystemTime) -> Result<Chain, BackupError> {
         let (name, target) = self.begin(cluster, now)?;
         let folder = target.folder().clone();
+        self.record_predecessor(cluster, &folder)?;
         Ok(Chain {
             name,
             cluster: cluster.to_owned(),

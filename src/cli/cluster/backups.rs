@@ -42,6 +42,7 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
             exit: Exit::NotFound,
         });
     }
+    warn_of_gaps(&series)?;
     if let [chain] = &listed[..]
         && chain.name == MANIFEST
         && !chain.points.is_empty()
@@ -87,6 +88,13 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
     }
     let text = table(["BACKUP", "BEGUN", "SIZE", "CLUSTER", "STATE"], &rows);
     report(json, &json!({ "backups": values }), &shown_lines(&text))
+}
+
+pub(super) fn warn_of_gaps(series: &Series) -> Result<(), BackupError> {
+    for gap in series.gaps()? {
+        print_stderr(format_args!("weir: {gap}"));
+    }
+    Ok(())
 }
 
 fn list_points(chain: &ListedBackup) -> Result<(), ClientError> {

@@ -41,6 +41,7 @@ pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
     let backup = &latest.folder;
     let manifest = &latest.manifest;
     warn_of_others(&args.backup, backup);
+    backups::warn_of_gaps(&Series(folder(&args.backup)?))?;
     if let Some(points) = check_points(backup)? {
         let (mut value, _) = describe(backup.path(), manifest, "a point");
         value["age_seconds"] = json!(latest.age.map(|age| age.as_secs()));

@@ -63,7 +63,7 @@ pub(super) struct RestoreStreamsArgs {
     /// Another name for the stream, or a prefix in the place of --prefix
     #[arg(long, value_name = "NAME", value_parser = stream_prefix)]
     to: Option<Prefix>,
-    /// Take the last point that was complete by this time, such as 2026-12-24T14:05:00Z; with --dry-run also '10m ago'
+    /// Take the last point that was complete by this time, such as 2026-12-24T14:05:00Z; a series of points needs it, except with --dry-run, which also takes '10m ago'
     #[arg(long, value_name = "TIME", value_parser = At::parse)]
     at: Option<At>,
     /// Only show what would be created, and what differs
