@@ -105,6 +105,9 @@ pub(crate) const SUBSCRIPTION_STEPS_IN_FLIGHT: usize = 64;
 /// Streams of one subscription that are watched in one round, below [`weir_protocol::Feature::IndexedLinks`].
 pub(crate) const WATCHES_PER_ROUND: usize = 10_000;
 
+/// A page of a subscription's links with fewer than this is the last one, however long their names are.
+pub(crate) const MIN_FULL_PAGE_LINKS: usize = 128;
+
 /// How long a claim or a wake waits for optional stream positions.
 pub(crate) const OPTIONAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -160,6 +163,9 @@ pub(crate) const WEBHOOKS_WAITING: usize = 131_072;
 
 /// How much of a source is read at a time to find where a fork leaves it.
 pub(crate) const BOUNDARY_READ_BYTES: u64 = 1024 * 1024;
+
+/// The most memory of such a read: JSON messages of two bytes have lengths of four.
+pub(crate) const BOUNDARY_PAGE_MEMORY_BYTES: u64 = 3 * BOUNDARY_READ_BYTES;
 
 /// Timeout for finding a fork's boundary in its source.
 pub(crate) const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(60);

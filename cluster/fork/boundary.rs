@@ -4,11 +4,13 @@
 //! Stored data never changes, so the boundary is still valid when the fork is applied, unless the source was deleted and
 //! created anew.
 
+use tokio::time::timeout;
+use weir_budget::Reservation;
 use weir_protocol::{Consistency, CreateError, Fault, ForkRequest, Offset, Read, ReadError, ReadFrom, ReadResult};
 use weir_storage::Boundary;
 
 use super::Forks;
-use crate::limits::{BOUNDARY_READ_BYTES, BOUNDARY_TIMEOUT};
+use crate::limits::{BOUNDARY_PAGE_MEMORY_BYTES, BOUNDARY_READ_BYTES, BOUNDARY_TIMEOUT, READ_TIMEOUT};
 
 const TIMED_OUT: Fault = Fault::Unavailable("finding the fork's offset in its source timed out");
 const SOURCE_RECREATED: Fault = Fault::Unavailable("the fork's source was recreated during the request");
@@ -16,7 +18,7 @@ const SOURCE_RECREATED: Fault = Fault::Unavailable("the fork's source was recrea
 impl Forks {
     /// Finds the boundary of a fork at a given offset. The rules for boundaries are in `src/storage/rules/fork`.
     pub(super) async fn boundary(&self, request: &ForkRequest) -> Result<Boundary, CreateError> {
-        let result = tokio::time::timeout(BOUNDARY_TIMEOUT, self.find_boundary(request)).await;
+        let result = timeout(BOUNDARY_TIMEOUT, self.find_boundary(request)).await;
         result.unwrap_or(Err(TIMED_OUT.into()))
     }
 
@@ -27,7 +29,7 @@ impl Forks {
             return Err(SOURCE_RECREATED.into());
         };
         let overshoot = CreateError::ForkSubOffsetOvershoot;
-        let mut page = self.source_page(request, anchor).await?;
+        let (mut page, mut memory) = self.source_page(request, anchor).await?;
         let source_id = page.incarnation.id;
         let is_json = page.content_type.is_json();
         if !is_json {
@@ -52,7 +54,9 @@ impl Forks {
             if page.at_tail || page.is_empty() {
                 return Err(overshoot);
             }
-            page = self.source_page(request, page.next_offset).await?;
+            // Other searches get their turn between two pages.
+            drop((page, memory));
+            (page, memory) = self.source_page(request, at).await?;
             if page.incarnation.id != source_id {
                 return Err(SOURCE_RECREATED.into());
             }
@@ -60,7 +64,9 @@ impl Forks {
         Ok(Boundary { source_id, base: at })
     }
 
-    async fn source_page(&self, request: &ForkRequest, from: Offset) -> Result<ReadResult, CreateError> {
+    async fn source_page(&self, request: &ForkRequest, from: Offset) -> Result<(ReadResult, Reservation), CreateError> {
+        let reserved = timeout(READ_TIMEOUT, self.boundary_pages.reserve(BOUNDARY_PAGE_MEMORY_BYTES));
+        let memory = reserved.await.map_err(|_| Fault::Overloaded)?;
         let read = Read {
             from: ReadFrom::At(from),
             max_bytes: BOUNDARY_READ_BYTES,
@@ -68,7 +74,7 @@ impl Forks {
             renews: false,
         };
         let page = self.read(&request.source, read).await;
-        page.map(|page| page.value).map_err(|error| match error {
+        page.map(|page| (page.value, memory)).map_err(|error| match error {
             ReadError::NotFound => CreateError::SourceNotFound,
             ReadError::Gone => CreateError::SourceGone,
             ReadError::OffsetBeyondTail => CreateError::ForkOffsetBeyondTail,

@@ -5,6 +5,7 @@
 //! | `create` | creating a fork in steps: retain the source, create the fork, release the source if that failed |
 //! | `boundary` | finding the offset where a fork leaves its source, by reading |
 //! | `read` | reading data that a fork inherited from another group |
+//! | `ancestry` | the way of such a read through a chain of forks, and its memory |
 //! | `ops` | reads in one group: inherited data |
 //! | `orphans` | releases references without a fork now, for an erasure |
 //! | `outbox_relay` | background work: releases the sources of deleted forks, and references without a fork |
@@ -21,6 +22,7 @@
 //!   created.
 //! - Every step is idempotent.
 
+mod ancestry;
 mod boundary;
 mod create;
 #[cfg(any(test, feature = "mutants"))]
@@ -35,7 +37,10 @@ mod tests;
 
 use std::sync::Arc;
 
+use weir_budget::Budget;
+
 use self::outbox_relay::OutboxRelay;
+use crate::limits::BOUNDARY_PAGE_MEMORY_BYTES;
 use crate::replicas::Router;
 
 pub(crate) use ops::serve_fetch;
@@ -45,12 +50,19 @@ pub(crate) use outbox_relay::spawn;
 pub(crate) struct Forks {
     router: Arc<Router>,
     relay: OutboxRelay,
+    /// A search for a boundary holds this while it walks an ancestry, and that holds its memory while it waits for working
+    /// memory. With one budget, they could block each other.
+    boundary_pages: Arc<Budget>,
+    ancestries: Arc<Budget>,
 }
 
 impl Forks {
     pub(crate) fn new(router: Arc<Router>) -> Self {
+        let share_bytes = router.context().working_memory.limit() / 4;
         Self {
             router,
+            boundary_pages: Budget::new(share_bytes, BOUNDARY_PAGE_MEMORY_BYTES),
+            ancestries: Budget::new(share_bytes, 0),
             relay: OutboxRelay::default(),
         }
     }

@@ -2,8 +2,9 @@
 
 use weir_consensus::peer::MemoryPermit;
 use weir_protocol::{Consistency, Described, Fault, Offset, Read, ReadError, ReadFrom, ReadResult, Run, StreamName};
-use weir_storage::{Fetched, RemoteRange};
+use weir_storage::Fetched;
 
+use super::ancestry::Ancestry;
 use super::{Forks, ops};
 use crate::group::Group;
 
@@ -72,9 +73,10 @@ impl Forks {
         };
         let range = &inherited.place;
         let mut can_continue = true;
-        let mut chain = vec![range.clone()];
+        let limit = start.position().saturating_add(read.max_bytes);
+        let mut ancestry = Ancestry::new(range.clone(), limit, &self.ancestries);
         while can_continue && partial.at < range.until && !partial.is_full() {
-            let (runs, next) = self.fetch(&mut chain, partial.at, partial.bytes_left).await?;
+            let (runs, next) = self.fetch(&mut ancestry, partial.at, partial.bytes_left).await?;
             can_continue = partial.try_add(runs, next);
         }
         let mut result = ReadResult {
@@ -115,25 +117,20 @@ impl Forks {
         Ok(described.with(result))
     }
 
-    /// Fetches data from `from` on. `chain` begins with the range that the fork inherited. Each further range is one that
-    /// the source of the previous range inherited in turn. The last range has the data at `from`. After its end, reading
-    /// continues in the range before it, so the chain is walked only once.
+    /// Fetches data from `from` on, from the source that has it.
     async fn fetch(
         &self,
-        chain: &mut Vec<RemoteRange>,
+        ancestry: &mut Ancestry,
         from: Offset,
         max_bytes: u64,
     ) -> Result<(Vec<Run>, Offset), ReadError> {
-        while chain.len() > 1 && chain.last().is_some_and(|range| range.until <= from) {
-            chain.pop();
-        }
         loop {
-            let range = chain.last().ok_or(RECREATED)?;
+            let range = ancestry.range_at(from);
             if range.is_lost() {
                 return Err(ReadError::Fault(Fault::Damaged {
                     cause: format!("a recovery has lost what its forks inherited from {}", range.source),
                     from: Some(from),
-                    resume: chain.iter().map(|range| range.until).min(),
+                    resume: Some(range.until),
                 }));
             }
             let fetched = self.router.on(&range.source, |group| async move {
@@ -141,7 +138,7 @@ impl Forks {
             });
             match fetched.await? {
                 Fetched::Messages { runs, next_offset } => return Ok((runs, next_offset)),
-                Fetched::RemoteRange(next) => chain.push(next),
+                Fetched::RemoteRange(next) => ancestry.descend(next)?,
                 Fetched::Behind => {
                     return Err(Fault::Unavailable("the fork's source is temporarily unavailable").into());
                 }

@@ -132,6 +132,16 @@ class Greedy:
         for fork in forks:
             self.ask("DELETE", fork)
 
+    def fork_far_at_once(self) -> None:
+        headers = JSON | {
+            "Stream-Forked-From": f"{ROOT}/{self.tenant.name}/large/2",
+            "Stream-Fork-Offset": "-1",
+            # Beyond the last message, so that the search reads all and leaves no fork.
+            "Stream-Fork-Sub-Offset": str(MAX_BODY * 8),
+            "Content-Length": "0",
+        }
+        self.hold([self.tenant.head("PUT", f"forks/far-{number}", headers) for number in range(100)])
+
     def subscribe(self) -> None:
         name, subscription = self.tenant.name, self.subscription()
         self.ask("PUT", "wakes", headers=JSON)
@@ -171,6 +181,7 @@ LOADS: dict[str, Callable[[Greedy], None]] = {
         Greedy.list_many,
         Greedy.nest_and_produce,
         Greedy.fork,
+        Greedy.fork_far_at_once,
         Greedy.subscribe,
         Greedy.link_and_leave,
         Greedy.work,

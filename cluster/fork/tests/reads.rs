@@ -138,3 +138,24 @@ async fn create_with_large_sub_offset() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_for_boundary_waits_only_for_memory_of_its_own_client() {
+    let world = World::new().await;
+    let source = world.name("s", 0);
+    world.made(&source, text()).await;
+    world.append(&source, &["one"]).await;
+    let forks = &world.streams().forks;
+    let request = fork(&source, Some(0), 2).fork.unwrap();
+    let memory = forks.boundary_pages.reserve(forks.boundary_pages.limit()).await;
+    let mut search = std::pin::pin!(forks.boundary(&request));
+    assert!(
+        tokio::time::timeout(Duration::from_millis(300), &mut search)
+            .await
+            .is_err()
+    );
+    let other = weir_budget::Client::named("other").run(forks.boundary(&request));
+    assert_eq!(other.await.unwrap().base.position(), 2);
+    drop(memory);
+    assert_eq!(search.await.unwrap().base.position(), 2);
+}
