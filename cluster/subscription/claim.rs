@@ -1,5 +1,6 @@
 //! Gives the wake of a pull subscription to a worker.
 
+use tokio::time::{sleep, timeout};
 use weir_protocol::Feature;
 use weir_storage::subscriptions::Selection;
 use weir_subscription::{
@@ -9,6 +10,7 @@ use weir_subscription::{
 use super::Service;
 use super::positions::{Policy, unwatched};
 use super::service::subscription_of;
+use crate::limits::{MIN_FULL_PAGE_LINKS, READ_TIMEOUT, SUBSCRIPTION_PAUSE};
 
 impl Service {
     pub(super) async fn claim_for(
@@ -88,8 +90,29 @@ impl Service {
     /// Makes every acknowledged append visible: delivers the notifications in flight, then reads the unwatched streams.
     async fn barrier(&self, id: &str) -> Result<StreamPositions, Refusal> {
         self.catch_up(id).await?;
-        let stored = self.load(id, Selection::Active).await?;
+        let loaded = timeout(READ_TIMEOUT, self.load_with_all_unwatched(id)).await;
+        let stored = loaded.map_err(|_| {
+            Refusal::new(
+                Code::Unavailable,
+                "the subscription's new links are still being checked",
+            )
+        })??;
         self.positions(unwatched(&stored), Some(&stored), Policy::Required)
             .await
+    }
+
+    /// A read has only a page of the unwatched links. So this waits until the leader has watched the others, or has found work.
+    async fn load_with_all_unwatched(&self, id: &str) -> Result<Subscription, Refusal> {
+        loop {
+            let stored = self.load(id, Selection::Active).await?;
+            let unwatched = stored.links.values().filter(|link| !link.watched);
+            let has_all = unwatched.count() < MIN_FULL_PAGE_LINKS || !self.has(Feature::IndexedLinks);
+            if has_all || stored.wake.is_some() {
+                return Ok(stored);
+            }
+            drop(stored);
+            weir_budget::release_kept();
+            sleep(SUBSCRIPTION_PAUSE).await;
+        }
     }
 }

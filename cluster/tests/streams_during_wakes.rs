@@ -137,3 +137,20 @@ async fn claim_reports_appends_since_wake_began() {
     assert_eq!(finish(&node, &claimed).await, Ok(false));
     node.close().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn claim_sees_write_beyond_first_page_of_new_links() {
+    let mut place = Place::new().await;
+    let node = subscribed(&mut place, 60_000).await;
+    let subscriptions = node.subscriptions();
+    let config = Config {
+        pattern: None,
+        streams: (1000..=4000).map(|number| format!("named/{number}")).collect(),
+        ..pull("in/*")
+    };
+    subscriptions.create("many", config, BASE_URL).await.unwrap();
+    write(&node, "named/4000").await;
+    let claimed = subscriptions.claim("many", "w".to_owned()).await.unwrap();
+    assert!(claimed.subscription.links["named/4000"].is_pending());
+    node.close().await.unwrap();
+}
