@@ -217,6 +217,9 @@ impl Rounds {
             && let Some(disaster) = DISASTERS[self.number as usize % DISASTERS.len()]
         {
             disaster.strike_last(&mut stage, &[]).await?;
+            // Until then, a recovered cluster neither splits nor erases its objects.
+            operator::demand(&stage, 1, &["scrub"]).await;
+            operator::demand(&stage, 1, &["tier", "prune", "--yes"]).await;
         }
         self.erase_oldest(&stage).await
     }
