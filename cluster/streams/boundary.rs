@@ -3,7 +3,7 @@
 use weir_protocol::{Consistency, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, StreamName, Streams as _};
 
 use super::ClusterStreams;
-use crate::limits::SWEEP_LOOK_BACK_BYTES;
+use crate::limits::{SWEEP_LOOK_BACK_BYTES, UNRESERVED_BYTES};
 
 /// The last message boundary at or before `target`, or else `earliest`. `None` if a read fails.
 pub(crate) async fn round_down(
@@ -43,7 +43,9 @@ pub(crate) async fn round_down(
         }
     }
     while boundary < target {
-        match read_end(boundary, target - boundary).await? {
+        // A read reserves memory only for a message beyond its limit.
+        let max_bytes = UNRESERVED_BYTES.min(target - boundary);
+        match read_end(boundary, max_bytes).await? {
             end if end <= target => boundary = end,
             _ => break,
         }

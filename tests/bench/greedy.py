@@ -142,6 +142,10 @@ class Greedy:
         }
         self.hold([self.tenant.head("PUT", f"forks/far-{number}", headers) for number in range(100)])
 
+    def trim_inside_large_at_once(self) -> None:
+        headers = {"Weir-Trim-Before": f"{0:016}_{MAX_BODY - 1:016}", "Content-Length": 0}
+        self.hold([self.tenant.head("POST", "large/0", headers)] * 100)
+
     def subscribe(self) -> None:
         name, subscription = self.tenant.name, self.subscription()
         self.ask("PUT", "wakes", headers=JSON)
@@ -182,6 +186,7 @@ LOADS: dict[str, Callable[[Greedy], None]] = {
         Greedy.nest_and_produce,
         Greedy.fork,
         Greedy.fork_far_at_once,
+        Greedy.trim_inside_large_at_once,
         Greedy.subscribe,
         Greedy.link_and_leave,
         Greedy.work,

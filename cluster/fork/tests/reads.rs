@@ -159,3 +159,25 @@ async fn search_for_boundary_waits_only_for_memory_of_its_own_client() {
     drop(memory);
     assert_eq!(search.await.unwrap().base.position(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rounding_a_trim_waits_for_memory_of_large_inherited_message() {
+    let world = World::new().await;
+    let (source, name) = (world.name("s", 0), world.name("n", 3));
+    world.made(&source, text()).await;
+    world.append(&source, &[&"x".repeat(1_000_000), "rest"]).await;
+    world.made(&name, fork(&source, None, 0)).await;
+    let incarnation = world.read(&name, ReadFrom::Now, 1).await.unwrap().incarnation;
+    let streams = world.streams();
+    let budget = &streams.router.context().working_memory;
+    let memory = budget.reserve(budget.limit()).await;
+    let rounding = crate::streams::round_down(streams, &name, incarnation, 0, 999_999, true);
+    let mut rounding = std::pin::pin!(rounding);
+    assert!(
+        tokio::time::timeout(Duration::from_millis(300), &mut rounding)
+            .await
+            .is_err()
+    );
+    drop(memory);
+    assert_eq!(rounding.await, Some(0));
+}
