@@ -1,47 +1,52 @@
 //! Finds the times for which a series has lost its points.
 //!
 //! Within a chain, the numbers of the points show a loss. The numbers of folders do not, as an abandoned copy uses one up. So
-//! each chain has a file `follows-NAME` with the name of the chain before it.
+//! a new chain leaves a file `next-NAME` in the backups before it. Pruning never keeps those longer than the chain.
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::SystemTime;
 
-use weir_bucket::Folder;
-
-use super::manifest::{FILE, failed};
+use super::manifest::FILE;
 use super::member::{Member, begun_at, cluster_of, entries, entries_if_allowed};
 use super::{BackupError, Series, points};
 
-const FOLLOWS_PREFIX: &str = "follows-";
+const NEXT_PREFIX: &str = "next-";
 
-const FOLLOWS_TEXT: &[u8] = b"The name of this file says which folder has the points before these.\n";
+const NEXT_TEXT: &[u8] = b"The name of this file says which folder has later points.\n";
 
-/// Lost points between two that still exist.
+/// A time whose points are lost.
 #[derive(Debug, Clone)]
 pub struct Gap {
     after: SystemTime,
-    before: SystemTime,
+    /// `None` if the series has nothing later.
+    before: Option<SystemTime>,
     cause: String,
 }
 
 impl Gap {
-    /// Whether a lost point may have been the last one by this time.
-    pub(super) fn contains(&self, time: SystemTime) -> bool {
-        (self.after..self.before).contains(&time)
+    /// Whether a lost point may have been the last one by a time, or the last of all.
+    #[must_use]
+    pub fn affects(&self, at: Option<SystemTime>) -> bool {
+        match at {
+            Some(at) => self.after <= at && self.before.is_none_or(|before| at < before),
+            None => self.before.is_none(),
+        }
     }
 }
 
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let after = humantime::format_rfc3339_seconds(self.after);
-        let before = humantime::format_rfc3339_seconds(self.before);
-        write!(f, "the points between {after} and {before} are lost ({})", self.cause)
+        write!(f, "the points after {}", humantime::format_rfc3339_seconds(self.after))?;
+        if let Some(before) = self.before {
+            write!(f, " and before {}", humantime::format_rfc3339_seconds(before))?;
+        }
+        write!(f, " are lost ({})", self.cause)
     }
 }
 
 impl Series {
-    /// The gaps that listings show. Chains before a cluster's oldest one count as pruned.
+    /// The gaps that listings show.
     ///
     /// # Errors
     /// If the series cannot be listed.
@@ -49,62 +54,88 @@ impl Series {
         if points::chain_of(&self.0).is_some() {
             return Ok(Vec::new());
         }
-        if self.0.path().ends_with(FILE) {
-            return self.0.parent().map_or(Ok(Vec::new()), |parent| Self(parent).gaps());
-        }
-        let entries = entries_if_allowed(&self.0)?.unwrap_or_default();
-        let mut chains = self.members(&entries)?;
-        chains.extend(self.top_level(entries));
-        chains.retain(Member::is_chain);
-        let mut gaps = Vec::new();
-        let mut last_times = HashMap::new();
-        for chain in &chains {
-            let cluster = cluster_of(&chain.name);
-            let mut lost_chain = lost_predecessor(chain, &chains).filter(|_| last_times.contains_key(&cluster));
-            let mut next_number = 1;
-            // An unreadable chain must not keep others from being restored. A listing of the series reports it.
-            for point in points::list(&chain.folder, None).unwrap_or_default() {
-                let last_time = last_times.insert(cluster, point.completed_at);
-                let cause = match lost_chain.take() {
-                    Some(name) => Some(format!("the folder {name} is missing")),
-                    None if point.number > next_number => {
-                        Some(format!("files of {} are missing", chain.folder.path().display()))
-                    }
-                    None => None,
-                };
-                if let (Some(cause), Some(after)) = (cause, last_time.or(begun_at(&chain.name))) {
-                    let before = point.completed_at;
-                    gaps.push(Gap { after, before, cause });
-                }
-                next_number = point.number.saturating_add(1);
-            }
-        }
+        let is_exact = self.0.path().ends_with(FILE);
+        let series = self.0.parent().filter(|_| is_exact).map_or_else(|| self.clone(), Self);
+        let entries = entries_if_allowed(&series.0)?.unwrap_or_default();
+        let members = if is_exact {
+            Vec::new()
+        } else {
+            series.members(&entries)?
+        };
+        let mut gaps = lost_chains(&members);
+        gaps.extend(series.top_level(entries).iter().chain(&members).flat_map(lost_points));
         Ok(gaps)
     }
 
-    /// Records in a new chain's folder which chain it follows.
-    pub(super) fn record_predecessor(&self, cluster: &str, folder: &Folder) -> Result<(), BackupError> {
-        let members = self.members(&entries(&self.0)?)?;
-        let Some(last) = members
-            .iter()
-            .rfind(|member| member.is_of(cluster) && member.is_chain())
-        else {
-            return Ok(());
-        };
-        let name = format!("{FOLLOWS_PREFIX}{}", last.name);
-        folder
-            .write(&name, FOLLOWS_TEXT)
-            .map_err(|source| failed(&folder.path().join(name), source))
+    /// Names a chain in the cluster's last backup and last chain before it, once it has a point.
+    pub(super) fn announce_chain(&self, name: &str) -> Result<(), BackupError> {
+        let mut earlier = self.members(&entries(&self.0)?)?;
+        earlier.truncate(earlier.iter().position(|member| member.name == name).unwrap_or(0));
+        earlier.retain(|member| cluster_of(&member.name) == cluster_of(name) && !member.is_unfinished());
+        let last_chain = earlier.iter().rfind(|member| member.is_chain());
+        let last_backup = earlier.last().filter(|member| !member.is_chain());
+        for member in last_chain.into_iter().chain(last_backup) {
+            // An old backup may be write-protected, which must not stop points.
+            let _ = member.folder.write(&format!("{NEXT_PREFIX}{name}"), NEXT_TEXT);
+        }
+        Ok(())
     }
 }
 
 /// The chain that a file's name refers to.
-pub(super) fn predecessor_of(file: &str) -> Option<&str> {
-    file.strip_prefix(FOLLOWS_PREFIX)
-        .filter(|name| cluster_of(name).is_some())
+pub(super) fn successor_of(file: &str) -> Option<&str> {
+    file.strip_prefix(NEXT_PREFIX).filter(|name| cluster_of(name).is_some())
 }
 
-fn lost_predecessor<'a>(chain: &'a Member, chains: &[Member]) -> Option<&'a str> {
-    let name = chain.file_names().find_map(predecessor_of)?;
-    chains.iter().all(|other| other.name != name).then_some(name)
+fn lost_chains(members: &[Member]) -> Vec<Gap> {
+    let finished = Vec::from_iter(members.iter().filter(|member| !member.is_unfinished()));
+    let mut known = BTreeSet::from_iter(finished.iter().map(|member| member.name.as_str()));
+    let mut gaps = Vec::new();
+    for (index, member) in finished.iter().enumerate().rev() {
+        for name in member.file_names().filter_map(successor_of) {
+            let Some(after) = begun_at(name).filter(|_| known.insert(name)) else {
+                continue;
+            };
+            // Another cluster's backups may be from before the lost chain.
+            let is_later = |later: &&&Member| cluster_of(&later.name) == cluster_of(name) || later.name.as_str() > name;
+            let next = finished[index + 1..].iter().find(is_later);
+            gaps.push(Gap {
+                after,
+                before: next.and_then(|next| first_time(next)),
+                cause: format!("the folder {name} is missing"),
+            });
+        }
+    }
+    gaps
+}
+
+fn first_time(member: &Member) -> Option<SystemTime> {
+    let first = points_of(member).into_iter().next();
+    first.map(|point| point.completed_at).or(begun_at(&member.name))
+}
+
+fn lost_points(member: &Member) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    let mut last_time = begun_at(&member.name);
+    let mut next_number = 1;
+    for point in points_of(member) {
+        if let Some(after) = last_time.filter(|_| point.number > next_number) {
+            gaps.push(Gap {
+                after,
+                before: Some(point.completed_at),
+                cause: format!("files of {} are missing", member.folder.path().display()),
+            });
+        }
+        last_time = Some(point.completed_at);
+        next_number = point.number.saturating_add(1);
+    }
+    gaps
+}
+
+fn points_of(member: &Member) -> Vec<points::ListedPoint> {
+    if !member.is_chain() {
+        return Vec::new();
+    }
+    // An unreadable chain must not keep others from being restored. A listing of the series reports it.
+    points::list(&member.folder, None).unwrap_or_default()
 }

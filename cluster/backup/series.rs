@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use weir_bucket::{Entry, Folder};
 
+use super::gaps::successor_of;
 use super::manifest::{FILE, failed};
 use super::member::{
     CLUSTER_DIGITS, DAMAGED_FILE, Member, begun_at, cluster_of, entries, entries_if_allowed, has_points,
@@ -27,8 +28,8 @@ pub struct Series(pub Folder);
 pub(super) struct LastChain {
     pub(super) name: String,
     pub(super) folder: Folder,
-    /// Whether `verify` has found that its last point cannot be restored.
-    pub(super) is_damaged: bool,
+    /// Why it must not be continued.
+    pub(super) ended_by: Option<String>,
     /// When a later backup began that is still unfinished.
     pub(super) successor_begun_at: Option<SystemTime>,
 }
@@ -46,6 +47,10 @@ impl Series {
     /// If the series cannot be listed or written to.
     pub fn begin(&self, cluster: &str, mut now: SystemTime) -> Result<(String, Target), BackupError> {
         let entries = entries(&self.0)?;
+        if has_points(&entries) && entries.iter().any(|entry| is_backup_file(&entry.name)) {
+            let problem = "it is a folder of a series. Give the series, in which it lies";
+            return Err(self.refusal(problem));
+        }
         let members = self.members(&entries)?;
         let mut last = members.iter().filter_map(|member| member.number).max().unwrap_or(0);
         for member in &members {
@@ -87,10 +92,6 @@ impl Series {
     /// A cluster's last finished backup, if that is a chain.
     pub(super) fn last_chain(&self, cluster: &str) -> Result<Option<LastChain>, BackupError> {
         let entries = entries(&self.0)?;
-        if has_points(&entries) && entries.iter().any(|entry| is_backup_file(&entry.name)) {
-            let problem = "it is a folder of a series. Give the series, in which it lies";
-            return Err(self.refusal(problem));
-        }
         let mut successor_begun_at = None;
         for member in self
             .members(&entries)?
@@ -102,11 +103,15 @@ impl Series {
                 successor_begun_at = successor_begun_at.or(begun_at(&member.name));
                 continue;
             }
-            let is_damaged = member.has_file(DAMAGED_FILE);
+            let lost = member.file_names().find_map(successor_of);
+            let mut ended_by = lost.map(|name| format!("the folder {name} is missing"));
+            if member.has_file(DAMAGED_FILE) {
+                ended_by = Some(format!("verify has found damage in {}", member.name));
+            }
             return Ok(member.is_chain().then_some(LastChain {
                 name: member.name,
                 folder: member.folder,
-                is_damaged,
+                ended_by,
                 successor_begun_at,
             }));
         }
@@ -129,8 +134,8 @@ impl Series {
     /// # Errors
     /// If there is none, or its manifest cannot be read.
     pub fn find_latest(&self) -> Result<Latest, BackupError> {
-        let (folder, warnings) = self.select(None, None)?.unwrap_or_else(|| (self.0.clone(), Vec::new()));
-        Latest::read(folder, warnings)
+        self.find(None, None)?
+            .map_or_else(|| Latest::read(self.0.clone(), Vec::new()), Ok)
     }
 
     /// As [`Series::find_latest`], among the backups and points that were complete by a time. `None` if all are later. Another
@@ -143,14 +148,20 @@ impl Series {
             return Ok(None);
         };
         let mut found = Latest::read(folder, warnings)?;
+        for gap in self.gaps()?.iter().filter(|gap| gap.affects(at)) {
+            if at.is_none() {
+                return Err(self.refusal(&format!(
+                    "{gap}. To go without them, give {}",
+                    found.folder.path().display()
+                )));
+            }
+            let warning = format!("{gap}, so this may not be the last one by that time");
+            found.warnings.push(warning);
+        }
         let Some(at) = at else { return Ok(Some(found)) };
         if found.completed_at.is_none() {
             let warning = "the backup does not record when it was complete, so it may have later changes";
             found.warnings.push(warning.to_owned());
-        }
-        for gap in self.gaps()?.iter().filter(|gap| gap.contains(at)) {
-            let warning = format!("{gap}, so this may not be the last one by that time");
-            found.warnings.push(warning);
         }
         Ok(found.completed_at.is_none_or(|time| time <= at).then_some(found))
     }
@@ -218,21 +229,22 @@ impl Series {
 
     /// Fails if another cluster has added points since the first backup of `selected`'s, as a copy's original does.
     fn refuse_rival(&self, selected: &Member, earlier: &[Member], at: Option<SystemTime>) -> Result<(), BackupError> {
-        let is_foreign = |member: &&Member| member.is_chain() && cluster_of(&member.name) != cluster_of(&selected.name);
-        let Some(rival) = earlier.iter().rfind(is_foreign) else {
-            return Ok(());
-        };
-        let last_point = rival.choices(at)?.first().and_then(points::chain_of);
         let is_own = |member: &&Member| cluster_of(&member.name) == cluster_of(&selected.name);
         let first = earlier.iter().find(is_own).unwrap_or(selected);
-        if last_point.map(|(_, point)| point.completed_at) <= begun_at(&first.name) {
-            return Ok(());
+        for rival in earlier
+            .iter()
+            .rev()
+            .filter(|member| member.is_chain() && !is_own(member))
+        {
+            let last_point = rival.choices(at)?.first().and_then(points::chain_of);
+            if last_point.map(|(_, point)| point.completed_at) > begun_at(&first.name) {
+                return Err(self.refusal(&format!(
+                    "two clusters have written to it at the same time. Give one of its folders, such as {} or {}",
+                    rival.name, selected.name
+                )));
+            }
         }
-        let problem = format!(
-            "two clusters have written to it at the same time. Give one of its folders, such as {} or {}",
-            rival.name, selected.name
-        );
-        Err(self.refusal(&problem))
+        Ok(())
     }
 
     /// Fails if a cluster with points began empty after another one. A job follows nodes that have lost all their volumes.
@@ -246,8 +258,8 @@ impl Series {
             return Ok(());
         };
         let epoch_of = |point: &Folder| points::Point::open(point).ok()??.epoch();
-        // A restore gives a cluster an epoch.
-        if first.choices(None)?.iter().find_map(epoch_of) != Some(0) {
+        let epoch = first.choices(None)?.iter().find_map(epoch_of);
+        if epoch.is_none_or(|epoch| epoch & weir_meta::EPOCH_OF_COPY != 0) {
             return Ok(());
         }
         Err(self.refusal(&format!(
@@ -277,8 +289,9 @@ impl Series {
                 // A folder with nothing but a user's files is what pruning leaves.
                 Some(files) => files.iter().any(|file| is_backup_file(&file.name)),
             };
-            if is_backup {
-                members.push(Member::new(name.clone(), folder, files).without_empty_points()?);
+            let member = Member::new(name.clone(), folder, files).without_empty_points()?;
+            if is_backup || member.is_chain() {
+                members.push(member);
             }
         }
         // The entries are sorted by name, and the sort is stable.

@@ -51,6 +51,7 @@ pub use ids::{ClusterId, GroupId, IdError, NodeId, NodeUuid, ReplicaId};
 pub use slots::{Slot, SlotTable, slot_of};
 pub use split::{ExtendedCommand, POLICIES_PATH, SPLIT_VERSION, Split, SplitCommand, SplitStage, Splits, Unsplittable};
 pub use state::{
-    Cluster, EPOCH_VERSION, GroupInfo, MetaState, Move, NEWEST_VERSION, NodeInfo, NodeState, Replica, TOKENS_VERSION,
+    Cluster, EPOCH_OF_COPY, EPOCH_VERSION, GroupInfo, MetaState, Move, NEWEST_VERSION, NodeInfo, NodeState, Replica,
+    TOKENS_VERSION,
 };
 pub use tokens::TokenInfo;

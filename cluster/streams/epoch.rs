@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use futures_util::future::Either;
 use tokio::sync::watch;
-use weir_meta::{MetaCommand, MetaState};
+use weir_meta::{EPOCH_OF_COPY, MetaCommand, MetaState};
 use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
@@ -26,9 +26,9 @@ pub(crate) fn random_epoch() -> u64 {
     epoch
 }
 
-/// The command that begins a new epoch.
+/// The command that begins the epoch of a restored cluster.
 pub(crate) fn new_epoch() -> MetaCommand {
-    MetaCommand::SetEpoch(random_epoch())
+    MetaCommand::SetEpoch(random_epoch() | EPOCH_OF_COPY)
 }
 
 /// The cluster's streams, with the incarnations that clients see.

@@ -632,13 +632,43 @@ fn points_that_are_lost_between_chains_are_reported() {
         for text in [said(&["backups", series]), said(&["verify", series])] {
             assert!(text.contains(&format!("are lost ({cause}")), "{text}");
         }
-        let text = said(&["verify", series, "--at", time]);
+        let text = command(&cluster, 0, &["verify", series, "--at", time]).unwrap_err();
         assert!(text.contains("may not be the last"), "{text}");
     };
     fs::remove_file(location(&last)).unwrap();
     assert_reported(&last, "files of");
     fs::remove_dir_all(chain(&middle)).unwrap();
     assert_reported(&middle, "the folder");
+
+    let newest = add_full_copy(&cluster, series);
+    fs::remove_dir_all(chain(&newest)).unwrap();
+    let refusal = command(&cluster, 0, &["verify", series]).unwrap_err();
+    assert!(refusal.contains("To go without them"), "{refusal}");
+    let next = add_point(&cluster, series);
+    assert_ne!(chain(&next), chain(&last));
+    assert_reported(&newest, "the folder");
+
+    // Its points and packs suffice.
+    for entry in fs::read_dir(chain(&next)).unwrap() {
+        let _ = fs::remove_file(entry.unwrap().path());
+    }
+    let verified = json_of(Ok(command(&cluster, 0, &["verify", series, "--json"]).unwrap()));
+    assert_eq!(verified["location"], next["location"]);
+    assert_eq!(verified["gaps"].as_array().unwrap().len(), 3, "{verified}");
+}
+
+#[test]
+fn loss_of_first_chain_after_full_backup_is_reported() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    command(&cluster, 0, &["backup", series, "--keep", "3"]).unwrap();
+    let point = add_point(&cluster, series);
+    let nested = command(&cluster, 0, &["backup", chain(&point).to_str().unwrap(), "--keep", "1"]);
+    assert!(nested.unwrap_err().contains("a folder of a series"));
+    fs::remove_dir_all(chain(&point)).unwrap();
+    let refusal = command(&cluster, 0, &["verify", series]).unwrap_err();
+    assert!(refusal.contains("are lost"), "{refusal}");
 }
 
 #[test]
@@ -650,6 +680,9 @@ fn series_of_two_clusters_never_yields_the_wrong_one() {
     create(&stream(original, 0, "a"), "original");
     create(&stream(copy, 0, "a"), "copy");
     add_point(original, series);
+    // A recovery brings no streams back.
+    command(copy, 0, &["recover", "--yes"]).unwrap();
+    copy.wait_until_settled();
     add_point(copy, series);
     for next in [&["--keep", "9"][..], &["--point"]] {
         let refusal = command(original, 0, &["verify", series]).unwrap_err();

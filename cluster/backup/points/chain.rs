@@ -63,7 +63,6 @@ impl Series {
     pub fn begin_chain(&self, cluster: &str, now: SystemTime) -> Result<Chain, BackupError> {
         let (name, target) = self.begin(cluster, now)?;
         let folder = target.folder().clone();
-        self.record_predecessor(cluster, &folder)?;
         Ok(Chain {
             name,
             cluster: cluster.to_owned(),
@@ -87,8 +86,8 @@ impl Series {
         let Some(last) = self.last_chain(cluster)? else {
             return Ok(Resumed::None);
         };
-        if last.is_damaged {
-            return Ok(Resumed::Damaged(format!("verify has found damage in {}", last.name)));
+        if let Some(reason) = last.ended_by {
+            return Ok(Resumed::Damaged(reason));
         }
         let resumed = match known {
             Some(chain) if chain.name == last.name && list(&last.folder, chain.last.as_ref())?.is_empty() => {
@@ -256,6 +255,9 @@ impl Chain {
         if self.target.take().is_some() {
             self.mark_format()
                 .map_err(|source| failed(self.folder.path(), source))?;
+            if let Some(series) = self.folder.parent() {
+                Series(series).announce_chain(&self.name)?;
+            }
         }
         self.mark_last(&point, previous)
             .map_err(|source| failed(self.folder.path(), source))?;

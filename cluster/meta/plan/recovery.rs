@@ -36,7 +36,7 @@ pub struct RecoveryOptions {
     pub new_cluster: Option<ClusterId>,
     /// Whether the setting `force_new_cluster` asks for the recovery.
     pub is_forced: bool,
-    /// A random number, which becomes the [epoch](MetaState::epoch).
+    /// A random number, which becomes the [epoch](MetaState::epoch), but for [one bit](crate::EPOCH_OF_COPY).
     pub epoch: u64,
     /// Seconds since 1970.
     pub at: u64,
@@ -315,7 +315,11 @@ impl<'a> Planner<'a> {
             self.recovery.copied_from = previous.copied_from;
         }
         state.version += MARGIN;
-        state.epoch = self.options.epoch;
+        let origin = match self.options.new_cluster {
+            Some(_) => crate::EPOCH_OF_COPY,
+            None => state.epoch & crate::EPOCH_OF_COPY,
+        };
+        state.epoch = origin | (self.options.epoch & !crate::EPOCH_OF_COPY);
         state.markers.set_claim(pb::Claim::Marked);
         let cluster = state.cluster.as_mut().ok_or(PlanError::NoState)?;
         cluster.version = cluster.version.max(Feature::Recovery.version());

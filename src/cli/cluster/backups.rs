@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use serde_json::{Value, json};
-use weir_cluster::points::CLOCK_TOLERANCE;
+use weir_cluster::points::{CLOCK_TOLERANCE, Gap};
 use weir_cluster::{BackupError, BackupState, LatestBackup, ListedBackup, ListedPoint, Series};
 use weir_protocol::Timestamp;
 use weir_server::config;
@@ -42,7 +42,7 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
             exit: Exit::NotFound,
         });
     }
-    warn_of_gaps(&series)?;
+    let gaps = report_gaps(&series.gaps()?);
     if let [chain] = &listed[..]
         && chain.name == MANIFEST
         && !chain.points.is_empty()
@@ -87,14 +87,15 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
         }));
     }
     let text = table(["BACKUP", "BEGUN", "SIZE", "CLUSTER", "STATE"], &rows);
-    report(json, &json!({ "backups": values }), &shown_lines(&text))
+    report(json, &json!({ "backups": values, "gaps": gaps }), &shown_lines(&text))
 }
 
-pub(super) fn warn_of_gaps(series: &Series) -> Result<(), BackupError> {
-    for gap in series.gaps()? {
+/// Prints the gaps, and returns them for the JSON output.
+pub(super) fn report_gaps(gaps: &[Gap]) -> Value {
+    for gap in gaps {
         print_stderr(format_args!("weir: {gap}"));
     }
-    Ok(())
+    gaps.iter().map(Gap::to_string).collect()
 }
 
 fn list_points(chain: &ListedBackup) -> Result<(), ClientError> {
@@ -173,6 +174,7 @@ pub(super) fn describe_selected(backup: &LatestBackup) -> Value {
         "begun_at": backup.manifest.begun_at,
         "completed_at": backup.completed_at.map(|time| humantime::format_rfc3339_seconds(time).to_string()),
         "age_seconds": backup.age.map(|age| age.as_secs()),
+        "warnings": backup.warnings,
     })
 }
 

@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use weir_bucket::Folder;
 use weir_cluster::points::{VerifiedPoints, verify_points};
-use weir_cluster::{BackupError, BackupState, ListedPoint, Series};
+use weir_cluster::{BackupError, BackupState, LatestBackup, ListedPoint, Series};
 
 use super::backup::{describe, folder};
 use super::backups;
@@ -38,13 +38,22 @@ pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
         }
         latest => latest?,
     };
+    warn_of_others(&args.backup, &latest.folder);
+    let gaps = Series(folder(&args.backup)?).gaps()?;
+    verify_selected(&latest, backups::report_gaps(&gaps), json)?;
+    match gaps.iter().find(|gap| gap.affects(args.at)) {
+        Some(gap) => Err(ClientError::Unhealthy(gap.to_string())),
+        None => Ok(()),
+    }
+}
+
+fn verify_selected(latest: &LatestBackup, gaps: Value, json: bool) -> Result<(), ClientError> {
     let backup = &latest.folder;
     let manifest = &latest.manifest;
-    warn_of_others(&args.backup, backup);
-    backups::warn_of_gaps(&Series(folder(&args.backup)?))?;
     if let Some(points) = check_points(backup)? {
         let (mut value, _) = describe(backup.path(), manifest, "a point");
         value["age_seconds"] = json!(latest.age.map(|age| age.as_secs()));
+        value["gaps"] = gaps;
         return report_points(
             &points,
             value,
@@ -64,6 +73,7 @@ pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
     drop(progress);
     let (mut value, text) = describe(backup.path(), manifest, "an intact backup");
     value["age_seconds"] = json!(latest.age.map(|age| age.as_secs()));
+    value["gaps"] = gaps;
     report(json, &value, &format!("{text}, begun {}", latest.when()))
 }
 
