@@ -208,7 +208,11 @@ impl Ledger {
             return Ok(());
         }
         // The precondition of a repeated write fails if an earlier request has taken effect.
-        let is_duplicate = is_repeated && !is_create && matches!(status.as_u16(), 404 | 410 | 412);
+        let has_taken_effect = match status.as_u16() {
+            409 => header(&response, "stream-next-offset") == write.state.as_ref().map(|state| offset(state.tail())),
+            status => matches!(status, 404 | 410 | 412),
+        };
+        let is_duplicate = is_repeated && !is_create && has_taken_effect;
         if !status.is_success() && !is_duplicate {
             let text = String::from_utf8_lossy(&response.body);
             return Err(Error::state(format!(
