@@ -174,6 +174,9 @@ pub(crate) const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(60);
 /// before the fork is proposed.
 pub(crate) const NEAR_SUB_OFFSET: u64 = 1024;
 
+/// The same holds if the source has more than this after the fork's offset, as its messages may be large.
+pub(crate) const NEAR_BYTES: u64 = 256 * 1024;
+
 /// Concurrent reads of stores on a node with much memory. They share tokio's 512 blocking threads with the work of applying entries.
 pub(crate) const READS_IN_FLIGHT: usize = 128;
 

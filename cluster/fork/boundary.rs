@@ -1,5 +1,5 @@
 //! Finds a fork's boundary by reading: the offset where it leaves its source. This is needed if another group has the
-//! source's data at that offset, or if the boundary is many messages away.
+//! source's data at that offset, or if the boundary may be far away.
 //!
 //! Stored data never changes, so the boundary is still valid when the fork is applied, unless the source was deleted and
 //! created anew.

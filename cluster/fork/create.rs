@@ -1,15 +1,17 @@
 //! Creates forks whose source, or whose source's data, is in another group.
 
+use std::sync::Arc;
+
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Consistency, Create, CreateError, CreateStreamResult, Created, Fault, Feature, ForkRequest, HeadError, Offset,
-    StreamName, Written,
+    Consistency, Create, CreateError, CreateStreamResult, Created, Described, Fault, Feature, ForkRequest, HeadError,
+    Offset, StreamMetadata, StreamName, Written,
 };
 use weir_storage::{ExtendedOp, Op, Outcome, Reference, ResolvedOrigin, Retain, Retained};
 
 use super::Forks;
-use crate::group::unexpected_outcome;
-use crate::limits::{NEAR_SUB_OFFSET, RELEASE_WAIT};
+use crate::group::{Group, unexpected_outcome};
+use crate::limits::{NEAR_BYTES, NEAR_SUB_OFFSET, RELEASE_WAIT};
 use crate::replicas::write::{self, Inheritance};
 
 const SOURCE_CHANGED: Fault = Fault::Unavailable("the fork's source changed during the request");
@@ -88,7 +90,7 @@ impl Forks {
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         // An existing fork is recognized by its request alone, without a boundary.
-        if !is_far(request) || self.is_taken(name).await? {
+        if !self.is_far(request).await? || self.is_taken(name).await? {
             let op = Op::Create(name.clone(), create.clone());
             match self.propose_create(name, op, options).await {
                 Err(CreateError::Elsewhere) => {}
@@ -110,10 +112,7 @@ impl Forks {
         if !self.router.context().has(Feature::Snapshots) {
             return Ok(None);
         }
-        let head = |group: std::sync::Arc<crate::group::Group>| async move {
-            group.head(name, Consistency::Linearizable).await
-        };
-        match self.router.on(name, head).await {
+        match self.head(name).await {
             Ok(stream) => Ok(stream.snapshot.map(|snapshot| (stream.incarnation.id, snapshot))),
             Err(HeadError::NotFound | HeadError::Gone) => Ok(None),
             Err(HeadError::Fault(fault)) => Err(fault),
@@ -122,17 +121,32 @@ impl Forks {
 
     /// Whether the name is in use, also by a deleted stream that is kept for its forks.
     async fn is_taken(&self, name: &StreamName) -> Result<bool, Fault> {
-        match self
-            .router
-            .on(name, |group| async move {
-                group.head(name, Consistency::Linearizable).await
-            })
-            .await
-        {
+        match self.head(name).await {
             Ok(_) | Err(HeadError::Gone) => Ok(true),
             Err(HeadError::NotFound) => Ok(false),
             Err(HeadError::Fault(fault)) => Err(fault),
         }
+    }
+
+    /// Whether the boundary may be so far away that it is found by reading, before the fork is proposed. Otherwise, every
+    /// replica would go through the messages while it applies the fork, and hold up other writes.
+    pub(super) async fn is_far(&self, request: &ForkRequest) -> Result<bool, Fault> {
+        let Some(anchor) = request.offset.filter(|_| request.sub_offset > 0) else {
+            return Ok(false);
+        };
+        if request.sub_offset > NEAR_SUB_OFFSET {
+            return Ok(true);
+        }
+        match self.head(&request.source).await {
+            Ok(source) => Ok(source.next_offset.position().saturating_sub(anchor.position()) > NEAR_BYTES),
+            Err(HeadError::NotFound | HeadError::Gone) => Ok(false),
+            Err(HeadError::Fault(fault)) => Err(fault),
+        }
+    }
+
+    async fn head(&self, name: &StreamName) -> Result<Described<StreamMetadata>, HeadError> {
+        let head = |group: Arc<Group>| async move { group.head(name, Consistency::Linearizable).await };
+        self.router.on(name, head).await
     }
 
     /// First step: retains the source for the fork. Also returns the earliest offset that the fork inherits.
@@ -151,7 +165,7 @@ impl Forks {
             fork_id,
             boundary: None,
         };
-        if !is_far(request) {
+        if !self.is_far(request).await? {
             match self.propose_retain(retain.clone()).await {
                 Err(CreateError::Elsewhere) => {}
                 response => return response,
@@ -217,12 +231,6 @@ impl Forks {
             other => Err(unexpected_outcome(&other)),
         }
     }
-}
-
-/// Whether the boundary is so many messages away that it is found by reading, before the fork is proposed. Otherwise, every
-/// replica would count the messages while it applies the fork, and hold up other writes.
-fn is_far(request: &ForkRequest) -> bool {
-    request.offset.is_some() && request.sub_offset > NEAR_SUB_OFFSET
 }
 
 /// Whether a create has certainly created nothing, and never will.

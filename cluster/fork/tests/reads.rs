@@ -181,3 +181,21 @@ async fn rounding_a_trim_waits_for_memory_of_large_inherited_message() {
     drop(memory);
     assert_eq!(rounding.await, Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn boundary_in_large_message_is_found_before_proposing() {
+    let world = World::new().await;
+    let source = world.name("s", 0);
+    world.made(&source, text()).await;
+    world.append(&source, &[&"x".repeat(1_000_000), "rest"]).await;
+    for (offset, sub_offset, is_far) in [(0, 0, false), (0, 2, true), (7, 2, true), (1_000_000, 2, false)] {
+        let create = fork(&source, Some(offset), sub_offset);
+        let forks = &world.streams().forks;
+        assert_eq!(forks.is_far(create.fork.as_ref().unwrap()).await, Ok(is_far));
+        for group in [0, 5] {
+            let name = world.name(&format!("n-{offset}-{sub_offset}"), group);
+            let created = world.create(&name, create.clone()).await.unwrap();
+            assert_eq!(created.next_offset.position(), offset + sub_offset);
+        }
+    }
+}
