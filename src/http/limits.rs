@@ -222,3 +222,6 @@ pub(crate) const RETRY_AFTER_SECONDS: u16 = 1;
 
 /// How often a read of the last messages starts again after a concurrent trim.
 pub(crate) const TAIL_ATTEMPTS: usize = 4;
+
+/// How long the last messages are still counted for a client that has closed its sending side.
+pub(crate) const ABANDONED_TAIL_TIMEOUT: Duration = Duration::from_secs(5);

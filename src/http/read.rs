@@ -1,5 +1,6 @@
 //! GET: parses a read, finds its beginning, and dispatches to its mode (protocol sections 5.6 to 5.8).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
@@ -15,6 +16,7 @@ use weir_protocol::{
 use crate::app::{App, Shared};
 use crate::caching::Range;
 use crate::catch_up;
+use crate::connection::half_close::HalfClose;
 use crate::limits::TAIL_ATTEMPTS;
 use crate::live::{long_poll, sse};
 use crate::problem::{Code, Problem};
@@ -40,6 +42,8 @@ pub(crate) struct ReadRequest {
     pub(crate) from: ReadFrom,
     /// Begin with the last messages. Only with [`ReadFrom::Start`].
     tail: Option<Tail>,
+    /// Only with `tail`, which may count for long.
+    pub(crate) half_close: Option<Arc<HalfClose>>,
     /// Begin at the snapshot, if there is one. Only with [`ReadFrom::Start`].
     from_snapshot: bool,
     /// The client's limit of stored bytes. A larger first message is sent whole.
@@ -227,6 +231,7 @@ fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         name,
         from,
         tail,
+        half_close: tail.and_then(|_| parts.extensions.get().cloned()),
         from_snapshot,
         heartbeat: positive(&query, "heartbeat")?.map(Duration::from_secs),
         max_bytes: match positive(&query, "max_bytes")? {

@@ -4,11 +4,13 @@
 //! continues from `Stream-Next-Offset`. With `before`, it is the beginning: the client pages backwards from
 //! `Stream-Start-Offset`.
 
+use tokio::time::sleep;
 use weir_protocol::{Consistency, Described, Fault, Offset, Read, ReadError, ReadFrom, ReadResult};
 
 use crate::app::App;
 use crate::catch_up::{History, Limits};
-use crate::limits::TAIL_ATTEMPTS;
+use crate::limits::{ABANDONED_TAIL_TIMEOUT, TAIL_ATTEMPTS};
+use crate::live::half_closed;
 use crate::problem::Problem;
 use crate::read::{FirstRead, ReadRequest};
 
@@ -33,6 +35,19 @@ pub(crate) struct TailEnd {
 
 /// Counts the messages, and reads up to `chunk_bytes` of them.
 pub(crate) async fn read(app: &App, request: &ReadRequest, tail: Tail, chunk_bytes: u64) -> Result<FirstRead, Problem> {
+    // The counts of a client that gives up and retries would otherwise pile up.
+    let abandoned = async {
+        half_closed(request.half_close.as_ref()).await;
+        sleep(ABANDONED_TAIL_TIMEOUT).await;
+    };
+    tokio::select! {
+        biased;
+        result = count_and_read(app, request, tail, chunk_bytes) => result,
+        () = abandoned => Err(Fault::Unavailable("the client has closed its side while messages were counted").into()),
+    }
+}
+
+async fn count_and_read(app: &App, request: &ReadRequest, tail: Tail, chunk_bytes: u64) -> Result<FirstRead, Problem> {
     for _ in 0..TAIL_ATTEMPTS {
         let end = find_end(app, request, tail).await?;
         match read_before(app, request, tail, end, chunk_bytes).await {

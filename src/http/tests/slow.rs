@@ -121,6 +121,21 @@ async fn half_closed_client_gets_response() {
 }
 
 #[tokio::test]
+async fn count_of_last_messages_ends_after_its_client_has_left() {
+    let server = Server::start().await;
+    server.front.create("s", "text/plain", &"x".repeat(5000)).await;
+    let budget = weir_budget::Budget::new(10_000, 0);
+    let _taken = budget.reserve(10_000).await;
+    *server.front.fake.working_memory.lock() = Some(budget);
+    let mut client = server.connect().await;
+    let target = path("s") + "?offset=-1&tail=1&max_bytes=1";
+    client.request("GET", &target, "", "").await;
+    client.finish().await;
+    let got = client.rest().await;
+    assert!(got.starts_with("HTTP/1.1 503 "), "{got}");
+}
+
+#[tokio::test]
 async fn target_with_fragment_is_refused() {
     let server = Server::start().await;
     server.front.create("team", "text/plain", "ours").await;
