@@ -1,14 +1,14 @@
 //! Finds the times for which a series has lost its points.
 //!
 //! Within a chain, the numbers of the points show a loss. The numbers of folders do not, as an abandoned copy uses one up. So
-//! a new chain leaves a file `next-NAME` in the backups before it. Pruning never keeps those longer than the chain.
+//! a chain leaves a file `next-NAME` in the backups before it. Pruning never keeps its own cluster's longer than the chain.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::SystemTime;
 
 use super::manifest::FILE;
-use super::member::{Member, begun_at, cluster_of, entries, entries_if_allowed};
+use super::member::{Member, begun_at, cluster_of, entries_if_allowed};
 use super::{BackupError, Series, points};
 
 const NEXT_PREFIX: &str = "next-";
@@ -57,28 +57,44 @@ impl Series {
         let is_exact = self.0.path().ends_with(FILE);
         let series = self.0.parent().filter(|_| is_exact).map_or_else(|| self.clone(), Self);
         let entries = entries_if_allowed(&series.0)?.unwrap_or_default();
-        let members = if is_exact {
+        let mut members = if is_exact {
             Vec::new()
         } else {
             series.members(&entries)?
         };
-        let mut gaps = lost_chains(&members);
-        gaps.extend(series.top_level(entries).iter().chain(&members).flat_map(lost_points));
+        let own = series.top_level(entries);
+        let mut gaps = Vec::from_iter(own.iter().chain(&members).flat_map(lost_points));
+        // The successors of one folder of a series lie beside it.
+        members.splice(
+            ..0,
+            own.filter(|own| !is_exact && own.number.is_none() && !own.is_chain()),
+        );
+        gaps.extend(lost_chains(&members));
         Ok(gaps)
     }
+}
 
-    /// Names a chain in the cluster's last backup and last chain before it, once it has a point.
-    pub(super) fn announce_chain(&self, name: &str) -> Result<(), BackupError> {
-        let mut earlier = self.members(&entries(&self.0)?)?;
-        earlier.truncate(earlier.iter().position(|member| member.name == name).unwrap_or(0));
-        earlier.retain(|member| cluster_of(&member.name) == cluster_of(name) && !member.is_unfinished());
-        let last_chain = earlier.iter().rfind(|member| member.is_chain());
-        let last_backup = earlier.last().filter(|member| !member.is_chain());
-        for member in last_chain.into_iter().chain(last_backup) {
-            // An old backup may be write-protected, which must not stop points.
-            let _ = member.folder.write(&format!("{NEXT_PREFIX}{name}"), NEXT_TEXT);
-        }
-        Ok(())
+/// Names a finished backup in those before it. Each point repeats this, as its job may have been killed after the first.
+pub(super) fn announce(newest: &Member, earlier: &[Member]) {
+    let finished = || earlier.iter().rev().filter(|member| !member.is_unfinished());
+    let own = || finished().filter(|member| cluster_of(&member.name) == cluster_of(&newest.name));
+    let predecessors = if newest.is_chain() {
+        [
+            own().next().or(finished().next()),
+            own().find(|member| member.is_chain()),
+        ]
+    } else {
+        // In a series without points, removing the last backup is a way to choose the one before.
+        [own().next().filter(|member| member.is_chain()), None]
+    };
+    let file = format!("{NEXT_PREFIX}{}", newest.name);
+    for member in predecessors
+        .into_iter()
+        .flatten()
+        .filter(|member| !member.has_file(&file))
+    {
+        // An old backup may be write-protected, which must not stop points.
+        let _ = member.folder.write(&file, NEXT_TEXT);
     }
 }
 
@@ -99,6 +115,10 @@ fn lost_chains(members: &[Member]) -> Vec<Gap> {
             // Another cluster's backups may be from before the lost chain.
             let is_later = |later: &&&Member| cluster_of(&later.name) == cluster_of(name) || later.name.as_str() > name;
             let next = finished[index + 1..].iter().find(is_later);
+            if next.is_some() && cluster_of(&member.name) != cluster_of(name) {
+                // A cluster's first chain may have been pruned.
+                continue;
+            }
             gaps.push(Gap {
                 after,
                 before: next.and_then(|next| first_time(next)),

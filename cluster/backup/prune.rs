@@ -8,7 +8,7 @@ use weir_bucket::Folder;
 use super::manifest::failed;
 use super::member::{Member, begun_at, cluster_of, entries, is_backup_file, marks_finished};
 use super::points::{self, PACKS, POINTS};
-use super::{BackupError, BackupState, Series, Target};
+use super::{BackupError, BackupState, Series, Target, gaps};
 
 const RETENTION_TEXT: &[u8] = b"The name of this file says how many full copies the series keeps, and for how long.\n";
 
@@ -60,7 +60,7 @@ impl Series {
     /// # Errors
     /// If `newest` is not complete, which removes nothing, or if a file cannot be removed.
     pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
-        let members = self.members_until(newest)?;
+        let members = self.announce(newest)?;
         let recorded = Retention::last_of(&members);
         let copies = recorded.map_or(keep, |recorded| recorded.copies.max(keep));
         self.remove_surplus(&members, newest, copies, recorded.map(|recorded| recorded.time))
@@ -73,7 +73,7 @@ impl Series {
         newest: &str,
         choose: impl FnOnce(Option<Retention>) -> Retention,
     ) -> Result<Vec<String>, BackupError> {
-        let members = self.members_until(newest)?;
+        let members = self.announce(newest)?;
         let retention = choose(Retention::last_of(&members));
         if let Some(chain) = members.last() {
             retention
@@ -121,12 +121,17 @@ impl Series {
         Ok(foreign.map(|member| member.name))
     }
 
-    /// The members of the same cluster, up to `newest`.
-    fn members_until(&self, newest: &str) -> Result<Vec<Member>, BackupError> {
-        let mut members = self.members(&entries(&self.0)?)?;
-        members.retain(|member| cluster_of(&member.name) == cluster_of(newest));
+    /// Announces `newest`, and returns the members of the same cluster up to it.
+    fn announce(&self, newest: &str) -> Result<Vec<Member>, BackupError> {
+        let entries = entries(&self.0)?;
+        let mut members = self.members(&entries)?;
         let position = members.iter().position(|member| member.name == newest);
         members.truncate(position.map_or(0, |index| index + 1));
+        members.splice(..0, self.top_level(entries));
+        if let Some((last, earlier)) = members.split_last().filter(|(last, _)| !last.is_unfinished()) {
+            gaps::announce(last, earlier);
+        }
+        members.retain(|member| cluster_of(&member.name).is_some_and(|cluster| Some(cluster) == cluster_of(newest)));
         Ok(members)
     }
 

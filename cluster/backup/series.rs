@@ -16,9 +16,11 @@ use super::gaps::successor_of;
 use super::manifest::{FILE, failed};
 use super::member::{
     CLUSTER_DIGITS, DAMAGED_FILE, Member, begun_at, cluster_of, entries, entries_if_allowed, has_points,
-    is_backup_file, time_of, write_number,
+    is_backup_file, number_of, time_of, write_number,
 };
 use super::{BackupError, Latest, ListedBackup, Manifest, Target, points};
+
+const NOT_THE_SERIES: &str = "it is a folder of a series. Give the series, in which it lies";
 
 /// Backups of one cluster or several.
 #[derive(Debug, Clone)]
@@ -48,8 +50,7 @@ impl Series {
     pub fn begin(&self, cluster: &str, mut now: SystemTime) -> Result<(String, Target), BackupError> {
         let entries = entries(&self.0)?;
         if has_points(&entries) && entries.iter().any(|entry| is_backup_file(&entry.name)) {
-            let problem = "it is a folder of a series. Give the series, in which it lies";
-            return Err(self.refusal(problem));
+            return Err(self.refusal(NOT_THE_SERIES));
         }
         let members = self.members(&entries)?;
         let mut last = members.iter().filter_map(|member| member.number).max().unwrap_or(0);
@@ -92,25 +93,29 @@ impl Series {
     /// A cluster's last finished backup, if that is a chain.
     pub(super) fn last_chain(&self, cluster: &str) -> Result<Option<LastChain>, BackupError> {
         let entries = entries(&self.0)?;
+        if entries.iter().any(|entry| number_of(&entry.name).is_some()) {
+            return Err(self.refusal(NOT_THE_SERIES));
+        }
+        let members = self.members(&entries)?;
+        let is_lost = |name: &&str| {
+            members
+                .iter()
+                .all(|member| member.name != *name || member.is_unfinished())
+        };
         let mut successor_begun_at = None;
-        for member in self
-            .members(&entries)?
-            .into_iter()
-            .rev()
-            .filter(|member| member.is_of(cluster))
-        {
+        for member in members.iter().rev().filter(|member| member.is_of(cluster)) {
             if member.is_unfinished() {
                 successor_begun_at = successor_begun_at.or(begun_at(&member.name));
                 continue;
             }
-            let lost = member.file_names().find_map(successor_of);
+            let lost = member.file_names().filter_map(successor_of).find(is_lost);
             let mut ended_by = lost.map(|name| format!("the folder {name} is missing"));
             if member.has_file(DAMAGED_FILE) {
                 ended_by = Some(format!("verify has found damage in {}", member.name));
             }
             return Ok(member.is_chain().then_some(LastChain {
-                name: member.name,
-                folder: member.folder,
+                name: member.name.clone(),
+                folder: member.folder.clone(),
                 ended_by,
                 successor_begun_at,
             }));
@@ -150,10 +155,9 @@ impl Series {
         let mut found = Latest::read(folder, warnings)?;
         for gap in self.gaps()?.iter().filter(|gap| gap.affects(at)) {
             if at.is_none() {
-                return Err(self.refusal(&format!(
-                    "{gap}. To go without them, give {}",
-                    found.folder.path().display()
-                )));
+                let mut path = found.folder.path().to_owned();
+                path.extend((!found.is_point).then_some(FILE));
+                return Err(self.refusal(&format!("{gap}. To go without them, give {}", path.display())));
             }
             let warning = format!("{gap}, so this may not be the last one by that time");
             found.warnings.push(warning);
@@ -218,6 +222,12 @@ impl Series {
             let earlier = earlier.filter(|earlier| cluster_of(&earlier.name) == cluster_of(&member.name));
             let others = choices.chain(earlier.flat_map(|earlier| earlier.choices(at).unwrap_or_default()));
             return Ok(Some((last_begun(last, others), warnings)));
+        }
+        let mut successors = entries.iter().filter_map(|entry| successor_of(&entry.name));
+        if let Some(next) = successors.find(|next| finished.is_empty() && begun_at(next) <= at) {
+            warnings.push(format!(
+                "the series' next folder, {next}, may have later points by that time"
+            ));
         }
         let selected = match self.top_level(entries) {
             Some(own) if !own.is_unfinished() => own.choices(at)?.into_iter().next(),

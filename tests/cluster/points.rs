@@ -640,7 +640,13 @@ fn points_that_are_lost_between_chains_are_reported() {
     fs::remove_dir_all(chain(&middle)).unwrap();
     assert_reported(&middle, "the folder");
 
+    // As if its job was killed before it had named the folder.
     let newest = add_full_copy(&cluster, series);
+    let name = chain(&newest).file_name().unwrap().to_str().unwrap();
+    fs::remove_file(chain(&last).join(format!("next-{name}"))).unwrap();
+    add_point(&cluster, series);
+    let outdated = said(&["verify", chain(&last).to_str().unwrap(), "--at", &now()]);
+    assert!(outdated.contains("may have later points"), "{outdated}");
     fs::remove_dir_all(chain(&newest)).unwrap();
     let refusal = command(&cluster, 0, &["verify", series]).unwrap_err();
     assert!(refusal.contains("To go without them"), "{refusal}");
@@ -658,17 +664,30 @@ fn points_that_are_lost_between_chains_are_reported() {
 }
 
 #[test]
-fn loss_of_first_chain_after_full_backup_is_reported() {
-    let cluster = Cluster::start(&["--groups", "1"]);
-    let home = scratch();
-    let series = home.path().to_str().unwrap();
-    command(&cluster, 0, &["backup", series, "--keep", "3"]).unwrap();
-    let point = add_point(&cluster, series);
-    let nested = command(&cluster, 0, &["backup", chain(&point).to_str().unwrap(), "--keep", "1"]);
-    assert!(nested.unwrap_err().contains("a folder of a series"));
-    fs::remove_dir_all(chain(&point)).unwrap();
-    let refusal = command(&cluster, 0, &["verify", series]).unwrap_err();
-    assert!(refusal.contains("are lost"), "{refusal}");
+fn loss_of_newest_folder_is_reported_whatever_precedes_it() {
+    let clusters = [(); 2].map(|()| Cluster::start(&["--groups", "1"]));
+    let [cluster, other] = &clusters;
+    let (full, point) = (&["--keep", "3"][..], &["--point"][..]);
+    for (maker, first, second) in [
+        (cluster, full, point),
+        (cluster, &[][..], point),
+        (cluster, point, full),
+        (other, point, point),
+    ] {
+        let home = scratch();
+        let series = home.path().to_str().unwrap();
+        command(maker, 0, &[&["backup", series], first].concat()).unwrap();
+        command(cluster, 0, &[&["backup", series], second].concat()).unwrap();
+        let listed = json_of(command(cluster, 0, &["backups", series, "--json"]));
+        assert_eq!(listed["gaps"], json!([]));
+        let newest = location(&listed["backups"][1]);
+        let nested = command(cluster, 0, &["backup", newest, "--point"]);
+        assert!(nested.unwrap_err().contains("a folder of a series"));
+        fs::remove_dir_all(newest).unwrap();
+        let refusal = command(cluster, 0, &["verify", series]).unwrap_err();
+        let (_, advised) = refusal.split_once("To go without them, give ").expect(&refusal);
+        command(cluster, 0, &["verify", advised.trim()]).unwrap();
+    }
 }
 
 #[test]

@@ -255,9 +255,6 @@ impl Chain {
         if self.target.take().is_some() {
             self.mark_format()
                 .map_err(|source| failed(self.folder.path(), source))?;
-            if let Some(series) = self.folder.parent() {
-                Series(series).announce_chain(&self.name)?;
-            }
         }
         self.mark_last(&point, previous)
             .map_err(|source| failed(self.folder.path(), source))?;
