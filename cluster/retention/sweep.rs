@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{StreamExt as _, stream};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use weir_protocol::{Consistency, StreamName, Streams as _};
 use weir_storage::retention::{Command, Limits, Sweep};
@@ -17,21 +18,28 @@ use crate::streams::{ClusterStreams, round_down};
 /// Sweeps share the node's read permits with clients.
 const CONCURRENT_READS: usize = 4;
 
+/// All groups together search once at a time per so much working memory. More searches in large messages would time out in the
+/// queue for that memory.
+const WORKING_BYTES_PER_SEARCH: u64 = 8 << 20;
+
 /// Sweeps each group while this node leads it.
 pub(crate) fn spawn_sweeps(streams: &Arc<ClusterStreams>, supervisor: &Supervisor) {
     let duty = Duty::every(HOUSEKEEPING_INTERVAL, "retention");
     let shared = Arc::clone(streams);
+    let max_searches = streams.router.context().working_memory.limit() / WORKING_BYTES_PER_SEARCH;
+    let searches = Arc::new(Semaphore::new(CONCURRENT_READS.max(max_searches as usize)));
     streams.router.spawn_for_leaders(supervisor, duty, move |group| {
         let streams = Arc::clone(&shared);
+        let searches = Arc::clone(&searches);
         Some(async move {
-            sweep_group(&streams, &group).await;
+            sweep_group(&streams, &group, &searches).await;
             HOUSEKEEPING_INTERVAL
         })
     });
 }
 
 /// Sweeps the streams that were due at the start. Whatever fails stays queued for the next round.
-async fn sweep_group(streams: &ClusterStreams, group: &Group) {
+async fn sweep_group(streams: &ClusterStreams, group: &Group, searches: &Semaphore) {
     let mut now = group.now().steady;
     // Once a read has timed out, the streams that need the bucket wait for the next round, and hold up no others.
     let has_timed_out = &AtomicBool::new(false);
@@ -42,6 +50,7 @@ async fn sweep_group(streams: &ClusterStreams, group: &Group) {
             return;
         }
         let sweeps = stream::iter(due).map(|name| async move {
+            let _permit = searches.acquire().await;
             let search = find_trim_by_size(streams, &name, !has_timed_out.load(Ordering::Relaxed));
             let result = timeout(SWEEP_READ_TIMEOUT, search).await;
             if result.is_err() {
