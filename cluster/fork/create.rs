@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Consistency, Create, CreateError, CreateStreamResult, Created, Described, Fault, Feature, ForkRequest, HeadError,
-    Offset, StreamMetadata, StreamName, Written,
+    Consistency, ContentType, Create, CreateError, CreateStreamResult, Created, Described, Fault, Feature, ForkRequest,
+    HeadError, Offset, StreamMetadata, StreamName, Written,
 };
 use weir_storage::{ExtendedOp, Op, Outcome, Reference, ResolvedOrigin, Retain, Retained};
 
@@ -90,7 +90,7 @@ impl Forks {
         request: &ForkRequest,
     ) -> Result<Written<Created>, CreateError> {
         // An existing fork is recognized by its request alone, without a boundary.
-        if !self.is_far(request).await? || self.is_taken(name).await? {
+        if !self.is_far(&create, request).await? || self.is_taken(name).await? {
             let op = Op::Create(name.clone(), create.clone());
             match self.propose_create(name, op, options).await {
                 Err(CreateError::Elsewhere) => {}
@@ -130,14 +130,22 @@ impl Forks {
 
     /// Whether the boundary may be so far away that it is found by reading, before the fork is proposed. Otherwise, every
     /// replica would go through the messages while it applies the fork, and hold up other writes.
-    pub(super) async fn is_far(&self, request: &ForkRequest) -> Result<bool, Fault> {
+    pub(super) async fn is_far(&self, create: &Create, request: &ForkRequest) -> Result<bool, Fault> {
         let Some(anchor) = request.offset.filter(|_| request.sub_offset > 0) else {
             return Ok(false);
         };
         if request.sub_offset > NEAR_SUB_OFFSET {
             return Ok(true);
         }
+        let differs = |stored: &ContentType| {
+            create
+                .content_type
+                .as_ref()
+                .is_some_and(|given| !given.same_media_type(stored))
+        };
         match self.head(&request.source).await {
+            // The state machine refuses that before it looks at any offset.
+            Ok(source) if differs(&source.content_type) => Ok(false),
             Ok(source) => Ok(source.next_offset.position().saturating_sub(anchor.position()) > NEAR_BYTES),
             Err(HeadError::NotFound | HeadError::Gone) => Ok(false),
             Err(HeadError::Fault(fault)) => Err(fault),
@@ -165,7 +173,7 @@ impl Forks {
             fork_id,
             boundary: None,
         };
-        if !self.is_far(request).await? {
+        if !self.is_far(create, request).await? {
             match self.propose_retain(retain.clone()).await {
                 Err(CreateError::Elsewhere) => {}
                 response => return response,

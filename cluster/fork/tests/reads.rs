@@ -191,11 +191,21 @@ async fn boundary_in_large_message_is_found_before_proposing() {
     for (offset, sub_offset, is_far) in [(0, 0, false), (0, 2, true), (7, 2, true), (1_000_000, 2, false)] {
         let create = fork(&source, Some(offset), sub_offset);
         let forks = &world.streams().forks;
-        assert_eq!(forks.is_far(create.fork.as_ref().unwrap()).await, Ok(is_far));
+        assert_eq!(forks.is_far(&create, create.fork.as_ref().unwrap()).await, Ok(is_far));
         for group in [0, 5] {
             let name = world.name(&format!("n-{offset}-{sub_offset}"), group);
             let created = world.create(&name, create.clone()).await.unwrap();
             assert_eq!(created.next_offset.position(), offset + sub_offset);
         }
     }
+    world.append(&source, &[&"x".repeat(1_000_000)]).await;
+    let twice_wrong = Create {
+        content_type: Some(ContentType::parse("application/json").unwrap()),
+        ..fork(&source, Some(1_000_000), 5)
+    };
+    let refused = world.create(&world.name("wrong", 0), twice_wrong).await;
+    assert!(
+        matches!(refused, Err(CreateError::SourceTypeMismatch(_))),
+        "{refused:?}"
+    );
 }
