@@ -139,6 +139,10 @@ pub(crate) const LISTED_PER_STEP: usize = 1000;
 /// Webhooks that a node has in flight. It may have as many slow ones in addition.
 pub(crate) const WEBHOOK_SLOTS: usize = 1024;
 
+/// A small node has one slot per so much of its share for the bodies of webhooks, which is per 2 MiB of its memory. A receiver can
+/// make a webhook take about 150 KiB, with its certificates and its response.
+pub(crate) const WEBHOOK_BODY_BYTES_PER_SLOT: u64 = 32 * 1024;
+
 /// Webhooks that a node has in flight for one tenant, in all and to one host, without the slow ones.
 pub(crate) const WEBHOOKS_IN_FLIGHT: usize = 256;
 /// See [`WEBHOOKS_IN_FLIGHT`].

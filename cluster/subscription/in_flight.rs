@@ -12,7 +12,8 @@ use weir_storage::subscriptions::QueueEntry;
 use weir_subscription::{Owner, Subscription};
 
 use crate::limits::{
-    SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST, WEBHOOK_SLOTS, WEBHOOKS_IN_FLIGHT, WEBHOOKS_PER_HOST, WEBHOOKS_WAITING,
+    SLOW_WEBHOOKS, SLOW_WEBHOOKS_PER_HOST, WEBHOOK_BODY_BYTES_PER_SLOT, WEBHOOK_SLOTS, WEBHOOKS_IN_FLIGHT,
+    WEBHOOKS_PER_HOST, WEBHOOKS_WAITING,
 };
 
 /// The webhooks of one tenant to one host.
@@ -44,9 +45,10 @@ impl Lane {
     }
 }
 
-/// [`WEBHOOK_SLOTS`] slots. A tenant that is alone gets `PER_TENANT` of them.
+/// Of [`WEBHOOK_SLOTS`] slots, a tenant that is alone gets `PER_TENANT`. Of fewer, it gets the same fraction.
 #[derive(Default)]
 struct Pool<const PER_TENANT: usize, const PER_LANE: usize> {
+    slots: usize,
     taken: usize,
     tenants: BTreeMap<Arc<str>, usize>,
     lanes: BTreeMap<Lane, usize>,
@@ -55,7 +57,7 @@ struct Pool<const PER_TENANT: usize, const PER_LANE: usize> {
 impl<const PER_TENANT: usize, const PER_LANE: usize> Pool<PER_TENANT, PER_LANE> {
     fn has_room(&self, lane: &Lane) -> bool {
         let held = self.tenants.get(&lane.tenant).copied().unwrap_or_default();
-        let left_by_others = WEBHOOK_SLOTS - (self.taken - held);
+        let left_by_others = self.slots - (self.taken - held);
         held * WEBHOOK_SLOTS < left_by_others * PER_TENANT && self.lanes.get(lane).is_none_or(|held| *held < PER_LANE)
     }
 
@@ -82,7 +84,6 @@ fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
 }
 
 /// The webhooks in flight on this node.
-#[derive(Default)]
 pub(super) struct InFlight(Mutex<Posts>);
 
 #[derive(Default)]
@@ -103,6 +104,15 @@ pub(super) struct Permit {
 }
 
 impl InFlight {
+    /// The slots of a node that has `body_bytes` for the bodies of webhooks.
+    pub(super) fn new(body_bytes: u64) -> Self {
+        let slots = (body_bytes / WEBHOOK_BODY_BYTES_PER_SLOT).clamp(1, WEBHOOK_SLOTS as u64) as usize;
+        let mut posts = Posts::default();
+        posts.quick.slots = slots;
+        posts.slow.slots = slots;
+        Self(Mutex::new(posts))
+    }
+
     /// Whether a webhook is neither in flight nor still waiting for a slot.
     pub(super) fn may_begin(&self, entry: &QueueEntry) -> bool {
         let (_, id) = entry;
@@ -217,7 +227,7 @@ mod tests {
 
     #[test]
     fn hanging_receivers_leave_slots_for_other_tenants() {
-        let in_flight = Arc::new(InFlight::default());
+        let in_flight = Arc::new(InFlight::new(u64::MAX));
         let flood = |tenant: usize| -> Vec<Permit> {
             let begin = |number: usize| {
                 let lane = lane(&tenant.to_string(), &format!("host{}", number / 40));
@@ -234,8 +244,20 @@ mod tests {
     }
 
     #[test]
+    fn small_node_has_fewer_slots_and_shares_them_alike() {
+        let in_flight = Arc::new(InFlight::new(4 << 20));
+        let begin = |number: usize| {
+            let lane = lane(&(number / 100).to_string(), &format!("host{number}"));
+            in_flight.begin(&(0, number.to_string()), lane)
+        };
+        let first = Vec::from_iter((0..100).filter_map(begin));
+        let others = Vec::from_iter((100..3000).filter_map(begin));
+        assert_eq!((first.len(), others.len()), (32, 96));
+    }
+
+    #[test]
     fn busy_host_does_not_block_other_hosts() {
-        let in_flight = Arc::new(InFlight::default());
+        let in_flight = Arc::new(InFlight::new(u64::MAX));
         let entry = |number: usize| (7, format!("{number:06}"));
         let slow = lane("a", "slow");
         let other = lane("a", "other");
@@ -260,7 +282,7 @@ mod tests {
 
     #[test]
     fn slow_webhook_frees_quick_slot() {
-        let in_flight = Arc::new(InFlight::default());
+        let in_flight = Arc::new(InFlight::new(u64::MAX));
         let slow = lane("a", "slow");
         let mut begun = 0;
         let mut begin = || {

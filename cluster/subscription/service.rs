@@ -80,6 +80,7 @@ pub(super) fn missing(id: &str) -> Refusal {
 impl Service {
     pub(crate) fn new(streams: Arc<ClusterStreams>, states: watch::Receiver<Arc<MetaState>>) -> Self {
         counters::describe();
+        let in_flight = InFlight::new(streams.router.context().webhook_memory.limit());
         Self {
             streams,
             transport: OnceLock::new(),
@@ -89,7 +90,7 @@ impl Service {
             secrets: SecretsCache::default(),
             conditions: Mutex::default(),
             command_delay: OnceLock::new(),
-            in_flight: Arc::default(),
+            in_flight: Arc::new(in_flight),
             notify_backoffs: Arc::new(Backoffs::new("notifying a group's subscriptions", LONGEST_GROUP_PAUSE)),
             position_backoffs: Backoffs::new("reading a group's stream positions", LONGEST_SUBSCRIPTION_PAUSE),
             upkeep_backoffs: Arc::new(Backoffs::new("subscription upkeep", LONGEST_SUBSCRIPTION_PAUSE)),

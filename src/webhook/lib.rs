@@ -3,11 +3,13 @@
 //! | file | contents |
 //! |---|---|
 //! | `resolve` | DNS resolution that checks every address of a host |
+//! | `connect` | TCP and TLS, within a time limit |
 //! | `post` | one request: no redirects, no proxy, a size limit on the response |
 //!
 //! Invariant: a connection only goes to an address that was checked. The check is part of the connection's own DNS
 //! lookup, so DNS rebinding cannot bypass it.
 
+mod connect;
 mod post;
 mod resolve;
 

@@ -1,26 +1,35 @@
 //! Sends one webhook request: no redirects, no proxy, a size limit on the response.
 
+use std::error::Error;
+use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use reqwest::header::{CONTENT_TYPE, HeaderValue};
-use reqwest::{Client, Response, redirect};
+use bytes::Bytes;
+use http::Request;
+use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::{ClientConfig, RootCertStore};
+use weir_budget::Pressure;
 use weir_subscription::{Code, Headers, MAX_RESPONSE_BYTES, Networks, Refusal, Target, Transport, Webhook};
-use weir_tls::{describe_http_error, http_client_with};
 
-use crate::resolve::{CheckedResolver, RESOLVE_TIMEOUT, Resolver};
+use crate::connect::Connector;
+use crate::resolve::{CheckedResolver, Resolver};
 
-/// Covers the DNS lookup, the TCP connection and the TLS handshake.
-const CONNECT_TIMEOUT: Duration = RESOLVE_TIMEOUT.saturating_add(Duration::from_secs(5));
+/// The limit of a response's head, and of a connection's buffer. reqwest allows 400 KiB, and has no setting for it.
+const MAX_HEAD_BYTES: usize = 32 * 1024;
 
 /// How long an idle connection is kept for the next webhook.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Posts webhooks.
 pub struct Poster {
-    client: Client,
+    /// It knows neither proxies nor redirects, which could reach an address that was never checked.
+    client: Client<Connector, Full<Bytes>>,
     resolver: CheckedResolver,
 }
 
@@ -40,16 +49,11 @@ impl Poster {
         extra: RootCertStore,
     ) -> Result<Self, rustls::Error> {
         let resolver = CheckedResolver { resolver, networks };
-        let client = http_client_with(tls(extra)?)
-            .dns_resolver(resolver.clone())
-            // A proxy or a redirect could reach an address that was never checked.
-            .no_proxy()
-            .redirect(redirect::Policy::none())
-            .http1_only()
-            .connect_timeout(CONNECT_TIMEOUT)
+        let client = Client::builder(TokioExecutor::new())
+            .http1_max_buf_size(MAX_HEAD_BYTES)
+            .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
-            .build()
-            .map_err(|error| rustls::Error::General(describe_http_error(error)))?;
+            .build(Connector::new(resolver.clone(), tls(extra)?));
         Ok(Self { client, resolver })
     }
 
@@ -57,31 +61,53 @@ impl Poster {
     async fn exchange(&self, webhook: Webhook, headers: &Headers, status: &mut u32) -> Result<Vec<u8>, String> {
         // This also checks IP literals, which never reach the resolver.
         let target = Target::parse(&webhook.url, self.resolver.networks).map_err(|refusal| refusal.to_string())?;
-        let mut request = self
-            .client
-            .post(target.url)
-            .header(CONTENT_TYPE, "application/json")
-            .header("webhook-signature", webhook.signature)
-            .body(webhook.body);
-        for (name, value) in headers.iter() {
-            let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(|error| error.to_string())?;
-            value.set_sensitive(true);
-            request = request.header(name, value);
-        }
-        let response = request.send().await.map_err(describe_http_error)?;
+        let request = request(&target, webhook, headers).map_err(|error| error.to_string())?;
+        let response = self.client.request(request).await.map_err(|error| describe(&error))?;
         *status = response.status().as_u16().into();
         if !response.status().is_success() {
             return Err(format!("the receiver answered {}", response.status()));
         }
         // A 2xx status accepts the wake. An oversized or broken body only means that the work is not reported done.
-        Ok(read_body(response).await.unwrap_or_default())
+        Ok(read_body(response.into_body()).await.unwrap_or_default())
     }
 }
 
+fn request(target: &Target, webhook: Webhook, headers: &Headers) -> http::Result<Request<Full<Bytes>>> {
+    let mut request = Request::post(target.url.as_str())
+        .header(CONTENT_TYPE, "application/json")
+        .header("webhook-signature", webhook.signature)
+        .header(ACCEPT, "*/*")
+        // Firewalls in front of some providers refuse requests without it.
+        .header(USER_AGENT, concat!("weir/", env!("CARGO_PKG_VERSION")))
+        .body(Full::from(webhook.body))?;
+    for (name, value) in headers.iter() {
+        let mut value = HeaderValue::from_bytes(value.as_bytes())?;
+        value.set_sensitive(true);
+        request
+            .headers_mut()
+            .insert(HeaderName::from_bytes(name.as_bytes())?, value);
+    }
+    // The pool has no limit on the number of hosts.
+    if Pressure::of_process().is_some_and(Pressure::is_high) {
+        request
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    Ok(request)
+}
+
+fn describe(error: &dyn Error) -> String {
+    let causes = successors(error.source(), |&cause| cause.source());
+    causes.fold(format!("error sending request: {error}"), |text, cause| {
+        format!("{text}: {cause}")
+    })
+}
+
 /// Returns `None` if the body is incomplete or larger than [`MAX_RESPONSE_BYTES`].
-async fn read_body(mut response: Response) -> Option<Vec<u8>> {
+async fn read_body(mut response: Incoming) -> Option<Vec<u8>> {
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.ok()? {
+    while let Some(frame) = response.frame().await {
+        let chunk = frame.ok()?.into_data().unwrap_or_default();
         if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
             return None;
         }
@@ -255,6 +281,15 @@ mod tests {
             let (port, _request) = receiver(&format!("HTTP/1.1 200 OK\r\ncontent-length: {sent}\r\n\r\n{body}")).await;
             let response = poster(&[]).post(webhook(format!("http://127.0.0.1:{port}/"))).await;
             assert_eq!(response.unwrap().len(), kept);
+        }
+    }
+
+    #[tokio::test]
+    async fn oversized_response_head_fails_the_webhook() {
+        for (bytes, is_accepted) in [(MAX_HEAD_BYTES - 100, true), (3 * MAX_HEAD_BYTES, false)] {
+            let (port, _request) = receiver(&format!("HTTP/1.1 204 OK\r\nx: {}\r\n\r\n", "x".repeat(bytes))).await;
+            let response = poster(&[]).post(webhook(format!("http://127.0.0.1:{port}/"))).await;
+            assert_eq!(response.is_ok(), is_accepted, "{response:?}");
         }
     }
 

@@ -2,11 +2,14 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use hyper_util::client::legacy::connect::dns::Name;
+use tower::{BoxError, Service};
 use weir_subscription::{Networks, Refusal, Target};
 
 pub(crate) const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,15 +56,23 @@ impl CheckedResolver {
     }
 }
 
-impl Resolve for CheckedResolver {
-    fn resolve(&self, name: Name) -> Resolving {
+impl Service<Name> for CheckedResolver {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = BoxError;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, BoxError>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
         let resolver = self.clone();
         Box::pin(async move {
             // Only the host matters here: the rest of the URL was checked before the request.
             let target = Target::parse(&format!("https://{}/", name.as_str()), resolver.networks)?;
             let addresses = resolver.addresses(&target).await?;
-            let sockets: Addrs = Box::new(addresses.into_iter().map(|ip| SocketAddr::from((ip, 0))));
-            Ok(sockets)
+            let sockets = Vec::from_iter(addresses.into_iter().map(|ip| SocketAddr::from((ip, 0))));
+            Ok(sockets.into_iter())
         })
     }
 }
