@@ -1,7 +1,7 @@
 //! Finds the times for which a series has lost its points.
 //!
 //! Within a chain, the numbers of the points show a loss. The numbers of folders do not, as an abandoned copy uses one up. So
-//! a chain leaves a file `next-NAME` in the backups before it. Pruning never keeps its own cluster's longer than the chain.
+//! a chain leaves a file `next-NAME` in the backups before it. Pruning removes those files before the chain.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +9,7 @@ use std::time::SystemTime;
 
 use super::manifest::FILE;
 use super::member::{Member, begun_at, cluster_of, entries_if_allowed};
-use super::{BackupError, Series, points};
+use super::{BackupError, Latest, Series, points};
 
 const NEXT_PREFIX: &str = "next-";
 
@@ -98,6 +98,15 @@ pub(super) fn announce(newest: &Member, earlier: &[Member]) {
     }
 }
 
+/// Undoes [`announce`] for a backup that is about to be pruned.
+pub(super) fn retract(pruned: &Member, members: &[Member]) {
+    let file = format!("{NEXT_PREFIX}{}", pruned.name);
+    for member in members.iter().filter(|member| member.has_file(&file)) {
+        // A file that stays only causes a warning.
+        let _ = member.folder.remove(&file);
+    }
+}
+
 /// The chain that a file's name refers to.
 pub(super) fn successor_of(file: &str) -> Option<&str> {
     file.strip_prefix(NEXT_PREFIX).filter(|name| cluster_of(name).is_some())
@@ -115,8 +124,9 @@ fn lost_chains(members: &[Member]) -> Vec<Gap> {
             // Another cluster's backups may be from before the lost chain.
             let is_later = |later: &&&Member| cluster_of(&later.name) == cluster_of(name) || later.name.as_str() > name;
             let next = finished[index + 1..].iter().find(is_later);
-            if next.is_some() && cluster_of(&member.name) != cluster_of(name) {
-                // A cluster's first chain may have been pruned.
+            let has_gone_on = || points_of(member).last().is_some_and(|point| point.completed_at > after);
+            if cluster_of(&member.name) != cluster_of(name) && has_gone_on() {
+                // Another cluster had written to this one's series by mistake.
                 continue;
             }
             gaps.push(Gap {
@@ -131,7 +141,13 @@ fn lost_chains(members: &[Member]) -> Vec<Gap> {
 
 fn first_time(member: &Member) -> Option<SystemTime> {
     let first = points_of(member).into_iter().next();
-    first.map(|point| point.completed_at).or(begun_at(&member.name))
+    let completed_at = match first {
+        Some(point) => Some(point.completed_at),
+        None => Latest::read(member.folder.clone(), Vec::new())
+            .ok()
+            .and_then(|backup| backup.completed_at),
+    };
+    completed_at.or(begun_at(&member.name))
 }
 
 fn lost_points(member: &Member) -> Vec<Gap> {

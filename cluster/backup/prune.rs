@@ -123,11 +123,9 @@ impl Series {
 
     /// Announces `newest`, and returns the members of the same cluster up to it.
     fn announce(&self, newest: &str) -> Result<Vec<Member>, BackupError> {
-        let entries = entries(&self.0)?;
-        let mut members = self.members(&entries)?;
+        let mut members = self.members_with_top_level()?;
         let position = members.iter().position(|member| member.name == newest);
         members.truncate(position.map_or(0, |index| index + 1));
-        members.splice(..0, self.top_level(entries));
         if let Some((last, earlier)) = members.split_last().filter(|(last, _)| !last.is_unfinished()) {
             gaps::announce(last, earlier);
         }
@@ -153,7 +151,12 @@ impl Series {
             return Err(failed(&self.0.path().join(newest), refusal));
         }
         let mut removed = Vec::new();
+        let all = self.members_with_top_level()?;
         for member in surplus(members, keep, since, is_complete) {
+            // One that was announced and is unfinished now has lost its files.
+            if !member.is_unfinished() {
+                gaps::retract(member, &all);
+            }
             if remove(&member.folder).map_err(|source| failed(member.folder.path(), source))? {
                 removed.push(member.name.clone());
             }

@@ -78,10 +78,13 @@ impl Series {
     /// # Errors
     /// If the series cannot be listed.
     pub fn list(&self) -> Result<Vec<ListedBackup>, BackupError> {
+        Ok(self.members_with_top_level()?.iter().map(Member::describe).collect())
+    }
+
+    pub(super) fn members_with_top_level(&self) -> Result<Vec<Member>, BackupError> {
         let entries = entries(&self.0)?;
         let members = self.members(&entries)?;
-        let top_level = self.top_level(entries);
-        Ok(top_level.iter().chain(&members).map(Member::describe).collect())
+        Ok(self.top_level(entries).into_iter().chain(members).collect())
     }
 
     /// The backup in the series' own folder. A backup needs an empty folder, so this one is older than those in subfolders.
@@ -259,7 +262,8 @@ impl Series {
 
     /// Fails if a cluster with points began empty after another one. A job follows nodes that have lost all their volumes.
     fn refuse_unrelated(&self, selected: &Member, earlier: &[Member]) -> Result<(), BackupError> {
-        if last_foreign(selected, earlier).is_none() {
+        let is_top_level_foreign = || Manifest::read_in(&self.0).is_ok_and(|backup| !selected.is_of(&backup.cluster));
+        if last_foreign(selected, earlier).is_none() && !is_top_level_foreign() {
             return Ok(());
         }
         let is_own_chain =

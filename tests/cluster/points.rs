@@ -684,9 +684,23 @@ fn loss_of_newest_folder_is_reported_whatever_precedes_it() {
         let nested = command(cluster, 0, &["backup", newest, "--point"]);
         assert!(nested.unwrap_err().contains("a folder of a series"));
         fs::remove_dir_all(newest).unwrap();
+        // The next folder must get another name.
+        std::thread::sleep(std::time::Duration::from_secs(1));
         let refusal = command(cluster, 0, &["verify", series]).unwrap_err();
         let (_, advised) = refusal.split_once("To go without them, give ").expect(&refusal);
         command(cluster, 0, &["verify", advised.trim()]).unwrap();
+
+        // Later points do not hide the loss, and pruning them adds none.
+        add_point(cluster, series);
+        let gaps = || json_of(command(cluster, 0, &["backups", series, "--json"]))["gaps"].clone();
+        assert!(gaps().to_string().contains("and before"), "{first:?} {second:?}");
+        command(
+            cluster,
+            0,
+            &["backup", series, "--point", "--keep", "1", "--full-every", "1s"],
+        )
+        .unwrap();
+        assert!(gaps().as_array().unwrap().len() <= 1, "{first:?} {second:?}");
     }
 }
 
@@ -725,6 +739,24 @@ fn series_of_two_clusters_never_yields_the_wrong_one() {
         .unwrap();
         assert_holds(&stream(cluster, 0, "b"), text);
     }
+}
+
+#[test]
+fn stray_cluster_blocks_restores_until_its_folder_is_removed() {
+    let clusters = [(); 2].map(|()| Cluster::start(&["--groups", "1"]));
+    let [original, stray] = &clusters;
+    let homes = [scratch(), scratch()];
+    let [plain, series] = homes.each_ref().map(|home| home.path().to_str().unwrap());
+    command(original, 0, &["backup", plain]).unwrap();
+    add_point(stray, plain);
+    let refusal = command(original, 0, &["verify", plain]).unwrap_err();
+    assert!(refusal.contains("began empty"), "{refusal}");
+
+    add_point(original, series);
+    let point = add_point(stray, series);
+    add_point(original, series);
+    fs::remove_dir_all(chain(&point)).unwrap();
+    command(original, 0, &["verify", series]).unwrap();
 }
 
 #[test]
