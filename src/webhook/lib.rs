@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `resolve` | DNS resolution that checks every address of a host |
 //! | `connect` | TCP and TLS, within a time limit |
+//! | `tasks` | ending a connection with its webhook |
 //! | `post` | one request: no redirects, no proxy, a size limit on the response |
 //!
 //! Invariant: a connection only goes to an address that was checked. The check is part of the connection's own DNS
@@ -12,6 +13,7 @@
 mod connect;
 mod post;
 mod resolve;
+mod tasks;
 
 pub use post::Poster;
 pub use resolve::{Resolver, SystemResolver};

@@ -19,9 +19,16 @@ use weir_subscription::{Code, Headers, MAX_RESPONSE_BYTES, Networks, Refusal, Ta
 
 use crate::connect::Connector;
 use crate::resolve::{CheckedResolver, Resolver};
+use crate::tasks::Tasks;
 
 /// The limit of a response's head, and of a connection's buffer. reqwest allows 400 KiB, and has no setting for it.
 const MAX_HEAD_BYTES: usize = 32 * 1024;
+
+/// A larger webhook has a connection of its own, which ends with it. A receiver may respond without ever reading the body.
+const MAX_POOLED_BYTES: usize = 32 * 1024;
+
+/// How long a receiver may go on reading such a body after its response.
+const LATE_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long an idle connection is kept for the next webhook.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,6 +37,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Poster {
     /// It knows neither proxies nor redirects, which could reach an address that was never checked.
     client: Client<Connector, Full<Bytes>>,
+    connector: Connector,
     resolver: CheckedResolver,
 }
 
@@ -49,20 +57,42 @@ impl Poster {
         extra: RootCertStore,
     ) -> Result<Self, rustls::Error> {
         let resolver = CheckedResolver { resolver, networks };
+        let connector = Connector::new(resolver.clone(), tls(extra)?);
         let client = Client::builder(TokioExecutor::new())
             .http1_max_buf_size(MAX_HEAD_BYTES)
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
-            .build(Connector::new(resolver.clone(), tls(extra)?));
-        Ok(Self { client, resolver })
+            .build(connector.clone());
+        Ok(Self {
+            client,
+            connector,
+            resolver,
+        })
+    }
+
+    fn client_for(&self, webhook: &Webhook, tasks: &Tasks) -> Client<Connector, Full<Bytes>> {
+        if webhook.body.len() <= MAX_POOLED_BYTES {
+            return self.client.clone();
+        }
+        Client::builder(tasks.spawner())
+            .http1_max_buf_size(MAX_HEAD_BYTES)
+            .pool_max_idle_per_host(0)
+            .build(self.connector.clone())
     }
 
     /// Sets `status` as soon as it is known, so that the caller has it even if the body times out.
-    async fn exchange(&self, webhook: Webhook, headers: &Headers, status: &mut u32) -> Result<Vec<u8>, String> {
+    async fn exchange(
+        &self,
+        webhook: Webhook,
+        headers: &Headers,
+        tasks: &Tasks,
+        status: &mut u32,
+    ) -> Result<Vec<u8>, String> {
         // This also checks IP literals, which never reach the resolver.
         let target = Target::parse(&webhook.url, self.resolver.networks).map_err(|refusal| refusal.to_string())?;
+        let client = self.client_for(&webhook, tasks);
         let request = request(&target, webhook, headers).map_err(|error| error.to_string())?;
-        let response = self.client.request(request).await.map_err(|error| describe(&error))?;
+        let response = client.request(request).await.map_err(|error| describe(&error))?;
         *status = response.status().as_u16().into();
         if !response.status().is_success() {
             return Err(format!("the receiver answered {}", response.status()));
@@ -154,7 +184,11 @@ impl Transport for Poster {
     async fn post_with_headers(&self, webhook: Webhook, headers: &Headers) -> (u32, Result<Vec<u8>, String>) {
         let timeout = webhook.timeout;
         let mut status = 0;
-        let result = tokio::time::timeout(timeout, self.exchange(webhook, headers, &mut status)).await;
+        let tasks = Tasks::default();
+        let result = tokio::time::timeout(timeout, self.exchange(webhook, headers, &tasks, &mut status)).await;
+        if matches!(result, Ok(Ok(_))) {
+            let _ = tokio::time::timeout(timeout.min(LATE_READ_TIMEOUT), tasks.finished()).await;
+        }
         let result = result.unwrap_or_else(|_| Err(format!("the receiver did not answer within {timeout:?}")));
         (status, result)
     }
@@ -290,6 +324,27 @@ mod tests {
             let (port, _request) = receiver(&format!("HTTP/1.1 204 OK\r\nx: {}\r\n\r\n", "x".repeat(bytes))).await;
             let response = poster(&[]).post(webhook(format!("http://127.0.0.1:{port}/"))).await;
             assert_eq!(response.is_ok(), is_accepted, "{response:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn receiver_that_responds_first_gets_the_body_only_if_it_reads_soon() {
+        const BYTES: u64 = 32 << 20;
+        for reads_soon in [true, false] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let large = Webhook {
+                body: vec![0; BYTES as usize],
+                ..webhook(format!("http://{}/", listener.local_addr().unwrap()))
+            };
+            let post = tokio::spawn(async { poster(&[]).post(large).await });
+            let (mut socket, _) = listener.accept().await.unwrap();
+            socket.read_u8().await.unwrap();
+            socket.write_all(b"HTTP/1.1 204 OK\r\n\r\n").await.unwrap();
+            if !reads_soon {
+                assert_eq!(post.await.unwrap(), Ok(Vec::new()));
+            }
+            let received = tokio::io::copy(&mut socket, &mut tokio::io::sink()).await.unwrap();
+            assert_eq!(received > BYTES, reads_soon, "{received}");
         }
     }
 
