@@ -1,14 +1,13 @@
 //! One folder of a series: its name, what its listing says, and what can be restored from it.
 //!
 //! Some facts about a member are the names of small files, which a listing shows also if the backup is unfinished, damaged or
-//! archived: its number, the chain after it, the retention of its job, and that `verify` has found damage.
+//! archived: its number, the retention of its job, and that `verify` has found damage.
 
 use std::io;
 use std::time::SystemTime;
 
 use weir_bucket::{Entry, Folder};
 
-use super::gaps::successor_of;
 use super::manifest::{FILE, UNFINISHED_FILE, failed, group_name};
 use super::points::{self, ListedPoint, PACKS, POINTS};
 use super::prune::Retention;
@@ -231,10 +230,7 @@ fn is_group_file(file: &str) -> bool {
 }
 
 pub(super) fn is_backup_file(file: &str) -> bool {
-    let is_fact = number_of(file).is_some()
-        || Retention::parse(file).is_some()
-        || successor_of(file).is_some()
-        || file == DAMAGED_FILE;
+    let is_fact = number_of(file).is_some() || Retention::parse(file).is_some() || file == DAMAGED_FILE;
     is_group_file(file) || is_fact || marks_finished(file) || file == UNFINISHED_FILE
 }
 

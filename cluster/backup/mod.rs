@@ -11,6 +11,7 @@
 //! | `target` | the folder that a backup is being written to |
 //! | `series` | a folder of backups: their order, and which one to restore |
 //! | `member` | one backup of a series, as a listing shows it |
+//! | `index` | which folders a series should have |
 //! | `gaps` | the times for which a series has lost its points |
 //! | `prune` | removing the old backups of a series |
 //! | `points/` | backups that store only what has changed |
@@ -38,6 +39,7 @@ mod fit;
 mod forks;
 mod frames;
 mod gaps;
+mod index;
 mod latest;
 mod manifest;
 mod member;

@@ -8,7 +8,7 @@ use weir_bucket::Folder;
 use super::manifest::failed;
 use super::member::{Member, begun_at, cluster_of, entries, is_backup_file, marks_finished};
 use super::points::{self, PACKS, POINTS};
-use super::{BackupError, BackupState, Series, Target, gaps};
+use super::{BackupError, BackupState, Series, Target};
 
 const RETENTION_TEXT: &[u8] = b"The name of this file says how many full copies the series keeps, and for how long.\n";
 
@@ -121,15 +121,14 @@ impl Series {
         Ok(foreign.map(|member| member.name))
     }
 
-    /// Announces `newest`, and returns the members of the same cluster up to it.
+    /// Adds `newest` to the index, and returns the members of the same cluster up to it.
     fn announce(&self, newest: &str) -> Result<Vec<Member>, BackupError> {
-        let mut members = self.members_with_top_level()?;
+        let entries = entries(&self.0)?;
+        let mut members = self.members(&entries)?;
+        members.retain(|member| cluster_of(&member.name) == cluster_of(newest));
         let position = members.iter().position(|member| member.name == newest);
         members.truncate(position.map_or(0, |index| index + 1));
-        if let Some((last, earlier)) = members.split_last().filter(|(last, _)| !last.is_unfinished()) {
-            gaps::announce(last, earlier);
-        }
-        members.retain(|member| cluster_of(&member.name).is_some_and(|cluster| Some(cluster) == cluster_of(newest)));
+        self.extend_index(&entries, &members);
         Ok(members)
     }
 
@@ -151,11 +150,11 @@ impl Series {
             return Err(failed(&self.0.path().join(newest), refusal));
         }
         let mut removed = Vec::new();
-        let all = self.members_with_top_level()?;
+        let entries = entries(&self.0)?;
         for member in surplus(members, keep, since, is_complete) {
-            // One that was announced and is unfinished now has lost its files.
+            // One that is in the index and unfinished has lost its files.
             if !member.is_unfinished() {
-                gaps::retract(member, &all);
+                self.prune_index(&entries, member);
             }
             if remove(&member.folder).map_err(|source| failed(member.folder.path(), source))? {
                 removed.push(member.name.clone());

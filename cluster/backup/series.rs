@@ -3,7 +3,7 @@
 //! Clocks may be wrong, so the order comes from a file `number-N` in each backup.
 //!
 //! Older releases write no number. A new backup first numbers the unnumbered ones, in the order of their names. So a backup
-//! without a number was made after all numbered ones. A chain can only have lost its number, and is ordered by its name.
+//! without a number was made after all numbered ones. A chain can only have lost its number, and is ordered by the index, or by its name.
 //!
 //! A member is a single backup, or a [chain](super::points) of points.
 
@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use weir_bucket::{Entry, Folder};
 
-use super::gaps::successor_of;
+use super::index::indexed;
 use super::manifest::{FILE, failed};
 use super::member::{
     CLUSTER_DIGITS, DAMAGED_FILE, Member, begun_at, cluster_of, entries, entries_if_allowed, has_points,
@@ -53,7 +53,11 @@ impl Series {
             return Err(self.refusal(NOT_THE_SERIES));
         }
         let members = self.members(&entries)?;
-        let mut last = members.iter().filter_map(|member| member.number).max().unwrap_or(0);
+        let numbers = members.iter().filter_map(|member| member.number);
+        let mut last = numbers
+            .chain(indexed(&entries).map(|folder| folder.number))
+            .max()
+            .unwrap_or(0);
         for member in &members {
             if member.files.is_some() && member.number.is_none() {
                 last = last.saturating_add(1);
@@ -62,7 +66,7 @@ impl Series {
         }
         let name = loop {
             let name = Self::name(cluster, &humantime::format_rfc3339_seconds(now).to_string());
-            if entries.iter().all(|entry| entry.name != name) {
+            if entries.iter().all(|entry| entry.name != name) && indexed(&entries).all(|folder| folder.name != name) {
                 break name;
             }
             now += Duration::from_secs(1);
@@ -78,13 +82,13 @@ impl Series {
     /// # Errors
     /// If the series cannot be listed.
     pub fn list(&self) -> Result<Vec<ListedBackup>, BackupError> {
-        Ok(self.members_with_top_level()?.iter().map(Member::describe).collect())
+        let members = self.members_with_top_level(&entries(&self.0)?)?;
+        Ok(members.iter().map(Member::describe).collect())
     }
 
-    pub(super) fn members_with_top_level(&self) -> Result<Vec<Member>, BackupError> {
-        let entries = entries(&self.0)?;
-        let members = self.members(&entries)?;
-        Ok(self.top_level(entries).into_iter().chain(members).collect())
+    pub(super) fn members_with_top_level(&self, entries: &[Entry]) -> Result<Vec<Member>, BackupError> {
+        let members = self.members(entries)?;
+        Ok(self.top_level(entries.to_vec()).into_iter().chain(members).collect())
     }
 
     /// The backup in the series' own folder. A backup needs an empty folder, so this one is older than those in subfolders.
@@ -100,19 +104,16 @@ impl Series {
             return Err(self.refusal(NOT_THE_SERIES));
         }
         let members = self.members(&entries)?;
-        let is_lost = |name: &&str| {
-            members
-                .iter()
-                .all(|member| member.name != *name || member.is_unfinished())
-        };
         let mut successor_begun_at = None;
         for member in members.iter().rev().filter(|member| member.is_of(cluster)) {
             if member.is_unfinished() {
                 successor_begun_at = successor_begun_at.or(begun_at(&member.name));
                 continue;
             }
-            let lost = member.file_names().filter_map(successor_of).find(is_lost);
-            let mut ended_by = lost.map(|name| format!("the folder {name} is missing"));
+            // Continuing this chain would leave the gap without an end.
+            let lost =
+                indexed(&entries).find(|folder| Some(folder.number) > member.number && folder.is_missing(&members));
+            let mut ended_by = lost.map(|folder| format!("the folder {} is missing", folder.name));
             if member.has_file(DAMAGED_FILE) {
                 ended_by = Some(format!("verify has found damage in {}", member.name));
             }
@@ -221,23 +222,38 @@ impl Series {
                 self.refuse_unrelated(member, &members[..*index])?;
             }
             warnings.extend(doubts(member, &members[..*index]));
+            if self.is_top_level_foreign(member) {
+                warnings.push(format!("the series also has a backup of another cluster, {FILE}"));
+            }
             let earlier = finished[rank + 1..].iter().map(|(_, earlier)| earlier);
             let earlier = earlier.filter(|earlier| cluster_of(&earlier.name) == cluster_of(&member.name));
             let others = choices.chain(earlier.flat_map(|earlier| earlier.choices(at).unwrap_or_default()));
             return Ok(Some((last_begun(last, others), warnings)));
         }
-        let mut successors = entries.iter().filter_map(|entry| successor_of(&entry.name));
-        if let Some(next) = successors.find(|next| finished.is_empty() && begun_at(next) <= at) {
-            warnings.push(format!(
-                "the series' next folder, {next}, may have later points by that time"
-            ));
-        }
+        warnings.extend(self.later_sibling(&entries, at));
         let selected = match self.top_level(entries) {
             Some(own) if !own.is_unfinished() => own.choices(at)?.into_iter().next(),
             _ if !finished.is_empty() => None,
             _ => Some(self.0.clone()),
         };
         Ok(selected.map(|folder| (folder, warnings)))
+    }
+
+    /// Warns if this is one folder of a series, and a later one had begun by the time `at`.
+    fn later_sibling(&self, entries: &[Entry], at: Option<SystemTime>) -> Option<String> {
+        let at = at?;
+        let number = entries.iter().find_map(|entry| number_of(&entry.name))?;
+        let siblings = self.0.parent()?.entries().ok()?;
+        let later = indexed(&siblings).find(|folder| folder.number > number && begun_at(folder.name) <= Some(at))?;
+        Some(format!(
+            "the series' folder {} may have later points by that time",
+            later.name
+        ))
+    }
+
+    /// Whether the backup in the series' own folder is of another cluster than `member`.
+    fn is_top_level_foreign(&self, member: &Member) -> bool {
+        Manifest::read_in(&self.0).is_ok_and(|backup| !member.is_of(&backup.cluster))
     }
 
     /// Fails if another cluster has added points since the first backup of `selected`'s, as a copy's original does.
@@ -262,8 +278,7 @@ impl Series {
 
     /// Fails if a cluster with points began empty after another one. A job follows nodes that have lost all their volumes.
     fn refuse_unrelated(&self, selected: &Member, earlier: &[Member]) -> Result<(), BackupError> {
-        let is_top_level_foreign = || Manifest::read_in(&self.0).is_ok_and(|backup| !selected.is_of(&backup.cluster));
-        if last_foreign(selected, earlier).is_none() && !is_top_level_foreign() {
+        if last_foreign(selected, earlier).is_none() && !self.is_top_level_foreign(selected) {
             return Ok(());
         }
         let is_own_chain =
@@ -312,7 +327,10 @@ impl Series {
         let mut previous = 0;
         for member in &mut members {
             if member.is_chain() {
-                member.number.get_or_insert(previous);
+                let folder = indexed(entries).find(|folder| folder.name == member.name);
+                member
+                    .number
+                    .get_or_insert(folder.map_or(previous, |folder| folder.number));
             }
             previous = member.number.unwrap_or(previous);
         }

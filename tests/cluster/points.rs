@@ -46,6 +46,14 @@ fn chain(point: &Value) -> &Path {
     Path::new(location(point)).ancestors().nth(2).unwrap()
 }
 
+fn remove_from_index(point: &Value) {
+    let suffix = format!("-{}", chain(point).file_name().unwrap().display());
+    let mut files = fs::read_dir(chain(point).parent().unwrap())
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    fs::remove_file(files.find(|file| file.to_str().unwrap().ends_with(&suffix)).unwrap()).unwrap();
+}
+
 fn now() -> String {
     chrono::DateTime::<chrono::Utc>::from(SystemTime::now()).to_rfc3339()
 }
@@ -284,7 +292,13 @@ fn point_without_keep_removes_nothing_that_series_has_kept() {
     let home = scratch();
     let series = home.path().to_str().unwrap();
     let back_up = |args: &[&str]| command(&cluster, 0, &[&["backup", series], args].concat());
-    let count = || fs::read_dir(home.path()).unwrap().count();
+    let count = || {
+        fs::read_dir(home.path())
+            .unwrap()
+            .flatten()
+            .filter(|entry| entry.path().is_dir())
+            .count()
+    };
     for _ in 0..8 {
         back_up(&["--keep", "30"]).unwrap();
     }
@@ -642,8 +656,7 @@ fn points_that_are_lost_between_chains_are_reported() {
 
     // As if its job was killed before it had named the folder.
     let newest = add_full_copy(&cluster, series);
-    let name = chain(&newest).file_name().unwrap().to_str().unwrap();
-    fs::remove_file(chain(&last).join(format!("next-{name}"))).unwrap();
+    remove_from_index(&newest);
     add_point(&cluster, series);
     let outdated = said(&["verify", chain(&last).to_str().unwrap(), "--at", &now()]);
     assert!(outdated.contains("may have later points"), "{outdated}");
@@ -684,8 +697,6 @@ fn loss_of_newest_folder_is_reported_whatever_precedes_it() {
         let nested = command(cluster, 0, &["backup", newest, "--point"]);
         assert!(nested.unwrap_err().contains("a folder of a series"));
         fs::remove_dir_all(newest).unwrap();
-        // The next folder must get another name.
-        std::thread::sleep(std::time::Duration::from_secs(1));
         let refusal = command(cluster, 0, &["verify", series]).unwrap_err();
         let (_, advised) = refusal.split_once("To go without them, give ").expect(&refusal);
         command(cluster, 0, &["verify", advised.trim()]).unwrap();
@@ -701,6 +712,11 @@ fn loss_of_newest_folder_is_reported_whatever_precedes_it() {
         )
         .unwrap();
         assert!(gaps().as_array().unwrap().len() <= 1, "{first:?} {second:?}");
+        fs::remove_dir_all(chain(&add_point(cluster, series))).unwrap();
+        assert!(
+            command(cluster, 0, &["verify", series]).is_err(),
+            "{first:?} {second:?}"
+        );
     }
 }
 
@@ -756,6 +772,9 @@ fn stray_cluster_blocks_restores_until_its_folder_is_removed() {
     let point = add_point(stray, series);
     add_point(original, series);
     fs::remove_dir_all(chain(&point)).unwrap();
+    let refusal = command(original, 0, &["verify", series]).unwrap_err();
+    assert!(refusal.contains("if that is intended, remove .folder-2-"), "{refusal}");
+    remove_from_index(&point);
     command(original, 0, &["verify", series]).unwrap();
 }
 

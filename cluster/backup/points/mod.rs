@@ -17,7 +17,6 @@
 //! 2026-12-30T03-00-00Z-1a2b3c4d/                    a member of a series
 //!     number-12, backup.json                        its order, and a format that earlier releases refuse
 //!     keep-7-518400s                                the retention of its job
-//!     next-2026-12-31T03-00-00Z-1a2b3c4d            shows the loss of the next chain
 //!     points/0000002-2026-12-30T03-01-02Z-9f3a      number, time of completion, random digits
 //!     last-0000002-2026-12-30T03-01-02Z-9f3a        shows the loss of the last point's file
 //!     packs/0000002-5c1e77ab
