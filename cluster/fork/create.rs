@@ -131,7 +131,7 @@ impl Forks {
     /// Whether the boundary may be so far away that it is found by reading, before the fork is proposed. Otherwise, every
     /// replica would go through the messages while it applies the fork, and hold up other writes.
     pub(super) async fn is_far(&self, create: &Create, request: &ForkRequest) -> Result<bool, Fault> {
-        let Some(anchor) = request.offset.filter(|_| request.sub_offset > 0) else {
+        let (Some(anchor), 1..) = (request.offset, request.sub_offset) else {
             return Ok(false);
         };
         if request.sub_offset > NEAR_SUB_OFFSET {
