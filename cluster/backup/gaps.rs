@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use super::index::{Indexed, indexed};
 use super::manifest::FILE;
-use super::member::{Member, begun_at, entries_if_allowed};
+use super::member::{Member, begun_at, cluster_of, entries_if_allowed};
 use super::{BackupError, Latest, Series, points};
 
 /// A time whose points are lost.
@@ -20,11 +20,12 @@ pub struct Gap {
 }
 
 impl Gap {
-    /// Whether a lost point may have been the last one by a time, or the last of all.
+    /// Whether a lost point may have been the last one by a time, or the last of all, instead of `selected`.
     #[must_use]
-    pub fn affects(&self, at: Option<SystemTime>) -> bool {
+    pub fn affects(&self, at: Option<SystemTime>, selected: &Latest) -> bool {
+        let is_selected_earlier = |before| selected.completed_at.is_none_or(|time| time < before);
         match at {
-            Some(at) => self.after <= at && self.before.is_none_or(|before| at < before),
+            Some(at) => self.after <= at && self.before.is_none_or(is_selected_earlier),
             None => self.before.is_none(),
         }
     }
@@ -49,13 +50,14 @@ impl Series {
         if points::chain_of(&self.0).is_some() {
             return Ok(Vec::new());
         }
-        let is_exact = self.0.path().ends_with(FILE);
-        let series = self.0.parent().filter(|_| is_exact).map_or_else(|| self.clone(), Self);
-        let entries = entries_if_allowed(&series.0)?.unwrap_or_default();
-        if is_exact {
-            return Ok(series.top_level(entries).iter().flat_map(lost_points).collect());
+        if self.0.path().ends_with(FILE)
+            && let Some(parent) = self.0.parent()
+        {
+            let entries = entries_if_allowed(&parent)?.unwrap_or_default();
+            return Ok(Self(parent).top_level(entries).iter().flat_map(lost_points).collect());
         }
-        let mut members = series.members_with_top_level(&entries)?;
+        let entries = entries_if_allowed(&self.0)?.unwrap_or_default();
+        let mut members = self.members_with_top_level(&entries)?;
         members.retain(|member| !member.is_unfinished());
         let missing = indexed(&entries).filter(|folder| folder.is_missing(&members));
         let lost_folders = missing.filter_map(|folder| lost_folder(&folder, &members));
@@ -67,9 +69,11 @@ impl Series {
 fn lost_folder(folder: &Indexed<'_>, members: &[Member]) -> Option<Gap> {
     let is_later = |member: &&Member| member.name != FILE && member.number.is_none_or(|number| number > folder.number);
     members.first().filter(|first| !is_later(first))?;
+    let later = || members.iter().filter(is_later);
+    let own_next = later().find(|member| cluster_of(&member.name) == cluster_of(folder.name));
     Some(Gap {
         after: begun_at(folder.name)?,
-        before: members.iter().find(is_later).and_then(first_time),
+        before: own_next.or(later().next()).and_then(first_time),
         cause: format!(
             "the folder {} is missing; if that is intended, remove {}",
             folder.name, folder.file
@@ -93,7 +97,9 @@ fn lost_points(member: &Member) -> Vec<Gap> {
     let mut last_time = begun_at(&member.name);
     let mut next_number = 1;
     for point in points_of(member) {
-        if let Some(after) = last_time.filter(|_| point.number > next_number) {
+        if point.number > next_number
+            && let Some(after) = last_time
+        {
             gaps.push(Gap {
                 after,
                 before: Some(point.completed_at),

@@ -3,7 +3,8 @@
 //! Clocks may be wrong, so the order comes from a file `number-N` in each backup.
 //!
 //! Older releases write no number. A new backup first numbers the unnumbered ones, in the order of their names. So a backup
-//! without a number was made after all numbered ones. A chain can only have lost its number, and is ordered by the index, or by its name.
+//! without a number was made after all numbered ones. A chain, or a backup from before one, can only have
+//! lost its number. It is ordered by the index, or by its name.
 //!
 //! A member is a single backup, or a [chain](super::points) of points.
 
@@ -157,7 +158,9 @@ impl Series {
             return Ok(None);
         };
         let mut found = Latest::read(folder, warnings)?;
-        for gap in self.gaps()?.iter().filter(|gap| gap.affects(at)) {
+        let mut gaps = self.gaps()?;
+        gaps.retain(|gap| gap.affects(at, &found));
+        for gap in gaps {
             if at.is_none() {
                 let mut path = found.folder.path().to_owned();
                 path.extend((!found.is_point).then_some(FILE));
@@ -325,8 +328,9 @@ impl Series {
         }
         // The entries are sorted by name, and the sort is stable.
         let mut previous = 0;
-        for member in &mut members {
-            if member.is_chain() {
+        let last_chain = members.iter().rposition(Member::is_chain);
+        for (position, member) in members.iter_mut().enumerate() {
+            if Some(position) <= last_chain {
                 let folder = indexed(entries).find(|folder| folder.name == member.name);
                 member
                     .number

@@ -779,6 +779,25 @@ fn stray_cluster_blocks_restores_until_its_folder_is_removed() {
 }
 
 #[test]
+fn neither_lost_number_nor_stray_folder_hides_later_points() {
+    let clusters = [(); 2].map(|()| Cluster::start(&["--groups", "1"]));
+    let [cluster, stray] = &clusters;
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    create(&stream(cluster, 0, "a"), "old");
+    let full = json_of(command(cluster, 0, &["backup", series, "--keep", "3", "--json"]));
+    let first = add_point(cluster, series);
+    fs::remove_file(Path::new(location(&full)).join("number-1")).unwrap();
+    add_point(stray, series);
+    let last = add_point(cluster, series);
+    assert_eq!(chain(&last), chain(&first));
+
+    fs::remove_dir_all(chain(&last)).unwrap();
+    let said = command(cluster, 0, &["restore-streams", series, "a", "--at", &now()]).unwrap();
+    assert!(said.contains("may not be the last"), "{said}");
+}
+
+#[test]
 fn restore_streams_refuses_time_that_moves() {
     let cluster = Cluster::start(&["--groups", "1"]);
     let home = scratch();

@@ -41,7 +41,7 @@ pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
     warn_of_others(&args.backup, &latest.folder);
     let gaps = Series(folder(&args.backup)?).gaps()?;
     verify_selected(&latest, backups::report_gaps(&gaps), json)?;
-    match gaps.iter().find(|gap| gap.affects(args.at)) {
+    match gaps.iter().find(|gap| gap.affects(args.at, &latest)) {
         Some(gap) => Err(ClientError::Unhealthy(gap.to_string())),
         None => Ok(()),
     }
