@@ -24,10 +24,7 @@ impl Gap {
     #[must_use]
     pub fn affects(&self, at: Option<SystemTime>, selected: &Latest) -> bool {
         let is_selected_earlier = |before| selected.completed_at.is_none_or(|time| time < before);
-        match at {
-            Some(at) => self.after <= at && self.before.is_none_or(is_selected_earlier),
-            None => self.before.is_none(),
-        }
+        at.is_none_or(|at| self.after <= at) && self.before.is_none_or(is_selected_earlier)
     }
 }
 

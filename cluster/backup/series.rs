@@ -3,8 +3,8 @@
 //! Clocks may be wrong, so the order comes from a file `number-N` in each backup.
 //!
 //! Older releases write no number. A new backup first numbers the unnumbered ones, in the order of their names. So a backup
-//! without a number was made after all numbered ones. A chain, or a backup from before one, can only have
-//! lost its number. It is ordered by the index, or by its name.
+//! without a number was made after all numbered ones. But up to the last chain or indexed folder, a backup can
+//! only have lost its number. It is ordered by the index, or by its name.
 //!
 //! A member is a single backup, or a [chain](super::points) of points.
 
@@ -328,9 +328,13 @@ impl Series {
         }
         // The entries are sorted by name, and the sort is stable.
         let mut previous = 0;
-        let last_chain = members.iter().rposition(Member::is_chain);
-        for (position, member) in members.iter_mut().enumerate() {
-            if Some(position) <= last_chain {
+        let chains = members.iter().filter(|member| member.is_chain());
+        let known = chains
+            .map(|chain| chain.name.as_str())
+            .chain(indexed(entries).map(|folder| folder.name));
+        let last_known = known.max().unwrap_or_default().to_owned();
+        for member in &mut members {
+            if member.name <= last_known {
                 let folder = indexed(entries).find(|folder| folder.name == member.name);
                 member
                     .number

@@ -795,6 +795,21 @@ fn neither_lost_number_nor_stray_folder_hides_later_points() {
     fs::remove_dir_all(chain(&last)).unwrap();
     let said = command(cluster, 0, &["restore-streams", series, "a", "--at", &now()]).unwrap();
     assert!(said.contains("may not be the last"), "{said}");
+    let refusal = command(cluster, 0, &["restore-streams", series, "a", "--dry-run"]).unwrap_err();
+    assert!(refusal.contains("are lost"), "{refusal}");
+}
+
+#[test]
+fn index_orders_full_backup_that_has_lost_its_number() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    add_point(&cluster, series);
+    let back_up = |()| json_of(command(&cluster, 0, &["backup", series, "--keep", "3", "--json"]));
+    let [earlier, later] = [(); 2].map(back_up);
+    fs::remove_file(Path::new(location(&earlier)).join("number-2")).unwrap();
+    let verified = json_of(command(&cluster, 0, &["verify", series, "--json"]));
+    assert_eq!(verified["location"], later["location"]);
 }
 
 #[test]
