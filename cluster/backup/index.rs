@@ -9,7 +9,7 @@ use weir_bucket::Entry;
 use super::Series;
 use super::member::{Member, cluster_of};
 
-const PREFIX: &str = ".folder-";
+pub(super) const PREFIX: &str = ".folder-";
 
 const TEXT: &[u8] = b"The name of this file says that the series has this folder. If you remove one, remove both.\n";
 

@@ -176,7 +176,7 @@ impl Versioned {
             return Err(BackupError::Newer { path, what });
         }
         if format > expected {
-            let what = "it stands for points, but its folder has none".to_owned();
+            let what = "all points of its folder are missing".to_owned();
             return Err(BackupError::Damaged { path, what });
         }
         Ok(())

@@ -10,7 +10,7 @@ use weir_bucket::{Entry, Folder};
 
 use super::manifest::{FILE, UNFINISHED_FILE, failed, group_name};
 use super::points::{self, ListedPoint, PACKS, POINTS};
-use super::prune::Retention;
+use super::retention::Retention;
 use super::{BackupError, Latest, Manifest};
 
 /// The pattern of the time in a backup's name, with 0 for each digit.
@@ -110,6 +110,11 @@ impl Member {
 
     pub(super) fn is_chain(&self) -> bool {
         self.files.as_deref().is_some_and(has_points)
+    }
+
+    /// Whether a finished backup has the packs of a chain, but no points.
+    pub(super) fn has_lost_points(&self) -> bool {
+        self.has_file(points::PACKS) && !self.is_chain()
     }
 
     /// Its points or its only backup, as far as they were complete by the time `at`. The last one comes first.

@@ -13,6 +13,7 @@
 //! | `member` | one backup of a series, as a listing shows it |
 //! | `index` | which folders a series should have |
 //! | `gaps` | the times for which a series has lost its points |
+//! | `retention` | the record of how much a series keeps |
 //! | `prune` | removing the old backups of a series |
 //! | `points/` | backups that store only what has changed |
 //! | `extract` | reading single streams from a backup |
@@ -47,6 +48,7 @@ mod objects;
 pub(crate) mod points;
 mod prune;
 mod restore;
+mod retention;
 mod salvage;
 mod series;
 mod slots;
@@ -70,8 +72,8 @@ pub use latest::{CLOCK_TOLERANCE, Latest};
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
 pub use member::{BackupState, ListedBackup};
 pub(crate) use objects::Hold;
-pub use prune::Retention;
 pub use restore::{Restore, Restored, restore};
+pub use retention::Retention;
 pub use salvage::{BlockSearch, LostBlock};
 pub use series::Series;
 pub(crate) use stream::{Origin, stream};

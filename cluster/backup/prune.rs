@@ -3,54 +3,12 @@
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
-use weir_bucket::Folder;
+use weir_bucket::{Entry, Folder};
 
 use super::manifest::failed;
 use super::member::{Member, begun_at, cluster_of, entries, is_backup_file, marks_finished};
 use super::points::{self, PACKS, POINTS};
-use super::{BackupError, BackupState, Series, Target};
-
-const RETENTION_TEXT: &[u8] = b"The name of this file says how many full copies the series keeps, and for how long.\n";
-
-/// What a series with points keeps. Its last chain records this, so that a run with other flags does not remove more by accident.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Retention {
-    /// How many full copies. A wrong clock cannot remove these.
-    pub copies: usize,
-    /// How far back any time can be restored. Full copies after recoveries do not shorten this.
-    pub time: Duration,
-}
-
-impl Retention {
-    pub(super) fn parse(file: &str) -> Option<Self> {
-        let (copies, seconds) = file.strip_prefix("keep-")?.strip_suffix('s')?.split_once('-')?;
-        Some(Self {
-            copies: copies.parse().ok()?,
-            time: Duration::from_secs(seconds.parse().ok()?),
-        })
-    }
-
-    fn file(self) -> String {
-        format!("keep-{}-{}s", self.copies, self.time.as_secs())
-    }
-
-    /// The one that the last of these members with any has recorded.
-    fn last_of(members: &[Member]) -> Option<Self> {
-        let of = |member: &Member| member.file_names().filter_map(Self::parse).max();
-        members.iter().rev().find_map(of)
-    }
-
-    fn record(self, member: &Member) -> io::Result<()> {
-        let own = self.file();
-        if !member.has_file(&own) {
-            member.folder.write(&own, RETENTION_TEXT)?;
-        }
-        let mut others = member
-            .file_names()
-            .filter(|file| *file != own && Self::parse(file).is_some());
-        others.try_for_each(|file| remove_file(&member.folder, file))
-    }
-}
+use super::{BackupError, BackupState, Retention, Series, Target};
 
 impl Series {
     /// Keeps the backup `newest` and the complete ones before it, up to `keep` in all, and whatever a job that takes points
@@ -60,8 +18,12 @@ impl Series {
     /// # Errors
     /// If `newest` is not complete, which removes nothing, or if a file cannot be removed.
     pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
-        let members = self.announce(newest)?;
-        let recorded = Retention::last_of(&members);
+        let entries = entries(&self.0)?;
+        let members = self.announce(&entries, newest)?;
+        // The record beside the chains counts only as long as one of them is left.
+        let has_chain = members.iter().any(Member::is_chain);
+        let beside = if has_chain { entries.as_slice() } else { &[] };
+        let recorded = Retention::recorded(beside, &members, |cluster| cluster_of(newest) == Some(cluster));
         let copies = recorded.map_or(keep, |recorded| recorded.copies.max(keep));
         self.remove_surplus(&members, newest, copies, recorded.map(|recorded| recorded.time))
     }
@@ -73,24 +35,14 @@ impl Series {
         newest: &str,
         choose: impl FnOnce(Option<Retention>) -> Retention,
     ) -> Result<Vec<String>, BackupError> {
-        let members = self.announce(newest)?;
-        let retention = choose(Retention::last_of(&members));
+        let entries = entries(&self.0)?;
+        let members = self.announce(&entries, newest)?;
+        let recorded = Retention::recorded(&entries, &members, |cluster| cluster_of(newest) == Some(cluster));
+        let retention = choose(recorded);
         if let Some(chain) = members.last() {
-            retention
-                .record(chain)
-                .map_err(|source| failed(chain.folder.path(), source))?;
+            self.record(retention, &entries, chain)?;
         }
         self.remove_surplus(&members, newest, retention.copies, Some(retention.time))
-    }
-
-    /// The retention that the series has recorded, for this cluster or else for another, such as its original. Also returns the
-    /// number of the cluster's finished backups.
-    #[doc(hidden)]
-    pub fn retention(&self, cluster: &str) -> Result<(Option<Retention>, usize), BackupError> {
-        let members = self.members(&entries(&self.0)?)?;
-        let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_of(cluster));
-        let finished = own.iter().filter(|member| !member.is_unfinished()).count();
-        Ok((Retention::last_of(&own).or(Retention::last_of(&others)), finished))
     }
 
     /// Removes a cluster's interrupted full copies from a directory, where they take the room of the next one. Returns the name of
@@ -122,13 +74,12 @@ impl Series {
     }
 
     /// Adds `newest` to the index, and returns the members of the same cluster up to it.
-    fn announce(&self, newest: &str) -> Result<Vec<Member>, BackupError> {
-        let entries = entries(&self.0)?;
-        let mut members = self.members(&entries)?;
+    fn announce(&self, entries: &[Entry], newest: &str) -> Result<Vec<Member>, BackupError> {
+        let mut members = self.members(entries)?;
         members.retain(|member| cluster_of(&member.name) == cluster_of(newest));
         let position = members.iter().position(|member| member.name == newest);
         members.truncate(position.map_or(0, |index| index + 1));
-        self.extend_index(&entries, &members);
+        self.extend_index(entries, &members);
         Ok(members)
     }
 

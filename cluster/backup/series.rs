@@ -98,7 +98,7 @@ impl Series {
         is_backup.then(|| Member::new(FILE.to_owned(), self.0.clone(), Some(entries)))
     }
 
-    /// A cluster's last finished backup, if that is a chain.
+    /// A cluster's last finished backup, if that is a chain or points have been lost since.
     pub(super) fn last_chain(&self, cluster: &str) -> Result<Option<LastChain>, BackupError> {
         let entries = entries(&self.0)?;
         if entries.iter().any(|entry| number_of(&entry.name).is_some()) {
@@ -115,10 +115,14 @@ impl Series {
             let lost =
                 indexed(&entries).find(|folder| Some(folder.number) > member.number && folder.is_missing(&members));
             let mut ended_by = lost.map(|folder| format!("the folder {} is missing", folder.name));
+            if member.has_lost_points() {
+                ended_by = Some(format!("the points of {} are missing", member.name));
+            }
             if member.has_file(DAMAGED_FILE) {
                 ended_by = Some(format!("verify has found damage in {}", member.name));
             }
-            return Ok(member.is_chain().then_some(LastChain {
+            let is_relevant = member.is_chain() || ended_by.is_some();
+            return Ok(is_relevant.then_some(LastChain {
                 name: member.name.clone(),
                 folder: member.folder.clone(),
                 ended_by,
@@ -543,6 +547,40 @@ mod tests {
         );
         let (recorded, count) = home.series().retention(CLUSTER).unwrap();
         assert!(recorded.unwrap().time < retention(899).time && count == 2);
+    }
+
+    #[test]
+    fn retention_survives_loss_of_either_record() {
+        let of = |copies| Retention {
+            copies,
+            time: Duration::ZERO,
+        };
+        for lost in ["NEW/keep-30-0s", "NEW", ".folder-keep-30-0s-1a2b3c4d"] {
+            let home = Home::new();
+            let old = home.back_up(day(1));
+            home.series().retain(&old, |_| of(2)).unwrap();
+            let new = home.back_up(day(2));
+            home.series().retain(&new, |_| of(30)).unwrap();
+            fs::rename(home.path(&lost.replace("NEW", &new)), home.path("lost")).unwrap();
+            assert_eq!(home.series().retention(CLUSTER).unwrap().0, Some(of(30)), "{lost}");
+
+            let next = home.back_up(day(3));
+            home.series().retain(&next, |_| of(3)).unwrap();
+            assert_eq!(home.series().retention(CLUSTER).unwrap().0, Some(of(3)), "{lost}");
+        }
+    }
+
+    #[test]
+    fn lost_points_are_reported_without_an_earlier_chain() {
+        let home = Home::new();
+        let last = home.back_up(day(1));
+        let reason = || home.series().last_chain(CLUSTER).unwrap()?.ended_by;
+        assert_eq!(reason(), None);
+        let lost = Series::name(CLUSTER, "1970-01-09T00:00:00Z");
+        fs::write(home.path(&format!(".folder-2-{lost}")), "").unwrap();
+        assert_eq!(reason().unwrap(), format!("the folder {lost} is missing"));
+        fs::create_dir(home.path(&last).join(points::PACKS)).unwrap();
+        assert_eq!(reason().unwrap(), format!("the points of {last} are missing"));
     }
 
     #[test]
