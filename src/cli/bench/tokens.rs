@@ -49,8 +49,9 @@ pub(super) fn run(args: &TokensArgs) -> Result<(), BenchError> {
             size,
             |client, opened| Pace::coarse(client.rate, client.index, client.clients / 2, opened),
         ));
+        // A target that redirects writes to the leader does so with live reads too.
         readers.push(Subscriber::start(
-            address(node + 1),
+            address(stream.leader.unwrap_or(node + 1)),
             stream.path.clone(),
             Format::Json,
             size,
