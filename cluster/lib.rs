@@ -87,7 +87,7 @@ pub mod points {
         Chain, Draft, GroupCopy, IncomingCatalog, LogHistory, PointError, PointView, Resumed, VerifiedPoints,
         verify_points,
     };
-    pub use crate::backup::{BackedUpStream, CLOCK_TOLERANCE, Extractor, Gap, Retention, Spool};
+    pub use crate::backup::{BackedUpStream, CLOCK_TOLERANCE, Extractor, Gap, Keep, Retention, Spool};
 }
 pub use backup::points::ListedPoint;
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, SharedSettings, SplitOptions, UpgradeError};

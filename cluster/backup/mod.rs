@@ -73,7 +73,7 @@ pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
 pub use member::{BackupState, ListedBackup};
 pub(crate) use objects::Hold;
 pub use restore::{Restore, Restored, restore};
-pub use retention::Retention;
+pub use retention::{Keep, Retention};
 pub use salvage::{BlockSearch, LostBlock};
 pub use series::Series;
 pub(crate) use stream::{Origin, stream};

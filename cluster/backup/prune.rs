@@ -8,7 +8,7 @@ use weir_bucket::{Entry, Folder};
 use super::manifest::failed;
 use super::member::{Member, begun_at, cluster_of, entries, is_backup_file, marks_finished};
 use super::points::{self, PACKS, POINTS};
-use super::{BackupError, BackupState, Retention, Series, Target};
+use super::{BackupError, BackupState, Keep, Retention, Series, Target};
 
 impl Series {
     /// Keeps the backup `newest` and the complete ones before it, up to `keep` in all, and whatever a job that takes points
@@ -20,25 +20,34 @@ impl Series {
     pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
         let entries = entries(&self.0)?;
         let members = self.announce(&entries, newest)?;
-        // The record beside the chains counts only as long as one of them is left.
-        let has_chain = members.iter().any(Member::is_chain);
-        let beside = if has_chain { entries.as_slice() } else { &[] };
-        let recorded = Retention::recorded(beside, &members, |cluster| cluster_of(newest) == Some(cluster));
-        let copies = recorded.map_or(keep, |recorded| recorded.copies.max(keep));
-        self.remove_surplus(&members, newest, copies, recorded.map(|recorded| recorded.time))
+        let is_recording =
+            |member: &&Member| member.is_chain() || member.file_names().any(|file| Retention::parse(file).is_some());
+        let Some(chain) = members.iter().rfind(is_recording) else {
+            self.forget_retention(&entries, newest);
+            return self.remove_surplus(&members, newest, keep, None);
+        };
+        let given = Retention {
+            copies: keep,
+            time: Duration::ZERO,
+        };
+        let recorded = Retention::last_of(&members);
+        let retention = given.union(recorded.unwrap_or(given)).raised(&entries, newest);
+        // A later point without `--keep` must not remove what this backup keeps.
+        if recorded.is_some_and(|recorded| recorded != retention) {
+            self.record(retention, &entries, chain)?;
+        }
+        self.remove_surplus(&members, newest, retention.copies, Some(retention.time))
     }
 
-    /// As [`Series::prune`], for the chain `newest`, which then records the retention. `choose` gets the one recorded so far.
+    /// As [`Series::prune`], for the chain `newest`, which then records the retention.
     #[doc(hidden)]
-    pub fn retain(
-        &self,
-        newest: &str,
-        choose: impl FnOnce(Option<Retention>) -> Retention,
-    ) -> Result<Vec<String>, BackupError> {
+    pub fn retain(&self, newest: &str, keep: Keep) -> Result<Vec<String>, BackupError> {
         let entries = entries(&self.0)?;
         let members = self.announce(&entries, newest)?;
-        let recorded = Retention::recorded(&entries, &members, |cluster| cluster_of(newest) == Some(cluster));
-        let retention = choose(recorded);
+        let retention = match keep {
+            Keep::Given(given) => given,
+            Keep::Recorded(default) => Retention::last_of(&members).unwrap_or(default).raised(&entries, newest),
+        };
         if let Some(chain) = members.last() {
             self.record(retention, &entries, chain)?;
         }

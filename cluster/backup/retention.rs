@@ -1,6 +1,7 @@
 //! Records what a series with points keeps, so that a run with other flags does not remove more by accident.
 //!
-//! The record is the name of a file. One is in a cluster's last chain and one beside it, so either may be lost.
+//! The record is the name of a file. It is in a cluster's last chain, and has a copy beside the chains in case that is lost. The
+//! copy may outlive the backups that it was meant for, so it can only make a series keep more.
 
 use std::io;
 use std::time::Duration;
@@ -37,23 +38,33 @@ impl Retention {
     }
 
     /// Keeps whatever either keeps.
-    fn union(self, other: Self) -> Self {
+    pub(super) fn union(self, other: Self) -> Self {
         Self {
             copies: self.copies.max(other.copies),
             time: self.time.max(other.time),
         }
     }
 
-    /// The one that is recorded for the clusters that `is_wanted` accepts, by the start of their ids.
-    pub(super) fn recorded(entries: &[Entry], members: &[Member], is_wanted: impl Fn(&str) -> bool) -> Option<Self> {
-        let inside = members
-            .iter()
-            .rev()
-            .filter(|member| cluster_of(&member.name).is_some_and(&is_wanted))
-            .find_map(|member| member.file_names().filter_map(Self::parse).reduce(Self::union));
-        let outside = records_beside(entries, is_wanted).map(|(_, retention)| retention);
-        outside.chain(inside).reduce(Self::union)
+    /// The one that the last of these members with any has recorded.
+    pub(super) fn last_of(members: &[Member]) -> Option<Self> {
+        let of = |member: &Member| member.file_names().filter_map(Self::parse).reduce(Self::union);
+        members.iter().rev().find_map(of)
     }
+
+    /// Raises this to the copy of the record that the series' listing has for the cluster of the backup `name`.
+    pub(super) fn raised(self, entries: &[Entry], name: &str) -> Self {
+        records_beside(entries, name).fold(self, |retention, (_, copy)| retention.union(copy))
+    }
+}
+
+/// The retention of a run that takes points.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub enum Keep {
+    /// The operator has given this one. It replaces the record.
+    Given(Retention),
+    /// The recorded one, or else this.
+    Recorded(Retention),
 }
 
 impl Series {
@@ -61,20 +72,25 @@ impl Series {
     /// number of the cluster's finished backups.
     #[doc(hidden)]
     pub fn retention(&self, cluster: &str) -> Result<(Option<Retention>, usize), BackupError> {
-        let entries = entries(&self.0)?;
-        let members = self.members(&entries)?;
-        let own = Retention::recorded(&entries, &members, |start| cluster.starts_with(start));
-        let recorded = own.or_else(|| Retention::recorded(&entries, &members, |_| true));
-        let finished = members
-            .iter()
-            .filter(|member| member.is_of(cluster) && !member.is_unfinished());
-        Ok((recorded, finished.count()))
+        let members = self.members(&entries(&self.0)?)?;
+        let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_of(cluster));
+        let finished = own.iter().filter(|member| !member.is_unfinished()).count();
+        // Another cluster's record must not remove backups that this one has kept.
+        let inherited = Retention::last_of(&others).filter(|retention| finished <= retention.copies);
+        Ok((Retention::last_of(&own).or(inherited), finished))
+    }
+
+    /// Removes the copy of the record for the cluster of the backup `name`. One that stays does no harm.
+    pub(super) fn forget_retention(&self, entries: &[Entry], name: &str) {
+        for (file, _) in records_beside(entries, name) {
+            let _ = self.0.remove(file);
+        }
     }
 
     pub(super) fn record(&self, retention: Retention, entries: &[Entry], chain: &Member) -> Result<(), BackupError> {
         let file = retention.file();
         if let Some(cluster) = cluster_of(&chain.name) {
-            let old = records_beside(entries, |start| start == cluster).map(|(file, _)| file);
+            let old = records_beside(entries, &chain.name).map(|(file, _)| file);
             // As with the index, credentials that may not change this must not stop backups.
             let _ = replace(&self.0, old, &format!("{}{file}-{cluster}", index::PREFIX));
         }
@@ -83,12 +99,12 @@ impl Series {
     }
 }
 
-/// The records in the listing of a series, with their files.
-fn records_beside(entries: &[Entry], is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = (&str, Retention)> {
+/// The copies for the cluster of the backup `name`, with their files.
+fn records_beside<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<Item = (&'a str, Retention)> {
     entries.iter().filter_map(move |entry| {
         let (record, cluster) = entry.name.strip_prefix(index::PREFIX)?.rsplit_once('-')?;
         let retention = Retention::parse(record)?;
-        is_wanted(cluster).then_some((entry.name.as_str(), retention))
+        (cluster_of(name) == Some(cluster)).then_some((entry.name.as_str(), retention))
     })
 }
 

@@ -407,7 +407,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::backup::{GroupFile, Retention};
+    use crate::backup::{GroupFile, Keep, Retention};
 
     const CLUSTER: &str = "1a2b3c4d-0000";
 
@@ -533,7 +533,7 @@ mod tests {
             copies: 2,
             time: day(since).elapsed().unwrap(),
         };
-        let prune = |since| home.series().retain(&made[5], |_| retention(since)).unwrap();
+        let prune = |since| home.series().retain(&made[5], Keep::Given(retention(since))).unwrap();
         assert!(prune(0).is_empty());
         assert_eq!(prune(8), [&*made[1], &made[0]]);
         assert!(
@@ -549,25 +549,63 @@ mod tests {
         assert!(recorded.unwrap().time < retention(899).time && count == 2);
     }
 
-    #[test]
-    fn retention_survives_loss_of_either_record() {
-        let of = |copies| Retention {
+    fn copies(copies: usize) -> Retention {
+        Retention {
             copies,
             time: Duration::ZERO,
-        };
+        }
+    }
+
+    impl Home {
+        /// Adds a backup as a job would. Returns its name, and how many copies the series keeps from then on.
+        fn retain(&self, at: u64, keep: Keep) -> (String, usize) {
+            let name = self.back_up(day(at));
+            self.series().retain(&name, keep).unwrap();
+            (name, self.series().retention(CLUSTER).unwrap().0.unwrap().copies)
+        }
+    }
+
+    #[test]
+    fn retention_survives_loss_of_either_record() {
         for lost in ["NEW/keep-30-0s", "NEW", ".folder-keep-30-0s-1a2b3c4d"] {
             let home = Home::new();
-            let old = home.back_up(day(1));
-            home.series().retain(&old, |_| of(2)).unwrap();
-            let new = home.back_up(day(2));
-            home.series().retain(&new, |_| of(30)).unwrap();
+            home.retain(1, Keep::Given(copies(2)));
+            let (new, _) = home.retain(2, Keep::Given(copies(30)));
             fs::rename(home.path(&lost.replace("NEW", &new)), home.path("lost")).unwrap();
-            assert_eq!(home.series().retention(CLUSTER).unwrap().0, Some(of(30)), "{lost}");
-
-            let next = home.back_up(day(3));
-            home.series().retain(&next, |_| of(3)).unwrap();
-            assert_eq!(home.series().retention(CLUSTER).unwrap().0, Some(of(3)), "{lost}");
+            assert_eq!(home.retain(3, Keep::Recorded(copies(7))).1, 30, "{lost}");
+            home.retain(4, Keep::Given(copies(3)));
+            assert_eq!(home.retain(5, Keep::Recorded(copies(7))).1, 3, "{lost}");
         }
+    }
+
+    #[test]
+    fn record_of_removed_chain_does_not_lower_retention() {
+        let home = Home::new();
+        let (removed, _) = home.retain(1, Keep::Given(copies(1)));
+        fs::remove_dir_all(home.path(&removed)).unwrap();
+        assert_eq!(home.series().retention(CLUSTER).unwrap().0, None);
+        assert_eq!(home.retain(2, Keep::Recorded(copies(7))).1, 7);
+    }
+
+    #[test]
+    fn retention_is_not_inherited_by_cluster_with_more_backups() {
+        let home = Home::new();
+        let (original, target) = home.series().begin("99999999-0000", day(1)).unwrap();
+        Home::finish(&target, day(1));
+        home.series().retain(&original, Keep::Given(copies(1))).unwrap();
+        home.back_up(day(2));
+        assert_eq!(home.series().retention(CLUSTER).unwrap(), (Some(copies(1)), 1));
+        home.back_up(day(3));
+        assert_eq!(home.series().retention(CLUSTER).unwrap(), (None, 2));
+    }
+
+    #[test]
+    fn full_backup_raises_recorded_retention() {
+        let home = Home::new();
+        home.retain(1, Keep::Given(copies(1)));
+        home.series().prune(&home.back_up(day(2)), 30).unwrap();
+        assert_eq!(home.retain(3, Keep::Recorded(copies(7))).1, 30);
+        assert_eq!(home.names().len(), 3);
     }
 
     #[test]

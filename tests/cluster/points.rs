@@ -316,6 +316,22 @@ fn point_without_keep_removes_nothing_that_series_has_kept() {
 }
 
 #[test]
+fn next_run_reports_loss_of_latest_point() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let args = ["backup", home.path().to_str().unwrap(), "--point", "--json"];
+    command(&cluster, 0, &args).unwrap();
+    let latest = json_of(command(&cluster, 0, &args));
+    fs::remove_file(latest["location"].as_str().unwrap()).unwrap();
+    let mut run = program();
+    run.arg("cluster").args(args);
+    let output = run.args(["--admin-url", &cluster.admin_urls()[0]]).output().unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{stderr}");
+    assert!(stderr.contains("continuing from an earlier point"), "{stderr}");
+}
+
+#[test]
 fn job_without_keep_follows_recorded_retention() {
     let cluster = Cluster::start(&["--groups", "1"]);
     let home = scratch();

@@ -35,6 +35,7 @@ pub struct Chain {
     accepted_begun_at: SystemTime,
     unpublished_bytes: u64,
     successor_begun_at: Option<SystemTime>,
+    lost_points: Vec<BackupError>,
 }
 
 /// The groups at the last point, or as far as a draft has copied them since.
@@ -73,6 +74,7 @@ impl Series {
             accepted_begun_at: now,
             unpublished_bytes: 0,
             successor_begun_at: None,
+            lost_points: Vec::new(),
             folder,
         })
     }
@@ -108,7 +110,7 @@ impl Series {
 
 impl Chain {
     fn open(name: String, folder: Folder, cluster: &str) -> Result<Self, BackupError> {
-        let (last, manifest) = last_point(&folder)?;
+        let (last, manifest, lost_points) = last_point(&folder)?;
         if manifest.backup.cluster != cluster {
             return Err(super::damaged(&folder, POINTS, "it belongs to another cluster"));
         }
@@ -126,6 +128,7 @@ impl Chain {
             accepted_begun_at: SystemTime::UNIX_EPOCH,
             unpublished_bytes: 0,
             successor_begun_at: None,
+            lost_points,
             folder,
         })
     }
@@ -151,6 +154,11 @@ impl Chain {
     #[must_use]
     pub fn has_points(&self) -> bool {
         self.last.is_some()
+    }
+
+    /// Why its latest points could not be read when it was opened.
+    pub fn take_lost_points(&mut self) -> Vec<BackupError> {
+        std::mem::take(&mut self.lost_points)
     }
 
     /// Whether a pack is known to be missing.
@@ -301,13 +309,15 @@ fn write_point(points: &Folder, name: &str, contents: &PointManifest) -> io::Res
     }
 }
 
-/// The last point whose own file is intact. Later ones do not depend on those of earlier points.
-fn last_point(chain: &Folder) -> Result<(ListedPoint, PointManifest), BackupError> {
+/// The last point, the last intact manifest, and the errors of those after it. A point does not depend on earlier manifests.
+fn last_point(chain: &Folder) -> Result<(ListedPoint, PointManifest, Vec<BackupError>), BackupError> {
     let points = list(chain, None)?;
+    let mut lost = Vec::new();
     for point in points.iter().rev() {
         match (PointManifest::read(chain, point), points.last()) {
-            (Ok(manifest), Some(last)) => return Ok((last.clone(), manifest)),
-            (Err(BackupError::Damaged { .. }), _) | (Ok(_), None) => {}
+            (Ok(manifest), Some(last)) => return Ok((last.clone(), manifest, lost)),
+            (Err(error @ BackupError::Damaged { .. }), _) => lost.push(error),
+            (Ok(_), None) => {}
             (Err(error), _) => return Err(error),
         }
     }

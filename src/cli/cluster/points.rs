@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
-use weir_cluster::points::{CLOCK_TOLERANCE, Chain, PointError, Resumed, Retention};
+use weir_cluster::points::{CLOCK_TOLERANCE, Chain, Keep, PointError, Resumed, Retention};
 use weir_cluster::{BackupError, ListedPoint, Series};
 use weir_server::exit::Exit;
 use weir_server::signals::{Parent, Signals};
@@ -229,7 +229,7 @@ impl Job {
             }
             known => known,
         };
-        let chain = match self.series.resume_chain(cluster, known)? {
+        let mut chain = match self.series.resume_chain(cluster, known)? {
             Resumed::Chain(chain) => *chain,
             Resumed::Damaged(reason) => {
                 print_stderr(format_args!("weir: beginning a full copy, as {reason}"));
@@ -237,6 +237,9 @@ impl Job {
             }
             Resumed::None => return Ok(None),
         };
+        for error in chain.take_lost_points() {
+            print_stderr(format_args!("weir: continuing from an earlier point, as {error}"));
+        }
         let is_due = self.schedule.every.is_some() && self.full_due_in(&chain) <= 0;
         if let Some(next) = self.take_next_chain(&chain) {
             return Ok(Some(next));
@@ -330,11 +333,11 @@ impl Job {
         // A closed stdout must not end the job.
         let _ = report(self.json, &value, &format!("{text}; {} added", size(added_bytes)));
         // An operator may have recorded another retention since the job began.
-        let choose = |recorded: Option<Retention>| match self.schedule.keep {
-            Some(_) => retention,
-            None => recorded.unwrap_or(retention),
+        let keep = match self.schedule.keep {
+            Some(_) => Keep::Given(retention),
+            None => Keep::Recorded(retention),
         };
-        match report_pruned(self.series.retain(chain.name(), choose)) {
+        match report_pruned(self.series.retain(chain.name(), keep)) {
             Err(error) if self.schedule.every.is_some() => print_stderr(format_args!("weir: {error}")),
             result => result?,
         }
