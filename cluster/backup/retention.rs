@@ -68,16 +68,24 @@ pub enum Keep {
 }
 
 impl Series {
-    /// The retention that the series has recorded, for this cluster or else for another, such as its original. Also returns the
-    /// number of the cluster's finished backups.
+    /// The retention for a run without one, and how many of the cluster's finished backups no record covers.
+    ///
+    /// Only the cluster's own record may keep less than `default`. Without one, the last other cluster counts too, as it may be
+    /// the original.
     #[doc(hidden)]
-    pub fn retention(&self, cluster: &str) -> Result<(Option<Retention>, usize), BackupError> {
-        let members = self.members(&entries(&self.0)?)?;
-        let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_of(cluster));
-        let finished = own.iter().filter(|member| !member.is_unfinished()).count();
-        // Another cluster's record must not remove backups that this one has kept.
-        let inherited = Retention::last_of(&others).filter(|retention| finished <= retention.copies);
-        Ok((Retention::last_of(&own).or(inherited), finished))
+    pub fn retention(&self, cluster: &str, default: Retention) -> Result<(Retention, usize), BackupError> {
+        let entries = entries(&self.0)?;
+        let members = self.members(&entries)?.into_iter();
+        let finished = members.filter(|member| !member.is_unfinished());
+        let (own, others): (Vec<_>, Vec<_>) = finished.partition(|member| member.is_of(cluster));
+        if let Some(recorded) = Retention::last_of(&own) {
+            return Ok((recorded, 0));
+        }
+        let mut retention = default.union(Retention::last_of(&others).unwrap_or(default));
+        for member in own.last().into_iter().chain(others.last()) {
+            retention = retention.raised(&entries, &member.name);
+        }
+        Ok((retention, own.len()))
     }
 
     /// Removes the copy of the record for the cluster of the backup `name`. One that stays does no harm.

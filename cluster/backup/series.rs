@@ -545,8 +545,8 @@ mod tests {
             home.series().prune(&made[5], 1).unwrap().is_empty(),
             "the count is recorded"
         );
-        let (recorded, count) = home.series().retention(CLUSTER).unwrap();
-        assert!(recorded.unwrap().time < retention(899).time && count == 2);
+        let (recorded, _) = home.series().retention(CLUSTER, retention(0)).unwrap();
+        assert!(recorded.time < retention(899).time && home.names().len() == 2);
     }
 
     fn copies(copies: usize) -> Retention {
@@ -561,7 +561,11 @@ mod tests {
         fn retain(&self, at: u64, keep: Keep) -> (String, usize) {
             let name = self.back_up(day(at));
             self.series().retain(&name, keep).unwrap();
-            (name, self.series().retention(CLUSTER).unwrap().0.unwrap().copies)
+            (name, self.retention().0.copies)
+        }
+
+        fn retention(&self) -> (Retention, usize) {
+            self.series().retention(CLUSTER, copies(7)).unwrap()
         }
     }
 
@@ -583,20 +587,22 @@ mod tests {
         let home = Home::new();
         let (removed, _) = home.retain(1, Keep::Given(copies(1)));
         fs::remove_dir_all(home.path(&removed)).unwrap();
-        assert_eq!(home.series().retention(CLUSTER).unwrap().0, None);
+        assert_eq!(home.retention(), (copies(7), 0));
         assert_eq!(home.retain(2, Keep::Recorded(copies(7))).1, 7);
     }
 
     #[test]
-    fn retention_is_not_inherited_by_cluster_with_more_backups() {
+    fn only_higher_retention_is_inherited() {
         let home = Home::new();
         let (original, target) = home.series().begin("99999999-0000", day(1)).unwrap();
         Home::finish(&target, day(1));
-        home.series().retain(&original, Keep::Given(copies(1))).unwrap();
         home.back_up(day(2));
-        assert_eq!(home.series().retention(CLUSTER).unwrap(), (Some(copies(1)), 1));
-        home.back_up(day(3));
-        assert_eq!(home.series().retention(CLUSTER).unwrap(), (None, 2));
+        home.series().retain(&original, Keep::Given(copies(1))).unwrap();
+        assert_eq!(home.retention(), (copies(7), 1));
+        home.series().retain(&original, Keep::Given(copies(30))).unwrap();
+        assert_eq!(home.retention(), (copies(30), 1));
+        fs::remove_file(home.path(&original).join("keep-30-0s")).unwrap();
+        assert_eq!(home.retention(), (copies(30), 1));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Continues a chain: drafts a point, and publishes it.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::SystemTime;
 use std::{fs, io};
 
@@ -35,7 +36,7 @@ pub struct Chain {
     accepted_begun_at: SystemTime,
     unpublished_bytes: u64,
     successor_begun_at: Option<SystemTime>,
-    lost_points: Vec<BackupError>,
+    lost_points: Vec<PathBuf>,
 }
 
 /// The groups at the last point, or as far as a draft has copied them since.
@@ -156,8 +157,8 @@ impl Chain {
         self.last.is_some()
     }
 
-    /// Why its latest points could not be read when it was opened.
-    pub fn take_lost_points(&mut self) -> Vec<BackupError> {
+    /// The files of its latest points that could not be read when it was opened.
+    pub fn take_lost_points(&mut self) -> Vec<PathBuf> {
         std::mem::take(&mut self.lost_points)
     }
 
@@ -309,14 +310,14 @@ fn write_point(points: &Folder, name: &str, contents: &PointManifest) -> io::Res
     }
 }
 
-/// The last point, the last intact manifest, and the errors of those after it. A point does not depend on earlier manifests.
-fn last_point(chain: &Folder) -> Result<(ListedPoint, PointManifest, Vec<BackupError>), BackupError> {
+/// The last point, the last intact manifest, and the paths of those after it. A point does not depend on earlier manifests.
+fn last_point(chain: &Folder) -> Result<(ListedPoint, PointManifest, Vec<PathBuf>), BackupError> {
     let points = list(chain, None)?;
     let mut lost = Vec::new();
     for point in points.iter().rev() {
         match (PointManifest::read(chain, point), points.last()) {
             (Ok(manifest), Some(last)) => return Ok((last.clone(), manifest, lost)),
-            (Err(error @ BackupError::Damaged { .. }), _) => lost.push(error),
+            (Err(BackupError::Damaged { path, .. }), _) => lost.push(path),
             (Ok(_), None) => {}
             (Err(error), _) => return Err(error),
         }

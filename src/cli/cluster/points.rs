@@ -202,13 +202,13 @@ impl Job {
         if let Some(keep) = self.schedule.keep {
             return Ok(of(keep));
         }
-        match self.series.retention(cluster)? {
-            (Some(recorded), _) => Ok(recorded),
-            (None, ..=DEFAULT_KEEP) => Ok(of(DEFAULT_KEEP)),
-            (None, count) => Err(ClientError::Argument(format!(
+        let (retention, count) = self.series.retention(cluster, of(DEFAULT_KEEP))?;
+        if count > retention.copies {
+            return Err(ClientError::Argument(format!(
                 "the series has {count} backups of this cluster: say with --keep how many are to stay"
-            ))),
+            )));
         }
+        Ok(retention)
     }
 
     /// Under cron, an earlier run may still be making the copy.
@@ -237,8 +237,11 @@ impl Job {
             }
             Resumed::None => return Ok(None),
         };
-        for error in chain.take_lost_points() {
-            print_stderr(format_args!("weir: continuing from an earlier point, as {error}"));
+        for path in chain.take_lost_points() {
+            print_stderr(format_args!(
+                "weir: continuing from an earlier point, as {} is missing or damaged",
+                path.display()
+            ));
         }
         let is_due = self.schedule.every.is_some() && self.full_due_in(&chain) <= 0;
         if let Some(next) = self.take_next_chain(&chain) {
