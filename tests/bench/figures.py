@@ -89,7 +89,7 @@ def show_run(who, run):
     """One run in a line, on stderr."""
     latency = run["latency_us"]
     usage = ""
-    if "peak_mib" in run:
+    if run.get("peak_mib"):
         usage = f"  server {run['server_us']} us {run['peak_mib']} MiB  others {run['other_cores']} cores"
         usage += " DISTURBED" if run["other_cores"] > DISTURBED_CORES else ""
     say(

@@ -136,9 +136,15 @@ impl Client {
         let end = Instant::now();
         let mut tally = self.tally.lock();
         tally.seen += 1;
+        let counted_at = if self.rate.is_some() { end } else { start };
+        if let Ok(done) = outcome
+            && window.measures(counted_at)
+        {
+            tally.complete(done.bytes);
+        }
         match (outcome, window.measures(start)) {
             (Ok(done), true) => {
-                tally.done(end - start, done.bytes);
+                tally.done(end - start);
                 if done.requests != 1 {
                     tally.count("requests", done.requests);
                 }

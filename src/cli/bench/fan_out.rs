@@ -29,13 +29,13 @@ pub(super) struct WriterArgs {
 }
 
 /// Measures how the writer's messages reach `connections` readers, and prints the report. `reader` starts a reader of
-/// the stream at a node's address and a path.
+/// a stream at a node's address.
 pub(super) fn measure(
     name: &'static str,
     options: &Options,
     args: &WriterArgs,
     connections: u32,
-    reader: impl Fn(String, String) -> Start,
+    reader: impl Fn(String, prepare::Stream) -> Start,
 ) -> Result<(), BenchError> {
     options.must_be_timed()?;
     let streams = prepare::streams(options, args.streams.into(), Format::Text.content_type())?;
@@ -51,8 +51,8 @@ pub(super) fn measure(
         |client, opened| Pace::new(client.rate, 0, 1, opened),
     );
     let readers = (0..connections as usize).map(|index| {
-        let (address, path) = streams.reader(index);
-        reader(address, path)
+        let (address, stream) = streams.reader(index);
+        reader(address, stream)
     });
     let starts = std::iter::once(writer).chain(readers).collect();
     let measured = threads::run(options, Some(args.rate), starts)?;

@@ -13,6 +13,7 @@ use super::fan_out::{self, WriterArgs};
 use super::gate::Window;
 use super::message::Receiver;
 use super::options::Options;
+use super::prepare::Stream;
 use super::target::{self, Progress};
 
 /// Deliver messages to readers by long-poll.
@@ -37,12 +38,12 @@ pub(super) fn run(args: &LongPollArgs) -> Result<(), BenchError> {
         &args.options,
         &args.writer,
         args.connections,
-        |address, path| {
+        |address, stream| {
             Box::new(move |client| {
                 let reader = Reader {
                     receiver: Receiver::new(Arc::clone(&client.tally), size),
                     address,
-                    path,
+                    stream,
                     client,
                 };
                 Box::pin(reader.run())
@@ -60,7 +61,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// One reader.
 struct Reader {
     address: String,
-    path: String,
+    stream: Stream,
     client: Client,
     receiver: Receiver,
 }
@@ -89,9 +90,8 @@ impl Reader {
 
     async fn follow(&mut self, window: &Window, first: Connection) {
         let mut link = Some(first);
-        // The stream belongs to this run, so `-1` skips nothing.
         let mut position = Position {
-            offset: "-1".to_owned(),
+            offset: self.stream.start.clone(),
             cursor: None,
         };
         while !self.receiver.is_finished {
@@ -122,7 +122,7 @@ impl Reader {
         if let Some(cursor) = &position.cursor {
             query = format!("{query}&cursor={cursor}");
         }
-        let request = target::get(&self.address, &self.path, &query);
+        let request = target::get(&self.address, &self.stream.path, &query);
         let mut progress = Progress::default();
         connection.send(&request).await?;
         let head = connection.head(|name, value| progress.read_header(name, value)).await?;

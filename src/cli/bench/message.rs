@@ -140,7 +140,10 @@ impl Receiver {
         self.is_finished = message.is_last;
         let sent = window.opened + Duration::from_nanos(message.sent_nanos);
         if !message.is_last && window.measures(sent) {
-            tally.done(now.saturating_duration_since(sent), self.size as u64);
+            tally.done(now.saturating_duration_since(sent));
+        }
+        if !message.is_last && window.measures(now) {
+            tally.complete(self.size as u64);
         }
     }
 }
@@ -226,6 +229,23 @@ mod tests {
                 ("repeated or out of order", 2)
             ]
         );
+    }
+
+    #[test]
+    fn throughput_counts_messages_by_their_arrival() {
+        let opened = Instant::now();
+        let at = |seconds| opened + Duration::from_secs(seconds);
+        let window = Window {
+            opened,
+            from: opened,
+            until: Some(at(2)),
+        };
+        let tally = Arc::new(SharedTally::default());
+        let mut receiver = Receiver::new(Arc::clone(&tally), 48);
+        receiver.record(Some(note(0, false)), &window, at(1));
+        receiver.record(Some(note(1, false)), &window, at(9));
+        let tally = tally.lock();
+        assert_eq!((tally.operations(), tally.completed, tally.bytes), (2, 1, 48));
     }
 
     #[test]

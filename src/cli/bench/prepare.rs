@@ -26,6 +26,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub(super) struct Stream {
     /// The stream's path on the server.
     pub(super) path: String,
+    /// The offset at which this run's messages begin. An earlier run may have had the same prefix.
+    pub(super) start: String,
     /// The leader's node, if the target accepts writes only there.
     pub(super) leader: Option<usize>,
 }
@@ -52,11 +54,11 @@ impl Streams {
         }
     }
 
-    /// The node and the path for a reader. The node is the stream's leader if the target accepts writes only there.
-    pub(super) fn reader(&self, client: usize) -> (String, String) {
+    /// The node and the stream for a reader. The node is the stream's leader if the target accepts writes only there.
+    pub(super) fn reader(&self, client: usize) -> (String, Stream) {
         let stream = &self.streams[client % self.streams.len()];
         let node = stream.leader.unwrap_or(client % self.addresses.len());
-        (self.addresses[node].clone(), stream.path.clone())
+        (self.addresses[node].clone(), stream.clone())
     }
 }
 
@@ -114,24 +116,25 @@ async fn create_share(creator: Arc<Creator>, index: u64) -> Result<Vec<(u64, Str
             return Ok(created);
         }
         let path = creator.target.path(&creator.prefix, number);
-        node = creator.create(&path, node, &mut connections).await?;
+        let (creating_node, start) = creator.create(&path, node, &mut connections).await?;
+        node = creating_node;
         let leader = (creator.target == Target::Ursula).then_some(node);
-        created.push((number, Stream { path, leader }));
+        created.push((number, Stream { path, start, leader }));
     }
 }
 
 impl Creator {
-    /// Creates a stream, trying `node` first. Returns the node that created it.
+    /// Creates a stream, trying `node` first. Returns the node that created it, and the offset to read from.
     async fn create(
         &self,
         path: &str,
         mut node: usize,
         connections: &mut [Option<Connection>],
-    ) -> Result<usize, BenchError> {
+    ) -> Result<(usize, String), BenchError> {
         let mut last_response = String::new();
         for _ in 0..ATTEMPTS {
             match self.try_create(path, node, &mut connections[node]).await {
-                Ok(CreateOutcome::Created) => return Ok(node),
+                Ok(CreateOutcome::Created { start }) => return Ok((node, start)),
                 Ok(CreateOutcome::Redirected(other)) => {
                     node = other;
                     "307".clone_into(&mut last_response);
@@ -169,7 +172,9 @@ impl Creator {
         };
         let request = target::request_with_body("PUT", address, path, &self.content_type, b"");
         let mut location = None;
+        let mut progress = target::Progress::default();
         let on_header = |name: &str, value: &[u8]| {
+            progress.read_header(name, value);
             if name.eq_ignore_ascii_case("location") {
                 location = Some(String::from_utf8_lossy(value).into_owned());
             }
@@ -179,7 +184,9 @@ impl Creator {
             *connection = None;
         }
         Ok(match head.status {
-            200 | 201 => CreateOutcome::Created,
+            200 | 201 => CreateOutcome::Created {
+                start: progress.next_offset.unwrap_or_else(|| "-1".to_owned()),
+            },
             307 => {
                 let other = location.and_then(|location| self.node_of(&location));
                 other.map_or(CreateOutcome::Refused(307), CreateOutcome::Redirected)
@@ -255,7 +262,7 @@ impl Filler {
 }
 
 enum CreateOutcome {
-    Created,
+    Created { start: String },
     Redirected(usize),
     Retry(u16),
     Refused(u16),

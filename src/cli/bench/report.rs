@@ -67,7 +67,7 @@ fn json(options: &Options, work: &WorkloadInfo, measured: &Measured) -> Value {
         "started_at": measured.started_at.as_secs_f64(),
         "seconds": measured.seconds,
         "operations": tally.operations(),
-        "per_second": per_second(tally.operations(), measured),
+        "per_second": per_second(tally.completed, measured),
         "bytes_per_second": per_second(tally.bytes, measured),
         "latency_us": micros,
         "errors": tally.errors,
@@ -97,10 +97,10 @@ fn text(options: &Options, work: &WorkloadInfo, measured: &Measured) -> String {
         ),
         format!(
             "throughput  {:.0} {}/s, {}/s ({} in {:.2} s)",
-            per_second(tally.operations(), measured),
+            per_second(tally.completed, measured),
             work.operations,
             size(per_second(tally.bytes, measured) as u64),
-            tally.operations(),
+            tally.completed,
             measured.seconds
         ),
         format!("latency     {}", latencies(tally)),

@@ -15,6 +15,7 @@ use super::fan_out::{self, WriterArgs};
 use super::gate::Window;
 use super::message::{Format, Receiver};
 use super::options::Options;
+use super::prepare::Stream;
 use super::target;
 use super::threads::Start;
 
@@ -35,9 +36,13 @@ pub(super) struct SseArgs {
 
 pub(super) fn run(args: &SseArgs) -> Result<(), BenchError> {
     let size = args.writer.size as usize;
-    fan_out::measure("sse", &args.options, &args.writer, args.connections, |address, path| {
-        Subscriber::start(address, path, Format::Text, size)
-    })
+    fan_out::measure(
+        "sse",
+        &args.options,
+        &args.writer,
+        args.connections,
+        |address, stream| Subscriber::start(address, stream, Format::Text, size),
+    )
 }
 
 /// Events are short.
@@ -47,7 +52,7 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 /// One subscriber.
 pub(super) struct Subscriber {
     address: String,
-    path: String,
+    stream: Stream,
     format: Format,
     client: Client,
     receiver: Receiver,
@@ -64,11 +69,11 @@ struct Control {
 
 impl Subscriber {
     /// Starts a subscriber as one of the run's clients.
-    pub(super) fn start(address: String, path: String, format: Format, size: usize) -> Start {
+    pub(super) fn start(address: String, stream: Stream, format: Format, size: usize) -> Start {
         Box::new(move |client| {
             let subscriber = Self {
                 address,
-                path,
+                stream,
                 format,
                 receiver: Receiver::new(Arc::clone(&client.tally), size),
                 client,
@@ -133,13 +138,14 @@ impl Subscriber {
     async fn subscribe(&mut self) -> Result<(Connection, Head), Failed> {
         let offset = match serde_json::from_slice::<Control>(&self.control) {
             Ok(control) => control.stream_next_offset,
-            // Nothing has been appended yet, as the stream belongs to this run.
-            Err(_) => "-1".to_owned(),
+            Err(_) => self.stream.start.clone(),
         };
         self.events = Parser::default();
         let mut connection = connect(&self.address, BUFFER_BYTES).await?;
         let query = format!("offset={offset}&live=sse");
-        connection.send(&target::get(&self.address, &self.path, &query)).await?;
+        connection
+            .send(&target::get(&self.address, &self.stream.path, &query))
+            .await?;
         let head = connection.head(|_, _| {}).await?;
         head.expect(&[200], 0)?;
         Ok((connection, head))

@@ -26,7 +26,9 @@ impl SharedTally {
 pub(super) struct Tally {
     /// Latencies in microseconds.
     pub(super) latency: Histogram<u64>,
-    /// Bytes moved by measured operations that succeeded.
+    /// The operations that make up the throughput.
+    pub(super) completed: u64,
+    /// Bytes moved by those.
     pub(super) bytes: u64,
     /// Measured operations that failed, by status or cause.
     pub(super) errors: BTreeMap<Cow<'static, str>, u64>,
@@ -44,6 +46,7 @@ impl Default for Tally {
     fn default() -> Self {
         Self {
             latency: histogram(),
+            completed: 0,
             bytes: 0,
             errors: BTreeMap::new(),
             warm_up_errors: 0,
@@ -63,9 +66,15 @@ fn histogram() -> Histogram<u64> {
 
 impl Tally {
     /// Records a measured operation that succeeded.
-    pub(super) fn done(&mut self, latency: Duration, bytes: u64) {
+    pub(super) fn done(&mut self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         self.latency.saturating_record(micros.max(1));
+    }
+
+    /// Adds an operation to the throughput. In an open loop it must have ended in the measured time: counting those that were due
+    /// would give the offered rate, however late they end.
+    pub(super) fn complete(&mut self, bytes: u64) {
+        self.completed += 1;
         self.bytes += bytes;
     }
 
@@ -91,6 +100,7 @@ impl Tally {
         if let Err(error) = self.latency.add(&other.latency) {
             unreachable!("all histograms have the same bounds: {error}");
         }
+        self.completed += other.completed;
         self.bytes += other.bytes;
         self.warm_up_errors += other.warm_up_errors;
         self.seen += other.seen;

@@ -52,7 +52,7 @@ pub(super) fn run(args: &TokensArgs) -> Result<(), BenchError> {
         // A target that redirects writes to the leader does so with live reads too.
         readers.push(Subscriber::start(
             address(stream.leader.unwrap_or(node + 1)),
-            stream.path.clone(),
+            stream.clone(),
             Format::Json,
             size,
         ));

@@ -143,6 +143,19 @@ fn fan_out_delivers_every_message_to_every_reader() {
 }
 
 #[test]
+fn readers_skip_messages_of_earlier_run() {
+    let server = Server::start();
+    for (work, rate) in [("tokens", "--stream-rate"), ("sse", "--rate"), ("long-poll", "--rate")] {
+        let prefix = format!("same-{work}");
+        let mut args = vec!["--streams", "1", "--prefix", &prefix];
+        args.extend((work != "tokens").then_some("--connections=1"));
+        briefly(work, &server, &[&args[..], &[rate, "5"]].concat());
+        let report = briefly(work, &server, &[&args[..], &[rate, "20"]].concat());
+        assert_eq!(report["operations"], report["counts"]["written"], "{report}");
+    }
+}
+
+#[test]
 fn tokens_are_delivered_once() {
     let server = Server::start();
     let report = briefly("tokens", &server, &["--streams", "5", "--prefix", "tokens"]);
