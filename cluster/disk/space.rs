@@ -9,6 +9,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -81,8 +82,8 @@ pub(crate) struct Room {
 impl DiskSpace {
     pub(crate) fn of(dir: &Path) -> Self {
         Self {
-            // A crash right after its creation leaves the file empty.
-            has_reserve: AtomicBool::new(fs::metadata(dir.join(RESERVE_FILE)).is_ok_and(|file| file.len() > 0)),
+            // A crash right after its creation leaves the file empty, and a sparse copy leaves it without blocks.
+            has_reserve: AtomicBool::new(fs::metadata(dir.join(RESERVE_FILE)).is_ok_and(|file| is_allocated(&file))),
             dir: Some(dir.to_owned()),
             is_scarce: AtomicBool::default(),
             cannot_preallocate: AtomicBool::default(),
@@ -244,6 +245,11 @@ impl DiskSpace {
     }
 }
 
+fn is_allocated(file: &fs::Metadata) -> bool {
+    const BLOCK_BYTES: u64 = 512;
+    file.len() > 0 && file.blocks() * BLOCK_BYTES >= file.len()
+}
+
 fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
     let file = File::create(path)?;
     Ok(fallocate(&file, FallocateFlags::empty(), 0, bytes)?)
@@ -293,6 +299,17 @@ impl Disk for SparingDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sparse_copy_of_reserve_file_is_no_reserve() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(RESERVE_FILE);
+        let has_reserve = || DiskSpace::of(dir.path()).has_reserve.into_inner();
+        preallocate(&path, 1 << 20).unwrap();
+        assert!(has_reserve());
+        File::create(&path).unwrap().set_len(1 << 20).unwrap();
+        assert!(!has_reserve());
+    }
 
     #[test]
     fn unapplied_entries_count_as_used() {

@@ -26,6 +26,11 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
+    /// Reserves the file's space again, which a sparse copy has lost. Where that fails, a write may have to wait for space.
+    pub(crate) fn reallocate(&self) {
+        let _ = self.file.allocate(self.bytes);
+    }
+
     /// Space for frames: all but the header.
     pub(crate) fn usable(&self) -> u64 {
         self.bytes - SEGMENT_HEADER_BYTES

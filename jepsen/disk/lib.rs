@@ -607,8 +607,10 @@ impl DiskFile for SimFile {
             return Ok(false);
         }
         let size = self.size()?;
-        self.write_at(&vec![0; bytes.saturating_sub(size) as usize], size)
-            .map(|()| true)
+        if bytes > size {
+            self.write_at(&vec![0; (bytes - size) as usize], size)?;
+        }
+        Ok(true)
     }
 
     fn write_through(&self, pages: &[u8], offset: u64) -> io::Result<bool> {

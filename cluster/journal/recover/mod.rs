@@ -114,6 +114,9 @@ pub(crate) fn load(dir: &Path, options: &Options, disk: &dyn Disk) -> Result<Opt
         bytes,
     });
     make_durable(dir, &tail, &end, disk)?;
+    for segment in std::iter::once(&tail).chain(&loaded.ready) {
+        segment.reallocate();
+    }
     for inner in loaded.logs.values_mut() {
         inner.adopt_disk();
     }
