@@ -294,6 +294,10 @@ impl Disk for SparingDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.disk.sync_dir(dir)
     }
+
+    fn has_room_for(&self, bytes: u64) -> bool {
+        self.space.has_room_for(bytes)
+    }
 }
 
 #[cfg(test)]

@@ -26,6 +26,11 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Makes the names in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// Whether the journal may take so much more space.
+    fn has_room_for(&self, bytes: u64) -> bool {
+        let _ = bytes;
+        true
+    }
     /// Removes a directory that contains only files.
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
         self.list(dir)?.iter().try_for_each(|name| self.remove(&dir.join(name)))

@@ -124,7 +124,7 @@ impl Preparer {
     /// Turns a freed segment into the next one. A crash in between leaves a segment whose header does not match its
     /// name. Recovery ignores it, as a synced frame has recorded that the segment of that name is not needed.
     fn recycle(&self, old: &Segment) -> io::Result<Segment> {
-        old.reallocate();
+        old.reallocate(&*self.context.disk);
         let segment = finish(&self.context, self.next_number, old.bytes, old.file.clone(), &old.path)?;
         let written_bytes = old.written_bytes.load(Ordering::Relaxed);
         segment.written_bytes.store(written_bytes, Ordering::Relaxed);

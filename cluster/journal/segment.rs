@@ -5,7 +5,10 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-use crate::{disk::DiskFile, limits::SEGMENT_HEADER_BYTES};
+use crate::{
+    disk::{Disk, DiskFile},
+    limits::SEGMENT_HEADER_BYTES,
+};
 
 /// One open segment.
 pub(crate) struct Segment {
@@ -27,8 +30,10 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// Reserves the file's space again, which a sparse copy has lost. Where that fails, a write may have to wait for space.
-    pub(crate) fn reallocate(&self) {
-        let _ = self.file.allocate(self.bytes);
+    pub(crate) fn reallocate(&self, disk: &dyn Disk) {
+        if disk.has_room_for(self.bytes) {
+            let _ = self.file.allocate(self.bytes);
+        }
     }
 
     /// Space for frames: all but the header.

@@ -115,7 +115,7 @@ pub(crate) fn load(dir: &Path, options: &Options, disk: &dyn Disk) -> Result<Opt
     });
     make_durable(dir, &tail, &end, disk)?;
     for segment in std::iter::once(&tail).chain(&loaded.ready) {
-        segment.reallocate();
+        segment.reallocate(disk);
     }
     for inner in loaded.logs.values_mut() {
         inner.adopt_disk();

@@ -12,5 +12,7 @@ mod reads;
 mod scrub;
 mod segments;
 mod space;
+#[cfg(target_os = "linux")]
+mod sparse;
 mod support;
 mod threads;

@@ -149,31 +149,3 @@ fn allocated_segments_keep_size_and_entries() {
             .eq((0..70).map(|index| entry(index, payload(index))))
     );
 }
-
-#[cfg(target_os = "linux")]
-#[test]
-fn sparse_copy_gets_its_space_back() {
-    use std::fs;
-    use std::os::unix::fs::MetadataExt as _;
-
-    let dir = tempfile::tempdir().unwrap();
-    let open = || Journal::open_stepped(dir.path(), Options::new(identity()), Arc::new(RealDisk)).unwrap();
-    let (journal, _, mut stepper) = open();
-    settle(&mut stepper);
-    put(&journal, &mut stepper, 1, 0, "kept");
-    drop((journal, stepper));
-    let paths = fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
-    let segments: Vec<_> = paths.filter(|path| path.extension() == Some("seg".as_ref())).collect();
-    assert_eq!(segments.len(), 3);
-    for path in &segments {
-        let file = fs::File::options().write(true).open(path).unwrap();
-        let bytes = file.metadata().unwrap().len();
-        file.set_len(1 << 20).unwrap();
-        file.set_len(bytes).unwrap();
-    }
-    let (journal, _, _stepper) = open();
-    assert_eq!(all(&journal, 1), [entry(0, "kept")]);
-    for file in segments.iter().map(|path| path.metadata().unwrap()) {
-        assert!(file.blocks() * 512 >= file.len());
-    }
-}
