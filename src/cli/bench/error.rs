@@ -34,6 +34,11 @@ pub(crate) enum BenchError {
     /// No operation succeeded.
     #[error("no operation succeeded")]
     NothingDone,
+    /// The backlog of the warm-up took all the measured time.
+    #[error(
+        "no operation succeeded that was due after the warm-up: the rate is too high for the server or the connections"
+    )]
+    Overloaded,
     /// A thread or its runtime could not be started.
     #[error("a thread cannot be started: {0}")]
     Thread(io::Error),
@@ -52,9 +57,12 @@ impl BenchError {
             Self::Url(_) | Self::Options(_) => Exit::Usage,
             Self::Unreachable { .. } => Exit::Unreachable,
             Self::Output(cause) if cause.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
-            Self::Prepare { .. } | Self::NothingDone | Self::Thread(_) | Self::ThreadFailed | Self::Output(_) => {
-                Exit::Failed
-            }
+            Self::Prepare { .. }
+            | Self::NothingDone
+            | Self::Overloaded
+            | Self::Thread(_)
+            | Self::ThreadFailed
+            | Self::Output(_) => Exit::Failed,
         }
     }
 }

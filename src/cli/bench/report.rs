@@ -35,10 +35,11 @@ pub(super) fn print(options: &Options, work: &WorkloadInfo, measured: &Measured)
         out.write_all(text(options, work, measured).as_bytes())?;
     }
     out.flush()?;
-    if measured.tally.operations() == 0 {
-        return Err(BenchError::NothingDone);
+    match (measured.tally.operations(), measured.tally.completed) {
+        (0, 0) => Err(BenchError::NothingDone),
+        (0, _) => Err(BenchError::Overloaded),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99_9", 0.999)];

@@ -47,7 +47,9 @@ fn briefly(work: &str, server: &Server, args: &[&str]) -> Value {
         (seconds, bench(work, &[&server.url], &[args, &time].concat()))
     };
     let mut measured = SECONDS.into_iter().map(measure);
-    let (seconds, done) = measured.find(|(_, done)| done.err != NOTHING_DONE).unwrap();
+    let (seconds, done) = measured
+        .find(|(_, done)| !done.err.starts_with(NOTHING_DONE.trim_end()))
+        .unwrap();
     let report = report(done);
     let errors = report["errors"].as_object().unwrap();
     // The last operations are due shortly before the end, which a busy machine may miss.
