@@ -333,7 +333,7 @@ fn next_run_reports_loss_of_latest_point() {
 
 #[test]
 fn job_without_keep_follows_recorded_retention() {
-    let cluster = Cluster::start(&["--groups", "1"]);
+    let mut cluster = Cluster::start(&["--groups", "1"]);
     let home = scratch();
     let series = home.path().to_str().unwrap();
     let keep = |copies| {
@@ -358,6 +358,10 @@ fn job_without_keep_follows_recorded_retention() {
     keep("3");
     await_point(&job);
     assert!(chain(&first).join("keep-3-7200s").exists());
+    keep("11");
+    restore(&mut cluster, &[location(&first)]);
+    // The default time is longer than the inherited one.
+    assert!(chain(&await_point(&job)).join("keep-11-518400s").exists());
 }
 
 /// The second point from now on has begun after this call.

@@ -44,7 +44,8 @@ pub(super) struct Job {
     json: bool,
     /// The last status, whose nodes stand in for the given one.
     status: Option<Status>,
-    retention: Option<Retention>,
+    /// With the cluster that it was chosen for: a job may outlast a restore.
+    retention: Option<(String, Retention)>,
     chain: Option<Chain>,
     next_chain: NextChain,
 }
@@ -132,10 +133,12 @@ impl Job {
     }
 
     async fn add_point_with(&mut self, contact: &Contact) -> Result<ListedPoint, ClientError> {
-        let retention = match self.retention {
-            Some(retention) => retention,
-            None => *self.retention.insert(self.choose_retention(&contact.status.cluster)?),
+        let cluster = &contact.status.cluster;
+        let retention = match &self.retention {
+            Some((chosen_for, retention)) if chosen_for == cluster => *retention,
+            _ => self.choose_retention(cluster)?,
         };
+        self.retention = Some((cluster.clone(), retention));
         let Some(mut chain) = self.choose_chain(contact)? else {
             return self.add_full_copy(contact, retention, false).await;
         };
