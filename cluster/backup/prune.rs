@@ -20,10 +20,11 @@ impl Series {
     pub fn prune(&self, newest: &str, keep: usize) -> Result<Vec<String>, BackupError> {
         let entries = entries(&self.0)?;
         let members = self.announce(&entries, newest)?;
+        let cluster = cluster_of(newest).unwrap_or_default();
         let is_recording =
             |member: &&Member| member.is_chain() || member.file_names().any(|file| Retention::parse(file).is_some());
         let Some(chain) = members.iter().rfind(is_recording) else {
-            self.forget_retention(&entries, newest);
+            self.forget_retention(&entries, cluster);
             return self.remove_surplus(&members, newest, keep, None);
         };
         let given = Retention {
@@ -31,7 +32,7 @@ impl Series {
             time: Duration::ZERO,
         };
         let recorded = Retention::last_of(&members);
-        let retention = given.union(recorded.unwrap_or(given)).raised(&entries, newest);
+        let retention = given.union(recorded.unwrap_or(given)).raised(&entries, cluster);
         // A later point without `--keep` must not remove what this backup keeps.
         if recorded.is_some_and(|recorded| recorded != retention) {
             self.record(retention, &entries, chain)?;
@@ -44,9 +45,12 @@ impl Series {
     pub fn retain(&self, newest: &str, keep: Keep) -> Result<Vec<String>, BackupError> {
         let entries = entries(&self.0)?;
         let members = self.announce(&entries, newest)?;
+        let cluster = cluster_of(newest).unwrap_or_default();
         let retention = match keep {
             Keep::Given(given) => given,
-            Keep::Recorded(default) => Retention::last_of(&members).unwrap_or(default).raised(&entries, newest),
+            Keep::Recorded(default) => Retention::last_of(&members)
+                .unwrap_or(default)
+                .raised(&entries, cluster),
         };
         if let Some(chain) = members.last() {
             self.record(retention, &entries, chain)?;

@@ -38,7 +38,8 @@ impl Retention {
     }
 
     /// Keeps whatever either keeps.
-    pub(super) fn union(self, other: Self) -> Self {
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
         Self {
             copies: self.copies.max(other.copies),
             time: self.time.max(other.time),
@@ -51,9 +52,9 @@ impl Retention {
         members.iter().rev().find_map(of)
     }
 
-    /// Raises this to the copy of the record that the series' listing has for the cluster of the backup `name`.
-    pub(super) fn raised(self, entries: &[Entry], name: &str) -> Self {
-        records_beside(entries, name).fold(self, |retention, (_, copy)| retention.union(copy))
+    /// Raises this to the copy of the record that the series' listing has for a cluster.
+    pub(super) fn raised(self, entries: &[Entry], cluster: &str) -> Self {
+        records_beside(entries, cluster).fold(self, |retention, (_, copy)| retention.union(copy))
     }
 }
 
@@ -79,18 +80,18 @@ impl Series {
         let finished = members.filter(|member| !member.is_unfinished());
         let (own, others): (Vec<_>, Vec<_>) = finished.partition(|member| member.is_of(cluster));
         if let Some(recorded) = Retention::last_of(&own) {
-            return Ok((recorded, 0));
+            return Ok((recorded.raised(&entries, cluster), 0));
         }
         let mut retention = default.union(Retention::last_of(&others).unwrap_or(default));
-        for member in own.last().into_iter().chain(others.last()) {
-            retention = retention.raised(&entries, &member.name);
+        if let Some(original) = others.last().and_then(|member| cluster_of(&member.name)) {
+            retention = retention.raised(&entries, original);
         }
-        Ok((retention, own.len()))
+        Ok((retention.raised(&entries, cluster), own.len()))
     }
 
-    /// Removes the copy of the record for the cluster of the backup `name`. One that stays does no harm.
-    pub(super) fn forget_retention(&self, entries: &[Entry], name: &str) {
-        for (file, _) in records_beside(entries, name) {
+    /// Removes the copy of the record for a cluster. One that stays does no harm.
+    pub(super) fn forget_retention(&self, entries: &[Entry], cluster: &str) {
+        for (file, _) in records_beside(entries, cluster) {
             let _ = self.0.remove(file);
         }
     }
@@ -98,7 +99,7 @@ impl Series {
     pub(super) fn record(&self, retention: Retention, entries: &[Entry], chain: &Member) -> Result<(), BackupError> {
         let file = retention.file();
         if let Some(cluster) = cluster_of(&chain.name) {
-            let old = records_beside(entries, &chain.name).map(|(file, _)| file);
+            let old = records_beside(entries, cluster).map(|(file, _)| file);
             // As with the index, credentials that may not change this must not stop backups.
             let _ = replace(&self.0, old, &format!("{}{file}-{cluster}", index::PREFIX));
         }
@@ -107,12 +108,12 @@ impl Series {
     }
 }
 
-/// The copies for the cluster of the backup `name`, with their files.
-fn records_beside<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<Item = (&'a str, Retention)> {
+/// The copies for a cluster, with their files.
+fn records_beside<'a>(entries: &'a [Entry], cluster: &str) -> impl Iterator<Item = (&'a str, Retention)> {
     entries.iter().filter_map(move |entry| {
-        let (record, cluster) = entry.name.strip_prefix(index::PREFIX)?.rsplit_once('-')?;
+        let (record, start) = entry.name.strip_prefix(index::PREFIX)?.rsplit_once('-')?;
         let retention = Retention::parse(record)?;
-        (cluster_of(name) == Some(cluster)).then_some((entry.name.as_str(), retention))
+        cluster.starts_with(start).then_some((entry.name.as_str(), retention))
     })
 }
 

@@ -362,6 +362,10 @@ fn job_without_keep_follows_recorded_retention() {
     restore(&mut cluster, &[location(&first)]);
     // The default time is longer than the inherited one.
     assert!(chain(&await_point(&job)).join("keep-11-518400s").exists());
+    let archive = scratch();
+    fs::rename(series, archive.path().join("series")).unwrap();
+    await_point(&job);
+    assert!(chain(&await_point(&job)).join("keep-11-518400s").exists());
 }
 
 /// The second point from now on has begun after this call.

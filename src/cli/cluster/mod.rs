@@ -154,8 +154,10 @@ impl ClusterArgs {
             Operation::Tier(args) => tier::tier(client, args, json).await,
             Operation::Report(args) => report::report(client, args, json).await,
             Operation::Verify(args) => verify::verify(args, json),
-            Operation::Restore(args) => restore::restore(args, json),
-            Operation::RestoreStreams(args) => restore_streams::restore_streams(client, args, json).await,
+            Operation::Restore(args) => restore::restore(args, json).inspect_err(verify::advise),
+            Operation::RestoreStreams(args) => restore_streams::restore_streams(client, args, json)
+                .await
+                .inspect_err(verify::advise),
         }
     }
 }

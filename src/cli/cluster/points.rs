@@ -44,8 +44,8 @@ pub(super) struct Job {
     json: bool,
     /// The last status, whose nodes stand in for the given one.
     status: Option<Status>,
-    /// With the cluster that it was chosen for: a job may outlast a restore.
-    retention: Option<(String, Retention)>,
+    /// That of the last point. A job may outlast a restore, or the loss of the series.
+    retention: Option<Retention>,
     chain: Option<Chain>,
     next_chain: NextChain,
 }
@@ -133,12 +133,8 @@ impl Job {
     }
 
     async fn add_point_with(&mut self, contact: &Contact) -> Result<ListedPoint, ClientError> {
-        let cluster = &contact.status.cluster;
-        let retention = match &self.retention {
-            Some((chosen_for, retention)) if chosen_for == cluster => *retention,
-            _ => self.choose_retention(cluster)?,
-        };
-        self.retention = Some((cluster.clone(), retention));
+        let retention = self.choose_retention(&contact.status.cluster)?;
+        self.retention = Some(retention);
         let Some(mut chain) = self.choose_chain(contact)? else {
             return self.add_full_copy(contact, retention, false).await;
         };
@@ -205,7 +201,9 @@ impl Job {
         if let Some(keep) = self.schedule.keep {
             return Ok(of(keep));
         }
-        let (retention, count) = self.series.retention(cluster, of(DEFAULT_KEEP))?;
+        let default = of(DEFAULT_KEEP);
+        let fallback = self.retention.map_or(default, |last| last.union(default));
+        let (retention, count) = self.series.retention(cluster, fallback)?;
         if count > retention.copies {
             return Err(ClientError::Argument(format!(
                 "the series has {count} backups of this cluster: say with --keep how many are to stay"
@@ -338,7 +336,13 @@ impl Job {
         value["added_bytes"] = json!(added_bytes);
         // A closed stdout must not end the job.
         let _ = report(self.json, &value, &format!("{text}; {} added", size(added_bytes)));
-        // An operator may have recorded another retention since the job began.
+        if point.number == 1 && self.schedule.keep.is_none() {
+            print_stderr(format_args!(
+                "weir: the series keeps {} full copies; --keep changes that",
+                retention.copies
+            ));
+        }
+        // An operator may have recorded another retention since the point began.
         let keep = match self.schedule.keep {
             Some(_) => Keep::Given(retention),
             None => Keep::Recorded(retention),
