@@ -204,7 +204,8 @@ impl Job {
         let default = of(DEFAULT_KEEP);
         let fallback = self.retention.map_or(default, |last| last.union(default));
         let (retention, count) = self.series.retention(cluster, fallback)?;
-        if count > retention.copies {
+        // A running job knows what the series has kept, and must not stop.
+        if count > retention.copies && self.retention.is_none() {
             return Err(ClientError::Argument(format!(
                 "the series has {count} backups of this cluster: say with --keep how many are to stay"
             )));
@@ -338,8 +339,9 @@ impl Job {
         let _ = report(self.json, &value, &format!("{text}; {} added", size(added_bytes)));
         if point.number == 1 && self.schedule.keep.is_none() {
             print_stderr(format_args!(
-                "weir: the series keeps {} full copies; --keep changes that",
-                retention.copies
+                "weir: the series keeps {} full copies, and at least {}; --keep changes that",
+                retention.copies,
+                humantime::format_duration(retention.time)
             ));
         }
         // An operator may have recorded another retention since the point began.

@@ -158,7 +158,9 @@ fn report_points(verified: &VerifiedPoints, mut value: Value, detail: &str, json
 /// Only `verify` tells a job that its points build on a damaged pack.
 pub(super) fn advise(error: &ClientError) {
     if let ClientError::Backup(BackupError::Damaged { path, .. }) = error
-        && path.parent().is_some_and(|folder| folder.ends_with("packs"))
+        && path
+            .parent()
+            .is_some_and(|folder| folder.ends_with("packs") || folder.ends_with("points"))
     {
         print_stderr(format_args!(
             "weir: run `weir cluster verify` on the series, so that later points do not build on this damage"
