@@ -167,7 +167,16 @@ impl Rounds {
         let work = async {
             let (stage, has_backup) = tokio::join!(faults, operate(&cluster, recorder, options, groups));
             let mut stage = stage?;
-            operator::demand(&stage, 1, &["split", "--to", &groups.to_string(), "--wait"]).await;
+            // A recovery may have added a group. Without a count, the command only waits.
+            let existing = cluster
+                .admin(1)
+                .groups()
+                .await
+                .map_or(usize::MAX, |groups| groups.len());
+            let wanted = format!("--to={groups}");
+            let mut split = vec!["split", "--wait"];
+            split.extend((existing < groups as usize).then_some(wanted.as_str()));
+            operator::demand(&stage, 1, &split).await;
             phases::heal(&mut stage, recorder).await?;
             sleep(phases::AFTERGLOW).await;
             Ok::<_, Error>((stage, has_backup))
