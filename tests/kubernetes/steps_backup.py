@@ -67,7 +67,7 @@ def backup(release: Release) -> None:
             counts = release.load.counts()
             taken = points()
             eventually(lambda: points() > taken + 1, "further points")
-            bring_back.run({"PREFIX": "''", "TIME": "'0s ago'"})
+            bring_back.run({"PREFIX": "''", "TIME": "$(date -u +%FT%TZ)"})
         lose_everything(release)
         release.apply(restore.values())
         release.load.rewind(counts)
