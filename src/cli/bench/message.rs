@@ -111,10 +111,15 @@ impl Receiver {
         }
     }
 
-    /// Processes a complete array of a JSON stream's messages.
+    /// Processes a complete array of a JSON stream's messages, or their lines, as Ursula sends them.
     pub(super) fn take_array(&mut self, window: &Window, array: &[u8]) {
         let now = Instant::now();
-        let Ok(tokens) = serde_json::from_slice::<Vec<Token<'_>>>(array) else {
+        let parsed: Result<Vec<Token<'_>>, _> = if array.starts_with(b"{") {
+            serde_json::Deserializer::from_slice(array).into_iter().collect()
+        } else {
+            serde_json::from_slice(array)
+        };
+        let Ok(tokens) = parsed else {
             self.record(None, window, now);
             return;
         };
@@ -216,7 +221,8 @@ mod tests {
         });
         let tally = Arc::new(SharedTally::default());
         let mut receiver = Receiver::new(Arc::clone(&tally), 48);
-        receiver.take_array(&window, format!("[{}]", tokens.join(",\n")).as_bytes());
+        receiver.take_array(&window, format!("[{}]", tokens[..4].join(",\n")).as_bytes());
+        receiver.take_array(&window, tokens[4..].join("\n").as_bytes());
         receiver.take_array(&window, b"[1]");
         let tally = tally.lock();
         assert_eq!(tally.operations(), 4);
