@@ -9,6 +9,9 @@ use crate::history::{Limits, Op, Operation, Outcome};
 
 const NS_PER_MS: u64 = 1_000_000;
 
+/// Weir counts whole milliseconds. Less than one is cut off a renewal's stamp, and off a follower's reading of its own clock.
+const ROUNDING_NS: u64 = 2 * NS_PER_MS;
+
 pub(crate) fn check(view: &View<'_>) -> Check {
     let mut findings = Findings::new("ttl");
     for stream in view.streams.values() {
@@ -116,7 +119,7 @@ fn early(
     };
     findings.checked("expiries", 1);
     let until_ns = (touched_ns + ttl_ns).saturating_sub(clock_ns);
-    if gone.return_ns < until_ns {
+    if gone.return_ns <= until_ns.saturating_sub(ROUNDING_NS) {
         findings.error("early", &[index, gone.index], || {
             format!(
                 "{}: gone {} ms before the {} ms after its last use were over",

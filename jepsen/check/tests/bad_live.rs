@@ -185,6 +185,10 @@ pub(super) const PLANTED: &[Planted] = &[
         b.op(1_000..1_010, 1, create_ttl("s", 10_000), ok(201, 0));
         b.op(10_000..10_010, 2, head("s"), refused(404, "stream-not-found"));
     }),
+    ("an expiry just beyond the rounding", "ttl", "early", |b| {
+        b.op(1_000..1_010, 1, create_ttl("s", 10_000), ok(201, 0));
+        b.op(10_970..10_998, 2, head("s"), refused(404, "stream-not-found"));
+    }),
     ("an append does not renew the TTL", "ttl", "early", |b| {
         b.op(1_000..1_010, 1, create_ttl("s", 10_000), ok(201, 0));
         b.append("s", 9_000..9_010, &[1], 10);

@@ -428,6 +428,10 @@ const GOOD: &[Good] = &[
             b.op(21_000..21_010, 1, head("s"), refused(404, "stream-not-found"));
         },
     ),
+    ("an expiry within the rounding", &["ttl"], |b| {
+        b.op(1_000..1_010, 1, create_ttl("s", 10_000), ok(201, 0));
+        b.op(10_970..10_999, 2, head("s"), refused(404, "stream-not-found"));
+    }),
     ("all have expired by the final reads", &["ttl", "run"], |b| {
         for name in ["a", "b", "c", "d", "e", "f", "g"] {
             b.op(1_000..1_010, 1, create_ttl(name, 10_000), ok(201, 0));
