@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::verdict::{Check, Findings};
 use super::view::View;
-use crate::history::{Mark, Op, Outcome};
+use crate::history::{Mark, Observation, Op, Outcome};
 
 /// An operation that was tried this often must have succeeded at least once.
 const OFTEN: u64 = 20;
@@ -47,7 +47,27 @@ pub(crate) fn check(view: &View<'_>) -> Check {
         findings.undecided("the history ends before the run did");
     }
     faults(view, &mut findings);
+    bulk_requests(view, &mut findings);
     findings.finish()
+}
+
+/// Counts the bulk requests. The other checkers judge their items, like any operation.
+fn bulk_requests(view: &View<'_>, findings: &mut Findings) {
+    for (_, node, observation) in &view.history.observations {
+        let Observation::Bulk(request) = observation else {
+            continue;
+        };
+        findings.figure("bulk-requests", 1);
+        findings.figure("bulk-requests-of-several-streams", u64::from(request.streams > 1));
+        findings.figure("bulk-items", request.items);
+        findings.figure("bulk-items-ok", request.succeeded);
+        findings.figure("bulk-items-without-result", request.without_result);
+        findings.figure("bulk-closes", request.closes);
+        findings.figure("bulk-keep-alives", request.keep_alives);
+        if request.is_malformed {
+            findings.undecided(format!("n{node} sent a malformed response to a bulk request"));
+        }
+    }
 }
 
 /// Each nemesis of the run must have had an effect.

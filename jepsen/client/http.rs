@@ -14,13 +14,14 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::bulk::Bulk;
 use super::connect::{Connect, Tcp};
 use crate::history::Failure;
 
 /// Upper limit for a response body. No response comes near it.
 const MAX_BODY_BYTES: usize = 64 << 20;
 
-const STREAMS: &str = "/v1/stream/";
+pub(super) const STREAMS: &str = "/v1/stream/";
 
 /// A complete response.
 #[derive(Debug)]
@@ -35,6 +36,7 @@ pub(crate) struct Http {
     node: u32,
     timeout: Duration,
     sender: Option<SendRequest<Full<Bytes>>>,
+    bulk: Option<Arc<Bulk>>,
 }
 
 impl Http {
@@ -50,7 +52,13 @@ impl Http {
             node,
             timeout,
             sender: None,
+            bulk: None,
         }
+    }
+
+    /// Lets [`Http::write`] share requests with other clients.
+    pub(crate) fn with_bulk(self, bulk: Option<Arc<Bulk>>) -> Self {
+        Self { bulk, ..self }
     }
 
     /// Sends further requests to another node.
@@ -100,6 +108,17 @@ impl Http {
             head,
             body: bytes.freeze(),
         })
+    }
+
+    /// Sends a write to a stream, as a single request or as an item of a bulk request.
+    ///
+    /// # Errors
+    /// As [`Http::send`], or the refusal of a whole bulk request.
+    pub(crate) async fn write(&mut self, request: Request<Bytes>) -> Result<Whole, Failure> {
+        match self.bulk.as_ref().and_then(|bulk| bulk.offer(self.node, &request)) {
+            Some(outcome) => outcome.await.map_err(|_| Failure::transport("dropped"))?,
+            None => self.send(request.map(Full::new)).await,
+        }
     }
 
     /// Sends a request and returns the response with its body still to be read. The connection is not reused.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `connect` | How clients connect to nodes |
 //! | `http` | One connection, one request at a time |
+//! | `bulk` | Gathers the writes of several clients into bulk requests |
 //! | `payload` | Encodes messages as bytes, and decodes them |
 //! | `perform` | Sends an operation as a request, and records the response |
 //! | `live` | Long-poll and SSE |
@@ -11,6 +12,7 @@
 //! | `policy` | Requests to the admin API for policies and usage |
 //! | `final_reads` | Reads every stream from every node at the end |
 
+pub(crate) mod bulk;
 mod connect;
 pub(crate) mod final_reads;
 pub(crate) mod http;

@@ -147,9 +147,8 @@ pub(crate) async fn perform(http: &mut Http, op: &Op) -> Result<Answer, Failure>
 
 type Builder = http::request::Builder;
 
-/// The path of a stream whose name needs no encoding.
-/// A request for a stream.
-pub(super) fn request(method: Method, stream: &str, query: &str) -> Builder {
+/// A request for a stream whose name needs no encoding.
+pub(crate) fn request(method: Method, stream: &str, query: &str) -> Builder {
     Request::builder()
         .method(method)
         .uri(format!("/v1/stream/{stream}{query}"))
@@ -229,7 +228,9 @@ async fn write(http: &mut Http, request: Builder, format: Format, messages: &[Me
         messages => encode(format, messages),
     };
     let has_body = !body.is_empty();
-    let mut answer = written(&answer(http, request, body.into()).await?);
+    let request = request.body(Bytes::from(body));
+    let request = request.map_err(|_| Failure::transport("not-a-request"))?;
+    let mut answer = written(&success(http.write(request).await?)?);
     // Only for a request with data does the status tell a duplicate from a new write.
     answer.duplicate &= has_body;
     Ok(answer)
@@ -239,7 +240,10 @@ async fn write(http: &mut Http, request: Builder, format: Format, messages: &[Me
 pub(super) async fn answer(http: &mut Http, request: Builder, body: Bytes) -> Result<Whole, Failure> {
     let request = request.body(Full::new(body));
     let request = request.map_err(|_| Failure::transport("not-a-request"))?;
-    let whole = http.send(request).await?;
+    success(http.send(request).await?)
+}
+
+fn success(whole: Whole) -> Result<Whole, Failure> {
     let status = whole.head.status;
     if status.is_success() || status.as_u16() == 304 {
         return Ok(whole);

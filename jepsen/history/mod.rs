@@ -66,7 +66,7 @@ pub use alarm::Alarm;
 pub use edn::write_edn;
 pub use event::{Body, Event, Phase, Process};
 pub use fault::{CRASH, Fault, Mark, Stage, StateHash};
-pub use observation::{Observation, Reading};
+pub use observation::{BulkRequest, Observation, Reading};
 pub use op::{Consistency, From, LiveMode, MessageId, Op, Producer};
 pub use outcome::{Answer, Ended, Failure, Outcome};
 pub use reader::{History, HistoryError, Operation};

@@ -86,6 +86,27 @@ pub enum Observation {
         /// The keys of those that are gone.
         deleted: Vec<String>,
     },
+    /// A bulk request has ended. Each client records the outcome of its own item.
+    Bulk(BulkRequest),
+}
+
+/// What became of the items of one bulk request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BulkRequest {
+    /// How many there were.
+    pub items: u64,
+    /// Those without a complete line in the response.
+    pub without_result: u64,
+    /// Those that succeeded.
+    pub succeeded: u64,
+    /// The different streams of those that succeeded.
+    pub streams: u64,
+    /// The closes that succeeded, with or without messages.
+    pub closes: u64,
+    /// The keep-alives that succeeded.
+    pub keep_alives: u64,
+    /// Whether a line was no result, or an item's second one.
+    pub is_malformed: bool,
 }
 
 /// The result of reading a whole stream.

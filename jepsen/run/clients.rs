@@ -23,7 +23,7 @@ pub(super) struct Clients {
     workload: Workload,
     count: u32,
     end: watch::Sender<bool>,
-    running: JoinSet<()>,
+    running: Vec<JoinSet<()>>,
     _receiver: JoinSet<()>,
 }
 
@@ -42,7 +42,7 @@ impl Clients {
             _ => None,
         };
         let admin = Tcp(cluster.members().map(|node| node.addresses.admin).collect());
-        let load = Load::new(LoadOptions {
+        let load = Load::with_bulk(LoadOptions {
             recorder: recorder.clone(),
             nodes: cluster.size(),
             network: Arc::new(Below(root.to_owned(), Tcp(addresses))),
@@ -62,19 +62,26 @@ impl Clients {
             workload,
             count,
             end,
-            running: JoinSet::new(),
+            running: Vec::new(),
             _receiver: receiver,
         })
     }
 
     pub(super) fn start(&mut self) {
-        self.running = self.workload.start(&self.load, self.count);
+        self.add(self.workload, self.count);
+    }
+
+    /// Starts further clients on the same load. Their workload is not prepared.
+    pub(super) fn add(&mut self, workload: Workload, count: u32) {
+        self.running.push(workload.start(&self.load, count));
     }
 
     /// Returns when each client has finished its current operation.
     pub(super) async fn end(&mut self) {
         self.end.send_replace(true);
-        while self.running.join_next().await.is_some() {}
+        for clients in &mut self.running {
+            while clients.join_next().await.is_some() {}
+        }
     }
 
     /// See [`Workload::settle`].

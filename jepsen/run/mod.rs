@@ -5,6 +5,7 @@
 //! | `options` | The command line |
 //! | `phases` | The run from start to end |
 //! | `clients` | The clients of one workload |
+//! | `writers` | Streams that are kept alive, and then close themselves |
 //! | `soak/` | Many runs on one cluster, with all workloads at once |
 //! | `logs` | Records the alarms in the nodes' logs |
 //! | `tier` | What a run with a cold tier adds |
@@ -23,6 +24,7 @@ mod restored;
 mod soak;
 mod splits;
 mod tier;
+mod writers;
 
 use std::path::Path;
 use std::process::ExitCode;

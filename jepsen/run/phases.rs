@@ -15,6 +15,7 @@ use super::clients::Clients;
 use super::logs::Logs;
 use super::options::RunOptions;
 use super::points::Points;
+use super::writers::Writers;
 use super::{finish, splits, tier};
 use crate::check::{self, Verdict};
 use crate::cli;
@@ -142,9 +143,10 @@ async fn drive(
     .await?;
     recorder.mark(Mark::Started);
     clients.start();
-    let mut bulk_load = JoinSet::new();
+    let writers = start_closing(options, kinds, &mut clients);
+    let mut large_appends = JoinSet::new();
     if options.has_tier() {
-        bulk_load.spawn(tier::bulk_load(Arc::clone(cluster)));
+        large_appends.spawn(tier::large_appends(Arc::clone(cluster)));
     }
     let mut splitting = JoinSet::new();
     if options.splits {
@@ -160,7 +162,7 @@ async fn drive(
         splits::finish(&stage, options.groups).await;
     }
     sleep(AFTERGLOW).await;
-    bulk_load.shutdown().await;
+    large_appends.shutdown().await;
     clients.end().await;
     let points = match points {
         Some(points) => Some(points.end().await?),
@@ -170,6 +172,9 @@ async fn drive(
     clients.settle().await;
     let streams = clients.load.streams();
     finish::read_all((cluster, ""), recorder, &streams).await;
+    if let Some(writers) = writers {
+        writers.check(&stage).await;
+    }
     if options.has_tier() {
         if kinds.is_empty() {
             tier::observe_background(&stage).await?;
@@ -183,6 +188,18 @@ async fn drive(
         kind.strike_last(&mut stage, &streams).await?;
     }
     Ok(())
+}
+
+/// Adds closes and keep-alives to the workload `queue` with splits, so that one run has all kinds of write in its bulk
+/// requests. That workload shares no streams through the load, so the clients of `close` find only their own.
+fn start_closing(options: &RunOptions, kinds: &[Kind], clients: &mut Clients) -> Option<Writers> {
+    if options.workload != Workload::Queue || !options.splits {
+        return None;
+    }
+    clients.add(Workload::Close, options.nodes);
+    // With wrong clocks, a writer timeout may pass early.
+    let has_true_clocks = !kinds.iter().any(|kind| kind.needs_clocks());
+    has_true_clocks.then(|| Writers::start(&clients.load))
 }
 
 /// Injects faults until the run's time is over.

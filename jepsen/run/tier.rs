@@ -1,4 +1,4 @@
-//! What a run with a cold tier adds: settings, a bulk load, and a last scrub.
+//! What a run with a cold tier adds: settings, large appends, and a last scrub.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,24 +18,24 @@ pub(super) const SETTINGS: [(&str, &str); 2] = [("tier_after", "1s"), ("scrub_in
 /// So do erasures.
 pub(super) const ERASURES: (&str, &str) = ("erase_within", "20s");
 
-const BULK_STREAMS: u32 = 4;
-const BULK_MESSAGE_BYTES: usize = 50_000;
-const BULK_RETAIN_BYTES: &str = "500000";
-const BULK_PAUSE: Duration = Duration::from_millis(200);
+const LARGE_STREAMS: u32 = 4;
+const LARGE_MESSAGE_BYTES: usize = 50_000;
+const LARGE_RETAIN_BYTES: &str = "500000";
+const LARGE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Keeps appending to streams with a size limit. The workloads' messages are too small to fill pages and objects, and to
 /// have them freed and repacked.
-pub(super) async fn bulk_load(cluster: Arc<Cluster>) {
-    let message = Bytes::from(vec![b'x'; BULK_MESSAGE_BYTES]);
+pub(super) async fn large_appends(cluster: Arc<Cluster>) {
+    let message = Bytes::from(vec![b'x'; LARGE_MESSAGE_BYTES]);
     for turn in 0_u32.. {
         let node = cluster.node(turn % cluster.size() + 1);
         // Streams change, so that some are older than those of the workload, and most are younger.
-        let stream = format!("bulk/{}-{}", turn / 200, turn % BULK_STREAMS);
-        let limit = [("weir-retain-bytes", BULK_RETAIN_BYTES)];
+        let stream = format!("bulk/{}-{}", turn / 200, turn % LARGE_STREAMS);
+        let limit = [("weir-retain-bytes", LARGE_RETAIN_BYTES)];
         // Requests fail during faults.
         let _ = plain::send(node, Method::PUT, &stream, &limit, Bytes::new()).await;
         let _ = plain::send(node, Method::POST, &stream, &[], message.clone()).await;
-        sleep(BULK_PAUSE).await;
+        sleep(LARGE_PAUSE).await;
     }
 }
 

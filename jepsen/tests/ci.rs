@@ -5,6 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
+
 use super::programs::{announce, jepsen, machine, weir};
 
 /// Time limit for all runs together. They take a quarter of it on a slow machine.
@@ -47,4 +49,34 @@ fn all_runs_of_ci_profile_are_valid() {
     );
     assert!(table.contains(" runs in "), "no run was made: {}", said[0]);
     assert!(took < LIMIT, "the runs took {took:?}");
+    assert_bulk_requests_were_made(&store);
+}
+
+fn assert_bulk_requests_were_made(store: &Path) {
+    for (run, figure) in [
+        ("queue-kill+pause+partition", "bulk-requests-of-several-streams"),
+        ("producer-packet+kill", "bulk-requests-of-several-streams"),
+        ("queue-kill+pause+partition", "bulk-closes"),
+        ("queue-kill+pause+partition", "bulk-keep-alives"),
+    ] {
+        let statistics = statistics_of(store, run);
+        assert!(
+            statistics[figure].as_u64() > Some(0),
+            "{run} has no {figure}: {statistics}"
+        );
+    }
+}
+
+/// The figures of the checker `run`, for the run of this name.
+fn statistics_of(store: &Path, run: &str) -> Value {
+    let entries = fs::read_dir(store).expect("the store");
+    let mut folders = entries.map(|entry| entry.expect("an entry").path());
+    let folder = folders
+        .find(|folder| folder.to_string_lossy().ends_with(run))
+        .expect(run);
+    let results = fs::read(folder.join("results.json")).expect("the results");
+    let results: Value = serde_json::from_slice(&results).expect("JSON");
+    let checks = results["checks"].as_array().expect("the checks");
+    let check = checks.iter().find(|check| check["name"] == "run").expect("the checker");
+    check["statistics"].clone()
 }

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::client::Connect;
+use crate::client::bulk::Bulk;
 use crate::client::http::Http;
 use crate::client::live::{self, Cut};
 use crate::client::perform::perform;
@@ -47,6 +48,7 @@ pub struct LoadOptions {
 /// The state that all clients of a run share.
 pub struct Load {
     options: LoadOptions,
+    bulk: Option<Arc<Bulk>>,
     streams: Mutex<BTreeSet<String>>,
     /// Streams that clients created and others may use.
     pool: Mutex<Vec<String>>,
@@ -59,8 +61,20 @@ impl Load {
     /// A load without clients.
     #[must_use]
     pub fn new(options: LoadOptions) -> Arc<Self> {
+        Self::build(options, None)
+    }
+
+    /// A load whose clients send some of their writes together, in bulk requests.
+    pub(crate) fn with_bulk(options: LoadOptions) -> Arc<Self> {
+        let network = Arc::clone(&options.network);
+        let bulk = Bulk::new(network, options.recorder.clone(), options.request_timeout, options.seed);
+        Self::build(options, Some(bulk))
+    }
+
+    fn build(options: LoadOptions, bulk: Option<Arc<Bulk>>) -> Arc<Self> {
         Arc::new(Self {
             options,
+            bulk,
             streams: Mutex::default(),
             pool: Mutex::default(),
             counter: AtomicU64::new(0),
@@ -73,6 +87,21 @@ impl Load {
     pub fn streams(&self) -> Vec<String> {
         let streams = self.streams.lock();
         streams.iter().cloned().collect()
+    }
+
+    /// A client's connection to a node.
+    pub(crate) fn http(&self, node: u32) -> Http {
+        Http::to(Arc::clone(&self.options.network), node, self.options.request_timeout).with_bulk(self.bulk.clone())
+    }
+
+    /// How many nodes there are.
+    pub(crate) fn nodes(&self) -> u32 {
+        self.options.nodes
+    }
+
+    /// Whether the clients are to stop.
+    pub(crate) fn is_stopped(&self) -> bool {
+        *self.options.stop.borrow()
     }
 
     /// A new process of the history.
@@ -112,7 +141,7 @@ impl Worker {
         let mut rng = Rng::with_seed(options.seed ^ (u64::from(index) << 32));
         Self {
             client: options.recorder.client(),
-            http: Http::to(Arc::clone(&options.network), node, options.request_timeout),
+            http: load.http(node),
             node,
             next_at: Instant::now() + options.interval.mul_f64(rng.f64()),
             rng,
@@ -141,12 +170,12 @@ impl Worker {
 
     /// Whether the clients are to stop.
     pub(crate) fn is_stopped(&self) -> bool {
-        *self.load.options.stop.borrow()
+        self.load.is_stopped()
     }
 
     /// How many nodes there are.
     pub(crate) fn nodes(&self) -> u32 {
-        self.load.options.nodes
+        self.load.nodes()
     }
 
     /// The URL below which the clients receive webhooks, if they do.

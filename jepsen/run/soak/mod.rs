@@ -5,7 +5,6 @@
 //! | `round` | All workloads at once, below a root of their own, beside an operator |
 //! | `finished` | The streams of earlier rounds, which must stay as they are |
 //! | `keeper` | Streams that are written for the whole soak |
-//! | `writers` | Streams that close themselves |
 //! | `greedy` | A tenant that stalls uploads and responses |
 //! | `marker` | Bytes that an erasure must remove |
 //! | `gauges` | Memory, disk, files, tasks and latency by quarter |
@@ -18,7 +17,6 @@ mod keeper;
 mod marker;
 mod prometheus;
 mod round;
-mod writers;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

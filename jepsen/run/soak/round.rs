@@ -16,7 +16,6 @@ use super::finished::Finished;
 use super::greedy;
 use super::keeper::Keeper;
 use super::marker::Marker;
-use super::writers::Writers;
 use crate::check::{self, Verdict};
 use crate::cluster::bucket::Bucket;
 use crate::cluster::{Cluster, Error, Setup, s3};
@@ -27,6 +26,7 @@ use crate::run::logs::Logs;
 use crate::run::options::RunOptions;
 use crate::run::points::Points;
 use crate::run::restored::Restored;
+use crate::run::writers::Writers;
 use crate::run::{finish, phases};
 use crate::workload::WORKLOADS;
 
@@ -152,6 +152,7 @@ impl Rounds {
         }
         recorder.mark(Mark::Started);
         all.iter_mut().for_each(Clients::start);
+        let writers = Writers::start(&all[0].load);
         let folder = format!("{root}points");
         let start_points = || Points::start(&cluster, &self.setup, &folder, POINT_INTERVAL, self.options.seed);
         let points = (self.number % 2 == 1).then(start_points);
@@ -182,9 +183,8 @@ impl Rounds {
             Ok::<_, Error>((stage, has_backup))
         };
         let work = work.inspect(|_| _ = end.send_replace(true));
-        let (worked, writers, ..) = tokio::join!(
+        let (worked, ..) = tokio::join!(
             work,
-            Writers::run(&cluster, &root, &ended),
             greedy::run(&cluster, &root, &ended),
             join_all(self.keepers.iter_mut().map(|keeper| keeper.write(&cluster, &ended))),
         );
