@@ -1,7 +1,7 @@
 """The client for asyncio."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
 from typing import Self, Unpack, cast
 
 import httpx
@@ -12,8 +12,11 @@ from ._errors import MISSING, WeirError
 from ._follow import FollowOptions, follow
 from ._links import sign_link
 from ._messages import JSON_TYPE, encode
+from ._outbox import Outbox
+from ._runner import background_loop, is_background, run_on
+from ._sender import Sender
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
-from ._writer import AsyncWriter, Sender, WriterOptions, open_stream
+from ._writer import AsyncWriter, WriterOptions, open_writer
 
 
 class AsyncWeir:
@@ -24,8 +27,8 @@ class AsyncWeir:
 
     def __init__(self, nodes: str | Sequence[str], **options: Unpack[ConnectionOptions]) -> None:
         self._connection = Connection(nodes, options)
-        # The event loop alone does not keep their tasks alive.
-        self._senders: set[Sender] = set()
+        self._sender: Sender | None = None
+        self._outboxes: set[Outbox] = set()
 
     async def request(
         self,
@@ -40,6 +43,9 @@ class AsyncWeir:
         if json is not None:
             body = encode("json", json)
             headers = {"content-type": JSON_TYPE} | {name.lower(): value for name, value in (headers or {}).items()}
+        if isinstance(body, AsyncIterable):
+            # A second attempt would find it used up, and send only the rest.
+            body = b"".join([chunk async for chunk in body])
         call = Call(method.upper(), self._connection.path_of(path), headers=headers or {}, body=body)
         return await self._connection.call(call)
 
@@ -63,10 +69,13 @@ class AsyncWeir:
 
     async def writer(self, name: str, **options: Unpack[WriterOptions]) -> AsyncWriter:
         """Opens a writer for an open stream."""
-        stream = await open_stream(self._connection, name, options)
-        sender = Sender(self._connection, name, stream, options.get("expected_offset"))
-        self._senders = {other for other in self._senders if not other.is_settled()} | {sender}
-        return AsyncWriter(sender)
+        loop = background_loop()
+        # A forked process has another loop.
+        if self._sender is None or self._sender.loop is not loop:
+            self._sender = Sender(self._connection, loop)
+        writer = await open_writer(self._connection, self._sender, name, options)
+        self._outboxes = {other for other in self._outboxes if not other.is_settled()} | {writer._outbox}
+        return writer
 
     async def head(self, name: str) -> StreamInfo | None:
         """A stream's metadata and its tail, if it exists."""
@@ -96,9 +105,10 @@ class AsyncWeir:
 
     async def disconnect(self) -> None:
         """Releases all writers, and closes the connections. Raises if a writer has lost messages unnoticed."""
-        senders = [sender for sender in self._senders if not sender.is_settled()]
-        results = await asyncio.gather(*(sender.release() for sender in senders), return_exceptions=True)
-        await asyncio.gather(*(sender.task for sender in senders), return_exceptions=True)
+        outboxes = [outbox for outbox in self._outboxes if not outbox.is_settled()]
+        results = await asyncio.gather(*(outbox.release() for outbox in outboxes), return_exceptions=True)
+        if self._sender and is_background(self._sender.loop):
+            await run_on(self._sender.loop, self._sender.stop)
         await self._connection.close()
         errors = [result for result in results if isinstance(result, BaseException)]
         for error in errors[1:]:

@@ -1,7 +1,6 @@
 """Sends a request to one node after the other, until it has a response."""
 
 import asyncio
-import itertools
 import logging
 import math
 import re
@@ -9,14 +8,17 @@ import ssl
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import TypedDict
 
 import httpx
 
 from ._credential import Credential, Secret
 from ._errors import WeirError, parse_problem, type_of_status
+from ._pool import PoolingClient
 from ._repeat import (
     READS,
+    Slowdown,
     backoff,
     is_repeatable,
     is_worth_repeating,
@@ -31,8 +33,11 @@ CONNECT_SECONDS = 1
 LONG_POLL_SECONDS = 60
 # The timeout doubles after so many in a row: the cluster may be slow instead of silent.
 TIMEOUTS_PER_DOUBLING = 3
+SEND_INTERVAL_SECONDS = 0.01
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
+# Parsing it for each request would be a large part of the cost.
+bulk_url = lru_cache(httpx.URL)
 log = logging.getLogger("weir_client")
 
 Fields = Mapping[str, str | int | bool | None]
@@ -47,6 +52,8 @@ class ConnectionOptions(TypedDict, total=False):
     """For how many seconds a request is repeated. 60 by default."""
     ssl_context: ssl.SSLContext
     """For a private CA, or a client certificate."""
+    send_interval: float
+    """The least time between two requests with the writers' batches, unless somebody waits for one. 0.01 by default."""
 
 
 @dataclass
@@ -60,6 +67,7 @@ class Call:
     link: Credential | None = None
     # The caller reads and closes the body of a success. Otherwise it arrives first, so that a broken one is repeated.
     is_streamed: bool = False
+    is_bulk: bool = False
     # Shortens the timeout.
     timeout: float = math.inf
 
@@ -68,9 +76,18 @@ class Call:
 class Progress:
     """What the attempts of one call have in common."""
 
+    credential: Credential
+    deadline: float = math.inf
+    may_repeat: bool = True
+    failures: int = 0
     timeouts: int = 0
+    was_renewed: bool = False
     is_outcome_unknown: bool = False
     secret: str | None = None
+
+    def note(self, cause: httpx.RequestError, is_write: bool) -> None:
+        self.timeouts += isinstance(cause, httpx.TimeoutException)
+        self.is_outcome_unknown |= is_write and not isinstance(cause, NOT_SENT)
 
 
 def defined(fields: Fields) -> dict[str, str]:
@@ -101,18 +118,23 @@ def check_options(options: Mapping[str, object], kind: type) -> None:
 
 
 class Connection:
+    """The application's event loop and the sender's use it at the same time."""
+
     def __init__(self, nodes: str | Sequence[str], options: ConnectionOptions) -> None:
         check_options(options, ConnectionOptions)
         self._nodes = parse_nodes(nodes)
         self.node = self._nodes[0]
         self.token = Credential(options.get("token"))
         self._timeout = options.get("timeout", 5)
-        self._retry_for = options.get("retry_for", 60)
+        self.retry_for = options.get("retry_for", 60)
         # Weir sends at most one heartbeat per second.
         if not 1.5 <= self._timeout < 1e5:
             raise ValueError("timeout must be 1.5 seconds or more, and finite")
-        limits = httpx.Limits(max_connections=None, max_keepalive_connections=32, keepalive_expiry=4)
-        self._http = httpx.AsyncClient(verify=options.get("ssl_context", True), limits=limits)
+        self.send_interval = options.get("send_interval", SEND_INTERVAL_SECONDS)
+        if not 0 <= self.send_interval < math.inf:
+            raise ValueError("send_interval must be 0 seconds or more, and finite")
+        self.slowdown = Slowdown()
+        self._http = PoolingClient(options.get("ssl_context", True))
 
     async def close(self) -> None:
         await self._http.aclose()
@@ -137,25 +159,31 @@ class Connection:
             call = replace(call, headers=headers)
         may_repeat = is_repeatable(call.method, headers, bool(call.body))
         credential = Credential(None) if "authorization" in headers else call.link or self.token
-        deadline = time.monotonic() + self._retry_for
-        progress = Progress()
-        was_renewed = False
-        failures = itertools.count(1)
+        progress = Progress(credential, time.monotonic() + self.retry_for, may_repeat)
         while True:
             node = self.node
             try:
-                return await self._attempt(node, call, credential, progress)
+                return await self.attempt(node, call, progress)
             except WeirError as error:
-                was_renewed = error.status == 401 and not was_renewed and credential.discard(progress.secret)
-                if was_renewed:
-                    continue
-                if error.status and not is_worth_repeating(error.status, error.type):
+                pause = self.pause_after(node, error, progress)
+                if pause is None:
                     raise
-                pause = self._move_on(node, error, next(failures))
-                if (progress.is_outcome_unknown and not may_repeat) or time.monotonic() + pause >= deadline:
-                    raise
-                log.info("repeating a request: %s", error)
             await asyncio.sleep(pause)
+
+    def pause_after(self, node: str, error: WeirError, progress: Progress) -> float | None:
+        """Prepares the next attempt of a request or an item. Returns the pause before it, or `None` to give up."""
+        may_renew = error.status == 401 and not progress.was_renewed
+        progress.was_renewed = may_renew and progress.credential.discard(progress.secret)
+        if progress.was_renewed:
+            return 0
+        if error.status and not is_worth_repeating(error.status, error.type):
+            return None
+        progress.failures += 1
+        pause = self._move_on(node, error, progress.failures)
+        if (progress.is_outcome_unknown and not progress.may_repeat) or time.monotonic() + pause >= progress.deadline:
+            return None
+        log.info("repeating a request: %s", error)
+        return pause
 
     async def _incarnation(self, path: str, headers: httpx.Headers) -> str | None:
         """If the HEAD is refused, the write goes without, and gets its own response."""
@@ -172,18 +200,20 @@ class Connection:
         """Returns the pause before the next attempt."""
         # The limit of a client is not the node's fault.
         is_limited = error.status == 429
-        if not is_limited:
+        if is_limited:
+            self.slowdown.increase()
+        else:
             self.leave(node)
         if is_limited or failures >= len(self._nodes):
             return max(retry_after(error.headers), backoff(failures))
         return 0
 
-    async def _attempt(self, node: str, call: Call, credential: Credential, progress: Progress) -> httpx.Response:
-        # The query may have a link.
-        what = f"{call.method} {node}{call.path.partition('?')[0]}"
+    async def attempt(self, node: str, call: Call, progress: Progress) -> httpx.Response:
+        """Sends a request once. Returns only a success."""
+        what = describe(node, call)
         patience = 2 ** (progress.timeouts // TIMEOUTS_PER_DOUBLING)
         try:
-            progress.secret = await asyncio.wait_for(credential.get(), 2 * patience * self._timeout)
+            progress.secret = await progress.credential.get(2 * patience * self._timeout)
         except Exception as cause:
             raise unanswered(f"{what}: getting the credentials failed", cause, progress) from cause
         request = self._request(node, call, progress.secret, patience)
@@ -199,35 +229,45 @@ class Connection:
             # Its message would quote the token.
             raise ValueError("a header or the token has a character that HTTP does not allow") from None
         except httpx.RequestError as cause:
-            progress.timeouts += isinstance(cause, httpx.TimeoutException)
-            progress.is_outcome_unknown |= is_write and not isinstance(cause, NOT_SENT)
+            progress.note(cause, is_write)
             raise unanswered(what, cause, progress) from cause
-        status = response.status_code
-        if response.is_success or status == httpx.codes.NOT_MODIFIED:
+        if response.is_success or response.status_code == httpx.codes.NOT_MODIFIED:
             return response
-        if not response.is_error:
-            raise WeirError(f"{what} is redirected: give the nodes' final URLs", "redirected", response)
-        named, detail = parse_problem(response)
-        progress.is_outcome_unknown |= is_write and leaves_outcome_unknown(status, named)
-        type = named or type_of_status(response)
-        message = f"{what}: {status} {type}: {detail}".removesuffix(": ")
-        raise WeirError(message, type, response, is_outcome_unknown=progress.is_outcome_unknown)
+        raise refused(what, response, is_write, progress)
 
     def _request(self, node: str, call: Call, secret: str | None, patience: int) -> httpx.Request:
-        url = httpx.URL(node + call.path).copy_merge_params(defined(call.query))
+        url = bulk_url(node + call.path) if call.is_bulk else httpx.URL(node + call.path)
+        if call.query or url.query:
+            url = url.copy_merge_params(defined(call.query))
+        live = url.params.get("live") if url.query else None
         headers = defined(call.headers)
-        if url.params.get("live") == "sse" and "heartbeat" not in url.params:
+        if live == "sse" and "heartbeat" not in url.params:
             url = url.copy_set_param("heartbeat", max(1, int(self._timeout / 2.5)))
         if secret and call.link:
             logging.getLogger("httpx").addFilter(hide_links)
             url = url.copy_set_param("link", httpx.URL(secret).params.get("link", secret))
         elif secret:
             headers["authorization"] = f"Bearer {secret}"
-        silence = patience * min(self._timeout, call.timeout) + (
-            LONG_POLL_SECONDS if url.params.get("live") == "long-poll" else 0
-        )
+        silence = patience * min(self._timeout, call.timeout) + (LONG_POLL_SECONDS if live == "long-poll" else 0)
         limits = httpx.Timeout(silence, connect=patience * CONNECT_SECONDS)
-        return self._http.build_request(call.method, url, headers=headers, content=call.body, timeout=limits)
+        return self._http.build_request(
+            call.method, url, headers=headers, content=call.body, timeout=limits, extensions={"is_bulk": call.is_bulk}
+        )
+
+
+def describe(node: str, call: Call) -> str:
+    # The query may have a link.
+    return f"{call.method} {node}{call.path.partition('?')[0]}"
+
+
+def refused(what: str, response: httpx.Response, is_write: bool, progress: Progress) -> WeirError:
+    if not response.is_error:
+        return WeirError(f"{what} is redirected: give the nodes' final URLs", "redirected", response)
+    named, detail = parse_problem(response)
+    progress.is_outcome_unknown |= is_write and leaves_outcome_unknown(response.status_code, named)
+    type = named or type_of_status(response)
+    message = f"{what}: {response.status_code} {type}: {detail}".removesuffix(": ")
+    return WeirError(message, type, response, is_outcome_unknown=progress.is_outcome_unknown)
 
 
 def unanswered(what: str, cause: Exception, progress: Progress) -> WeirError:

@@ -2,26 +2,49 @@
 
 import asyncio
 import inspect
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
+
+from ._runner import background_loop, is_background, run_on
 
 Secret = str | Callable[[], str | None | Awaitable[str | None]] | None
 
 
 class Credential:
+    """The application's loop and the sender share it. It is renewed in the background, where nothing blocks."""
+
     def __init__(self, secret: Secret) -> None:
         self._secret = secret
         self._value = None if callable(secret) else secret
         self._is_current = not callable(secret)
-        self._renewing = asyncio.Lock()
+        # A forked process has another loop, and may have inherited a lock that is held.
+        self._renewing: dict[asyncio.AbstractEventLoop, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._application: asyncio.AbstractEventLoop | None = None
 
-    async def get(self) -> str | None:
-        async with self._renewing:
-            if not self._is_current and callable(self._secret):
-                # A plain function may block.
-                value = await asyncio.to_thread(self._secret)
-                self._value = await value if inspect.isawaitable(value) else value
-                self._is_current = True
+    def bind(self) -> None:
+        """Remembers the application's loop. An async function must run there, as it may use that loop's connections."""
+        if not is_background(loop := asyncio.get_running_loop()):
+            self._application = loop
+
+    async def get(self, timeout: float | None = None) -> str | None:
+        if not self._is_current and callable(self._secret):
+            self.bind()
+            async with asyncio.timeout(timeout):
+                await run_on(background_loop(), self._renew)
         return self._value.strip() if self._value else None
+
+    async def _renew(self) -> None:
+        loop = asyncio.get_running_loop()
+        async with self._renewing[loop]:
+            if self._is_current or not callable(self._secret):
+                return
+            # A plain function may block.
+            value = await asyncio.to_thread(self._secret)
+            if inspect.isawaitable(value):
+                self._value = await run_on(self._application or loop, lambda: value)
+            else:
+                self._value = value
+            self._is_current = True
 
     def discard(self, refused: str | None) -> bool:
         """Drops a value, unless a concurrent request has replaced it. Returns whether there can be another."""

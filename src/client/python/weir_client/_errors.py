@@ -5,6 +5,9 @@ from typing import Literal
 
 import httpx
 
+from ._repeat import GATEWAY_ERRORS, is_worth_repeating
+
+PROBLEM_TYPE = "application/problem+json"
 PROBLEM_PREFIX = "urn:weir:problem:"
 
 # The type of a response without a problem in its body: one to HEAD, or a proxy's.
@@ -15,9 +18,7 @@ TYPE_OF_STATUS = {
     410: "stream-gone",
     412: "incarnation-mismatch",
     429: "overloaded",
-    502: "unavailable",
-    503: "unavailable",
-    504: "unavailable",
+    **dict.fromkeys(GATEWAY_ERRORS, "unavailable"),
 }
 MISSING = {"stream-not-found", "stream-gone"}
 # The same request may succeed later.
@@ -53,6 +54,8 @@ class WeirError(Exception):
         self.headers = response.headers if response else httpx.Headers()
         self.is_outcome_unknown = is_outcome_unknown
         """Whether the write may have taken effect all the same, as an attempt got no response."""
+        self.abandoned = type == "stream-closed" and "weir-abandoned" in self.headers
+        """For a writer's `stream-closed`: whether the writer timeout has closed the stream, rather than a client."""
 
 
 class RestartError(WeirError):
@@ -67,6 +70,25 @@ class RestartError(WeirError):
         - `deleted`: the stream is gone, and the reader waits for the next one.
         - `snapshot-trimmed`: the stream has lost its beginning, and has no snapshot that makes up for it.
         """
+
+
+def closed_error(name: str, abandoned: bool, refusal: WeirError | None = None) -> WeirError:
+    """`refusal` is the error of a write, if it was one that found the stream closed."""
+    error = refusal or WeirError(f"the stream {name} is closed", "stream-closed", httpx.Response(httpx.codes.CONFLICT))
+    if abandoned:
+        error.abandoned = True
+        error.args = (f"{error} (abandoned: its writer timeout ran out)",)
+    return error
+
+
+def is_transient(error: WeirError) -> bool:
+    return error.type in TRANSIENT or is_worth_repeating(error.status, error.type)
+
+
+def is_problem(headers: httpx.Headers) -> bool:
+    """Whether an error response is Weir's own, rather than a proxy's."""
+    content_type: str = headers.get("content-type", "")
+    return content_type.startswith(PROBLEM_TYPE)
 
 
 def restart_error(name: str, reason: RestartReason, type: str = "offset-trimmed") -> RestartError:
@@ -87,8 +109,7 @@ def as_restart(error: WeirError, name: str) -> WeirError:
 def type_of_status(response: httpx.Response) -> str:
     type = TYPE_OF_STATUS.get(response.status_code, "unknown")
     # A proxy that has lost its route says nothing about the stream.
-    is_foreign = not response.headers.get("content-type", "").startswith("application/problem+json")
-    return "unknown" if is_foreign and type in MISSING else type
+    return "unknown" if type in MISSING and not is_problem(response.headers) else type
 
 
 def parse_problem(response: httpx.Response) -> tuple[str | None, str]:

@@ -13,7 +13,7 @@ import httpx
 
 from ._connection import Call, Connection, check_options, log
 from ._credential import Credential, Secret
-from ._errors import MISSING, TRANSIENT, RestartError, RestartReason, WeirError, as_restart, restart_error
+from ._errors import MISSING, RestartError, RestartReason, WeirError, as_restart, is_transient, restart_error
 from ._messages import decode, format_of
 from ._repeat import backoff, retry_after
 from ._streams import Batch, ReadOptions, check_snapshot, read_call
@@ -65,7 +65,7 @@ async def follow(connection: Connection, name: str, options: FollowOptions) -> A
                 if start.get("offset") == "now":
                     start = {}
                 pause = CREATION_POLL_SECONDS
-            elif error.type in TRANSIENT:
+            elif is_transient(error):
                 log.info("resuming a live read: %s", error)
                 pause = retry_after(error.headers)
             else:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 JSON_TYPE = "application/json"
+ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 Format = Literal["json", "text", "bytes"]
 
@@ -19,7 +20,7 @@ def format_of(content_type: str) -> Format:
 def encode(format: Format, message: object) -> bytes:
     if format == "json":
         # A model may return half of a surrogate pair, which stays an escape.
-        text = json.dumps(message, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+        text = ENCODER.encode(message)
         return text.encode(errors="backslashreplace")
     if isinstance(message, str):
         return message.encode()

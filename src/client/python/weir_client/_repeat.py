@@ -1,6 +1,7 @@
 """Decides which requests may be sent again, and when."""
 
 import contextlib
+import math
 import random
 import time
 from email.utils import parsedate_to_datetime
@@ -8,6 +9,12 @@ from email.utils import parsedate_to_datetime
 import httpx
 
 READS = ("GET", "HEAD", "OPTIONS")
+# RFC 9110 has a client treat a 5xx that it does not know like 500. CDNs send those for an origin that is down.
+GATEWAY_ERRORS = set(range(502, 600)) - {505, 507}
+# After a 429 the sender pauses between requests. Each further 429 doubles the pause, and time halves it.
+MIN_SLOWDOWN_SECONDS = 0.05
+MAX_SLOWDOWN_SECONDS = 0.4
+SLOWDOWN_HALF_LIFE_SECONDS = 5
 
 
 def is_repeatable(method: str, headers: httpx.Headers, has_body: bool) -> bool:
@@ -40,7 +47,9 @@ def is_idempotent_post(headers: httpx.Headers, has_body: bool) -> bool:
 
 
 def is_worth_repeating(status: int, type: str) -> bool:
-    return status in (408, 429, 502, 503, 504) or (status == 500 and type != "data-damaged")
+    if status == 500:
+        return type != "data-damaged"
+    return status in (408, 429) or status in GATEWAY_ERRORS
 
 
 def leaves_outcome_unknown(status: int, type: str | None) -> bool:
@@ -59,3 +68,18 @@ def retry_after(headers: httpx.Headers) -> float:
 def backoff(failures: int) -> float:
     """The pause after so many failures in a row. Its random part keeps clients from returning together."""
     return min(0.025 * 2.0 ** min(failures, 10), 1) * random.uniform(0.5, 1)
+
+
+class Slowdown:
+    """Each item counts against the client's rate limit. Fewer, larger batches leave room for creates and keep-alives."""
+
+    def __init__(self) -> None:
+        self._peak = 0.0
+        self._raised_at = time.monotonic()
+
+    def increase(self) -> None:
+        self._peak = min(max(2 * self.seconds(), MIN_SLOWDOWN_SECONDS), MAX_SLOWDOWN_SECONDS)
+        self._raised_at = time.monotonic()
+
+    def seconds(self) -> float:
+        return self._peak * math.exp2((self._raised_at - time.monotonic()) / SLOWDOWN_HALF_LIFE_SECONDS)

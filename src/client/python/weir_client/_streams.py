@@ -1,8 +1,7 @@
 """Operations of one request each, and reads that do not wait."""
 
-import math
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, TypedDict
@@ -92,12 +91,16 @@ def stream_path(name: str) -> str:
     return f"/v1/stream/{quote(name)}"
 
 
-def info_of(headers: httpx.Headers) -> StreamInfo:
+def tail_of(headers: Mapping[str, str]) -> str:
     if "stream-next-offset" not in headers:
         raise WeirError("the response has no Stream-Next-Offset: is this URL Weir's?")
+    return headers["stream-next-offset"]
+
+
+def info_of(headers: httpx.Headers) -> StreamInfo:
     timeout = headers.get("weir-writer-timeout")
     return StreamInfo(
-        offset=headers["stream-next-offset"],
+        offset=tail_of(headers),
         incarnation=headers.get("stream-incarnation", ""),
         content_type=headers.get("content-type", ""),
         closed="stream-closed" in headers,
@@ -111,18 +114,17 @@ def position_of(headers: httpx.Headers) -> Position:
     return Position(offset=info.offset, incarnation=info.incarnation)
 
 
-def position_after(response: httpx.Response, format: Format, body: bytes, expected_offset: str | None) -> Position:
+def offset_after(status: int, tail: str, format: Format, body: bytes, expected_offset: str | None) -> str:
     """
     Where a producer's write has ended. Weir responds to a repeated one with the tail, which may be further on. A next write that
     expected this tail would overlook the messages in between, so the end of a conditional write is calculated.
     """
-    position = position_of(response.headers)
-    if response.status_code != httpx.codes.NO_CONTENT or not body or expected_offset is None:
-        return position
+    if expected_offset is None or status != httpx.codes.NO_CONTENT or not body:
+        return tail
     start = 0 if expected_offset == "-1" else int(expected_offset.partition("_")[2])
     # Each JSON message is stored with a comma, and without the array's brackets.
     end = start + len(body) - (format == "json")
-    return Position(offset=f"{0:016}_{end:016}", incarnation=position.incarnation)
+    return f"{0:016}_{end:016}"
 
 
 def condition_headers(conditions: Conditions) -> Fields:
@@ -174,14 +176,14 @@ async def append(connection: Connection, name: str, messages: Sequence[object], 
         "stream-closed": options.get("close"),
     }
     response = await connection.call(Call("POST", stream_path(name), headers=headers, body=body))
-    return position_after(response, format, body, options.get("expected_offset"))
+    tail = position_of(response.headers)
+    offset = offset_after(response.status_code, tail.offset, format, body, options.get("expected_offset"))
+    return Position(offset=offset, incarnation=tail.incarnation)
 
 
-async def require_head(
-    connection: Connection, name: str, incarnation: str | None = None, timeout: float = math.inf
-) -> StreamInfo:
+async def require_head(connection: Connection, name: str, incarnation: str | None = None) -> StreamInfo:
     """Fails if the stream is missing, or is another incarnation."""
-    call = Call("HEAD", stream_path(name), headers={"stream-incarnation": incarnation}, timeout=timeout)
+    call = Call("HEAD", stream_path(name), headers={"stream-incarnation": incarnation})
     return info_of((await connection.call(call)).headers)
 
 

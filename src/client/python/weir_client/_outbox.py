@@ -1,0 +1,307 @@
+"""A writer's queue, which the application fills in its thread, and the sender empties in another."""
+
+import _thread
+import asyncio
+import math
+import os
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Literal
+
+from ._connection import log
+from ._errors import WeirError, closed_error, is_transient
+from ._items import Item, Producer
+from ._messages import encode, join
+from ._streams import tail_of
+from ._threads import call_soon
+
+if TYPE_CHECKING:
+    from ._sender import Sender
+
+# A batch ends at this size. A larger message is sent alone.
+BATCH_BYTES = 256 * 1024
+# `ready` waits while so much is queued.
+READY_BYTES = 4 * BATCH_BYTES
+# For so long a writer tries to learn why its stream is closed. It fails only after that.
+REASON_SECONDS = 2
+
+
+def resolve(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
+
+
+class Outbox:
+    """The sender refers only to this, so that a writer that is dropped can be collected. It has one item in flight."""
+
+    def __init__(self, sender: "Sender", producer: Producer) -> None:
+        self.producer = producer
+        self.failure: Exception | None = None
+        self._sender = sender
+        self._process = os.getpid()
+        # Unlike the locks of `threading`, gevent leaves this one as it is.
+        self._lock = _thread.RLock()
+        self._queue: deque[bytes] = deque()
+        self._queued_bytes = 0
+        # Steps are messages, and the close.
+        self._steps = 0
+        self._steps_done = 0
+        self._steps_awaited = 0
+        self._end: Literal["close", "release"] | None = None
+        self._is_in_flight = False
+        # Most of the writer timeout may have passed already.
+        self._keep_alive_at = 0 if producer.keep_alive_seconds < math.inf else math.inf
+        self._idle_item: Literal["keep-alive", "check"] | None = None
+        self._sent_at = 0.0
+        # The `stream-closed` of a write, while a check finds out whether the stream was abandoned.
+        self._refusal: WeirError | None = None
+        self._waiters: dict[asyncio.Future[None], Callable[[], bool]] = {}
+        self._watchers: list[Callable[[], object]] = []
+        self._is_dropped = False
+        self._has_raised = False
+        self._has_logged = False
+
+    # The application's side.
+
+    def append(self, message: object, after_turn: bool) -> None:
+        """With `after_turn`, the other messages of the event loop's current turn can join this one."""
+        self._check()
+        encoded = encode(self.producer.format, message)
+        with self._lock:
+            if self._end:
+                raise ValueError(f"the writer of {self.producer.name} has ended")
+            if not encoded:
+                return
+            was_idle = not self._queue and not self._is_in_flight
+            self._queue.append(encoded)
+            self._queued_bytes += len(encoded)
+            self._steps += 1
+        if was_idle:
+            self._sender.enlist(self, after_turn)
+
+    def is_ready(self) -> bool:
+        self._check()
+        return self._queued_bytes < READY_BYTES
+
+    async def ready(self) -> None:
+        if not self.is_ready():
+            self._sender.hurry(self)
+            await self._until(lambda: self._queued_bytes < READY_BYTES)
+            self._check()
+
+    async def flush(self) -> None:
+        self._check()
+        steps = self._steps
+        self._steps_awaited = steps
+        if self._steps_done < steps:
+            self._sender.hurry(self)
+            await self._until(lambda: self._steps_done >= steps)
+        if self._steps_done < steps:
+            self._check()
+
+    async def close(self) -> None:
+        if self._end == "release":
+            raise ValueError(f"the writer of {self.producer.name} was released")
+        self._set_end("close")
+        await self.flush()
+
+    async def release(self) -> None:
+        self._set_end("release")
+        await self.flush()
+
+    def release_soon(self) -> None:
+        """Neither waits nor locks, so the garbage collector can call it in any thread."""
+        self._is_dropped = True
+        if self._process != os.getpid():
+            return
+        if self.has_ended() or not call_soon(self._sender.loop, partial(self._set_end, "release")):
+            self._log_loss()
+
+    async def end_block(self, error: BaseException | None) -> None:
+        if error is None:
+            await (self.flush() if self._end == "release" else self.close())
+        elif not self.is_settled():
+            try:
+                await self.release()
+            except WeirError as failure:
+                # The block's own exception goes first, unless it could end the program as a success.
+                if isinstance(error, SystemExit):
+                    raise
+                log.error("the writer of %s has failed: %s", self.producer.name, failure)
+                # A generator's caller sees neither exception, so the client's end raises this one.
+                self._has_raised = not isinstance(error, GeneratorExit)
+
+    def end_with_loop(self) -> None:
+        """The sender outlives the application's loop. A loop that ends cancels its tasks, so a task can notice that."""
+
+        def on_done(_: object) -> None:
+            if self._process == os.getpid() and not self.has_ended():
+                self._log_loss()
+                self.fail(WeirError(f"the writer of {self.producer.name} was cancelled", is_outcome_unknown=True))
+
+        asyncio.create_task(self._until(self.has_ended)).add_done_callback(on_done)
+
+    def watch(self, on_failure: Callable[[], object]) -> None:
+        """Turns on the checks while the writer is idle. `on_failure` may be called in any thread."""
+        with self._lock:
+            self._watchers.append(on_failure)
+            if self.failure:
+                on_failure()
+
+    def has_ended(self) -> bool:
+        return self.failure is not None or (self._end is not None and self._steps_done == self._steps)
+
+    def is_settled(self) -> bool:
+        """Whether it has ended, and nothing is lost that its user does not know of."""
+        if self._process != os.getpid():
+            return True
+        return self.has_ended() and (self._has_raised or self._steps_done == self._steps)
+
+    def _check(self) -> None:
+        self._check_process()
+        if self.failure:
+            self._has_raised = True
+            raise self.failure
+
+    def _check_process(self) -> None:
+        if self._process != os.getpid():
+            raise ValueError(f"the writer of {self.producer.name} is the parent process's")
+
+    def _set_end(self, end: Literal["close", "release"]) -> None:
+        self._check_process()
+        with self._lock:
+            if not self._end:
+                self._steps += end == "close"
+                self._end = end
+                self._wake_waiters()
+
+    async def _until(self, condition: Callable[[], bool]) -> None:
+        """Also returns when the writer fails."""
+        future = asyncio.get_running_loop().create_future()
+        with self._lock:
+            if self.failure or condition():
+                return
+            self._waiters[future] = condition
+        try:
+            await future
+        finally:
+            with self._lock:
+                self._waiters.pop(future, None)
+
+    def _wake_waiters(self) -> None:
+        for future, condition in list(self._waiters.items()):
+            if self.failure or condition():
+                del self._waiters[future]
+                call_soon(future.get_loop(), partial(resolve, future))
+
+    def _log_loss(self) -> None:
+        """For when no call is left that could raise."""
+        if self._steps_done < self._steps and not self._has_raised and not self._has_logged:
+            self._has_logged = True
+            reason = self.failure or "flush or close it first"
+            log.error("the writer of %s has unsent messages: %s", self.producer.name, reason)
+
+    # The sender's side.
+
+    def plan_keep_alive(self, due_by: float) -> bool:
+        """Returns whether it has become due."""
+        if self._keep_alive_at > due_by or self._is_in_flight or self._idle_item == "keep-alive":
+            return False
+        self._idle_item = "keep-alive"
+        return True
+
+    def plan_check(self, idle_since: float) -> bool:
+        """Returns whether it has become due."""
+        if not self._watchers or self._sent_at > idle_since or self._is_in_flight or self._idle_item:
+            return False
+        self._idle_item = "check"
+        return True
+
+    def take(self, now: float) -> Item | None:
+        """The next item, if there is one. It is in flight until `accept` or `reject`."""
+        with self._lock:
+            if self._is_in_flight or self.has_ended():
+                return None
+            if self._refusal:
+                item = Item(self, "check", now, retry_for=REASON_SECONDS)
+            elif self._steps_done < self._steps:
+                item = self._cut_batch(now)
+            elif self._idle_item:
+                item = Item(self, self._idle_item, now)
+            else:
+                return None
+            self._is_in_flight = True
+            self._idle_item = None
+            self._sent_at = now
+            return item
+
+    def _cut_batch(self, now: float) -> Item:
+        batch: list[bytes] = []
+        size = 0
+        while self._queue and (not batch or size + len(self._queue[0]) <= BATCH_BYTES):
+            batch.append(self._queue.popleft())
+            size += len(batch[-1])
+        was_full = self._queued_bytes >= READY_BYTES
+        self._queued_bytes -= size
+        if was_full:
+            self._wake_waiters()
+        closes = self._end == "close" and not self._queue
+        return Item(self, "batch", now, join(self.producer.format, batch), len(batch), closes)
+
+    def accept(self, item: Item, status: int, headers: Mapping[str, str]) -> None:
+        """Takes the successful response to the item in flight."""
+        try:
+            if item.kind == "batch":
+                self.producer.acknowledge(item, status, headers)
+            elif item.kind == "check":
+                self._require_open(headers)
+        except WeirError as error:
+            self.fail(error)
+            return
+        if item.kind != "check":
+            self._keep_alive_at = item.began + self.producer.keep_alive_seconds
+        self._go_on(item.messages + item.closes)
+
+    def _require_open(self, headers: Mapping[str, str]) -> None:
+        if self._refusal or "stream-closed" in headers:
+            raise closed_error(self.producer.name, "weir-abandoned" in headers, self._refusal)
+        # It raises for a response that is not Weir's.
+        tail_of(headers)
+
+    def reject(self, item: Item, error: WeirError) -> None:
+        """Takes the error of the item in flight, which is not repeated any more."""
+        if self._refusal:
+            self.fail(self._refusal)
+        elif error.abandoned:
+            self.fail(closed_error(self.producer.name, True, error))
+        elif error.type == "stream-closed" and self.producer.keep_alive_seconds < math.inf:
+            self._refusal = error
+            self._go_on(0)
+        elif item.kind != "batch" and is_transient(error):
+            self._go_on(0)
+        else:
+            self.fail(error)
+
+    def _go_on(self, steps_done: int) -> None:
+        with self._lock:
+            self._is_in_flight = False
+            self._steps_done += steps_done
+            self._wake_waiters()
+            has_work = self._steps_done < self._steps
+        if self._refusal or self._steps_done < self._steps_awaited or self._queued_bytes >= BATCH_BYTES:
+            self._sender.hurry(self)
+        elif has_work:
+            self._sender.enlist(self, after_turn=True)
+
+    def fail(self, error: Exception) -> None:
+        with self._lock:
+            if self.has_ended():
+                return
+            self.failure = error
+            self._queue.clear()
+            for on_failure in self._watchers:
+                on_failure()
+            self._wake_waiters()
+        if self._is_dropped:
+            self._log_loss()

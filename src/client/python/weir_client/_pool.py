@@ -1,0 +1,159 @@
+"""
+Gives each request a connection of its own, in constant time.
+
+The pool of httpcore offers one idle connection to all waiting requests, so some of them never get their turn. It also
+examines every connection for every request, and counts those of followers against its limit of idle ones.
+"""
+
+import asyncio
+import contextlib
+import ssl
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterator
+from functools import partial
+from typing import Any, cast
+
+import httpx
+
+from ._direct import IDLE_SECONDS, DirectTransport
+from ._runner import is_background, run_on
+
+Transport = httpx.AsyncBaseTransport
+
+
+class Cookies(httpx.Cookies):
+    def extract_cookies(self, response: httpx.Response) -> None:
+        # It is slow even if there is none. A load balancer may set one.
+        if "set-cookie" in response.headers:
+            super().extract_cookies(response)
+
+
+class PoolingClient(httpx.AsyncClient):
+    """httpx ignores the proxy variables if it is given a transport, so this wraps the transports that it makes itself."""
+
+    def __init__(self, verify: ssl.SSLContext | bool) -> None:
+        # All connections share one context, as loading the certificates is slow.
+        self._context = httpx.create_ssl_context(verify=verify)
+        super().__init__(verify=self._context)
+        self._cookies = Cookies()
+
+    def _init_transport(self, *args: Any, **options: Any) -> Transport:
+        return Pools(partial(super()._init_transport, *args, **options), partial(DirectTransport, self._context))
+
+    def _init_proxy_transport(self, *args: Any, **options: Any) -> Transport:
+        new_transport = partial(super()._init_proxy_transport, *args, **options)
+        # A proxy that httpx cannot use is an error at once.
+        new_transport()
+        return Pools(new_transport, new_transport)
+
+
+class Pools(Transport):
+    """One pool for each event loop and origin, and another for its bulk requests."""
+
+    def __init__(self, new_transport: Callable[[], Transport], new_bulk_transport: Callable[[], Transport]) -> None:
+        self._new_transport = new_transport
+        self._new_bulk_transport = new_bulk_transport
+        self._pools: dict[tuple[asyncio.AbstractEventLoop, str, bytes, bool], Pool] = {}
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        is_bulk = request.extensions["is_bulk"]
+        key = (asyncio.get_running_loop(), request.url.scheme, request.url.netloc, is_bulk)
+        if key not in self._pools:
+            self._pools[key] = Pool(self._new_bulk_transport if is_bulk else self._new_transport)
+        return await self._pools[key].send(request)
+
+    async def aclose(self) -> None:
+        for (loop, *_), pool in self._pools.copy().items():
+            if loop is asyncio.get_running_loop() or is_background(loop):
+                await run_on(loop, pool.close)
+
+
+class Pool:
+    """Each of its transports carries one request at a time, and so has one connection."""
+
+    def __init__(self, new_transport: Callable[[], Transport]) -> None:
+        self._new_transport = new_transport
+        self._busy: set[Transport] = set()
+        # With the time of their last use, the oldest first.
+        self._idle: deque[tuple[float, Transport]] = deque()
+        self._failed_at = 0.0
+
+    async def send(self, request: httpx.Request) -> httpx.Response:
+        # What has broken one connection may have broken the idle ones, and a load balancer chooses again for a new one.
+        stale_until = max(time.monotonic() - IDLE_SECONDS, self._failed_at)
+        while self._idle and self._idle[0][0] <= stale_until:
+            await self._idle.popleft()[1].aclose()
+        transport = self._idle.pop()[1] if self._idle else self._new_transport()
+        self._busy.add(transport)
+        try:
+            with keeping_cancellation():
+                response = await transport.handle_async_request(request)
+        except BaseException as error:
+            self.note_failure(error)
+            await self.give_back(transport, is_reusable=False)
+            raise
+        response.stream = Body(cast(httpx.AsyncByteStream, response.stream), self, transport)
+        return response
+
+    def note_failure(self, error: BaseException) -> None:
+        if isinstance(error, httpx.TransportError):
+            self._failed_at = time.monotonic()
+
+    async def give_back(self, transport: Transport, is_reusable: bool) -> None:
+        self._busy.discard(transport)
+        if is_reusable:
+            self._idle.append((time.monotonic(), transport))
+        else:
+            await transport.aclose()
+
+    async def close(self) -> None:
+        while self._busy or self._idle:
+            transport = self._busy.pop() if self._busy else self._idle.pop()[1]
+            await transport.aclose()
+
+
+class Body(httpx.AsyncByteStream):
+    """A response's body, which holds its transport until it is closed."""
+
+    def __init__(self, stream: httpx.AsyncByteStream, pool: Pool, transport: Transport) -> None:
+        self._stream = stream
+        self._chunks = aiter(stream)
+        self._pool = pool
+        self._transport = transport
+        self._is_complete = False
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        while (chunk := await self._next_chunk()) is not None:
+            yield chunk
+        self._is_complete = True
+
+    async def _next_chunk(self) -> bytes | None:
+        try:
+            with keeping_cancellation():
+                return await anext(self._chunks, None)
+        except httpx.TransportError as error:
+            self._pool.note_failure(error)
+            raise
+
+    async def aclose(self) -> None:
+        is_reusable = False
+        try:
+            await self._stream.aclose()
+            is_reusable = self._is_complete
+        finally:
+            await self._pool.give_back(self._transport, is_reusable)
+
+
+@contextlib.contextmanager
+def keeping_cancellation() -> Iterator[None]:
+    """anyio cancels the task to end a connect or a timeout, and then swallows a cancellation of the same turn too."""
+    task = cast(asyncio.Task[object], asyncio.current_task())
+    before = task.cancelling()
+    try:
+        yield
+    except Exception:
+        if task.cancelling() <= before:
+            raise
+    if task.cancelling() > before:
+        raise asyncio.CancelledError

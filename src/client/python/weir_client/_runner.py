@@ -1,0 +1,144 @@
+"""An event loop in a thread of its own, which goes on while the application is blocked."""
+
+import _thread
+import asyncio
+import atexit
+import contextlib
+import os
+import sys
+from collections.abc import Awaitable, Callable
+from concurrent.futures import CancelledError
+from typing import TypeVar
+
+from ._threads import call_soon, choose_threads, running_loop
+
+T = TypeVar("T")
+
+_runners: dict[asyncio.AbstractEventLoop, "Runner"] = {}
+# The runner that all instances of `AsyncWeir` share, by process id.
+_shared: dict[int, "Runner"] = {}
+
+
+def background_loop() -> asyncio.AbstractEventLoop:
+    """A loop that the application cannot block: that of the calling `Weir`, or else the shared one."""
+    loop = asyncio.get_running_loop()
+    if is_background(loop):
+        return loop
+    process = os.getpid()
+    if process not in _shared:
+        runner = Runner()
+        # Another thread may have been faster.
+        if _shared.setdefault(process, runner) is not runner:
+            runner.stop_soon()
+    return _shared[process].loop
+
+
+def is_background(loop: asyncio.AbstractEventLoop) -> bool:
+    runner = _runners.get(loop)
+    return runner is not None and runner.process == os.getpid()
+
+
+async def result_of(work: Callable[[], Awaitable[T]]) -> T:
+    return await work()
+
+
+async def run_on(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[T]]) -> T:
+    """Awaits work on a loop that may be another thread's. A cancellation is passed on."""
+    if loop is asyncio.get_running_loop():
+        return await work()
+    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(result_of(work), loop))
+
+
+@atexit.register
+def _stop_runners() -> None:
+    """A daemon thread or a suspended generator may never leave its `with` block. The runner's thread prints a loss."""
+    for runner in list(_runners.values()):
+        # The shared runner has nothing to finish, and a later exit handler may need it.
+        if runner not in _shared.values():
+            runner.stop()
+
+
+class Runner:
+    def __init__(self, finish: Callable[[], Awaitable[None]] | None = None) -> None:
+        """`finish` is the loop's last work."""
+        self.process = os.getpid()
+        self.threads = choose_threads()
+        self.loop = self.threads.new_loop()
+        self._finish = finish
+        self._is_stopped = False
+        # No call may reach the loop after its tasks are cancelled, as it would wait for ever.
+        # Unlike the locks of `threading`, gevent leaves this one as it is.
+        self._submitting = _thread.RLock()
+        self._stop = asyncio.Event()
+        self._join = self.threads.start(self._run_loop)
+        _runners[self.loop] = self
+
+    def is_running(self) -> bool:
+        # The thread neither survives a fork, nor runs while the interpreter is finalized.
+        return not self._is_stopped and self.process == os.getpid() and not sys.is_finalizing()
+
+    def check(self) -> None:
+        if not self.is_running():
+            raise ValueError("the client is disconnected, or this writer or reader is the parent process's")
+
+    def run(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Blocks the calling thread until the work is done."""
+        self.check()
+        if running_loop() is self.loop:
+            raise ValueError("an async function that the client calls cannot use the client")
+        done = self.threads.new_event()
+        tasks: list[asyncio.Task[T]] = []
+
+        def start() -> None:
+            tasks.append(self.loop.create_task(result_of(work)))
+            tasks[0].add_done_callback(lambda _: done.set())
+
+        with self._submitting:
+            self.check()
+            self.loop.call_soon_threadsafe(start)
+        try:
+            done.wait()
+        except BaseException:
+            # After Ctrl-C.
+            call_soon(self.loop, lambda: tasks[0].cancel())
+            raise
+        if tasks[0].cancelled():
+            raise CancelledError
+        # An error's traceback refers to this frame, which must not refer to the error in turn.
+        return tasks.pop().result()
+
+    def stop_soon(self) -> None:
+        """Does not wait, so the garbage collector can call it in any thread."""
+        if self.is_running():
+            call_soon(self.loop, self._stop.set)
+
+    def stop(self) -> None:
+        self.stop_soon()
+        if self.process == os.getpid():
+            self._join()
+
+    def _run_loop(self) -> None:
+        with contextlib.closing(self.loop):
+            stopped = self.loop.create_task(self._stop.wait())
+            while not stopped.done():
+                # If a token function exits, its caller gets that exception, and other callers still need the loop.
+                with contextlib.suppress(SystemExit, KeyboardInterrupt):
+                    self.loop.run_until_complete(stopped)
+            with self._submitting:
+                self._is_stopped = True
+            try:
+                self.loop.run_until_complete(self._shut_down())
+            finally:
+                del _runners[self.loop]
+
+    async def _shut_down(self) -> None:
+        try:
+            if self._finish:
+                await self._finish()
+        finally:
+            # Other threads may wait for these.
+            others = asyncio.all_tasks() - {asyncio.current_task()}
+            for task in others:
+                task.cancel()
+            await asyncio.gather(*others, return_exceptions=True)
+            await self.loop.shutdown_asyncgens()

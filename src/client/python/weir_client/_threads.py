@@ -1,0 +1,135 @@
+"""The thread, the event loop and the events that a `Runner` is made of, with and without gevent."""
+
+import asyncio
+import socket
+import sys
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from importlib import import_module
+from typing import Any, ParamSpec, TypeVar
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+FOREVER_SECONDS = 1e9
+
+
+def call_soon(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> bool:
+    """Schedules a callback from any thread. Returns false if the loop is closed."""
+    try:
+        loop.call_soon_threadsafe(callback)
+    except RuntimeError:
+        return False
+    return True
+
+
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
+def choose_threads() -> "Threads":
+    monkey = sys.modules.get("gevent.monkey")
+    return GeventThreads() if monkey and monkey.is_module_patched("threading") else Threads()
+
+
+class Threads:
+    def start(self, run: Callable[[], None]) -> Callable[[], object]:
+        """Starts a daemon thread. Returns a function that waits for its end."""
+        thread = threading.Thread(target=run, name="weir-client", daemon=True)
+        thread.start()
+        return thread.join
+
+    def new_loop(self) -> asyncio.AbstractEventLoop:
+        loop = asyncio.new_event_loop()
+        loop.set_default_executor(LastingExecutor())
+        return loop
+
+    def new_event(self) -> threading.Event:
+        """An event that the calling thread waits for, and that another thread sets."""
+        return threading.Event()
+
+
+class LastingExecutor(ThreadPoolExecutor):
+    """Resolves host names and gets tokens also after the main thread's end, when Python's executors take no more work."""
+
+    def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        try:
+            return super().submit(work, *args, **kwargs)
+        except RuntimeError:
+            future: Future[T] = Future()
+            future.set_result(work(*args, **kwargs))
+            return future
+
+
+class GeventThreads(Threads):
+    """
+    gevent turns threads into greenlets. An event loop in a greenlet counts as running in all the others, where Django then
+    refuses queries, and no second loop can start. So the loop gets a thread of the operating system.
+    """
+
+    def start(self, run: Callable[[], None]) -> Callable[[], object]:
+        ended = HubEvent()
+
+        def run_with_hub() -> None:
+            hub = import_module("gevent").get_hub()
+            try:
+                run()
+            except Exception:  # noqa: BLE001 (it must be printed before the program exits)
+                sys.excepthook(*sys.exc_info())
+            finally:
+                hub.destroy(destroy_loop=True)
+                ended.set()
+
+        import_module("gevent.monkey").get_original("_thread", "start_new_thread")(run_with_hub, ())
+        return ended.wait
+
+    def new_loop(self) -> asyncio.AbstractEventLoop:
+        return HubLoop()
+
+    def new_event(self) -> threading.Event:
+        return HubEvent()
+
+
+class HubEvent(threading.Event):
+    """Wakes greenlets through their own hub, which is gevent's scheduler of one thread."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._hub = import_module("gevent").get_hub()
+
+    def set(self) -> None:
+        self._hub.loop.run_callback_threadsafe(super().set)
+
+    def wait(self, timeout: float | None = None) -> bool:
+        # A hub without any timer takes the wait for a deadlock.
+        return super().wait(FOREVER_SECONDS if timeout is None else timeout)
+
+
+class HubLoop(asyncio.SelectorEventLoop):
+    """Runs the application's functions in greenlets of the application's thread, to which their sockets belong."""
+
+    def __init__(self) -> None:
+        super().__init__(import_module("gevent.selectors").GeventSelector())
+        self._gevent = import_module("gevent")
+        self._application = self._gevent.get_hub()
+
+    def run_in_executor(self, executor: object, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+        future: asyncio.Future[T] = self.create_future()
+
+        def settle(setter: Callable[[Any], None], value: object) -> None:
+            call_soon(self, lambda: None if future.done() else setter(value))
+
+        def run() -> None:
+            try:
+                settle(future.set_result, func(*args))
+            except Exception as error:  # noqa: BLE001 (the future raises it)
+                settle(future.set_exception, error)
+
+        # A new connection must not wait for the application, which may be blocked.
+        hub = self._gevent.get_hub() if func is socket.getaddrinfo else self._application
+        hub.loop.run_callback_threadsafe(self._gevent.spawn, run)
+        return future
