@@ -4,6 +4,9 @@ import { errorOf, parseProblem, WeirError, type Problem } from "./errors.ts"
 import { defined, withQuery } from "./names.ts"
 import { Nodes } from "./nodes.ts"
 import { isRead, isRepeatable, isWorthRepeating, leavesOutcomeUnknown, needsIncarnation, retryAfterMs, wasNotSent } from "./repeat.ts"
+import { Progress } from "./repeat.ts"
+import { withoutHttp2 } from "./runtime.ts"
+import { Throttle } from "./throttle.ts"
 import { abortable, backoffMs, sleep, Watchdog } from "./time.ts"
 
 /** `fetch` shows no progress of an upload, so a body gets the time that it takes at this rate. */
@@ -12,6 +15,7 @@ const UPLOAD_BYTES_PER_MS = 50
 const LONG_POLL_MS = 60_000
 /** The timeout doubles after so many in a row: the cluster may be slow instead of silent. */
 const TIMEOUTS_PER_DOUBLING = 3
+const SEND_INTERVAL_MS = 10
 
 export interface ConnectionOptions {
   /** The URLs of the nodes, or that of a load balancer. */
@@ -22,6 +26,8 @@ export interface ConnectionOptions {
   timeoutMs?: number
   /** How long a request is repeated. 60 s by default. */
   retryForMs?: number
+  /** The least time between two requests with the messages of all writers. `flush` does not wait for it. 10 ms by default. */
+  sendIntervalMs?: number
   /** Called for each attempt that fails and is repeated. */
   onRetry?: (retry: Retry) => void
   /** Replaces the global `fetch`, for example to add a client certificate. */
@@ -44,41 +50,51 @@ export interface Call {
   link?: Credential
   /** Returns the body of a success as it arrives. Otherwise it arrives first, so that a broken one is repeated. */
   isStreamed?: boolean
+  /** Reads the body of a success as part of the attempt, within one timeout. */
+  receive?: (response: Response, reader: ReadableStreamDefaultReader<Uint8Array>) => Promise<void>
   /** Shortens the timeout. */
   timeoutMs?: number
+  /** How a write refuses a redirect. With "error", that looks like a failure of the network. */
+  redirect?: "manual" | "error"
   /** Further options of `fetch`. */
   init?: RequestInit
 }
 
 /** How one attempt ended. Without a response there is an error. */
-type Outcome = { response: Response; error?: WeirError } | { response?: undefined; error: WeirError }
+export type Outcome = { response: Response; error?: WeirError } | { response?: undefined; error: WeirError }
 
-/** What the attempts of one call have in common. */
-interface Progress {
-  timeouts: number
-  isOutcomeUnknown: boolean
+/** Where one attempt goes, and with which secret. */
+export interface Target {
+  node: string
+  credential: Credential
+  secret: Promise<string | undefined>
 }
 
 export class Connection {
   readonly nodes: Nodes
   readonly token: Credential
   readonly hasToken: boolean
+  readonly sendIntervalMs: number
+  readonly throttle = new Throttle()
   readonly #timeoutMs: number
   readonly #retryForMs: number
   readonly #options: ConnectionOptions
   /** By stream and producer: its first append, while that is in flight. */
   readonly #firstAppends = new Map<string, Promise<unknown>>()
+  readonly #failedNodes = new Set<string>()
 
   constructor(options: ConnectionOptions) {
     this.nodes = new Nodes(options.nodes)
     this.token = new Credential(options.token)
     this.hasToken = Boolean(options.token)
+    this.sendIntervalMs = options.sendIntervalMs ?? SEND_INTERVAL_MS
     this.#timeoutMs = options.timeoutMs ?? 5000
     this.#retryForMs = options.retryForMs ?? 60_000
     this.#options = options
     // Weir sends at most one heartbeat per second.
     if (!(this.#timeoutMs >= 1500 && this.#timeoutMs < 1e8)) throw new RangeError("timeoutMs must be 1500 or more, and finite")
     if (!(this.#retryForMs >= 0)) throw new RangeError("retryForMs must not be negative")
+    if (!(this.sendIntervalMs >= 0 && this.sendIntervalMs < 1e8)) throw new RangeError("sendIntervalMs must be 0 or more, and finite")
   }
 
   /** Returns only a success. */
@@ -114,52 +130,62 @@ export class Connection {
   async #repeat(call: Call): Promise<Outcome> {
     const mayRepeat = isRepeatable(call.method, call.headers ?? {}, Boolean(call.body?.length))
     const credential = call.headers?.authorization ? new Credential(undefined) : (call.link ?? this.token)
-    const deadline = performance.now() + this.#retryForMs
-    const progress = { timeouts: 0, isOutcomeUnknown: false }
-    let wasRenewed = false
-    for (let failures = 1; ; failures++) {
-      const node = this.nodes.current
-      const secret = credential.get()
-      const outcome = await this.#attempt(node, call, credential, secret, progress)
-      const { response, error } = outcome
-      if (!error) return outcome
-      if (error.status === 401 && !wasRenewed && credential.discard(secret)) {
-        wasRenewed = true
-        continue
-      }
-      wasRenewed = false
-      if (response && !isWorthRepeating(error.status, error.type)) return outcome
-      // The limit of a client is not the node's fault.
-      const isLimited = error.status === 429
-      if (!isLimited) this.nodes.leave(node)
-      const hasTriedAll = isLimited || failures >= this.nodes.count
-      const pauseMs = hasTriedAll ? Math.max(retryAfterMs(error.headers), backoffMs(failures)) : 0
-      if (progress.isOutcomeUnknown && !mayRepeat) return outcome
-      if (performance.now() + pauseMs >= deadline) return outcome
-      this.reportRetry(node, error)
+    const progress = new Progress()
+    for (;;) {
+      const target = this.target(credential)
+      const outcome = await this.attempt(target, call, progress)
+      const pauseMs = outcome.error && this.pauseAfter(outcome.error, target, progress, mayRepeat)
+      if (pauseMs === undefined) return outcome
       await sleep(pauseMs, call.signal)
     }
+  }
+
+  target(credential = this.token): Target {
+    return { node: this.nodes.current, credential, secret: credential.get() }
+  }
+
+  /** How long the next attempt may be silent. `shorterMs` shortens the first timeout. */
+  timeoutMs({ timeouts }: Progress, shorterMs = Infinity): number {
+    return Math.min(this.#timeoutMs, shorterMs) * 2 ** Math.floor(timeouts / TIMEOUTS_PER_DOUBLING)
+  }
+
+  /** Handles a failed attempt. Returns the pause before the next one, or nothing if the error is final. */
+  pauseAfter(error: WeirError, { node, credential, secret }: Target, progress: Progress, mayRepeat = true): number | undefined {
+    progress.failures++
+    progress.wasRenewed = error.status === 401 && !progress.wasRenewed && credential.discard(secret)
+    if (progress.wasRenewed) return 0
+    const hasResponse = error.status !== 0 || error.type === "redirected"
+    if (hasResponse && !isWorthRepeating(error.status, error.type)) return undefined
+    const now = performance.now()
+    // The limit of a client is not the node's fault.
+    const isLimited = error.status === 429
+    if (isLimited) this.throttle.tighten(now)
+    else this.#leave(node)
+    const hasTriedAll = isLimited || progress.failures >= this.nodes.count
+    const pauseMs = hasTriedAll ? Math.max(retryAfterMs(error.headers), backoffMs(progress.failures)) : 0
+    if (progress.isOutcomeUnknown && !mayRepeat) return undefined
+    if (now + pauseMs >= progress.beganAt + this.#retryForMs) return undefined
+    this.reportRetry(node, error)
+    return pauseMs
+  }
+
+  #leave(node: string): void {
+    this.nodes.leave(node)
+    this.#failedNodes.add(node)
   }
 
   reportRetry(node: string, error: WeirError): void {
     this.#options.onRetry?.({ node, error })
   }
 
-  async #attempt(
-    node: string,
-    call: Call,
-    credential: Credential,
-    secret: Promise<string | undefined>,
-    progress: Progress,
-  ): Promise<Outcome> {
+  async attempt(target: Target, call: Call, progress: Progress, timeoutMs = this.timeoutMs(progress, call.timeoutMs)): Promise<Outcome> {
+    const { node, credential, secret } = target
     // The query may have a link.
     const what = `${call.method} ${node}${call.path.split("?")[0]}`
-    const firstTimeoutMs = Math.min(this.#timeoutMs, call.timeoutMs ?? Infinity)
-    const timeoutMs = firstTimeoutMs * 2 ** Math.floor(progress.timeouts / TIMEOUTS_PER_DOUBLING)
     const watchdog = new Watchdog(call.signal)
     let value: string | undefined
     try {
-      value = await watchdog.limit(2 * Math.max(timeoutMs, this.#timeoutMs), abortable(secret, watchdog.signal))
+      value = await watchdog.limit(2 * Math.max(timeoutMs, this.#timeoutMs), secret)
     } catch (cause) {
       watchdog.end()
       call.signal?.throwIfAborted()
@@ -170,6 +196,12 @@ export class Connection {
     try {
       const sent = (this.#options.fetch ?? fetch)(url, { ...init, signal: watchdog.signal })
       const response = await watchdog.limit(timeoutMs + extraTimeMs(call), sent)
+      if (call.receive && response.ok && response.body) {
+        const reader = response.body.getReader()
+        await watchdog.limitReading(timeoutMs, reader, call.receive(response, reader))
+        watchdog.end()
+        return { response }
+      }
       const watched = this.#watch(response, watchdog, timeoutMs, node)
       if (isSuccess(response)) return { response: call.isStreamed ? watched : await buffered(watched) }
       const whole = await buffered(watched)
@@ -199,8 +231,11 @@ export class Connection {
       headers.set("authorization", `Bearer ${secret.trim()}`)
     }
     // After a 301 or 302, `fetch` would turn a POST into a GET, whose success looks like the append's.
-    const redirect = isRead(call.method) ? call.init?.redirect : "manual"
-    return [node + path, { ...call.init, method: call.method, headers, body: call.body, redirect }]
+    const redirect = isRead(call.method) ? call.init?.redirect : (call.redirect ?? "manual")
+    // Aborting a request leaves an HTTP/2 connection in use, even a dead one. The application's own `fetch` may have its own pool.
+    const avoidsHttp2 = this.#failedNodes.has(node) && node.startsWith("https:") && !this.#options.fetch
+    const protocol = avoidsHttp2 ? withoutHttp2() : undefined
+    return [node + path, { ...protocol, ...call.init, method: call.method, headers, body: call.body, redirect }]
   }
 
   /** The same response with a body that fails once it is silent. */
@@ -212,14 +247,14 @@ export class Connection {
     const reader = response.body.getReader()
     const pull = async (output: ReadableStreamDefaultController<Uint8Array>) => {
       try {
-        const { done, value } = await watchdog.limit(timeoutMs, reader.read())
+        const { done, value } = await watchdog.limitReading(timeoutMs, reader, reader.read())
         if (!done) return output.enqueue(value)
         watchdog.end()
         output.close()
       } catch (cause) {
         watchdog.end()
         if (watchdog.signal.aborted && !watchdog.hasFired) throw cause
-        this.nodes.leave(node)
+        this.#leave(node)
         throw new WeirError("unavailable", `the response of ${node} broke off: ${describe(cause)}`, { cause })
       }
     }

@@ -1,3 +1,6 @@
+import { isWorthRepeating } from "./repeat.ts"
+
+export const PROBLEM_TYPE = "application/problem+json"
 const PROBLEM_PREFIX = "urn:weir:problem:"
 
 /** The type of a response without a problem in its body: one to HEAD, or a proxy's. */
@@ -19,8 +22,11 @@ interface Details {
   status?: number
   headers?: Headers
   isOutcomeUnknown?: boolean
+  abandoned?: boolean
   cause?: unknown
 }
+
+type ResponseHead = Pick<Response, "status" | "headers">
 
 /** A request was refused, or got no response. */
 export class WeirError extends Error {
@@ -32,13 +38,16 @@ export class WeirError extends Error {
   readonly headers: Headers
   /** Whether the write may have taken effect all the same, as an attempt got no response. */
   readonly isOutcomeUnknown: boolean
+  /** For a writer's `stream-closed`: whether the writer timeout has closed the stream, rather than a request. */
+  readonly abandoned: boolean
 
-  constructor(type: string, message: string, { status, headers, isOutcomeUnknown, cause }: Details = {}) {
+  constructor(type: string, message: string, { status, headers, isOutcomeUnknown, abandoned, cause }: Details = {}) {
     super(message, cause === undefined ? undefined : { cause })
     this.type = type
     this.status = status ?? 0
     this.headers = headers ?? new Headers()
     this.isOutcomeUnknown = isOutcomeUnknown ?? false
+    this.abandoned = abandoned ?? false
   }
 }
 
@@ -85,20 +94,30 @@ export function parseProblem(body: string): Problem {
   return { detail: body.slice(0, 200) }
 }
 
-function typeOfStatus({ status, headers }: Response): string {
-  const type = TYPE_OF_STATUS[status] ?? "unknown"
-  // A proxy that has lost its route says nothing about the stream.
-  const isForeign = !headers.get("content-type")?.startsWith("application/problem+json")
-  return isForeign && MISSING.includes(type) ? "unknown" : type
+/** Whether an error response is Weir's, and not a proxy's. */
+export function isProblem(headers: Headers): boolean {
+  return Boolean(headers.get("content-type")?.startsWith(PROBLEM_TYPE))
 }
 
-export function errorOf(response: Response, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {
+function typeOfStatus({ status, headers }: ResponseHead): string {
+  const type = TYPE_OF_STATUS[status] ?? "unknown"
+  // A proxy that has lost its route says nothing about the stream.
+  return !isProblem(headers) && MISSING.includes(type) ? "unknown" : type
+}
+
+export function errorOf(response: ResponseHead, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {
   const { status, headers } = response
   // A browser hides the status of a redirect.
   if (status < 400) return new WeirError("redirected", `${what} is redirected: give the nodes' final URLs`, { status, headers })
   const type = problem.type ?? typeOfStatus(response)
   const message = `${what}: ${status} ${type}${problem.detail ? `: ${problem.detail}` : ""}`
   return new WeirError(type, message, { status, headers, isOutcomeUnknown })
+}
+
+export function closedError(name: string, abandoned: boolean, refusal?: WeirError): WeirError {
+  const message = abandoned ? `the stream ${name} was closed as abandoned: its writer timeout ran out` : `the stream ${name} is closed`
+  const { headers, isOutcomeUnknown } = refusal ?? {}
+  return new WeirError("stream-closed", message, { status: 409, headers, isOutcomeUnknown, abandoned })
 }
 
 export function hasType(error: unknown, ...types: string[]): error is WeirError {
@@ -111,5 +130,6 @@ export function isMissing(error: unknown): error is WeirError {
 
 /** Whether the same request may succeed later. */
 export function isTransient(error: unknown): boolean {
-  return hasType(error, "unavailable", "outcome-unknown", "overloaded", "limit-reached", "body-timeout", "internal", "storage-full")
+  if (error instanceof WeirError && isWorthRepeating(error.status, error.type)) return true
+  return hasType(error, "unavailable", "outcome-unknown", "storage-full")
 }

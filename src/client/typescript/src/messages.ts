@@ -49,6 +49,12 @@ export function decode<T>(format: Format, bodies: Uint8Array[]): T[] {
   return [(format === "text" ? text(bytes) : bytes) as T]
 }
 
+export function toBase64(bytes: Uint8Array): string {
+  let characters = ""
+  for (const byte of bytes) characters += String.fromCharCode(byte)
+  return btoa(characters)
+}
+
 export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
   const standard = text.replaceAll("-", "+").replaceAll("_", "/")
   return Uint8Array.from(atob(standard), (character) => character.charCodeAt(0))

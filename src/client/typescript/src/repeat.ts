@@ -1,7 +1,21 @@
 // Decides which requests may be sent again.
 
-/** Errors of Node.js that mean that no connection was made. A browser does not tell. */
-const NOT_CONNECTED = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"]
+/** Errors of Node.js and Bun that mean that no connection was made. A browser does not tell. */
+const NOT_CONNECTED = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT", "ConnectionRefused"]
+/** Deno has only a message for that. */
+const NOT_CONNECTED_IN_DENO = "client error (Connect)"
+/** Any other 5xx counts as 500 (RFC 9110, section 15), such as the 521 of a CDN whose origin is down. */
+const FINAL_SERVER_ERRORS = [501, 505, 507]
+
+/** What the attempts of one request have in common. */
+export class Progress {
+  readonly beganAt = performance.now()
+  failures = 0
+  timeouts = 0
+  isOutcomeUnknown = false
+  /** Whether the last failure has led to a new token. */
+  wasRenewed = false
+}
 
 /** Whether a request does no harm if it takes effect twice. */
 export function isRepeatable(method: string, headers: Record<string, string>, hasBody: boolean): boolean {
@@ -38,7 +52,8 @@ export function isRead(method: string): boolean {
 
 /** Whether another attempt may succeed after this response. `type` is absent in a proxy's. */
 export function isWorthRepeating(status: number, type: string | undefined): boolean {
-  return [408, 429, 502, 503, 504].includes(status) || (status === 500 && type !== "data-damaged")
+  if (status < 500) return status === 408 || status === 429
+  return !FINAL_SERVER_ERRORS.includes(status) && type !== "data-damaged"
 }
 
 /** Whether a write may have taken effect in spite of this error response. */
@@ -47,8 +62,11 @@ export function leavesOutcomeUnknown(status: number, type: string | undefined): 
 }
 
 export function wasNotSent(error: unknown): boolean {
-  const { cause } = (error ?? {}) as { cause?: { code?: string } }
-  return NOT_CONNECTED.includes(cause?.code ?? "")
+  const { cause } = (error ?? {}) as { cause?: unknown }
+  return [error, cause].some((each) => {
+    const { code = "", message } = (each ?? {}) as { code?: string; message?: unknown }
+    return NOT_CONNECTED.includes(code) || String(message).includes(NOT_CONNECTED_IN_DENO)
+  })
 }
 
 /** `Retry-After` in milliseconds, or 0. A proxy may send a date. */

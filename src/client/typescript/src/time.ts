@@ -28,31 +28,53 @@ export function backoffMs(failures: number): number {
 export class Watchdog {
   readonly #controller = new AbortController()
   readonly #stopListening: () => void
-  #timer: ReturnType<typeof setTimeout> | undefined
+  #rejectWait: ((reason: unknown) => void) | undefined
   hasFired = false
 
   constructor(signal: AbortSignal | undefined) {
-    this.#stopListening = onAbort(signal, () => this.#controller.abort(signal?.reason))
+    this.#stopListening = onAbort(signal, () => this.#abort(signal?.reason))
   }
 
   get signal(): AbortSignal {
     return this.#controller.signal
   }
 
-  /** Waits for a promise that ends with the signal. Time between two calls does not count, so a reader may be slow. */
+  /**
+   * Waits for a promise until the signal aborts, which not every `fetch` passes on to a body. Time between two calls does not
+   * count, so a reader may be slow.
+   */
   async limit<T>(ms: number, promise: Promise<T>): Promise<T> {
-    this.#timer = setTimeout(() => {
+    const timer = setTimeout(() => {
       this.hasFired = true
-      this.#controller.abort(new Error(`silent for ${Math.round(ms)} ms`))
+      this.#abort(new Error(`silent for ${Math.round(ms)} ms`))
     }, ms)
     try {
-      return await promise
+      return await new Promise<T>((resolve, reject) => {
+        this.#rejectWait = reject
+        Promise.resolve(promise).then(resolve, reject)
+        this.signal.throwIfAborted()
+      })
     } finally {
-      clearTimeout(this.#timer)
+      clearTimeout(timer)
+    }
+  }
+
+  /** Like `limit`, for work that reads a body. After a failure, it frees the connection. */
+  async limitReading<T>(ms: number, reader: ReadableStreamDefaultReader, reading: Promise<T>): Promise<T> {
+    try {
+      return await this.limit(ms, reading)
+    } catch (error) {
+      reader.cancel(error).catch(() => {})
+      throw error
     }
   }
 
   end(): void {
     this.#stopListening()
+  }
+
+  #abort(reason: unknown): void {
+    this.#rejectWait?.(reason)
+    this.#controller.abort(reason)
   }
 }

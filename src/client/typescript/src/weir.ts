@@ -6,10 +6,13 @@ import { getJson, list, type ListOptions, type StreamList, type Usage } from "./
 import { streamPath } from "./names.ts"
 import { head, pagesBackwards, positionOf, read } from "./read.ts"
 import type { Batch, Page, PageOptions, ReadOptions, StreamInfo } from "./read.ts"
+import { Routes } from "./routes.ts"
+import { isolatesRequests } from "./runtime.ts"
+import { Sender } from "./sender.ts"
 import { Webhooks, type Wake, type WebhookOptions } from "./webhooks.ts"
 import { append, put, remove, trim } from "./write.ts"
 import type { AppendOptions, Conditions, CreateOptions, Position } from "./write.ts"
-import { openWriter, Pacer, type Writer, type WriterOptions } from "./writer.ts"
+import { openWriter, type Writer, type WriterOptions } from "./writer.ts"
 
 /**
  * A client of one cluster. Names of streams are plain text, such as `users/42/chats/7`, and are not percent-encoded. Methods
@@ -18,11 +21,13 @@ import { openWriter, Pacer, type Writer, type WriterOptions } from "./writer.ts"
 export class Weir {
   /** @internal */
   readonly connection: Connection
-  readonly #pacer = new Pacer()
+  readonly #routes = new Routes()
+  readonly #sender: Sender
   readonly #webhooks: Webhooks
 
   constructor(options: ConnectionOptions) {
     this.connection = new Connection(options)
+    this.#sender = new Sender(this.connection, this.#routes)
     this.#webhooks = new Webhooks(this.connection)
   }
 
@@ -64,7 +69,9 @@ export class Weir {
 
   /** Opens a writer for an open stream. */
   writer<T = unknown>(name: string, options: WriterOptions = {}): Promise<Writer<T>> {
-    return openWriter(this.connection, this.#pacer, name, options)
+    // In such a runtime, a shared sender would end with the request that happens to run it, and strand the writers of the others.
+    const sender = isolatesRequests() ? new Sender(this.connection, this.#routes) : this.#sender
+    return openWriter(this.connection, sender, name, options)
   }
 
   /** A stream's metadata and its tail, or `undefined` if it does not exist. */

@@ -103,20 +103,20 @@ export async function append(
     "stream-closed": options.close,
   })
   const response = await connection.call({ method: "POST", path: streamPath(name), headers, body, signal: options.signal })
-  return positionAfter(response, body, options.expectedOffset)
+  const tail = positionOf(response.headers)
+  return { ...tail, offset: calculatedEnd(response.status, body, options.expectedOffset) ?? tail.offset }
 }
 
 /**
- * Where a producer's write has ended. Weir responds to a repeated one with the tail, which may be further on. A next write that
- * expected this tail would overlook the messages in between, so the end of a conditional write is calculated.
+ * Where a conditional write has ended, if its response does not say. Weir responds to a repeated one with the tail, which may be
+ * further on. A next write that expected this tail would overlook the messages in between.
  */
-export function positionAfter(response: Response, body: Encoded | undefined, expectedOffset: string | undefined): Position {
-  const position = positionOf(response.headers)
-  if (response.status !== 204 || !body || expectedOffset === undefined) return position
+export function calculatedEnd(status: number, body: Encoded | undefined, expectedOffset: string | undefined): string | undefined {
+  if (status !== 204 || !body || expectedOffset === undefined) return undefined
   // Each JSON message is stored with a comma, and without the array's brackets.
   const bytes = typeof body === "string" ? new TextEncoder().encode(body).length - 1 : body.length
   const start = expectedOffset === "-1" ? 0 : Number(expectedOffset.split("_")[1])
-  return { ...position, offset: offsetAt(start + bytes) }
+  return offsetAt(start + bytes)
 }
 
 export async function trim(connection: Connection, name: string, before: string, conditions: Conditions): Promise<string> {

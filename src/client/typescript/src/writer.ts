@@ -1,24 +1,20 @@
 // Appends in batches, each exactly once.
+import { Template, type Item, type Result } from "./bulk.ts"
 import type { Connection } from "./connection.ts"
-import { isTransient, WeirError } from "./errors.ts"
+import type { Job, Source } from "./delivery.ts"
+import { closedError, hasType, type WeirError } from "./errors.ts"
+import { IdleWatch } from "./idle.ts"
 import { encode, formatOf, join, type Encoded, type Format } from "./messages.ts"
-import { defined, streamPath, type Query } from "./names.ts"
-import { infoOf, requireHead, type StreamInfo } from "./read.ts"
-import { positionAfter, put, randomId, type CreateOptions, type Position } from "./write.ts"
+import { infoOf, positionOf, requireHead, type StreamInfo } from "./read.ts"
+import type { Sender } from "./sender.ts"
+import { calculatedEnd, put, randomId, type CreateOptions, type Position } from "./write.ts"
 
 /** A batch ends at this size, in bytes or characters. A larger message is sent alone. */
 const BATCH_SIZE = 256 * 1024
-/** The shortest time between two batches of a writer, unless somebody waits for them. */
-const BATCH_INTERVAL_MS = 20
-/** The same for all writers of a client. A request takes far more CPU than a message, so many writers send larger batches. */
-const CLIENT_INTERVAL_MS = 1
-const MAX_DELAY_MS = 400
-/** How often an idle writer checks whether the stream was closed, once its signal is in use. */
-const CLOSE_CHECK_MS = 400
-/** An idle writer sends so many keep-alives per writer timeout, which leaves time for a failover. */
-const KEEP_ALIVES_PER_TIMEOUT = 4
-const MIN_TIMEOUT_MS = 1000
-const MAX_IDLE_MS = 3_600_000
+/** `ready` waits while this much is queued. */
+const FULL_QUEUE_SIZE = 4 * BATCH_SIZE
+/** How long a writer tries to learn why its stream is closed. Its error waits for that. */
+const EXPLAIN_CLOSE_MS = 5000
 
 export interface WriterOptions {
   /** Creates the stream with these options, unless it exists. */
@@ -29,41 +25,40 @@ export interface WriterOptions {
   expectedOffset?: string
 }
 
-/** Spreads the batches of a client's writers over time. */
-export class Pacer {
-  #next = 0
+/** What a writer begins with. */
+interface Opening {
+  name: string
+  stream: StreamInfo
+  expectedOffset: string | undefined
+  /** Absent if the stream existed before. */
+  createdAt: number | undefined
+}
 
-  /** Reserves a turn. Returns its time. */
-  reserve(now: number): number {
-    const at = Math.min(Math.max(this.#next, now), now + MAX_DELAY_MS)
-    this.#next = at + CLIENT_INTERVAL_MS
-    return at
-  }
+interface Batch extends Item {
+  /** How many steps it has: messages, and the close. */
+  steps: number
+  cutAt: number
 }
 
 interface Waiter {
-  /** How many steps must be done: messages, and the close. */
-  steps: number
+  isDone: () => boolean
   resolve: () => void
   reject: (error: unknown) => void
 }
 
 export async function openWriter<T>(
   connection: Connection,
-  pacer: Pacer,
+  sender: Sender,
   name: string,
   { create, incarnation, expectedOffset }: WriterOptions,
 ): Promise<Writer<T>> {
+  const began = performance.now()
   // A stream that is new cannot be the given incarnation.
   const created = create && incarnation === undefined ? await put(connection, name, create) : undefined
   const isNew = created?.status === 201
   const stream = isNew ? infoOf(created.headers) : await requireHead(connection, name, { incarnation, signal: create?.signal })
-  if (stream.closed) throw closedError(name)
-  return new Writer(connection, pacer, name, stream, expectedOffset)
-}
-
-function closedError(name: string): WeirError {
-  return new WeirError("stream-closed", `the stream ${name} is closed`, { status: 409 })
+  if (stream.closed) throw closedError(name, stream.abandoned)
+  return new Writer(connection, sender, { name, stream, expectedOffset, createdAt: isNew ? began : undefined })
 }
 
 /**
@@ -72,11 +67,13 @@ function closedError(name: string): WeirError {
  */
 export class Writer<T = unknown> {
   readonly #connection: Connection
-  readonly #pacer: Pacer
+  readonly #sender: Sender
   readonly #name: string
   readonly #stream: StreamInfo
   readonly #format: Format
-  readonly #producer = randomId()
+  readonly #template: Template
+  readonly #source: Source
+  readonly #idle: IdleWatch
   readonly #failure = new AbortController()
   readonly #expectedOffset: string | undefined
   #offset: string
@@ -87,32 +84,45 @@ export class Writer<T = unknown> {
   #stepsDone = 0
   #waiters: Waiter[] = []
   #end: "close" | "release" | undefined
-  #isSignalUsed = false
-  /** What the writer does, or what its timer is set for. */
-  #state: "idle" | "scheduled" | "sending" = "idle"
-  #timer: ReturnType<typeof setTimeout> | undefined
-  #sentAt = -Infinity
-  /** Unknown at first: most of the writer timeout may have passed already. */
-  #renewedAt = -Infinity
+  /** Set from the first message of a batch until that is stored. */
+  #job: Job | undefined
+  /** Set once the job is sent, so that every attempt has the same bytes. */
+  #batch: Batch | undefined
+  #hasFailed = false
 
   /** @internal */
-  constructor(connection: Connection, pacer: Pacer, name: string, stream: StreamInfo, expectedOffset?: string) {
+  constructor(connection: Connection, sender: Sender, { name, stream, expectedOffset, createdAt }: Opening) {
     this.#connection = connection
-    this.#pacer = pacer
+    this.#sender = sender
     this.#name = name
     this.#stream = stream
     this.#format = formatOf(stream.contentType)
     this.#offset = stream.offset
     this.#expectedOffset = expectedOffset
-    this.#rest()
+    this.#template = new Template("POST", name, {
+      "content-type": stream.contentType,
+      "stream-incarnation": stream.incarnation,
+      "producer-id": randomId(),
+      "producer-epoch": 0,
+    })
+    this.#idle = new IdleWatch(sender, name, stream, {
+      isIdle: () => !this.#job && !this.#end && !this.#hasFailed,
+      hurry: () => this.#job && sender.hurry(this.#job),
+      fail: (error) => void this.#fail(error),
+    })
+    this.#source = {
+      timeoutMs: this.#idle.timeoutMs,
+      isBackground: false,
+      item: () => (this.#hasFailed ? undefined : (this.#batch ??= this.#cutBatch())),
+      onSuccess: (result) => this.#batch && this.#acknowledge(this.#batch, result),
+      onFailure: (error) => void this.#fail(error),
+    }
+    this.#idle.start(createdAt)
   }
 
   /** Aborts when the writer fails, as when somebody else closes or deletes the stream. Its reason is the error. */
   get signal(): AbortSignal {
-    if (!this.#isSignalUsed) {
-      this.#isSignalUsed = true
-      if (this.#state === "idle") this.#rest()
-    }
+    this.#idle.checkForClose()
     return this.#failure.signal
   }
 
@@ -121,9 +131,9 @@ export class Writer<T = unknown> {
     return { offset: this.#offset, incarnation: this.#stream.incarnation }
   }
 
-  /** Queues a message. Throws if the writer has failed. A fast source should await `flush` now and then. */
+  /** Queues a message. Throws if the writer has failed. A fast source should await `ready` before each. */
   append(message: T): void {
-    this.#failure.signal.throwIfAborted()
+    if (this.#hasFailed) this.#failure.signal.throwIfAborted()
     if (this.#end) throw new TypeError(`the writer of ${this.#name} has ended`)
     const encoded = encode(this.#format, message)
     if (encoded.length === 0) return
@@ -133,14 +143,15 @@ export class Writer<T = unknown> {
     this.#schedule()
   }
 
-  /** Resolves when all messages so far are stored. Rejects if the writer has failed. */
-  async flush(): Promise<void> {
-    this.#failure.signal.throwIfAborted()
-    if (this.#stepsDone === this.#steps) return
-    await new Promise<void>((resolve, reject) => {
-      this.#waiters.push({ steps: this.#steps, resolve, reject })
-      this.#schedule()
-    })
+  /** Resolves when less than about 1 MiB is queued, which is usually at once. Rejects if the writer has failed. */
+  ready(): Promise<void> {
+    return this.#waitUntil(() => this.#queuedSize < FULL_QUEUE_SIZE)
+  }
+
+  /** Sends without delay, and resolves when all messages so far are stored. Rejects if the writer has failed. */
+  flush(): Promise<void> {
+    const steps = this.#steps
+    return this.#waitUntil(() => this.#stepsDone >= steps)
   }
 
   /** Flushes, and closes the stream with the last batch. */
@@ -148,57 +159,45 @@ export class Writer<T = unknown> {
     if (this.#end === "release") throw new TypeError(`the writer of ${this.#name} was released`)
     if (!this.#end) this.#steps++
     this.#end = "close"
+    this.#idle.stop()
     await this.flush()
   }
 
   /** Flushes, and leaves the stream open. Its writer timeout then runs out, unless another writer takes over. */
   async release(): Promise<void> {
     this.#end ??= "release"
-    if (this.#state === "idle") clearTimeout(this.#timer)
+    this.#idle.stop()
     await this.flush()
   }
 
+  async #waitUntil(isDone: () => boolean): Promise<void> {
+    this.#failure.signal.throwIfAborted()
+    if (isDone() && !this.#hasFailed) return
+    await new Promise<void>((resolve, reject) => {
+      this.#waiters.push({ isDone, resolve, reject })
+      this.#schedule()
+    })
+  }
+
   #schedule(): void {
-    const isUrgent = this.#waiters.length > 0 || this.#queuedSize >= BATCH_SIZE
-    if (this.#state === "sending" || (this.#state === "scheduled" && !isUrgent)) return
-    clearTimeout(this.#timer)
-    if (isUrgent) return void this.#send()
-    const now = performance.now()
-    const at = Math.max(this.#pacer.reserve(now), this.#sentAt + BATCH_INTERVAL_MS)
-    this.#state = "scheduled"
-    this.#timer = setTimeout(() => this.#send(), at - now)
+    this.#job ??= this.#sender.add(this.#source)
+    if (this.#waiters.length > 0 || this.#queuedSize >= BATCH_SIZE) this.#sender.hurry(this.#job)
   }
 
-  async #send(): Promise<void> {
-    this.#state = "sending"
-    this.#sentAt = performance.now()
-    const batch = this.#takeBatch()
+  #cutBatch(): Batch {
+    const messages = this.#takeMessages()
     const closes = this.#end === "close" && this.#queue.length === 0
-    const body = join(this.#format, batch)
     const expectedOffset = this.#sequence === 0 ? this.#expectedOffset : undefined
-    try {
-      const response = await this.#post(body, {
-        "content-type": this.#stream.contentType,
-        "producer-id": this.#producer,
-        "producer-epoch": 0,
-        "producer-seq": this.#sequence,
-        "stream-expected-offset": expectedOffset,
-        "stream-closed": closes,
-      })
-      this.#offset = positionAfter(response, body, expectedOffset).offset
-    } catch (error) {
-      return this.#fail(error)
+    let template = this.#template
+    if (closes || expectedOffset !== undefined) {
+      const headers = { ...template.headers, "stream-expected-offset": expectedOffset, "stream-closed": closes }
+      template = new Template("POST", this.#name, headers)
     }
-    this.#sequence++
-    this.#renewedAt = this.#sentAt
-    this.#stepsDone += batch.length + Number(closes)
-    while (this.#waiters[0] && this.#waiters[0].steps <= this.#stepsDone) this.#waiters.shift()?.resolve()
-    this.#state = "idle"
-    if (this.#stepsDone < this.#steps) this.#schedule()
-    else this.#rest()
+    const body = join(this.#format, messages)
+    return { template, sequence: this.#sequence, body, steps: messages.length + Number(closes), cutAt: performance.now() }
   }
 
-  #takeBatch(): Encoded[] {
+  #takeMessages(): Encoded[] {
     let count = 0
     let size = 0
     for (const { length } of this.#queue) {
@@ -210,60 +209,45 @@ export class Writer<T = unknown> {
     return this.#queue.splice(0, count)
   }
 
-  #post(body: Encoded | undefined, fields: Query): Promise<Response> {
-    const headers = defined({ ...fields, "stream-incarnation": this.#stream.incarnation })
-    return this.#call("POST", headers, body)
+  #acknowledge({ template, body, steps, cutAt }: Batch, { status, headers }: Result): void {
+    // `Headers` are slow to build, so `positionOf` only gets to report a missing offset.
+    const tail = headers?.["stream-next-offset"] ?? positionOf(new Headers(headers)).offset
+    this.#offset = calculatedEnd(status, body, template.headers["stream-expected-offset"]) ?? tail
+    this.#job = undefined
+    this.#batch = undefined
+    this.#sequence++
+    this.#stepsDone += steps
+    this.#idle.renew(cutAt)
+    if (this.#waiters.length > 0) this.#wakeWaiters()
+    if (this.#stepsDone < this.#steps) this.#schedule()
   }
 
-  /** Leaves a silent node in time for a short writer timeout. */
-  #call(method: string, headers: Record<string, string>, body?: Encoded): Promise<Response> {
-    const timeoutMs = Math.max(this.#keepAliveMs(), MIN_TIMEOUT_MS)
-    return this.#connection.call({ method, path: streamPath(this.#name), headers, body, timeoutMs })
-  }
-
-  #keepAliveMs(): number {
-    return ((this.#stream.writerTimeoutSeconds ?? Infinity) * 1000) / KEEP_ALIVES_PER_TIMEOUT
-  }
-
-  #keepAliveAt(): number {
-    return this.#keepAliveMs() === Infinity ? Infinity : this.#renewedAt + this.#keepAliveMs()
-  }
-
-  /** Sets the timer of an idle writer. It does not keep a process running. */
-  #rest(minMs = 0): void {
-    clearTimeout(this.#timer)
-    const ms = Math.min(this.#keepAliveAt() - performance.now(), this.#isSignalUsed ? CLOSE_CHECK_MS : Infinity)
-    if (this.#end || this.#failure.signal.aborted || ms === Infinity) return
-    const timer = setTimeout(() => this.#checkWhileIdle(), Math.min(Math.max(ms, minMs), MAX_IDLE_MS))
-    const inNode = timer as { unref?: () => void }
-    inNode.unref?.()
-    this.#timer = timer
-  }
-
-  async #checkWhileIdle(): Promise<void> {
-    const began = performance.now()
-    let minMs = 0
-    try {
-      // Timers may be a little early.
-      if (began + BATCH_INTERVAL_MS >= this.#keepAliveAt()) {
-        await this.#post(undefined, { "weir-keep-alive": true })
-        this.#renewedAt = Math.max(this.#renewedAt, began)
-      } else if (infoOf((await this.#call("HEAD", { "stream-incarnation": this.#stream.incarnation })).headers).closed) {
-        throw closedError(this.#name)
-      }
-    } catch (error) {
-      // A batch that has begun meanwhile finds out for itself, and the close may be this writer's own.
-      const isOutdated = this.#end !== undefined || this.#state !== "idle"
-      if (!isTransient(error) && !isOutdated) return this.#fail(error)
-      minMs = CLOSE_CHECK_MS
+  #wakeWaiters(): void {
+    for (const waiter of this.#waiters.splice(0)) {
+      if (waiter.isDone()) waiter.resolve()
+      else this.#waiters.push(waiter)
     }
-    if (this.#state === "idle") this.#rest(minMs)
   }
 
-  #fail(error: unknown): void {
-    clearTimeout(this.#timer)
+  async #fail(cause: unknown): Promise<void> {
+    if (this.#hasFailed) return
+    this.#hasFailed = true
+    this.#idle.stop()
+    const error = hasType(cause, "stream-closed") ? await this.#explainClose(cause) : cause
     this.#queue = []
+    this.#batch = undefined
     this.#failure.abort(error)
     for (const { reject } of this.#waiters.splice(0)) reject(error)
+  }
+
+  /** The refusal of a write does not say whether the writer timeout has closed the stream, but a HEAD does. */
+  async #explainClose(error: WeirError): Promise<WeirError> {
+    const { incarnation, writerTimeoutSeconds } = this.#stream
+    const isRefusal = error.headers.has("stream-closed")
+    if (!isRefusal || writerTimeoutSeconds === undefined) return error
+    const signal = AbortSignal.timeout(EXPLAIN_CLOSE_MS)
+    const options = { incarnation, signal, timeoutMs: EXPLAIN_CLOSE_MS / 3 }
+    const stream = await requireHead(this.#connection, this.#name, options).catch(() => undefined)
+    return stream?.abandoned ? closedError(this.#name, true, error) : error
   }
 }

@@ -21,7 +21,7 @@ export interface RespondOptions<Message extends UIMessage = UIMessage> {
   generate: (abortSignal: AbortSignal) => ReadableStream<UIMessageChunk> | Promise<ReadableStream<UIMessageChunk>>
   /** Gets the reply as it was stored, once it has ended. */
   onEnd?: (reply: Reply<Message>) => unknown
-  /** Gets the errors that occur after the response. By default they are logged. */
+  /** Gets the errors that occur after the response, also a `stream-closed` that is `abandoned`. By default they are logged. */
   onError?: (error: unknown) => void
   /** The stream is deleted after this long without a reader. A day by default. */
   ttlSeconds?: number
@@ -36,19 +36,23 @@ export async function respond<Message extends UIMessage = UIMessage>(
   weir: Weir,
   options: RespondOptions<Message>,
 ): Promise<Response> {
+  const onError = options.onError ?? console.error
   const writer = await claim(weir, options)
   const chunks = writer && (await begin(weir, writer, options))
   const finish = async () => {
     if (writer && chunks) await write(weir, writer, chunks, options)
+    // Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
+    const failure: unknown = writer?.signal.reason
+    if (hasType(failure, "stream-closed") && failure.abandoned) onError(failure)
     const reply = options.onEnd && (await readReply<Message>(weir, options.name))
     if (reply) await options.onEnd?.(reply)
   }
-  const work = finish().catch(options.onError ?? console.error)
+  const work = finish().catch(onError)
   options.waitUntil?.(work)
   return ticket(weir, options.name)
 }
 
-/** Starts the model. Returns nothing if a stop has aborted that. */
+/** Starts the model. Returns nothing if a close of the stream has aborted that. */
 async function begin<Message extends UIMessage>(
   weir: Weir,
   writer: Writer<UIMessageChunk>,
@@ -153,6 +157,7 @@ async function copy(chunks: ReadableStream<UIMessageChunk>, writer: Writer<UIMes
   let hasEnd = false
   try {
     for (;;) {
+      await writer.ready()
       const { done, value: chunk } = await reader.read()
       if (done) break
       if (chunk.type === "start") {

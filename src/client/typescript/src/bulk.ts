@@ -1,0 +1,110 @@
+// The format of a bulk request, in which each item stands for one request to a stream.
+import type { Call } from "./connection.ts"
+import { errorOf, parseProblem, PROBLEM_TYPE, WeirError } from "./errors.ts"
+import { toBase64, type Encoded } from "./messages.ts"
+import { defined, streamPath, type Query } from "./names.ts"
+import { leavesOutcomeUnknown, type Progress } from "./repeat.ts"
+import { withoutRedirects } from "./runtime.ts"
+
+export const MAX_ITEMS = 1000
+/** In characters, each of which takes up to three of the 1 MiB that a request may have. */
+export const MAX_REQUEST_SIZE = 340_000
+
+/** What many items have in common. It is encoded only once. */
+export class Template {
+  readonly method: "POST" | "HEAD"
+  readonly stream: string
+  readonly headers: Record<string, string>
+  /** The JSON of an item, up to the end of its last header. */
+  readonly prefix: string
+
+  constructor(method: "POST" | "HEAD", stream: string, headers: Query) {
+    this.method = method
+    this.stream = stream
+    this.headers = defined(headers)
+    const item = { stream, method: method === "POST" ? undefined : method, headers: this.headers }
+    this.prefix = JSON.stringify(item).slice(0, -"}}".length)
+  }
+}
+
+export interface Item {
+  template: Template
+  /** The `Producer-Seq`, for a template with the other producer headers. */
+  sequence?: number
+  body?: Encoded
+}
+
+/** The response to an item. */
+export interface Result {
+  status: number
+  headers?: Record<string, string>
+  problem?: unknown
+}
+
+/** A result, with the index of its item. */
+export type Line = Result & { item: number }
+
+export function encodeItem({ template, sequence, body }: Item): string {
+  const start = sequence === undefined ? template.prefix : `${template.prefix},"producer-seq":${sequence}`
+  if (body === undefined) return `${start}}}`
+  return typeof body === "string" ? `${start}},"json":${body}}` : `${start}},"base64":"${toBase64(body)}"}`
+}
+
+/** The request that an item stands for. */
+export function singleCall({ template, sequence, body }: Item): Call {
+  const headers = defined({ ...template.headers, "producer-seq": sequence })
+  return { method: template.method, path: streamPath(template.stream), headers, body }
+}
+
+/** The request for encoded items. If the response is the route's, it reports that, and then each result as it arrives. */
+export function bulkCall(items: string[], onRoute: () => void, onLine: (line: Line) => void): Call {
+  return {
+    method: "POST",
+    path: "/v1/bulk",
+    headers: { "content-type": "application/json" },
+    body: `[${items.join(",")}]`,
+    ...withoutRedirects(),
+    async receive(response, reader) {
+      if (!hasResults(response)) return reader.cancel()
+      onRoute()
+      await readLines(reader, onLine)
+    },
+  }
+}
+
+export function hasResults({ ok, headers }: Response): boolean {
+  return ok && Boolean(headers.get("content-type")?.startsWith("application/x-ndjson"))
+}
+
+async function readLines(reader: ReadableStreamDefaultReader<Uint8Array>, onLine: (line: Line) => void): Promise<void> {
+  const decoder = new TextDecoder()
+  let unfinished = ""
+  for (;;) {
+    const { done, value } = await reader.read()
+    if (done) return
+    // Decoding is much faster without `stream`, and no character is cut at the end of a line.
+    const text = decoder.decode(value, { stream: value.at(-1) !== "\n".charCodeAt(0) })
+    const lines = (unfinished + text).split("\n")
+    unfinished = lines.pop() ?? ""
+    for (const line of lines) {
+      if (line) onLine(JSON.parse(line))
+    }
+  }
+}
+
+/** The error that the single request would have had. Notes in `progress` if it leaves the outcome unknown. */
+export function errorOfResult(result: Result, { method, stream }: Template, node: string, progress: Progress): WeirError {
+  const { status } = result
+  const headers = new Headers({ ...result.headers, "content-type": PROBLEM_TYPE })
+  const problem = parseProblem(result.problem ? JSON.stringify(result.problem) : "")
+  progress.isOutcomeUnknown ||= method === "POST" && leavesOutcomeUnknown(status, problem.type)
+  return errorOf({ status, headers }, problem, `${method} ${node}${streamPath(stream)}`, progress.isOutcomeUnknown)
+}
+
+/** The error of an item that has no result. Without a `failure` of its request, the response has ended too early. */
+export function errorWithoutResult(failure: WeirError | undefined, { stream }: Template, { isOutcomeUnknown }: Progress): WeirError {
+  const { status, headers, cause, message = "the bulk response has no result" } = failure ?? {}
+  const typeWithoutResponse = isOutcomeUnknown ? "outcome-unknown" : "unavailable"
+  const type = failure?.status ? failure.type : typeWithoutResponse
+  return new WeirError(type, `${stream}: ${message}`, { status, headers, cause, isOutcomeUnknown })
+}

@@ -1,0 +1,173 @@
+// Makes one attempt at the sender's jobs, in a bulk request or singly, and decides what becomes of each.
+import { bulkCall, errorOfResult, errorWithoutResult, hasResults, MAX_ITEMS, MAX_REQUEST_SIZE, singleCall } from "./bulk.ts"
+import type { Item, Line, Result, Template } from "./bulk.ts"
+import type { Connection, Outcome, Target } from "./connection.ts"
+import { isProblem, type WeirError } from "./errors.ts"
+import { isWorthRepeating, Progress } from "./repeat.ts"
+import type { Routes } from "./routes.ts"
+
+/** A writer's side of a job. */
+export interface Source {
+  /** How long a node may be silent at most. */
+  timeoutMs: number
+  /** Whether the process may exit instead of repeating the job. */
+  isBackground: boolean
+  /** Called for each attempt, when its request is built. Without an item, the job is dropped. */
+  item(): Item | undefined
+  onSuccess(result: Result): void
+  onFailure(error: unknown): void
+}
+
+/** A batch, a keep-alive or a check, through all its attempts. */
+export class Job {
+  readonly source: Source
+  readonly progress = new Progress()
+  /** Whether it needs a request of its own. */
+  isSingle = false
+
+  constructor(source: Source) {
+    this.source = source
+  }
+}
+
+interface Entry {
+  job: Job
+  template: Template
+}
+
+/** The content of one bulk request. */
+export class Bulk {
+  readonly items: string[] = []
+  /** By the index of their item. Each is cleared once it has a result. */
+  readonly entries: (Entry | undefined)[] = []
+  readonly progress = new Progress()
+  readonly timeoutMs: number
+  readonly isRepeated: boolean
+  hasReachedRoute = false
+  #size = 0
+
+  constructor(timeoutMs: number, isRepeated: boolean) {
+    this.timeoutMs = timeoutMs
+    this.isRepeated = isRepeated
+  }
+
+  hasRoomFor(item: string): boolean {
+    return this.items.length < MAX_ITEMS && this.#size + item.length <= MAX_REQUEST_SIZE
+  }
+
+  add(job: Job, template: Template, item: string): void {
+    this.entries.push({ job, template })
+    this.items.push(item)
+    this.#size += item.length
+  }
+
+  unanswered(): Entry[] {
+    return this.entries.filter((entry) => entry !== undefined)
+  }
+}
+
+/** Its methods never reject: each job succeeds, fails or is handed to `repeat`. */
+export class Delivery {
+  readonly #connection: Connection
+  readonly #routes: Routes
+  readonly #repeat: (job: Job, pauseMs: number) => void
+
+  constructor(connection: Connection, routes: Routes, repeat: (job: Job, pauseMs: number) => void) {
+    this.#connection = connection
+    this.#routes = routes
+    this.#repeat = repeat
+  }
+
+  get hasRoute(): boolean {
+    return this.#routes.of(this.#connection.nodes.current).state !== "missing"
+  }
+
+  async sendSingle(job: Job): Promise<void> {
+    const { source, progress } = job
+    const item = source.item()
+    if (!item) return
+    const target = this.#connection.target()
+    const timeoutMs = this.#connection.timeoutMs(progress, source.timeoutMs)
+    try {
+      const { response, error } = await this.#connection.attempt(target, singleCall(item), progress, timeoutMs)
+      if (error) return this.#repeatOrFail(job, target, error)
+      const { status, headers } = response as Response
+      source.onSuccess({ status, headers: Object.fromEntries(headers) })
+      void this.#routes.of(target.node).probe(this.#connection, target.node, item.template.stream)
+    } catch (error) {
+      source.onFailure(error)
+    }
+  }
+
+  async sendBulk(bulk: Bulk): Promise<void> {
+    const target = this.#connection.target()
+    const route = this.#routes.of(target.node)
+    const wasWorking = route.state === "working"
+    const onRoute = () => {
+      bulk.hasReachedRoute = true
+      route.confirm()
+    }
+    const call = bulkCall(bulk.items, onRoute, (line) => this.#handleLine(bulk, target, line))
+    try {
+      const outcome = await this.#connection.attempt(target, call, bulk.progress, bulk.timeoutMs)
+      if (isRefusal(outcome)) this.#handleRefusal(bulk, target, outcome.error)
+      else this.#handleUnanswered(bulk, target, outcome.error, wasWorking)
+    } catch (error) {
+      for (const { job } of bulk.unanswered()) job.source.onFailure(error)
+    }
+  }
+
+  #handleLine({ entries }: Bulk, target: Target, line: Line): void {
+    const entry = entries[line.item]
+    if (!entry) return
+    entries[line.item] = undefined
+    const { job, template } = entry
+    try {
+      if (line.status < 300) job.source.onSuccess(line)
+      else this.#repeatOrFail(job, target, errorOfResult(line, template, target.node, job.progress))
+    } catch (error) {
+      job.source.onFailure(error)
+    }
+  }
+
+  /** A refusal of the whole request says nothing about its items. Unless a new token may help, single requests decide. */
+  #handleRefusal(bulk: Bulk, target: Target, error: WeirError | undefined): void {
+    const isTokenRefused = error?.status === 401 && isProblem(error.headers)
+    for (const { job } of bulk.unanswered()) {
+      job.isSingle = !isTokenRefused || this.#connection.pauseAfter(error, target, job.progress) === undefined
+      if (job.isSingle) this.#routes.of(target.node).state = "missing"
+      this.#repeat(job, 0)
+    }
+  }
+
+  #handleUnanswered(bulk: Bulk, target: Target, failure: WeirError | undefined, wasWorking: boolean): void {
+    const unanswered = bulk.unanswered()
+    const hasNoResult = unanswered.length === bulk.items.length
+    const mayLackRoute = !bulk.hasReachedRoute && !(failure && isProblem(failure.headers))
+    if (mayLackRoute) this.#routes.of(target.node).state = wasWorking ? "unproven" : "missing"
+    for (const { job, template } of unanswered) {
+      const { progress } = job
+      progress.timeouts += bulk.progress.timeouts
+      progress.isOutcomeUnknown ||= template.method === "POST" && (!failure || bulk.progress.isOutcomeUnknown)
+      const error = errorWithoutResult(failure, template, progress)
+      const pauseMs = this.#connection.pauseAfter(error, target, progress)
+      // A proxy that buffers responses holds all results back for one slow item, and would do so again.
+      const mayBeHeldBack = hasNoResult && bulk.progress.timeouts > 0 && unanswered.length > 1
+      job.isSingle = mayBeHeldBack || pauseMs === undefined
+      // No job fails only because the route is missing.
+      if (pauseMs !== undefined || (mayLackRoute && !wasWorking)) this.#repeat(job, pauseMs ?? 0)
+      else job.source.onFailure(error)
+    }
+  }
+
+  #repeatOrFail(job: Job, target: Target, error: WeirError): void {
+    const pauseMs = this.#connection.pauseAfter(error, target, job.progress)
+    if (pauseMs === undefined) job.source.onFailure(error)
+    else this.#repeat(job, pauseMs)
+  }
+}
+
+/** Whether a bulk request got a final response that has no results. */
+function isRefusal({ response, error }: Outcome): boolean {
+  return response !== undefined && !hasResults(response) && !isWorthRepeating(response.status, error?.type)
+}

@@ -1,0 +1,179 @@
+// Decides when the jobs of a client's writers are sent, and which of them share a request.
+import { encodeItem } from "./bulk.ts"
+import type { Connection } from "./connection.ts"
+import { Bulk, Delivery, Job, type Source } from "./delivery.ts"
+import type { Routes } from "./routes.ts"
+import { afterThisTurn, unref, type Timer } from "./runtime.ts"
+
+/** A request waits for the one before it, so that a busy node gets fewer and larger ones, but for no longer than this. */
+const MAX_WAIT_MS = 25
+/** A larger batch, in bytes or characters, gets a request of its own, as the others would wait for its upload. */
+const MAX_ITEM_SIZE = 32 * 1024
+/** A request takes far more CPU than a message. Beyond this rate of single requests, batches grow instead. */
+const SINGLES_PER_SLOT = 10
+const SINGLES_SLOT_MS = 10
+/** Pauses end at multiples of this, so that repeated jobs share requests. */
+const REPEAT_SLOT_MS = 50
+/** Timers may fire this much too early. */
+const TIMER_ERROR_MS = 1
+/** How often idle writers get a turn. */
+export const TICK_MS = 200
+
+export type OnTick = (now: number, tick: number) => void
+
+export class Sender {
+  readonly #connection: Connection
+  readonly #delivery: Delivery
+  /** Jobs for the next round. */
+  readonly #waiting = new Set<Job>()
+  /** Jobs that leave after this turn of the event loop. */
+  #urgent: Job[] = []
+  /** The last time that all waiting jobs were sent. */
+  #round = { beganAt: -Infinity, isFinished: true }
+  #roundTimer: Timer | undefined
+  #isAboutToSend = false
+  /** Jobs that wait for a single request. */
+  #singles: Job[] = []
+  #slot = { endsAt: -Infinity, free: 0 }
+  #slotTimer: Timer | undefined
+  readonly #watchers = new Set<OnTick>()
+  #tickTimer: Timer | undefined
+
+  constructor(connection: Connection, routes: Routes) {
+    this.#connection = connection
+    this.#delivery = new Delivery(connection, routes, (job, pauseMs) => this.#repeat(job, pauseMs))
+  }
+
+  /** Queues a job for the next round. */
+  add(source: Source): Job {
+    const job = new Job(source)
+    this.#waiting.add(job)
+    if (this.#waiting.size === 1) this.#scheduleRound()
+    return job
+  }
+
+  /** Lets a job leave before the next round, unless it has left. */
+  hurry(job: Job): void {
+    if (this.#waiting.delete(job)) this.#addUrgent(job)
+  }
+
+  /** Calls a function on every tick. That does not keep a process running. */
+  watch(onTick: OnTick): void {
+    this.#watchers.add(onTick)
+    if (this.#tickTimer !== undefined) return
+    let tick = 0
+    this.#tickTimer = setInterval(() => {
+      const now = performance.now()
+      tick++
+      for (const watcher of this.#watchers) watcher(now, tick)
+    }, TICK_MS)
+    unref(this.#tickTimer)
+  }
+
+  unwatch(onTick: OnTick): void {
+    this.#watchers.delete(onTick)
+    if (this.#watchers.size > 0) return
+    clearInterval(this.#tickTimer)
+    this.#tickTimer = undefined
+  }
+
+  #repeat(job: Job, pauseMs: number): void {
+    if (pauseMs === 0) return this.#addUrgent(job)
+    const now = performance.now()
+    const at = Math.ceil((now + pauseMs) / REPEAT_SLOT_MS) * REPEAT_SLOT_MS
+    const timer = setTimeout(() => this.#addUrgent(job), Math.ceil(at - now))
+    if (job.source.isBackground) unref(timer)
+  }
+
+  #addUrgent(job: Job): void {
+    this.#urgent.push(job)
+    this.#sendSoon()
+  }
+
+  #msUntilRound(): number {
+    const now = performance.now()
+    const { beganAt, isFinished } = this.#round
+    const { sendIntervalMs, throttle } = this.#connection
+    return beganAt + Math.max(sendIntervalMs, throttle.intervalMs(now), isFinished ? 0 : MAX_WAIT_MS) - now
+  }
+
+  #scheduleRound(): void {
+    if (this.#isAboutToSend) return
+    clearTimeout(this.#roundTimer)
+    if (this.#waiting.size === 0) return
+    const ms = this.#msUntilRound()
+    if (ms < TIMER_ERROR_MS) this.#sendSoon()
+    else this.#roundTimer = setTimeout(() => this.#sendSoon(), Math.round(ms))
+  }
+
+  #sendSoon(): void {
+    if (this.#isAboutToSend) return
+    this.#isAboutToSend = true
+    afterThisTurn(() => {
+      this.#isAboutToSend = false
+      const urgent = this.#urgent
+      this.#urgent = []
+      if (this.#waiting.size > 0 && this.#msUntilRound() < TIMER_ERROR_MS) void this.#sendRound(urgent)
+      else if (urgent.length > 0) void this.#send(urgent)
+      this.#scheduleRound()
+    })
+  }
+
+  async #sendRound(urgent: Job[]): Promise<void> {
+    const jobs = [...urgent, ...this.#waiting]
+    this.#waiting.clear()
+    const round = { beganAt: performance.now(), isFinished: false }
+    this.#round = round
+    await this.#send(jobs)
+    round.isFinished = true
+    this.#scheduleRound()
+  }
+
+  /** Resolves when the bulk requests have ended. */
+  #send(jobs: Job[]): Promise<unknown> {
+    const bulks: Bulk[] = []
+    const all = this.#singles.concat(jobs)
+    this.#singles = this.#delivery.hasRoute ? this.#pack(all, bulks) : all
+    const sent = bulks.map((bulk) => this.#delivery.sendBulk(bulk))
+    this.#sendSingles()
+    return Promise.all(sent)
+  }
+
+  /** Distributes jobs over bulk requests. Returns those that need a single request. */
+  #pack(jobs: Job[], bulks: Bulk[]): Job[] {
+    const singles: Job[] = []
+    for (const job of jobs) {
+      const item = job.source.item()
+      if (!item) continue
+      if (job.isSingle || (item.body?.length ?? 0) > MAX_ITEM_SIZE) {
+        singles.push(job)
+        continue
+      }
+      const encoded = encodeItem(item)
+      const timeoutMs = this.#connection.timeoutMs(job.progress, job.source.timeoutMs)
+      // What has failed is likely to be slow, and a proxy may hold a response back until it is complete.
+      const isRepeated = job.progress.failures > 0
+      let bulk = bulks.findLast((bulk) => bulk.timeoutMs === timeoutMs && bulk.isRepeated === isRepeated)
+      if (!bulk?.hasRoomFor(encoded)) {
+        bulk = new Bulk(timeoutMs, isRepeated)
+        bulks.push(bulk)
+      }
+      bulk.add(job, item.template, encoded)
+    }
+    return singles
+  }
+
+  /** Limits their rate, and not how many are in flight, as an unavailable group would take all places. */
+  #sendSingles(): void {
+    clearTimeout(this.#slotTimer)
+    if (this.#singles.length === 0) return
+    const now = performance.now()
+    if (now + TIMER_ERROR_MS >= this.#slot.endsAt) this.#slot = { endsAt: now + SINGLES_SLOT_MS, free: SINGLES_PER_SLOT }
+    const jobs = this.#singles.splice(0, this.#slot.free)
+    this.#slot.free -= jobs.length
+    for (const job of jobs) void this.#delivery.sendSingle(job)
+    if (this.#singles.length === 0) return
+    this.#slotTimer = setTimeout(() => this.#send([]), Math.ceil(this.#slot.endsAt - now))
+    if (this.#singles.every((job) => job.source.isBackground)) unref(this.#slotTimer)
+  }
+}
