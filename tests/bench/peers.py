@@ -9,6 +9,7 @@ from pathlib import Path
 from launcher import Failure
 
 ROOT = Path(__file__).resolve().parents[2]
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
 
 # The versions that Weir is compared with.
 CRATES = {"durable-streams": ("0.1.5", "durable-streams-server"), "ursula": ("0.11.5", "ursula")}
@@ -34,8 +35,7 @@ def run(command, **options):
 def weir(package="weir"):
     """Weir, or another program of this checkout, built for release."""
     run(["cargo", "build", "--release", "-p", package], cwd=ROOT)
-    target = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target")
-    return target / "release" / package
+    return TARGET / "release" / package
 
 
 def crate(name):

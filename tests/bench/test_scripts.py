@@ -8,6 +8,8 @@ import report
 from cgroup import own_cgroup
 from figures import Run
 from launcher import Failure
+from readers import Reply
+from replies import Figures, Load, rows, warm_delays
 from side_by_side import turns
 from tokens import runs_at, search
 
@@ -38,6 +40,44 @@ def capacity(server: Callable[[int, int], Run]) -> int:
         if is_result:
             return streams
         runs.append(server(streams, len(runs_at(runs, streams))))
+
+
+def reply(*due_seconds: int, end: bytes = b"0\r\n\r\n") -> Reply:
+    """A reply that arrives byte by byte, at second 10."""
+    began_ms = 1_800_000_000_000
+    events = [f'data:"@{began_ms + due * 1000}.0"\n\n' for due in due_seconds]
+    chunks = "".join(f"{len(event):x}\r\n{event}\r\n" for event in events)
+    received = Reply("r0")
+    for byte in chunks.encode() + end:
+        received.take(bytes([byte]), began_ms + 10_000)
+    return received
+
+
+class Replies(unittest.TestCase):
+    def test_a_reply_needs_each_token_once_and_in_order(self) -> None:
+        reply(0, 1, 2).check(3)
+        for wrong, message in [
+            (reply(0, 2), "2 of 3"),
+            (reply(0, 1, 1), "twice"),
+            (reply(0, 1, 2, 2), "twice"),
+            (reply(0, 2, 1), "out of order"),
+            (reply(0, 1, 2, end=b""), "not ended"),
+        ]:
+            with self.assertRaisesRegex(Failure, message):
+                wrong.check(3)
+
+    def test_delays_leave_out_the_warm_up(self) -> None:
+        self.assertEqual(warm_delays([reply(2, 4), reply(0, 3, 9)]), [1000, 6000])
+
+    def test_ratios_are_those_of_the_medians(self) -> None:
+        weir = [Figures(9, 20, 1, 6), Figures(1, 90, 2, 6), Figures(8, 10, 9, 6)]
+        self.assertEqual(
+            rows(Load("node", 5), {"Weir": weir, "Redis": [Figures(4, 5, 8, 6)]}),
+            [
+                "| node:5 | Weir | 8.0 (2.00) | 20.0 (4.00) | 2.0 (0.25) | 6.0 (1.00) |",
+                "| node:5 | Redis | 4.0 | 5.0 | 8.0 | 6.0 |",
+            ],
+        )
 
 
 class Scripts(unittest.TestCase):

@@ -1,14 +1,13 @@
 """Weir as it is deployed: a `weir serve` process per node, optionally with TLS or behind nginx."""
 
 import ssl
-import subprocess
 from collections import Counter
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 import peers
+from access import Access, Certificates, new_token, run_weir
 from cgroup import NodeCgroup
 from launcher import Failure, Process, free_base_port, wait_until
 from processes import children
@@ -58,6 +57,9 @@ class WeirServe(Server):
         # A node's peer port is the one before its client port, and its admin port the one after.
         self.ports = range(base + 1, base + 3 * nodes, 3)
         self.tls: ssl.SSLContext | None = None
+        self.access = Access()
+        # What an operator's commands need besides the URL.
+        self.admin_args: list[object] = []
 
     def url(self, port: int) -> str:
         return f"{'https' if self.tls else 'http'}://127.0.0.1:{port}"
@@ -76,14 +78,17 @@ class WeirServe(Server):
         for process, port in zip(self.processes[-len(self.ports) :], self.ports, strict=True):
             process.wait_until_ready(self.url(port + 1), self.tls)
         if len(self.ports) > 1:
-            ask_cluster(self.weir, self.url(self.ports[0] + 1), "status", "--wait")
+            self.ask("status", "--wait")
         return self
+
+    def ask(self, *args: str) -> Any:
+        """`weir cluster`, as JSON."""
+        return ask_cluster(self.weir, self.url(self.ports[0] + 1), *args, *self.admin_args)
 
     def leaders(self) -> Counter[str]:
         """How many groups the node at each client URL leads."""
-        ask = partial(ask_cluster, self.weir, self.url(self.ports[0] + 1))
-        led = Counter(group["leader_node"] for group in ask("groups")["groups"])
-        return Counter({f"http://{node['client_address']}": led[node["id"]] for node in ask("nodes")["nodes"]})
+        led = Counter(group["leader_node"] for group in self.ask("groups")["groups"])
+        return Counter({f"http://{node['client_address']}": led[node["id"]] for node in self.ask("nodes")["nodes"]})
 
     def settle(self) -> None:
         """Waits for the balancer, whose leader transfers would otherwise fall into the first run."""
@@ -94,24 +99,46 @@ class WeirServe(Server):
 
         wait_until(is_balanced, "balanced leaders", poll_s=0.3)
 
-    def certify(self) -> None:
+    def certify(self) -> Certificates:
         """Makes a CA, which the load generator trusts, and a certificate for this machine."""
-        for args in (["ca"], ["node", "127.0.0.1"]):
-            command = [str(self.weir), "cert", *args, "--dir", str(self.home)]
-            done = subprocess.run(command, check=False, capture_output=True, text=True)
-            if done.returncode:
-                raise Failure(f"weir cert {args}: {done.stderr}")
-        self.load_args = ["--ca", self.home / "ca.crt"]
+        certificates = Certificates(self.weir, self.home)
+        self.load_args = ["--ca", certificates.ca]
+        return certificates
+
+    def encrypt(self) -> Certificates:
+        """Turns on TLS for clients and operators."""
+        certificates = self.certify()
+        self.tls = certificates.context
+        self.access.certificates = certificates
+        self.args += [f"--tls-cert={certificates.cert}", f"--tls-key={certificates.key}"]
+        self.admin_args += ["--ca", certificates.ca]
+        return certificates
 
 
 class Encrypted(WeirServe):
     """A node with a certificate."""
 
     def start(self, cgroups: Sequence[NodeCgroup] = ()) -> Self:
-        self.certify()
-        self.tls = ssl.create_default_context(cafile=self.home / "ca.crt")
-        self.args += ["--tls-cert", f"{self.home}/127.0.0.1.crt", "--tls-key", f"{self.home}/127.0.0.1.key"]
+        self.encrypt()
         return super().start(cgroups)
+
+
+class Secured(WeirServe):
+    """Nodes with TLS on all ports, whose clients have a token from `weir token create`."""
+
+    def start(self, cgroups: Sequence[NodeCgroup] = ()) -> Self:
+        certificates = self.encrypt()
+        self.args += ["--peer-tls=require", f"--peer-tls-ca={certificates.ca}"]
+        self.args += [f"--peer-tls-cert={certificates.cert}", f"--peer-tls-key={certificates.key}"]
+        token_file = self.home / "operator.token"
+        token_file.touch(0o600)
+        token_file.write_text(new_token())
+        self.args += ["--auth=on", f"--auth-token-file={token_file}"]
+        self.admin_args += ["--token-file", token_file]
+        super().start(cgroups)
+        admin = ["--admin-url", self.url(self.ports[0] + 1), *self.admin_args]
+        self.access.token = run_weir(self.weir, "token", "create", "bench", "--allow", "all:/", *admin)
+        return self
 
 
 class BehindNginx(WeirServe):
