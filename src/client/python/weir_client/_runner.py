@@ -63,14 +63,13 @@ class Runner:
         """`finish` is the loop's last work."""
         self.process = os.getpid()
         self.threads = choose_threads()
-        self.loop = self.threads.new_loop()
         self._finish = finish
         self._is_stopped = False
         # No call may reach the loop after its tasks are cancelled, as it would wait for ever.
         # Unlike the locks of `threading`, gevent leaves this one as it is.
         self._submitting = _thread.RLock()
         self._stop = asyncio.Event()
-        self._join = self.threads.start(self._run_loop)
+        self.loop, self._join = self.threads.start(self._run_loop)
         _runners[self.loop] = self
 
     def is_running(self) -> bool:
@@ -117,19 +116,19 @@ class Runner:
         if self.process == os.getpid():
             self._join()
 
-    def _run_loop(self) -> None:
-        with contextlib.closing(self.loop):
-            stopped = self.loop.create_task(self._stop.wait())
+    def _run_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+        with contextlib.closing(loop):
+            stopped = loop.create_task(self._stop.wait())
             while not stopped.done():
                 # If a token function exits, its caller gets that exception, and other callers still need the loop.
                 with contextlib.suppress(SystemExit, KeyboardInterrupt):
-                    self.loop.run_until_complete(stopped)
+                    loop.run_until_complete(stopped)
             with self._submitting:
                 self._is_stopped = True
             try:
-                self.loop.run_until_complete(self._shut_down())
+                loop.run_until_complete(self._shut_down())
             finally:
-                del _runners[self.loop]
+                del _runners[loop]
 
     async def _shut_down(self) -> None:
         try:

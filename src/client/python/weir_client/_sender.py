@@ -28,7 +28,6 @@ REPEAT_STEP_SECONDS = 0.05
 # Without the bulk route, batches grow beyond this rate, so that the application keeps some CPU time. It bounds how many
 # requests begin, not how many are open, because those of an unavailable group would take all places.
 SINGLES_PER_SECOND = 300
-SINGLES_BURST_SECONDS = 0.1
 
 # An outbox cuts its batch only when it has its turn. It may be in several queues, and is skipped if it has no item then.
 Queue = deque[Outbox | Item]
@@ -80,9 +79,7 @@ class Sender:
 
     def hurry(self, outbox: Outbox) -> None:
         self._urgent.append(outbox)
-        if not self._is_hurried:
-            self._is_hurried = True
-            self._wake()
+        self._wake_once()
 
     async def stop(self) -> None:
         """Ends the keep-alives and checks that are still under way, once all writers have ended."""
@@ -98,6 +95,11 @@ class Sender:
     def _wake(self) -> None:
         call_soon(self.loop, self._advance)
 
+    def _wake_once(self) -> None:
+        if not self._is_hurried:
+            self._is_hurried = True
+            self._wake()
+
     def _tick(self, number: int) -> None:
         now = time.monotonic()
         self._outboxes = [outbox for outbox in self._outboxes if not outbox.has_ended()]
@@ -112,7 +114,7 @@ class Sender:
     def _repeat(self, item: Item, pause: float, is_single: bool) -> None:
         def enqueue() -> None:
             (self._singles if is_single else self._repeats).append(item)
-            self.loop.call_soon(self._advance)
+            self._wake_once()
 
         if pause:
             steps = math.ceil((self.loop.time() + pause) / REPEAT_STEP_SECONDS)
@@ -152,7 +154,8 @@ class Sender:
         """Before the interval is over, a bulk request takes only what cannot wait."""
         interval = self._interval()
         is_full = now >= self._interval_began + interval and bool(self._fresh or self._checks)
-        burst = SINGLES_PER_SECOND * max(SINGLES_BURST_SECONDS, interval)
+        # A round that is late does not catch up, so the rate falls when the process is short of CPU time.
+        burst = SINGLES_PER_SECOND * max(OVERTAKE_SECONDS, interval)
         self._singles_allowed = min(self._singles_allowed + SINGLES_PER_SECOND * (now - self._round_began), burst)
         self._round_began = now
         self._round.clear()
@@ -199,13 +202,15 @@ class Sender:
 
     def _finish(self, items: list[Item], task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        self._round.discard(task)
         if error := asyncio.CancelledError() if task.cancelled() else task.exception():
             if not isinstance(error, Exception):
                 error = WeirError(f"the request was interrupted: {error!r}", is_outcome_unknown=True)
             for item in items:
                 item.outbox.fail(error)
-        self._advance()
+        if task in self._round:
+            self._round.remove(task)
+            if not self._round:
+                self._advance()
 
 
 def drain(queue: Queue, now: float) -> Iterator[Item]:

@@ -12,10 +12,12 @@ from typing import Any, ParamSpec, TypeVar
 P = ParamSpec("P")
 T = TypeVar("T")
 
+Loop = asyncio.AbstractEventLoop
+
 FOREVER_SECONDS = 1e9
 
 
-def call_soon(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> bool:
+def call_soon(loop: Loop, callback: Callable[[], object]) -> bool:
     """Schedules a callback from any thread. Returns false if the loop is closed."""
     try:
         loop.call_soon_threadsafe(callback)
@@ -24,7 +26,7 @@ def call_soon(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -
     return True
 
 
-def running_loop() -> asyncio.AbstractEventLoop | None:
+def running_loop() -> Loop | None:
     try:
         return asyncio.get_running_loop()
     except RuntimeError:
@@ -37,16 +39,13 @@ def choose_threads() -> "Threads":
 
 
 class Threads:
-    def start(self, run: Callable[[], None]) -> Callable[[], object]:
-        """Starts a daemon thread. Returns a function that waits for its end."""
-        thread = threading.Thread(target=run, name="weir-client", daemon=True)
-        thread.start()
-        return thread.join
-
-    def new_loop(self) -> asyncio.AbstractEventLoop:
+    def start(self, run: Callable[[Loop], None]) -> tuple[Loop, Callable[[], object]]:
+        """Calls `run` with a new loop in a daemon thread. Returns the loop, and a function that waits for the thread."""
         loop = asyncio.new_event_loop()
         loop.set_default_executor(LastingExecutor())
-        return loop
+        thread = threading.Thread(target=run, args=[loop], name="weir-client", daemon=True)
+        thread.start()
+        return loop, thread.join
 
     def new_event(self) -> threading.Event:
         """An event that the calling thread waits for, and that another thread sets."""
@@ -71,24 +70,31 @@ class GeventThreads(Threads):
     refuses queries, and no second loop can start. So the loop gets a thread of the operating system.
     """
 
-    def start(self, run: Callable[[], None]) -> Callable[[], object]:
+    def start(self, run: Callable[[Loop], None]) -> tuple[Loop, Callable[[], object]]:
+        gevent = import_module("gevent")
+        application = gevent.get_hub()
+        loops: list[Loop] = []
+        started = HubEvent()
         ended = HubEvent()
 
         def run_with_hub() -> None:
-            hub = import_module("gevent").get_hub()
             try:
-                run()
+                # Its selector belongs to the thread that creates it.
+                loops.append(HubLoop(application))
+                started.set()
+                run(loops[0])
             except Exception:  # noqa: BLE001 (it must be printed before the program exits)
                 sys.excepthook(*sys.exc_info())
             finally:
-                hub.destroy(destroy_loop=True)
+                started.set()
                 ended.set()
+                gevent.get_hub().destroy(destroy_loop=True)
 
         import_module("gevent.monkey").get_original("_thread", "start_new_thread")(run_with_hub, ())
-        return ended.wait
-
-    def new_loop(self) -> asyncio.AbstractEventLoop:
-        return HubLoop()
+        started.wait()
+        if not loops:
+            raise RuntimeError("the client's event loop could not be created")
+        return loops[0], ended.wait
 
     def new_event(self) -> threading.Event:
         return HubEvent()
@@ -112,10 +118,10 @@ class HubEvent(threading.Event):
 class HubLoop(asyncio.SelectorEventLoop):
     """Runs the application's functions in greenlets of the application's thread, to which their sockets belong."""
 
-    def __init__(self) -> None:
+    def __init__(self, application: Any) -> None:
         super().__init__(import_module("gevent.selectors").GeventSelector())
         self._gevent = import_module("gevent")
-        self._application = self._gevent.get_hub()
+        self._application = application
 
     def run_in_executor(self, executor: object, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         future: asyncio.Future[T] = self.create_future()
