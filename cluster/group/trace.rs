@@ -39,7 +39,14 @@ impl Spans {
 
     pub(super) fn add(&mut self, other: Self) {
         if let Some(other) = other.0 {
-            Arc::make_mut(self.0.get_or_insert_default()).extend_from_slice(&other);
+            let spans = Arc::make_mut(self.0.get_or_insert_default());
+            for context in other.iter() {
+                // The items of a bulk request share its span.
+                let is_repeated = spans.last().is_some_and(|last| last.span().span_context() == context.span().span_context());
+                if !is_repeated {
+                    spans.push(context.clone());
+                }
+            }
         }
     }
 

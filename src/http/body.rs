@@ -76,6 +76,7 @@ pub(crate) struct BodyLimits<'a> {
 pub(crate) struct Incoming {
     body: Body,
     announced: Option<u64>,
+    received_bytes: u64,
     /// The client waits for `100 Continue`. On HTTP/1.1 the first poll sends it.
     expects_continue: bool,
     /// `100 Continue` cannot be sent over HTTP/2.
@@ -140,6 +141,7 @@ impl Incoming {
             .and_then(|value| value.parse().ok());
         Self {
             announced,
+            received_bytes: 0,
             expects_continue: parts.headers.contains_key(EXPECT) && !body.is_end_stream(),
             is_h2: parts.version == Version::HTTP_2,
             body,
@@ -149,6 +151,11 @@ impl Incoming {
     /// Whether the request is known to have no body.
     pub(crate) fn is_empty(&self) -> bool {
         self.announced == Some(0) || self.body.is_end_stream()
+    }
+
+    /// How much of the body has been read, also after an error.
+    pub(crate) fn received_bytes(&self) -> u64 {
+        self.received_bytes
     }
 
     /// Receives the whole body. Its bytes count against the budget until the [`Reservation`] is dropped.
@@ -199,7 +206,6 @@ impl Incoming {
         let timed_out = BodyError::TimedOut {
             idle_timeout: limits.idle_timeout,
         };
-        let mut total = 0_u64;
         loop {
             // Most bodies arrive with their head, and need no timer.
             let next = match poll_immediate(self.body.frame()).await {
@@ -232,7 +238,8 @@ impl Incoming {
                 continue;
             };
             awaits_h2_continue = false;
-            total += data.len() as u64;
+            self.received_bytes += data.len() as u64;
+            let total = self.received_bytes;
             if total > limit {
                 return Err(BodyError::TooLarge { limit });
             }
@@ -252,7 +259,7 @@ impl Incoming {
                 break;
             }
         }
-        if self.announced.is_some_and(|announced| announced != total) {
+        if self.announced.is_some_and(|announced| announced != self.received_bytes) {
             return Err(BodyError::Incomplete);
         }
         Ok(())

@@ -14,8 +14,9 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
-use http::{Method, StatusCode, Version};
+use http::{HeaderMap, Method, StatusCode, Version};
 use tower::Service;
+use weir_auth::Login;
 use weir_budget::{Client, OverBudget, Pressure};
 use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_protocol::{Clock, Fault, Streams, headers};
@@ -41,8 +42,8 @@ use crate::route::{Access, Route};
 use crate::settings::Settings;
 use crate::token_lease::TokenLease;
 use crate::{
-    alias, append, compression, control, create, delete, head, list, middleware, openapi, read, request_metrics, usage,
-    welcome,
+    alias, append, bulk, compression, control, create, delete, head, list, middleware, openapi, read, request_metrics,
+    usage, welcome,
 };
 
 /// Serves the whole protocol over [`Streams`]. Pass it to [`crate::serve()`].
@@ -162,6 +163,27 @@ impl FrontEnd {
         .await
     }
 
+    /// The state that needs no login.
+    pub(crate) fn app(&self) -> &Shared {
+        &self.app
+    }
+
+    /// Serves an item of a bulk request, for the client that has sent that.
+    pub(crate) fn serve_item(
+        &self,
+        login: Option<&Arc<Login>>,
+        client: ClientName<'_>,
+        route: &Route,
+        request: Request,
+    ) -> impl Future<Output = Response> {
+        let (caller, name) = match (login, client) {
+            (Some(login), ClientName::Caller(name)) => (caller_of(route, request.headers(), Arc::clone(login)), name),
+            _ => (Caller::Public, ""),
+        };
+        let handle = move |request| self.serve_caller(route, Ok(caller), name, request);
+        serve_for(&self.app, client, false, route, request, handle)
+    }
+
     async fn serve_caller(
         &self,
         route: &Route,
@@ -185,9 +207,9 @@ impl FrontEnd {
                 return route.refuse(error.into());
             }
         }
-        let is_producer = is_producer(route, &parts);
+        let is_producer = is_producer(route, &parts.headers);
         let is_read = parts.method.is_safe();
-        let mut response = dispatch(&app, route, Request::from_parts(parts, body)).await;
+        let mut response = dispatch(self, &app, route, Request::from_parts(parts, body)).await;
         let Some(session) = app.session() else { return response };
         // A long-poll may have waited across a revocation.
         if is_read
@@ -220,11 +242,7 @@ impl FrontEnd {
                 let login = login::authenticate(&logins.policies, &*self.app.clock, request);
                 let login = login.map_err(|problem| Box::new(route.refuse(problem)))?;
                 note_login(&request.extensions, &login);
-                if is_producer(route, request) {
-                    Ok(Caller::Producer(login))
-                } else {
-                    Ok(Caller::Client(login))
-                }
+                Ok(caller_of(route, &request.headers, Arc::new(login)))
             }
             (Access::Public, _) | (Access::Login, None) => Ok(Caller::Public),
         }
@@ -332,10 +350,11 @@ fn claim_connection(request: &Request, client: Client, is_stranger: bool) -> Res
 }
 
 /// Calls the handler of `route`.
-async fn dispatch(app: &Shared, route: &Route, request: Request) -> Response {
+async fn dispatch(front_end: &FrontEnd, app: &Shared, route: &Route, request: Request) -> Response {
     // The other handlers are boxed, so that they do not enlarge the future of an append.
     let mut response = match route {
         Route::Append => return append::handle(app, request).await,
+        Route::Bulk => bulk::handle(front_end, app, request).await,
         Route::Read => {
             compression::around(|request| Box::pin(read::handle(Shared::clone(app), request)), request).await
         }
@@ -348,7 +367,11 @@ async fn dispatch(app: &Shared, route: &Route, request: Request) -> Response {
         Route::OpenApi => openapi::handle(request.method()),
         Route::Welcome => welcome::handle(app),
         Route::WrongMethod(allowed) => Problem::method_not_allowed(allowed).into_response(),
-        Route::NoName => Problem::from(NameError::Empty).into_response(),
+        // The conversion would respond as to a control path.
+        Route::InvalidName(NameError::Reserved) => {
+            Problem::new(Code::InvalidName, "the segment __ds is reserved").into_response()
+        }
+        Route::InvalidName(error) => Problem::from(*error).into_response(),
         Route::UnknownPath => {
             let detail = format!(
                 "no resource at {}; streams are under {STREAM_ROOT}/",
@@ -375,9 +398,18 @@ fn unread_bytes(request: &Parts, body: &Body) -> Option<u64> {
     Some(body.size_hint().upper().map_or(window, |bytes| bytes.min(window)))
 }
 
+/// How a request with this login counts against the limits.
+fn caller_of(route: &Route, request: &HeaderMap, login: Arc<Login>) -> Caller {
+    match route {
+        Route::Bulk => Caller::Bulk(login),
+        _ if is_producer(route, request) => Caller::Producer(login),
+        _ => Caller::Client(login),
+    }
+}
+
 /// Whether the request is a write of an idempotent producer.
-fn is_producer(route: &Route, request: &Parts) -> bool {
-    matches!(route, Route::Append) && request.headers.contains_key(headers::PRODUCER_ID)
+fn is_producer(route: &Route, request: &HeaderMap) -> bool {
+    matches!(route, Route::Append) && request.contains_key(headers::PRODUCER_ID)
 }
 
 impl<B> Service<http::Request<B>> for FrontEnd

@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use axum::response::Response;
 use http::StatusCode;
-use weir_protocol::{Consistency, Described, Lifetime, StreamMetadata, headers};
+use weir_protocol::{Consistency, Described, Incarnation, Lifetime, StreamMetadata, StreamName, headers};
 
 use crate::app::App;
 use crate::problem::Problem;
@@ -14,10 +14,20 @@ pub(crate) async fn handle(app: &App, request: Request) -> Result<Response, Prob
     let name = request::stream_name(request.uri())?;
     let consistency = request::consistency(request.headers(), &Query::of(request.uri()))?;
     let expected = conditions::incarnation(request.headers())?;
-    let mut metadata = app.streams.head_described(&name, consistency).await?;
+    let result = head(app, &name, consistency, expected).await;
+    result.map_err(|problem| problem.about(&name))
+}
+
+async fn head(
+    app: &App,
+    name: &StreamName,
+    consistency: Consistency,
+    expected: Option<Incarnation>,
+) -> Result<Response, Problem> {
+    let mut metadata = app.streams.head_described(name, consistency).await?;
     // A lagging replica may still have the previous incarnation.
     if consistency == Consistency::Eventual && conditions::check_incarnation(expected, metadata.incarnation).is_err() {
-        metadata = app.streams.head_described(&name, Consistency::Linearizable).await?;
+        metadata = app.streams.head_described(name, Consistency::Linearizable).await?;
     }
     conditions::check_incarnation(expected, metadata.incarnation)?;
     Ok(respond(&metadata))

@@ -17,6 +17,7 @@
 //! | `admission` | counts bodies and JSON responses against limits and budgets |
 //! | `guard`, `subscription_guard` | check the rights of every operation, below all handlers |
 //! | `create`, `append`, `trim`, `delete`, `head`, `read`, `list`, `usage` | one file per operation |
+//! | `bulk/` | one request that appends to many streams |
 //! | `retention`, `writer_timeout` | the headers with a stream's own limits |
 //! | `catch_up/` | streams stored messages to a reader |
 //! | `tail` | finds the last messages, and pages backwards |
@@ -73,6 +74,7 @@ mod backlog;
 mod bearer;
 mod body;
 mod budgets;
+mod bulk;
 mod caching;
 mod catch_up;
 mod chunks;

@@ -35,7 +35,7 @@ pub struct Logins {
 
 /// A request's login, and the state needed to check that it is still valid.
 pub(crate) struct Session {
-    login: Login,
+    login: Arc<Login>,
     policies: Policies,
     clock: Arc<dyn Clock>,
     limiter: Option<Arc<Limiter>>,
@@ -52,10 +52,12 @@ pub(crate) struct Session {
 /// Who sends a request. Each kind has limits of its own, so that clients behind one proxy do not use up each other's.
 pub(crate) enum Caller {
     /// A client that has logged in, or is anonymous.
-    Client(Login),
+    Client(Arc<Login>),
     /// A client that appends with producer headers. The official `IdempotentProducer` never retries a 429, and loses that
     /// batch and all later ones. So the limits delay it instead.
-    Producer(Login),
+    Producer(Arc<Login>),
+    /// A client that sends a bulk request. Its items count against the limits in its place.
+    Bulk(Arc<Login>),
     /// A worker with a valid wake token, named by the subscription's owner. It is counted apart from the owner's other
     /// requests, so that reading a large backlog does not cost it its lease.
     Worker(String),
@@ -70,7 +72,7 @@ impl Caller {
     pub(crate) fn name(&self, request: &Parts) -> String {
         let address = Network::of(&request.extensions).to_string();
         match self {
-            Self::Client(login) | Self::Producer(login) => login.client(&address),
+            Self::Client(login) | Self::Producer(login) | Self::Bulk(login) => login.client(&address),
             Self::Worker(owner) => format!("workers of {owner}"),
             Self::Public => format!("public {address}"),
             Self::Refused => format!("refused {address}"),
@@ -112,15 +114,16 @@ pub(crate) fn authenticate(policies: &Policies, clock: &dyn Clock, request: &Par
 }
 
 impl Session {
-    /// Counts a request against its caller's limit. Only clients and producers have rights.
+    /// Counts a request against its caller's limit. Only a caller with a login has rights.
     pub(crate) fn open(logins: &Logins, clock: &Arc<dyn Clock>, caller: Caller, client: String) -> Result<Self, Fault> {
         let delay = match (&caller, &logins.limiter) {
             (Caller::Producer(_), Some(limiter)) => Some(limiter.enqueue(&client).map_err(refused)?),
             _ => None,
         };
+        let is_counted = delay.is_some() || matches!(caller, Caller::Bulk(_));
         let (login, policies) = match caller {
-            Caller::Client(login) | Caller::Producer(login) => (login, logins.policies.clone()),
-            _ => (Login::of_nobody(), no_policies()),
+            Caller::Client(login) | Caller::Producer(login) | Caller::Bulk(login) => (login, logins.policies.clone()),
+            _ => (Arc::new(Login::of_nobody()), no_policies()),
         };
         let session = Self {
             login,
@@ -132,7 +135,7 @@ impl Session {
             denial: OnceLock::new(),
             limit: OnceLock::new(),
         };
-        if delay.is_none() {
+        if !is_counted {
             session.spend(Use::Request)?;
         }
         Ok(session)
@@ -141,7 +144,7 @@ impl Session {
     /// The login of a request that has none, and may do nothing.
     pub(crate) fn of_nobody(clock: &Arc<dyn Clock>) -> Self {
         Self {
-            login: Login::of_nobody(),
+            login: Arc::new(Login::of_nobody()),
             policies: no_policies(),
             clock: Arc::clone(clock),
             limiter: None,
@@ -160,6 +163,11 @@ impl Session {
     /// What the login allows.
     pub(crate) fn login(&self) -> &Login {
         &self.login
+    }
+
+    /// The login, and the name under which its usage is counted.
+    pub(crate) fn identity(&self) -> (Arc<Login>, String) {
+        (Arc::clone(&self.login), self.client.clone())
     }
 
     /// Checks whether the login holds and has `right` on the stream `name`.

@@ -69,6 +69,7 @@ codes! {
     InvalidJson = BAD_REQUEST "invalid-json" "The body is not valid JSON";
     JsonTooDeep = BAD_REQUEST "json-too-deep" "The JSON is nested too deep";
     EmptyJsonArray = BAD_REQUEST "empty-json-array" "An empty JSON array appends nothing";
+    InvalidBulk = BAD_REQUEST "invalid-bulk" "The bulk request is not valid";
     BodyTooLarge = PAYLOAD_TOO_LARGE "body-too-large" "The body is too large";
     BodyTimeout = REQUEST_TIMEOUT "body-timeout" "The body took too long to arrive";
     BodyIncomplete = BAD_REQUEST "body-incomplete" "The body is incomplete";

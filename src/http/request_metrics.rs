@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use weir_protocol::headers;
 use weir_protocol::name::STREAM_ROOT;
 
-use crate::reserved;
+use crate::{bulk, reserved};
 
 /// Describes the metrics to the recorder.
 pub(crate) fn describe() {
@@ -38,6 +38,7 @@ pub(crate) fn describe() {
 pub(crate) enum Operation {
     Create,
     Append,
+    Bulk,
     Trim,
     Delete,
     Head,
@@ -64,6 +65,7 @@ impl Operation {
             (&Method::PUT, true) => Self::Create,
             (&Method::POST, true) if has_trim_header(request) => Self::Trim,
             (&Method::POST, true) => Self::Append,
+            (&Method::POST, false) if path == bulk::PATH => Self::Bulk,
             (&Method::DELETE, true) => Self::Delete,
             (&Method::GET, false) if matches!(path, "/v1/streams" | "/v1/subscriptions") => Self::List,
             _ => Self::Other,
@@ -83,6 +85,7 @@ impl Operation {
         match self {
             Self::Create => "create",
             Self::Append => "append",
+            Self::Bulk => "bulk",
             Self::Trim => "trim",
             Self::Delete => "delete",
             Self::Head => "head",

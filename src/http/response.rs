@@ -19,7 +19,7 @@ const TRUE: HeaderValue = HeaderValue::from_static("true");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 /// Capacity for the headers of any response, including those of `middleware` and hyper, so that the map never grows.
-const HEADERS: usize = 16;
+pub(crate) const HEADERS: usize = 16;
 
 const TEXT_BLOCK_BYTES: usize = 2048;
 const USUAL_TEXT_BYTES: usize = 128;
@@ -113,6 +113,14 @@ pub(crate) fn describe<T>(headers: &mut HeaderMap, stream: &Described<T>) {
 /// Forbids caches to store a response.
 pub(crate) fn no_store(headers: &mut HeaderMap) {
     headers.insert(CACHE_CONTROL, NO_STORE);
+}
+
+/// Asks proxies to pass on each piece of a response at once.
+pub(crate) fn no_buffering(headers: &mut HeaderMap) {
+    headers.insert(
+        HeaderName::from_static("x-accel-buffering"),
+        HeaderValue::from_static("no"),
+    );
 }
 
 /// Adds a name to `Vary`, on one line: some caches read only one.

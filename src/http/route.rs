@@ -3,17 +3,19 @@
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use http::Method;
-use weir_protocol::name::STREAM_ROOT;
+use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_subscription::Root;
 
 use crate::envelope::ControlError;
 use crate::middleware::STREAM_METHODS;
 use crate::problem::Problem;
-use crate::{Roots, list, openapi, reserved, subscription_list, usage, welcome};
+use crate::{Roots, bulk, list, openapi, reserved, subscription_list, usage, welcome};
 
 /// The handler of a request.
 pub(crate) enum Route {
     Append,
+    /// Appends to many streams.
+    Bulk,
     Read,
     Head,
     Create,
@@ -30,8 +32,8 @@ pub(crate) enum Route {
     Welcome,
     /// The path has only these methods.
     WrongMethod(&'static str),
-    /// The root of the streams, without a name.
-    NoName,
+    /// The root of the streams without a name, or an item of a bulk request that names no stream.
+    InvalidName(NameError),
     UnknownPath,
 }
 
@@ -73,7 +75,7 @@ impl Route {
         }
         match name {
             Some(name) if reserved::has(name) => Self::Control(Resource::parse(name), None),
-            Some("") => Self::NoName,
+            Some("") => Self::InvalidName(NameError::Empty),
             Some(_) => match *request.method() {
                 Method::POST => Self::Append,
                 Method::GET => Self::Read,
@@ -82,7 +84,11 @@ impl Route {
                 Method::DELETE => Self::Delete,
                 _ => Self::WrongMethod(STREAM_METHODS),
             },
-            None if path == STREAM_ROOT => Self::NoName,
+            None if path == STREAM_ROOT => Self::InvalidName(NameError::Empty),
+            None if path == bulk::PATH => match *request.method() {
+                Method::POST => Self::Bulk,
+                _ => Self::WrongMethod("POST, OPTIONS"),
+            },
             None if path == list::PATH => Self::List.if_read(request.method()),
             None if path == usage::PATH => Self::Usage.if_read(request.method()),
             None if path == subscription_list::PATH => Self::Control(Resource::List, None),

@@ -56,7 +56,7 @@ struct TableState {
 pub(crate) struct Connection {
     id: u64,
     table: Arc<ConnectionTable>,
-    pub(super) backlog: Arc<Backlog>,
+    pub(crate) backlog: Arc<Backlog>,
     state: Mutex<ConnectionState>,
     /// The memory of the pieces of responses that wait for the client.
     untaken_bytes: AtomicU64,

@@ -68,11 +68,7 @@ pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extens
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     response::set_incarnation(headers, Some(incarnation));
     response::describe(headers, &stream);
-    // Buffering proxies would delay events.
-    headers.insert(
-        HeaderName::from_static("x-accel-buffering"),
-        HeaderValue::from_static("no"),
-    );
+    response::no_buffering(headers);
     if let Some(end) = end {
         response::position(headers, end, true, true);
     }

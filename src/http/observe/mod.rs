@@ -22,8 +22,8 @@ use tower::Service;
 use tracing::Level;
 
 use record::Record;
-pub(crate) use record::note_operation;
 pub use record::{ACCESS_LOG_TARGET, note_login};
+pub(crate) use record::{ItemLog, note_operation};
 
 /// What is recorded of the requests to one port.
 #[derive(Debug, Clone, Copy, Default)]
@@ -103,9 +103,8 @@ impl<F: Future<Output = Result<Response, Infallible>> + Unpin> Future for Respon
         let entered = record.as_deref().map(Record::enter);
         let Ok(mut response) = ready!(Pin::new(response).poll(cx));
         drop(entered);
-        // Dropping the record writes it.
-        if let Some(mut record) = record.take() {
-            record.status = Some(response.status());
+        if let Some(record) = record.take() {
+            record.finish(response.status());
         }
         if let Some(id) = id.take() {
             if response.status() == StatusCode::INTERNAL_SERVER_ERROR {

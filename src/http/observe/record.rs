@@ -54,18 +54,54 @@ pub(crate) fn note_operation<B>(request: &Request<B>, operation: Operation) {
     }
 }
 
-/// A request in progress. It is written when it is dropped, so that cancelled requests are recorded as well.
-pub(super) struct Record {
+/// Gives each item of a bulk request a line in the access log, with the id of that request. Every request that is logged has
+/// this extension.
+#[derive(Clone)]
+pub(crate) struct ItemLog {
+    head: Arc<Head>,
+    notes: Arc<Notes>,
+}
+
+impl ItemLog {
+    pub(crate) fn of(request: &Extensions) -> Option<Self> {
+        request.get().cloned()
+    }
+
+    /// Begins the record of an item. It has no span of its own.
+    pub(crate) fn begin(&self, operation: Operation, stream: Option<StreamName>) -> Box<Record> {
+        let notes = Notes {
+            login: self.notes.login.clone(),
+            operation: operation.into(),
+            stream: stream.map(OnceLock::from).unwrap_or_default(),
+        };
+        Box::new(Record {
+            head: Arc::clone(&self.head),
+            started: Instant::now(),
+            notes: Arc::new(notes),
+            trace: Context::new(),
+            log_span: tracing::Span::none(),
+            status: None,
+        })
+    }
+}
+
+/// What is known of a request when it arrives.
+struct Head {
     observer: Observer,
     id: String,
     method: Method,
     path: String,
     client: Option<IpAddr>,
+}
+
+/// A request in progress. It is written when it is dropped, so that cancelled requests are recorded as well.
+pub(crate) struct Record {
+    head: Arc<Head>,
     started: Instant,
     notes: Arc<Notes>,
     trace: Context,
     log_span: tracing::Span,
-    pub(super) status: Option<StatusCode>,
+    status: Option<StatusCode>,
 }
 
 impl Record {
@@ -80,10 +116,10 @@ impl Record {
             let span = SpanBuilder::from_name(method.to_string()).with_kind(SpanKind::Server);
             trace = trace.with_span(span.start_with_context(&global::tracer("weir"), &trace));
         }
-        Box::new(Self {
+        // At this level, lines of every level carry the id.
+        let log_span = tracing::error_span!("request", request_id = id, %method);
+        let head = Arc::new(Head {
             observer,
-            // At this level, lines of every level carry the id.
-            log_span: tracing::error_span!("request", request_id = id, %method),
             id: id.to_owned(),
             method,
             path: redact_path(without_link(request.uri().path()))
@@ -94,11 +130,26 @@ impl Record {
                 .extensions()
                 .get()
                 .map(|ClientAddress(address)| address.to_canonical()),
+        });
+        if observer.access_log {
+            request.extensions_mut().insert(ItemLog {
+                head: Arc::clone(&head),
+                notes: Arc::clone(&notes),
+            });
+        }
+        Box::new(Self {
+            head,
+            log_span,
             started: Instant::now(),
             notes,
             trace,
             status: None,
         })
+    }
+
+    /// Writes the record, with the response's status.
+    pub(crate) fn finish(mut self, status: StatusCode) {
+        self.status = Some(status);
     }
 
     /// Attributes this thread's log lines and spans to the request, until the result is dropped.
@@ -116,14 +167,14 @@ impl Record {
         let trace = context.is_valid().then_some(context);
         tracing::info!(
             target: ACCESS_LOG_TARGET,
-            request_id = self.id,
-            port = self.observer.port,
-            method = self.method.as_str(),
-            path = self.path,
+            request_id = self.head.id,
+            port = self.head.observer.port,
+            method = self.head.method.as_str(),
+            path = self.head.path,
             operation = self.notes.operation.get().map(|operation| operation.label()),
             stream = self.stream().as_deref(),
             login = self.notes.login.get(),
-            client = self.client.map(tracing::field::display),
+            client = self.head.client.map(tracing::field::display),
             status = self.status.map(|status| status.as_u16()),
             duration_ms = self.started.elapsed().as_micros() as f64 / 1000.0,
             trace_id = trace.map(|trace| tracing::field::display(trace.trace_id())),
@@ -138,11 +189,11 @@ impl Record {
         }
         let stream = self.stream();
         let texts = [
-            ("http.request.method", Some(self.method.as_str())),
-            ("url.path", Some(&*self.path)),
+            ("http.request.method", Some(self.head.method.as_str())),
+            ("url.path", Some(&*self.head.path)),
             ("user.name", self.notes.login.get().map(String::as_str)),
-            ("weir.port", Some(self.observer.port)),
-            ("weir.request_id", Some(&*self.id)),
+            ("weir.port", Some(self.head.observer.port)),
+            ("weir.request_id", Some(&*self.head.id)),
             ("weir.stream", stream.as_deref()),
         ];
         span.set_attributes(
@@ -162,7 +213,7 @@ impl Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
-        if self.observer.access_log {
+        if self.head.observer.access_log {
             self.log();
         }
         if self.trace.span().is_recording() {

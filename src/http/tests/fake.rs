@@ -99,6 +99,8 @@ pub(crate) struct Fake {
     pub(crate) before_head: Mutex<Option<&'static str>>,
     /// If present, each watch takes a permit, or waits for one.
     pub(crate) watches: Mutex<Option<Arc<Semaphore>>>,
+    /// Appends to this stream wait until the semaphore has a permit.
+    pub(crate) stalled: Mutex<Option<(&'static str, Arc<Semaphore>)>>,
     /// If present, a message beyond a read's limit waits for this memory, as in a node.
     pub(crate) working_memory: Mutex<Option<Arc<Budget>>>,
     /// The bytes of such messages that are in memory.
@@ -246,6 +248,12 @@ impl Streams for Fake {
             kept.push(append.clone());
         }
         injected(&self.next_append)?;
+        let stalled = self.stalled.lock().clone();
+        if let Some((stream, gate)) = stalled
+            && stream == name.as_str()
+        {
+            drop(gate.acquire().await);
+        }
         let mut entries = self.entries.lock();
         let entry = entries.get_mut(name.as_str()).ok_or(AppendError::NotFound)?;
         if entry.is_gone {

@@ -5,6 +5,7 @@
 mod admission;
 mod append;
 mod broadcast;
+mod bulk;
 mod catch_up;
 mod compat;
 mod compress;

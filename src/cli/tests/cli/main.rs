@@ -8,6 +8,7 @@ mod backup;
 mod bench;
 mod browse;
 mod browser;
+mod bulk;
 mod cert;
 mod client;
 mod cluster;

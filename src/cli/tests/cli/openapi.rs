@@ -179,6 +179,9 @@ fn client_port_matches_openapi() {
         &json!({"streams": ["other"]}),
     );
     api.call("post", stream, &json!([1]));
+    for name in [ID, "missing"] {
+        api.call("post", "/v1/bulk", &json!([{"stream": name, "json": [2]}]));
+    }
     eventually("the wake is announced", || {
         api.send("get", "/v1/stream/wakes", &Value::Null)
             .text()
