@@ -11,6 +11,7 @@ from . import _bulk as bulk
 from ._connection import NOT_SENT, Call, Connection, Progress, describe, log, refused, unanswered
 from ._errors import WeirError, is_problem
 from ._items import Item
+from ._pool import retire_connection
 from ._repeat import is_worth_repeating
 
 # After so many bulk requests in a row that Weir has not answered, the route counts as missing.
@@ -122,8 +123,11 @@ class Delivery:
                     raise httpx.DecodingError("the response has a result for an unknown item")
                 if 200 <= result["status"] < 300:
                     item.outbox.accept(item, result["status"], result["headers"])
-                else:
-                    self._fail_item(node, item, bulk.error_response(result), request)
+                    continue
+                if result["status"] == httpx.codes.SERVICE_UNAVAILABLE:
+                    # Weir closes the connection after a single request's 503, so that a load balancer chooses again.
+                    retire_connection(response)
+                self._fail_item(node, item, bulk.error_response(result), request)
         if pending:
             raise httpx.ReadError("the response has ended without the item's result")
 

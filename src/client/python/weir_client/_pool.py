@@ -60,8 +60,14 @@ class Pools(Transport):
         is_bulk = request.extensions["is_bulk"]
         key = (asyncio.get_running_loop(), request.url.scheme, request.url.netloc, is_bulk)
         if key not in self._pools:
+            self._forget_closed_loops()
             self._pools[key] = Pool(self._new_bulk_transport if is_bulk else self._new_transport)
         return await self._pools[key].send(request)
+
+    def _forget_closed_loops(self) -> None:
+        for key in self._pools.copy():
+            if key[0].is_closed():
+                self._pools.pop(key, None)
 
     async def aclose(self) -> None:
         for (loop, *_), pool in self._pools.copy().items():
@@ -94,6 +100,8 @@ class Pool:
             await self.give_back(transport, is_reusable=False)
             raise
         response.stream = Body(cast(httpx.AsyncByteStream, response.stream), self, transport)
+        if request.extensions["is_bulk"]:
+            response.extensions["retire"] = response.stream.retire
         return response
 
     def note_failure(self, error: BaseException) -> None:
@@ -122,6 +130,10 @@ class Body(httpx.AsyncByteStream):
         self._pool = pool
         self._transport = transport
         self._is_complete = False
+        self._is_retired = False
+
+    def retire(self) -> None:
+        self._is_retired = True
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         while (chunk := await self._next_chunk()) is not None:
@@ -140,9 +152,14 @@ class Body(httpx.AsyncByteStream):
         is_reusable = False
         try:
             await self._stream.aclose()
-            is_reusable = self._is_complete
+            is_reusable = self._is_complete and not self._is_retired
         finally:
             await self._pool.give_back(self._transport, is_reusable)
+
+
+def retire_connection(bulk_response: httpx.Response) -> None:
+    """Closes the connection after this response."""
+    bulk_response.extensions["retire"]()
 
 
 @contextlib.contextmanager
