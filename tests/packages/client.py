@@ -1,4 +1,9 @@
-"""The Python package. PROXIES are faulty proxies before the NODES."""
+"""
+The Python package. PROXIES are faulty proxies before the NODES.
+
+It needs the packages of `requirements.txt` in this directory, and in WEIR the path of the server, which makes certificates,
+and runs a further cluster whose nodes a test kills.
+"""
 
 import asyncio
 import contextlib
@@ -11,29 +16,13 @@ import tempfile
 import threading
 import time
 import unittest
-import uuid
 import weakref
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import httpx
+from support import NODES, PATIENT, PROXIES, TEXT, TOKEN, Case, collect, new_name, run_program, weir
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
-
-NODES = os.environ["NODES"].split()
-PROXIES = os.environ["PROXIES"].split()
-TOKEN = os.environ["TOKEN"]
-PATIENT = {"token": TOKEN, "timeout": 1.5, "retry_for": 300}
-TEXT = 'Grüße 🌊 \u2028 \x85 \r\n data: "x" \\ \ud800'
-
-weir = Weir(NODES, token=TOKEN)
-
-
-def new_name():
-    return f"tests/{uuid.uuid4()}"
-
-
-def collect(batches):
-    return [message for batch in batches for message in batch.messages]
 
 
 def plan(number):
@@ -41,27 +30,6 @@ def plan(number):
     rng = random.Random(f"{os.environ['SEED']} {number}")
     messages = [[n, TEXT] if n % 67 else {"large": "x" * rng.randrange(400_000)} for n in range(200)]
     return [(message, rng.random() > 0.05 and rng.random() / 100) for message in messages]
-
-
-def run_program(name, code):
-    start = f"""
-import multiprocessing, os, sys, threading, weir_client
-name = {name!r}
-def connect():
-    return weir_client.Weir({NODES!r}, token=os.environ["TOKEN"])
-def in_child(target):
-    child = multiprocessing.get_context("fork").Process(target=target, daemon=True)
-    child.start()
-    child.join(60)
-    sys.exit(child.exitcode != 0)
-def in_daemon(target):
-    thread = threading.Thread(target=target, daemon=True)
-    thread.start()
-    thread.join()
-"""
-    return subprocess.run(
-        [sys.executable, "-c", start + code], check=False, capture_output=True, text=True, timeout=120
-    )
 
 
 def first_post_gets(replace):
@@ -79,13 +47,7 @@ def first_post_gets(replace):
     return mock.patch.object(httpx.AsyncClient, "send", replacing)
 
 
-class Tests(unittest.TestCase):
-    def assert_fails(self, type, work):
-        with self.assertRaises(WeirError) as caught:
-            work()
-        self.assertEqual(caught.exception.type, type)
-        return caught.exception
-
+class Tests(Case):
     def assert_exchanged(self, name, number, followed):
         expected = [message for message, _ in plan(number)]
         self.assertTrue(weir.read(name).messages == expected, "stored")
@@ -124,11 +86,12 @@ class Tests(unittest.TestCase):
             async with AsyncWeir(PROXIES, **PATIENT) as client:
                 await asyncio.gather(*(exchange_async(client, number) for number in range(4, 8)))
 
-        with ThreadPoolExecutor(12) as pool, Weir(PROXIES, **PATIENT) as faulty:
+        with ThreadPoolExecutor(12) as pool, Weir(PROXIES, **PATIENT) as faulty, self.assertLogs("httpx") as logs:
             works = [pool.submit(append_singly), *(pool.submit(exchange, number) for number in range(4))]
             asyncio.run(exchange_all())
             for work in works:
                 work.result()
+        self.assertIn('/v1/bulk "HTTP/1.1 200', str(logs.output))
 
     def test_plain_append_is_not_repeated(self):
         name = new_name()
@@ -291,16 +254,6 @@ next(suspended := tokens())
                     self.assert_fails("incarnation-mismatch", write)
                 self.assertEqual((weir.read(name).messages, weir.head(name).closed), ([], False))
 
-    def test_idle_writer_survives_a_full_disk(self):
-        refused = threading.Event()
-
-        def refuse():
-            refused.set()
-            return httpx.Response(507, json={"type": "urn:weir:problem:storage-full", "detail": ""})
-
-        with first_post_gets(refuse), weir.writer(new_name(), create={"writer_timeout_seconds": 300}):
-            self.assertTrue(refused.wait(120))
-
     def test_unused_client_flushes_and_ends_its_thread(self):
         name = new_name()
         before = set(threading.enumerate())
@@ -366,6 +319,13 @@ next(suspended := tokens())
         self.assertRaises(TypeError, weir.create, "a", ttl=5)
         self.assertRaises(TypeError, weir.append, "a", {"text": "no list"})
         self.assertRaises(ValueError, Weir, "localhost:4437")
+        for interval in [-1, float("nan"), float("inf")]:
+            self.assertRaises(ValueError, Weir, NODES, send_interval=interval)
+
+
+def load_tests(loader, tests, _):
+    tests.addTests(loader.loadTestsFromNames(["connections", "sender", "threads", "outages"]))
+    return tests
 
 
 unittest.main()

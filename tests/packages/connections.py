@@ -1,0 +1,153 @@
+"""The connections of the Python package, and what may stand between it and the nodes."""
+
+import asyncio
+import contextlib
+import itertools
+import os
+import ssl
+import subprocess
+import tempfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+from gateway import NDJSON, Gateway
+from support import NODES, PATIENT, TOKEN, Case, collect, new_name, weir
+from weir_client import AsyncWeir, Weir
+
+
+class Connections(Case):
+    def setUp(self):
+        self.gateway = self.enterContext(Gateway(NODES[0]))
+        self.name = new_name()
+        weir.create(self.name)
+
+    def test_cancellation_ends_a_task_in_any_turn(self):
+        async def append(client):
+            while True:
+                await client.append(self.name, [1])
+
+        async def follow(client):
+            async for _ in client.follow(self.name):
+                pass
+
+        async def write(client):
+            writer = await client.writer(self.name)
+            while True:
+                writer.append(1)
+                await writer.flush()
+
+        async def cancel_all():
+            async with AsyncWeir(NODES, token=lambda: TOKEN) as client:
+                for work, turns in itertools.product([append, follow, write], range(40)):
+                    task = asyncio.create_task(work(client))
+                    for _ in range(turns):
+                        await asyncio.sleep(0)
+                    task.cancel()
+                    await asyncio.wait([task], timeout=30)
+                    self.assertTrue(task.cancelled(), (work.__name__, turns))
+
+        asyncio.run(cancel_all())
+
+    def fill_pool(self, client, size):
+        """Sends requests that all must be open at the same time."""
+        barrier = threading.Barrier(size, timeout=60)
+        self.gateway.rule = lambda exchange: (barrier.wait(), exchange.respond(200, {"stream-next-offset": "0"}))
+        with ThreadPoolExecutor(size) as pool:
+            list(pool.map(client.head, [self.name] * size))
+
+    def test_many_connections_are_kept_also_beside_followers(self):
+        with Weir(self.gateway.url, token=TOKEN, timeout=60) as client, contextlib.ExitStack() as followers:
+            for _ in range(35):
+                next(followers.enter_context(contextlib.closing(client.follow(self.name))))
+            for _ in range(3):
+                self.fill_pool(client, 35)
+            # On a slow machine, some may have expired.
+            self.assertLess(len(self.gateway.connections), 3 * 35)
+
+    def test_retry_avoids_the_idle_connections_of_a_silent_node(self):
+        def silence_old(exchange):
+            if exchange in old:
+                tried.append(exchange)
+                exchange.stay_silent()
+
+        with Weir(self.gateway.url, **PATIENT) as client:
+            self.fill_pool(client, 4)
+            old, tried = list(self.gateway.connections), []
+            self.gateway.rule = silence_old
+            client.head(self.name)
+        self.assertEqual(len(tried), 1)
+
+    def test_writer_and_follower_leave_a_node_that_falls_silent(self):
+        def fall_silent(exchange):
+            def chunks():
+                yield b"\n"
+                exchange.stay_silent()
+
+            if exchange.command != "HEAD":
+                events = {"content-type": "text/event-stream"}
+                exchange.respond(200, NDJSON if exchange.items else events, chunks())
+
+        self.gateway.rule = fall_silent
+        nodes = [self.gateway.url, NODES[1]]
+        with ThreadPoolExecutor() as pool, Weir(nodes, **PATIENT) as reading, Weir(nodes, **PATIENT) as writing:
+            followed = pool.submit(collect, reading.follow(self.name))
+            with writing.writer(self.name) as writer:
+                writer.append(1)
+            self.assertEqual(followed.result(60), [1])
+
+    def test_writer_and_follower_outlast_the_errors_of_a_cdn(self):
+        self.gateway.rule = lambda exchange: exchange.respond(statuses.pop()) if statuses else None
+        statuses = []
+        with Weir(self.gateway.url, token=TOKEN) as client, client.writer(self.name) as writer:
+            statuses += [521, 530, 599]
+            writer.append(1)
+        statuses += [500, 521]
+        with Weir(self.gateway.url, token=TOKEN, retry_for=0) as client:
+            self.assertEqual(collect(client.follow(self.name)), [1])
+
+    def test_streamed_body_is_repeated_whole(self):
+        async def body():
+            yield b"[1,"
+            yield b"2]"
+
+        refusals = ["unavailable"]
+        self.gateway.rule = lambda exchange: exchange.refuse(503, refusals.pop()) if refusals else None
+        with Weir(self.gateway.url, token=TOKEN) as client:
+            client.request("POST", f"/v1/stream/{self.name}", headers={"content-type": "application/json"}, body=body())
+        self.assertEqual(weir.read(self.name).messages, [1, 2])
+
+    def test_proxy_variables_count(self):
+        for exempt, is_proxied in [("127.0.0.1", False), ("", True)]:
+            with mock.patch.dict(os.environ, http_proxy=self.gateway.url, no_proxy=exempt):
+                client = Weir(NODES[0], token=TOKEN)
+            with client:
+                client.writer(self.name).append(1)
+            self.assertEqual(bool(self.gateway.bulks), is_proxied)
+
+    def test_bulk_requests_check_certificates_and_carry_cookies(self):
+        def issue():
+            """Gives the gateway a certificate from a new authority, whose file it returns."""
+            directory = self.enterContext(tempfile.TemporaryDirectory())
+            for arguments in [["ca"], ["node", "localhost", "127.0.0.1"]]:
+                command = [os.environ["WEIR"], "cert", *arguments, "--dir", directory]
+                subprocess.run(command, env={}, check=True, capture_output=True)
+            tls.load_cert_chain(f"{directory}/localhost.crt", f"{directory}/localhost.key")
+            return f"{directory}/ca.crt"
+
+        def require_cookie(exchange):
+            if exchange.headers["cookie"] != "node=1":
+                exchange.respond(503, {"set-cookie": "node=1; Path=/"})
+
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        authority = issue()
+        gateway = self.enterContext(Gateway(NODES[0], require_cookie, tls))
+        with mock.patch.dict(os.environ, SSL_CERT_FILE=authority):
+            client = self.enterContext(Weir(gateway.url, token=TOKEN))
+            impatient = self.enterContext(Weir(gateway.url, token=TOKEN, retry_for=0, timeout=60))
+        client.writer(self.name).append(1)
+        self.assertEqual(gateway.singles, [])
+        gateway.rule = lambda _: None
+        writer = impatient.writer(self.name)
+        issue()
+        self.assertIn("CERTIFICATE_VERIFY_FAILED", str(self.assert_fails("unavailable", lambda: writer.append(2))))

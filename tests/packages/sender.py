@@ -1,0 +1,286 @@
+"""The sender: what travels together, what holds up nothing, and what happens without the bulk route."""
+
+import asyncio
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+from gateway import NDJSON, Gateway, problem
+from support import NODES, TEXT, TOKEN, Case, new_name, until, weir
+from weir_client import AsyncWeir, Weir
+
+# What an older node or a proxy may do with a bulk request.
+WITHOUT_ROUTE = {
+    "older node": lambda exchange: exchange.refuse(404, "unknown-path"),
+    "older node with a login": lambda exchange: exchange.refuse(401, "login-needed"),
+    "low limit": lambda exchange: exchange.refuse(413, "body-too-large"),
+    "redirect": lambda exchange: exchange.respond(302, {"location": "/login"}),
+    "page": lambda exchange: exchange.respond(200, {"content-type": "text/html"}, [b"<html>"]),
+    "other lines": lambda exchange: exchange.respond(200, NDJSON, [b'{"ok":true}\n']),
+    "reset": lambda exchange: exchange.drop(),
+    **{code: lambda exchange, code=code: exchange.respond(code) for code in [401, 403, 404, 405, 413, 502, 503]},
+}
+
+
+def refusal(status, type, headers=None):
+    return {"status": status, "headers": headers or {}, "problem": problem(type)}
+
+
+class Sender(Case):
+    def setUp(self):
+        self.gateway = self.enterContext(Gateway(NODES[0]))
+        self.gate = threading.Event()
+        self.run_async = self.enterContext(asyncio.Runner()).run
+
+    def tearDown(self):
+        self.gate.set()
+
+    def connect(self, **options):
+        # No timeout frees a writer that is held up.
+        return self.enterContext(Weir(self.gateway.url, **{"token": TOKEN, "timeout": 300, **options}))
+
+    def open_async(self, count, **options):
+        """Returns the names, and their writers."""
+        client = AsyncWeir(self.gateway.url, **{"token": TOKEN, "timeout": 300, **options})
+        self.addCleanup(lambda: self.run_async(client.disconnect()))
+        names = [new_name() for _ in range(count)]
+        return names, self.finish(*(client.writer(name, create={}) for name in names))
+
+    def finish(self, *works):
+        async def gather():
+            async with asyncio.timeout(60):
+                return await asyncio.gather(*works)
+
+        return self.run_async(gather())
+
+    def append_together(self, writers, message):
+        """Stalls the sender meanwhile, so that none of its ticks falls between the messages."""
+        stalled, appended = threading.Event(), threading.Event()
+        writers[0]._outbox._sender.loop.call_soon_threadsafe(lambda: (stalled.set(), appended.wait()))
+        stalled.wait()
+        before = len(self.gateway.bulks)
+        for writer in writers:
+            writer.append(message)
+        appended.set()
+        until(lambda: len(self.gateway.bulks) > before)
+
+    def on_bulk(self, rule):
+        self.gateway.rule = lambda exchange: rule(exchange) if exchange.items else None
+
+    def on_item(self, name, result):
+        self.on_bulk(lambda exchange: exchange.respond(200, NDJSON, exchange.lines(name, result)))
+
+    def hold(self):
+        self.gate.wait()
+
+    def test_writers_share_requests_within_the_limits(self):
+        names, writers = self.open_async(40)
+        self.append_together(writers, TEXT)
+        self.finish(*(writer.flush() for writer in writers))
+        self.assertEqual([item["stream"] for item in self.gateway.bulks[0]], names)
+        # Together they are more than a request may have.
+        self.append_together(writers, "x" * 30_000)
+        self.finish(*(writer.close() for writer in writers))
+        self.assertEqual(self.gateway.singles, [])
+        for name, writer in zip(names, writers, strict=True):
+            batch = weir.read(name)
+            self.assertTrue(batch.messages == [TEXT, "x" * 30_000])
+            self.assertEqual((batch.closed, batch.offset), (True, writer.position.offset))
+
+    def test_bytes_names_and_conditions_pass_unchanged(self):
+        client = self.connect()
+        for content_type in ["text/plain; charset=latin-1", "application/octet-stream"]:
+            name = f'{new_name()}/a "b"?%2F ü'
+            writer = client.writer(name, create={"content_type": content_type}, expected_offset="-1")
+            writer.append(bytes(range(256)))
+            writer.append("ü")
+            self.assertEqual(
+                weir.request("GET", weir.link(name, 60).partition("?")[0]).content, bytes(range(256)) + "ü".encode()
+            )
+        self.assert_fails("offset-mismatch", lambda: client.writer(name, expected_offset="-1").append("late"))
+        self.assertEqual(self.gateway.singles, [])
+
+    def test_interval_holds_back_neither_the_first_message_nor_a_flush(self):
+        [name, _], [writer, other] = self.open_async(2, send_interval=3600)
+        writer.append(1)
+        until(lambda: weir.read(name).messages == [1])
+        for number in [2, 3]:
+            writer.append(number)
+            other.append(number)
+            self.finish(other.flush())
+        self.assertEqual(weir.read(name).messages, [1])
+        self.finish(writer.flush())
+        self.assertEqual(self.gateway.bulks[-1][0]["json"], [2, 3])
+
+    def test_slow_item_holds_up_nobody(self):
+        [name, _], [slow, other] = self.open_async(2)
+        self.on_item(name, self.hold)
+        self.append_together([slow, other], 1)
+        other.append(2)
+        self.finish(other.close())
+        self.assertEqual(weir.read(name).messages, [])
+        self.gate.set()
+        self.finish(slow.close())
+        self.assertEqual(weir.read(name).messages, [1])
+
+    def test_slow_item_behind_a_buffering_proxy_is_left_behind(self):
+        def buffer(exchange):
+            if name in exchange.path or any(item["stream"] == name for item in exchange.items):
+                exchange.respond(504)
+
+        [name, _], [slow, other] = self.open_async(2)
+        self.gateway.rule = buffer
+        self.append_together([slow, other], 1)
+        self.finish(other.close())
+        self.gateway.rule = lambda _: None
+        self.finish(slow.close())
+        self.assertEqual(weir.read(name).messages, [1])
+
+    def test_refused_item_fails_only_its_writer(self):
+        names, [closed, deleted, other] = self.open_async(3)
+        weir.close(names[0])
+        weir.delete(names[1])
+        self.append_together([closed, deleted, other], 1)
+        self.finish(other.close())
+        error = self.assert_fails("stream-closed", lambda: self.finish(closed.flush()))
+        self.assertEqual((error.status, error.headers["Stream-Closed"], error.is_outcome_unknown), (409, "true", False))
+        self.assert_fails("stream-not-found", lambda: self.finish(deleted.flush()))
+        self.assertEqual(self.gateway.singles, [])
+
+    def test_repeated_item_stays_the_same_and_apart_from_fresh_ones(self):
+        def attempts():
+            return [items for items in self.gateway.bulks if any(item["stream"] == name for item in items)]
+
+        [name, _], [unlucky, other] = self.open_async(2)
+        self.on_item(name, lambda: None if self.gate.is_set() else refusal(503, "unavailable"))
+        self.append_together([unlucky], 1)
+        unlucky.append(2)
+        until(lambda: other.append(0) or len(attempts()) >= 4)
+        self.finish(other.close())
+        self.assertEqual(attempts()[:4], [attempts()[0]] * 4)
+        self.gate.set()
+        self.finish(unlucky.close())
+        self.assertEqual(weir.read(name).messages, [1, 2])
+
+    def test_unavailable_item_lets_a_load_balancer_choose_again(self):
+        def refuse_on_first_connection(exchange):
+            connections.append(exchange)
+            if exchange is connections[0]:
+                exchange.respond(200, NDJSON, exchange.lines(name, lambda: refusal(503, "unavailable")))
+
+        connections = []
+        self.on_bulk(refuse_on_first_connection)
+        self.connect().writer(name := new_name(), create={}).append(1)
+        self.assertEqual(connections.count(connections[0]), 1)
+
+    def test_item_gives_up_as_a_single_request_does(self):
+        writer = self.connect().writer(name := new_name(), create={})
+        results = [refusal(503, "outcome-unknown"), refusal(503, "unavailable", {"retry-after": "3600"})]
+        self.on_item(name, lambda: results.pop(0))
+        self.assertTrue(self.assert_fails("unavailable", lambda: writer.append(1)).is_outcome_unknown)
+
+    def test_rate_limit_lengthens_the_interval(self):
+        [name], [writer] = self.open_async(1)
+        results = [refusal(429, "limit-reached")] * 4
+        self.on_item(name, lambda: results.pop() if results else None)
+        with mock.patch("weir_client._repeat.SLOWDOWN_HALF_LIFE_SECONDS", 1e9):
+            writer.append(0)
+            self.finish(writer.flush())
+            began, before = time.monotonic(), len(self.gateway.bulks)
+            until(lambda: writer.append(0) or len(self.gateway.bulks) >= before + 2)
+        self.assertGreater(time.monotonic() - began, 0.39)
+
+    def test_large_message_goes_alone(self):
+        [name, _], [large, other] = self.open_async(2)
+        self.gateway.rule = lambda exchange: self.hold() if len(exchange.body) > 100_000 else None
+        large.append("x" * 100_000)
+        other.append(1)
+        until(lambda: self.gateway.singles)
+        self.finish(other.close())
+        self.gate.set()
+        self.finish(large.flush())
+        self.assertEqual(self.gateway.singles, [name])
+
+    def test_ready_waits_until_the_queue_drains_or_the_writer_fails(self):
+        client = self.connect()
+        names = [new_name(), new_name()]
+        writers = [client.writer(name, create={}).__enter__() for name in names]
+        self.gateway.rule = lambda _: self.hold()
+        for writer in writers:
+            writer.append(1)
+            writer.ready()
+            for _ in range(15):
+                writer.append("x" * 100_000)
+        with ThreadPoolExecutor() as pool:
+            drained, failed = (pool.submit(writer.ready) for writer in writers)
+            weir.close(names[1])
+            were_waiting = not drained.done() and not failed.done()
+            self.gate.set()
+            drained.result(60)
+            self.assert_fails("stream-closed", lambda: failed.result(60))
+        self.assertTrue(were_waiting)
+        self.assert_fails("stream-closed", writers[1].ready)
+
+    def test_idle_writers_are_checked_together_and_only_if_watched(self):
+        names, writers = self.open_async(4)
+        events = [writer.aborted for writer in writers[:3]]
+        until(lambda: any(len(items) == 3 for items in self.gateway.bulks))
+        weir.delete(names[0])
+        self.finish(events[0].wait())
+        self.assert_fails("stream-not-found", lambda: writers[0].append(1))
+        sent = {(item["stream"], item["method"]) for items in self.gateway.bulks for item in items}
+        self.assertEqual(sent, {(name, "HEAD") for name in names[:3]})
+
+    def test_idle_writer_survives_a_full_disk(self):
+        self.on_item(name := new_name(), lambda: None if len(self.gateway.bulks) > 1 else refusal(507, "storage-full"))
+        with self.connect().writer(name, create={"writer_timeout_seconds": 300}):
+            until(lambda: self.gateway.bulks)
+
+    def test_writers_fall_back_and_return(self):
+        def fall_back(rule):
+            def without_route(exchange):
+                if exchange.items:
+                    rule(exchange)
+
+            def append():
+                """Returns whether it needed no single request."""
+                before = len(gateway.singles)
+                sent.append(len(sent))
+                writer.append(sent[-1])
+                return len(gateway.singles) == before
+
+            sent = []
+            with Gateway(NODES[0], without_route) as gateway, Weir(gateway.url, token=TOKEN) as client:
+                writer = client.writer(name := new_name(), create={})
+                self.assertEqual([append(), append(), append()], [False] * 3)
+                gateway.rule = lambda _: None
+                until(append)
+            self.assertEqual(weir.read(name).messages, sent)
+
+        with ThreadPoolExecutor(5) as pool:
+            for kind, work in {kind: pool.submit(fall_back, rule) for kind, rule in WITHOUT_ROUTE.items()}.items():
+                with self.subTest(kind):
+                    work.result()
+
+    def test_single_append_decides_even_without_retries(self):
+        self.on_bulk(WITHOUT_ROUTE[502])
+        self.connect(retry_for=0).writer(name := new_name(), create={}).append(1)
+        self.assertEqual(weir.read(name).messages, [1])
+
+    def test_dead_group_takes_no_places_without_the_route(self):
+        def rule(exchange):
+            if exchange.items:
+                exchange.respond(404)
+            elif name not in exchange.path:
+                self.hold()
+
+        [name, *_], [healthy, *stuck] = self.open_async(61)
+        self.gateway.rule = rule
+        began = time.monotonic()
+        self.append_together(stuck, 1)
+        until(lambda: len(self.gateway.singles) == len(stuck))
+        # They have not all begun at once.
+        self.assertGreater(time.monotonic() - began, 0.09)
+        healthy.append(1)
+        self.finish(healthy.close())

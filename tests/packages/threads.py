@@ -1,0 +1,137 @@
+"""Writers beside an event loop that is blocked or has ended, in forked processes, and under gevent."""
+
+import asyncio
+import sys
+import threading
+
+from gateway import Gateway
+from support import NODES, TOKEN, Case, collect, new_name, run_program, until, weir
+from weir_client import AsyncWeir, Weir
+
+GEVENT = """
+import asyncio, gevent, time
+native_sleep = monkey.get_original("time", "sleep")
+hub = gevent.get_hub()
+def token():
+    # Django refuses queries where a loop runs, and sockets belong to one hub.
+    assert asyncio._get_running_loop() is None and gevent.get_hub() is hub
+    time.sleep(0.01)
+    return os.environ["TOKEN"]
+weir = weir_client.Weir(os.environ["NODES"].replace("127.0.0.1", "localhost").split(), token=token)
+writer = weir.writer(name, create={})
+assert asyncio._get_running_loop() is None
+with connect() as second:
+    follower = gevent.spawn(lambda: [message for batch in second.follow(name) for message in batch.messages])
+    gevent.joinall([gevent.spawn(writer.append, 1) for _ in range(20)], raise_error=True)
+    before = writer.position
+    writer.__enter__().append(2)
+    while writer.position == before:
+        native_sleep(0.01)
+    gevent.spawn(second.close, name)
+    writer.aborted.wait()
+    assert follower.get() == [1] * 20 + [2]
+if child := os.fork():
+    assert os.waitpid(child, 0)[1] == 0
+weir.writer(name + "/exit", create={}).__enter__().append("parent" if child else "child")
+"""
+
+
+class Threads(Case):
+    def test_writer_timeout_spares_a_blocked_loop_and_differs_from_a_stop(self):
+        """One test, as all of its cases wait for the same timeout."""
+        kept, opening, ended, lost, stopped = (new_name() for _ in range(5))
+        short = {"writer_timeout_seconds": 3}
+        is_connected = threading.Event()
+
+        async def open_and_end():
+            return await AsyncWeir(NODES, token=TOKEN).writer(ended, create=short)
+
+        async def block():
+            async with AsyncWeir(NODES, token=TOKEN) as client, await client.writer(kept, create=short) as writer:
+                second = asyncio.create_task(client.writer(opening, create=short))
+                await asyncio.sleep(0)
+                writer.append(1)
+                until(lambda: weir.read(kept).messages and weir.head(opening))
+                weir.create(marker := new_name(), writer_timeout_seconds=4)
+                for name in [marker, ended, lost]:
+                    until(lambda name=name: weir.head(name).abandoned)
+                writer.append(2)
+                async with await second as late:
+                    late.append(1)
+
+        def cut_off(exchange):
+            if exchange.command == "POST" and not is_connected.is_set():
+                exchange.refuse(503, "unavailable")
+
+        with Gateway(NODES[0], cut_off) as gateway, Weir(gateway.url, token=TOKEN) as distant:
+            unlucky = distant.writer(lost, create=short)
+            orphan = asyncio.run(open_and_end())
+            asyncio.run(block())
+            is_connected.set()
+            for work in [lambda: unlucky.append(1), lambda: weir.writer(lost)]:
+                error = self.assert_fails("stream-closed", work)
+                self.assertEqual((error.abandoned, "abandoned" in str(error), error.status), (True, True, 409))
+        self.assertEqual(collect(weir.follow(kept)), [1, 2])
+        self.assertIn("cancelled", str(self.assert_fails("unknown", lambda: orphan.append(1))))
+        writer = weir.writer(stopped, create={"writer_timeout_seconds": 300})
+        weir.close(stopped)
+        self.assertFalse(self.assert_fails("stream-closed", lambda: writer.append(1)).abandoned)
+
+    def test_token_is_renewed_without_the_loop_or_else_on_it(self):
+        def expire(exchange):
+            if exchange.items and len(calls) == 1:
+                exchange.refuse(401, "login-needed")
+
+        def plain():
+            calls.append(None)
+            return TOKEN
+
+        async def asynchronous():
+            calls.append(threading.current_thread())
+            return TOKEN
+
+        async def write(token):
+            name = new_name()
+            async with AsyncWeir(gateway.url, token=token) as client, await client.writer(name, create={}) as writer:
+                writer.append(1)
+                if token is plain:
+                    until(lambda: weir.read(name).messages)
+
+        for token, thread in [(plain, None), (asynchronous, threading.current_thread())]:
+            calls = []
+            with Gateway(NODES[0], expire) as gateway:
+                asyncio.run(write(token))
+            self.assertEqual((calls, gateway.singles), ([thread] * 2, []))
+
+    def test_exit_in_a_token_function_spares_other_clients(self):
+        async def write(token):
+            async with asyncio.timeout(60), AsyncWeir(NODES, token=token) as client:
+                await (await client.writer(new_name(), create={})).close()
+
+        self.assertRaises(SystemExit, asyncio.run, write(sys.exit))
+        asyncio.run(write(TOKEN))
+
+    def test_async_client_works_after_a_fork_and_reports_a_loss_at_its_end(self):
+        code = """
+import asyncio
+weir = weir_client.AsyncWeir(os.environ["NODES"].split(), token=lambda: os.environ["TOKEN"])
+async def write(message):
+    writer = await weir.writer(name, create={})
+    writer.append(message)
+    await writer.release()
+async def lose():
+    writer = await weir.writer(name)
+    await weir.close(name)
+    writer.append("lost")
+asyncio.run(write("parent"))
+in_child(lambda: [asyncio.run(write("child")), asyncio.run(lose())])
+"""
+        ended = run_program(name := new_name(), code)
+        self.assertEqual((ended.returncode, weir.read(name).messages), (0, ["parent", "child"]), ended.stderr)
+        self.assertIn("unsent messages", ended.stderr)
+
+    def test_gevent_sees_no_event_loop(self):
+        first = "from gevent import monkey; monkey.patch_all()"
+        ended = run_program(name := new_name(), GEVENT, first)
+        self.assertEqual((ended.returncode, "Traceback" in ended.stderr), (0, False), ended.stderr)
+        self.assertEqual(weir.read(f"{name}/exit").messages, ["child", "parent"])
