@@ -164,7 +164,6 @@ EXTENDED_ADMIN_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
     ("POST", "/v1/policies", JSON, POLICY + b"}"),
     ("POST", "/v1/policies", JSON, b'{"prefix":"other","retain_all":true}'),
     ("POST", "/v1/policies/delete", JSON, b'{"prefix":"other"}'),
-    ("GET", "/v1/usage?prefix=kept&limit=5", {}, b""),
     ("POST", "/v1/cluster/backup/complete", JSON, b"{}"),
     ("GET", "/v1/cluster", {}, b""),
     ("POST", "/v1/cluster/scrub", JSON, b"{}"),
@@ -204,6 +203,28 @@ VERSION_6_ADMIN_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
     ("POST", "/v1/cluster/groups/1/split", JSON, b"{}"),
     ("POST", "/v1/cluster/split", JSON, b'{"groups":3}'),
     ("POST", "/v1/cluster/erase", JSON, b"{}"),
+)
+
+# The same for cluster version 7. The server needs logins on its admin port, and has the token `a`.
+VERSION_7_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
+    ("PUT", "reply", {**TEXT, "Weir-Writer-Timeout": "3600", "Weir-Message-Lengths": "1,1"}, b"ab"),
+    ("POST", "reply", {**TEXT, "Weir-Message-Lengths": "1,1"}, b"cd"),
+    ("POST", "reply", {"Weir-Keep-Alive": "true"}, b""),
+    ("HEAD", "reply", {}, b""),
+    # The requests from here on have no effect.
+    ("PUT", "reply", {**TEXT, "Weir-Writer-Timeout": "9"}, b""),
+    ("PUT", "new", {**TEXT, "Weir-Writer-Timeout": "0"}, b""),
+    ("POST", "reply", {**TEXT, "Weir-Message-Lengths": "1,9"}, b"ef"),
+    ("POST", "reply", {**TEXT, "Weir-Keep-Alive": "true"}, b"x"),
+)
+VERSION_7_ADMIN_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
+    ("POST", f"{TOKENS}/a/limits", JSON, b'{"max_requests":9,"max_bytes":9000000,"max_live_reads":9,"max_creates":9}'),
+    ("GET", TOKENS, {}, b""),
+    ("POST", "/v1/policies", JSON, b'{"prefix":"teams/*","max_subscriptions":9}'),
+    ("POST", "/v1/cluster/auth", JSON, b'{"required":true}'),
+    ("POST", "/v1/cluster/recover", JSON, b'{"lost_nodes":[],"dry_run":true}'),
+    ("GET", "/v1/cluster/recover", {}, b""),
+    ("POST", "/v1/cluster/backup/survivors", JSON, b"{}"),
 )
 
 
@@ -247,11 +268,13 @@ def extensions(node: Node) -> Iterator[Item]:
     # With less after compression, one of the tier's figures is null.
     send(node.client, Request("PUT", f"{ROOT}cold", BYTES, os.urandom(1 << 20)))
     wait_until(lambda: _has_uploaded(node), "the figures of an upload")
+    wait_for_sizes(node)
     yield from _single(_answered(node.admin, [Request(*request) for request in EXTENDED_ADMIN_REQUESTS], True))
     beyond, policies = Request("POST", f"{ROOT}kept/a", TEXT, b"x" * 1000), Request("GET", "/v1/policies")
     wait_until(lambda: send(node.client, beyond).status == 413, "the quota to be enforced")
     yield from _single(_answered(node.client, [beyond]))
-    yield from _single(_answered(node.admin, [policies], with_fields=True))
+    usage = Request("GET", "/v1/usage?prefix=kept&limit=5")
+    yield from _single(_answered(node.admin, [policies, usage], with_fields=True))
 
 
 def version_6(node: Node) -> Iterator[Item]:
@@ -271,8 +294,19 @@ def version_6(node: Node) -> Iterator[Item]:
     yield from _single(_answered(node.admin, [Request(*request) for request in VERSION_6_ADMIN_REQUESTS], True))
 
 
+def version_7(node: Node) -> Iterator[Item]:
+    """Writer timeouts, message lengths, the limits of tokens, and recoveries, on both ports."""
+    requests = [Request(method, ROOT + name, headers, body) for method, name, headers, body in VERSION_7_REQUESTS]
+    yield from _single(_answered(node.client, requests))
+    send(node.admin, tokens.create("a", "read:reply").request)
+    login = tokens.login(tokens.OPERATOR)
+    requests = [Request(method, path, {**more, **login}, body) for method, path, more, body in VERSION_7_ADMIN_REQUESTS]
+    yield from _single(_answered(node.admin, requests, True, (tokens.OPERATOR,)))
+
+
 def splits(node: Node) -> Iterator[Item]:
     """The state of a cluster after a split."""
+    wait_for_sizes(node)
     requests = [Request("GET", "/v1/cluster/split"), Request("GET", "/v1/cluster/groups")]
     yield from _single(_answered(node.admin, requests, with_fields=True))
 
@@ -290,6 +324,11 @@ def recall(node: Node) -> Iterator[Item]:
     """The routes that empty the cold tier, and fill it again."""
     requests = [Request("POST", f"/v1/cluster/tier/{action}", JSON, b"{}") for action in ("recall", "resume")]
     yield from _single(_answered(node.admin, requests, with_fields=True))
+
+
+def wait_for_sizes(node: Node) -> None:
+    """Waits for the first count of the groups. Responses lack its fields while it takes long."""
+    wait_until(lambda: json.loads(send(node.admin, Request("GET", "/v1/cluster")).body)["group_sizes"], "a count")
 
 
 def _has_uploaded(node: Node) -> bool:

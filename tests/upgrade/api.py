@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import listing
-from items import REQUIRES, Api
+from items import Api
 from launcher import Failure
 from listing import Parts
 from signatures import Json
@@ -64,15 +64,7 @@ def document(workspace: Path, recorded: Path | None) -> Mapping[str, Json]:
 
 def breaks(released: Parts, documents: Mapping[str, Json]) -> Iterator[str]:
     """Describes each item that has changed incompatibly."""
-    found = Api(documents, released).facts()
-    for path, facts in released.items():
-        if path not in found:
-            yield f"{path} is gone"
-            continue
-        new = sorted(found[path] - facts)
-        lost = sorted(fact for fact in facts - found[path] if not fact.startswith(REQUIRES))
-        if lost or any(fact.startswith(REQUIRES) for fact in new):
-            yield "\n    ".join([path, *(f"- {fact}" for fact in lost), *(f"+ {fact}" for fact in new)])
+    return listing.breaks(released, Api(documents, released).facts())
 
 
 def make(documents: Mapping[str, Json]) -> None:

@@ -232,6 +232,16 @@ def printed_of_version_6(node: Node) -> Iterator[Item]:
         yield from _printed_to_operators(node, series)
 
 
+def printed_of_version_7(node: Node) -> Iterator[Item]:
+    """What the commands for points, limits and recoveries print with `--json`. The node has `reply` and the token `a`."""
+    with tempfile.TemporaryDirectory(prefix="weir-") as home:
+        points = [("cluster", "backup", home, "--point"), ("cluster", "backups", home), ("cluster", "verify", home)]
+        restore = ("cluster", "restore-streams", home, "reply", "--dry-run")
+        yield from _printed_to_operators(node, [*points, restore])
+    limit = ("token", "limit", "a", "--max-requests", "5")
+    yield from _printed_to_operators(node, [limit, ("cluster", "auth", "required"), ("cluster", "recover", "--yes")])
+
+
 def printed_of_tokens(node: Node) -> Iterator[Item]:
     """What `weir token ... --json` prints. The node must have logins."""
     create = ("token", "create", "a", "--allow", "read:a,append:b", "--expires-in", "1h")

@@ -22,7 +22,7 @@ DATA = Path(__file__).parent / "data"
 # ephemeral range. The first one serves as a lock for all of them. It is also where a cluster's webhooks go; single nodes have
 # ports of their own for that, as several are read at a time.
 PORTS = range(31_400, 31_404)
-WEBHOOKS = range(31_404, 31_419)
+WEBHOOKS = range(31_404, 31_422)
 NODES = 3
 # Of a cluster, before any split.
 GROUPS = 2
@@ -75,6 +75,21 @@ class Recording:
         """Whether it is a series of backups."""
         return self.version >= 6 and self.is_backup
 
+    @property
+    def has_writers(self) -> bool:
+        """Whether it also has writer timeouts, and the rest of version7.py."""
+        return self.version >= 7
+
+    @property
+    def has_points(self) -> bool:
+        """Whether it has a series of backup points, beside its data directory or instead of it."""
+        return self.version >= 7 and self.storage == "redb" and self.nodes == 1
+
+    @property
+    def is_recovered(self) -> bool:
+        """Whether it went through `weir cluster recover` between the chapters."""
+        return self.version >= 7 and self.nodes > 1
+
 
 RECORDINGS = {
     "redb-ended": Recording("redb", 1, False),
@@ -101,6 +116,10 @@ RECORDINGS = {
     "6/file-killed": Recording("file", 1, True, 6, WEBHOOKS[13]),
     "6/backups": Recording("redb", 1, False, 6, WEBHOOKS[14], is_backup=True),
     "6/cluster": Recording("redb", NODES, True, 6, PORTS[0]),
+    "7/redb-killed": Recording("redb", 1, True, 7, WEBHOOKS[15]),
+    "7/file-killed": Recording("file", 1, True, 7, WEBHOOKS[16]),
+    "7/points": Recording("redb", 1, False, 7, WEBHOOKS[17], is_backup=True),
+    "7/cluster": Recording("redb", NODES, True, 7, PORTS[0]),
 }
 
 

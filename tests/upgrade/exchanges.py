@@ -27,6 +27,8 @@ TOLD = (
     "stream-snapshot-offset",
     "weir-retain-bytes",
     "weir-retain-seconds",
+    "weir-writer-timeout",
+    "weir-abandoned",
     "producer-epoch",
     "producer-seq",
     "producer-expected-seq",

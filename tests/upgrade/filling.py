@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import points
 import retention
 import series
 import story
@@ -15,6 +16,7 @@ import subscriptions
 import tier
 import tokens
 import version6
+import version7
 from bucket import Bucket
 from directories import GROUPS, Recording, servers, unpack
 from exchanges import address
@@ -51,6 +53,8 @@ def first_chapter(recording: Recording) -> Iterator[story.Write]:
         yield from retention.first_chapter()
     if recording.has_snapshots:
         yield from version6.first_chapter()
+    if recording.has_writers:
+        yield from version7.first_chapter()
 
 
 def second_chapter(recording: Recording) -> Iterator[story.Write]:
@@ -64,6 +68,8 @@ def second_chapter(recording: Recording) -> Iterator[story.Write]:
         yield from retention.second_chapter()
     if recording.has_snapshots:
         yield from version6.second_chapter()
+    if recording.has_writers:
+        yield from version7.second_chapter()
 
 
 def settle_first_chapter(recording: Recording, nodes: Sequence[Node], bucket: Bucket | None) -> None:
@@ -76,6 +82,16 @@ def settle_first_chapter(recording: Recording, nodes: Sequence[Node], bucket: Bu
         tier.fill(nodes[0], bucket, lambda writes: write(nodes, writes))
     if recording.has_snapshots:
         write(nodes, version6.dropped())
+    if recording.has_writers:
+        version7.wait_for_timeout(nodes[0], "writers/abandoned")
+        version7.wait_for_records(nodes[0], bucket)
+
+
+def recover(nodes: Sequence[Node]) -> None:
+    """Begins a new history with all nodes. The earlier one's objects could not be erased without the prune."""
+    nodes[0].require("cluster", "recover", "--yes")
+    settle(nodes)
+    nodes[0].require("cluster", "tier", "prune", "--yes")
 
 
 def erase_and_split(recording: Recording, nodes: Sequence[Node]) -> None:
@@ -115,6 +131,8 @@ def work(recording: Recording, node: Node) -> Clients:
         return Clients({})
     claims = subscriptions.work(node)
     time.sleep(QUIET_S)
+    if recording.has_writers:
+        version7.wait_for_timeout(node, "writers/abandoned-late")
     return Clients(claims, retention.incarnation(node) if recording.has_retention else "")
 
 
@@ -140,15 +158,21 @@ def fill_one(recording: Recording, weir: Path, home: Path, bucket: Bucket | None
         write([node], first_chapter(recording))
         settle_first_chapter(recording, [node], bucket)
         time.sleep(UPKEEP_S)
-        if recording.is_series:
+        if recording.has_points:
+            points.add(node, home / "backup")
+        elif recording.is_series:
             # The last backup removes the first of these.
             for _ in range(series.KEEP):
                 series.add(node, home / "backup")
         erase_and_split(recording, [node])
         write([node], second_chapter(recording))
         clients = work(recording, node)
+        if recording.has_points:
+            points.add(node, home / "backup")
         last_chapter([node], bucket)
-        if recording.is_series:
+        if recording.has_points and recording.is_backup:
+            points.add(node, home / "backup")
+        elif recording.is_series:
             series.add(node, home / "backup")
         elif recording.is_backup:
             node.require("cluster", "backup", str(home / "backup"))
@@ -185,6 +209,8 @@ def fill_three(recording: Recording, weir: Path, home: Path, bucket: Bucket | No
         settle(nodes)
         if "install_full_snapshot" not in last.log.read_text():
             raise Failure("the last node got no snapshot")
+        if recording.is_recovered:
+            recover(nodes)
         erase_and_split(recording, nodes)
         write(nodes, second_chapter(recording))
         clients = work(recording, second)

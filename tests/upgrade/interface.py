@@ -20,6 +20,7 @@ import tier
 import tokens
 import version6
 from bucket import serving
+from directories import RECORDINGS, servers
 from launcher import Failure
 from listing import Parts, grouped, parse, render
 from nodes import Node, running
@@ -39,6 +40,7 @@ def sections(weir: Path, home: Path) -> Iterator[Section]:
     yield "configuration", "weir config --json, told each key in turn", commands.configuration(weir)
     node = Node(weir, ["dev", *listen, *answers.SETTINGS, "--data-dir", str(home / "data")], home / "weir.log")
     with running([node]):
+        answers.wait_for_sizes(node)
         yield "printed JSON", "the fields of what --json prints", printed(node)
         yield "exit codes", "commands that end with them", commands.exit_codes(node, home / "data")
         yield "clients' port", "requests with their answers' statuses, headers and problems", answers.clients(node)
@@ -73,6 +75,10 @@ def sections(weir: Path, home: Path) -> Iterator[Section]:
             yield "version 6", "requests to both ports of a server with a root", answers.version_6(node)
             yield "printed JSON of version 6", "the fields of what --json prints", commands.printed_of_version_6(node)
             yield "splits", "requests to the admin port after that", answers.splits(node)
+    (node,) = servers(RECORDINGS["7/redb-killed"], weir, home)
+    with running([node]):
+        yield "version 7", "requests to both ports of a server with logins", answers.version_7(node)
+        yield "printed JSON of version 7", "the fields of what --json prints", commands.printed_of_version_7(node)
     more = "the tables of the reference, which the program's own tests compare with it: not all can be had at will"
     yield "all codes of src/server", more, answers.documented(REFERENCE / "admin.md", REFERENCE / "commands.md")
     yield "all codes of src/http", more, answers.documented(REFERENCE / "errors.md")

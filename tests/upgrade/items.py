@@ -9,10 +9,9 @@ from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping
 
 from launcher import Failure
-from listing import Parts, grouped
+from listing import REQUIRES, Parts, grouped
 from signatures import Json, Printer, enclosed
 
-REQUIRES = "requires "
 # Programs on stable Rust cannot name these traits.
 UNSTABLE = ("Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin")
 # Of these crates, only the items that others re-export are released.

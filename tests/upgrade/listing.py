@@ -1,4 +1,4 @@
-"""The format of interface.txt and api.txt: each thing on a line, and its parts below it, indented."""
+"""The format of interface.txt, api.txt and clients.txt: each thing on a line, and its parts below it, indented."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 WIDTH = 120
+REQUIRES = "requires "
 
 Parts = dict[str, set[str]]
 
@@ -41,3 +42,15 @@ def parse(lines: Iterable[str]) -> Parts:
         elif not line.startswith("#"):
             thing = line
     return things
+
+
+def breaks(released: Parts, found: Parts) -> Iterator[str]:
+    """Describes each item of an API that has lost a fact, or requires more."""
+    for path, facts in released.items():
+        if path not in found:
+            yield f"{path} is gone"
+            continue
+        new = sorted(found[path] - facts)
+        lost = sorted(fact for fact in facts - found[path] if not fact.startswith(REQUIRES))
+        if lost or any(fact.startswith(REQUIRES) for fact in new):
+            yield "\n    ".join([path, *(f"- {fact}" for fact in lost), *(f"+ {fact}" for fact in new)])

@@ -1,18 +1,18 @@
 //! Compatibility with released versions: their data opens completely, and whatever was written against them keeps working.
 //!
-//! `recordings.py` and `interface.py` beside this file do the work. README.md describes the recordings.
+//! The Python programs beside this file do the work. README.md describes the recordings.
 
 use crate::harness::process::command;
 use crate::harness::program::run;
 use crate::harness::{packages, tests_dir};
 
 /// Runs one of the programs beside this file, which compares the binary with a recording.
-fn check(program: &str, names: &[&str]) {
+fn check(program: &str, arguments: &[&str]) {
     run(command(packages::require_python())
         .arg("-B")
         .arg(tests_dir().join("upgrade").join(program))
         .arg("check")
-        .args(names)
+        .args(arguments)
         .arg("--weir")
         .arg(env!("CARGO_BIN_EXE_weir")));
 }
@@ -125,6 +125,32 @@ fn version_6_split_cluster_opens_intact() {
 #[test]
 fn version_6_backup_series_is_restored_intact() {
     check("recordings.py", &["6/backups"]);
+}
+
+#[test]
+fn version_7_store_opens_intact_and_continues_its_points() {
+    check("recordings.py", &["7/redb-killed"]);
+}
+
+#[test]
+fn version_7_files_open_intact() {
+    check("recordings.py", &["7/file-killed"]);
+}
+
+#[test]
+fn version_7_recovered_cluster_opens_intact() {
+    check("recordings.py", &["7/cluster"]);
+}
+
+#[test]
+fn version_7_points_are_restored_intact() {
+    check("recordings.py", &["7/points"]);
+}
+
+#[test]
+fn released_replies_are_read_unchanged() {
+    let project = packages::npm_with_client("packages");
+    check("replies.py", &["--project", project.path().to_str().unwrap()]);
 }
 
 #[test]

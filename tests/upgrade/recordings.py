@@ -17,6 +17,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Protocol
 
+import points
 import probes
 import retention
 import series
@@ -119,6 +120,10 @@ def questions(recording: Recording, clients: Clients) -> Mapping[str, Sequence[P
         stored += version6.stored()
         writes += version6.writes()
         still += version6.stored_still()
+    if recording.has_writers:
+        stored += version7.stored()
+        writes += version7.writes()
+        still += version7.stored()
     if recording.has_tier:
         stored += tier.stored()
         writes += tier.writes()
@@ -168,6 +173,8 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
             tier.connect(nodes, bucket, tier.NEVER)
         with running(nodes):
             examiner.ask("stored", nodes)
+            if recording.has_writers and not recording.is_backup:
+                examiner.take("status", version7.status(nodes[0]))
             if recording.has_logins and port:
                 take = stack.enter_context(subscriptions.receiving(port))
                 examiner.take("webhook", take())
@@ -205,8 +212,17 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
                 if recording.nodes > 1:
                     compare_replicas(nodes[0])
                 # Last, as a backup delays the deletion of objects.
-                if recording.is_series:
-                    series.extend(nodes[0], home / "backup")
+                continue_backups(recording, nodes[0], home / "backup", examiner)
+
+
+def continue_backups(recording: Recording, node: Node, location: Path, examiner: Examiner) -> None:
+    """Takes a stream from the recorded series, and adds to the series."""
+    if recording.has_points:
+        examiner.take("brought back", points.bring_back(node, location))
+    if recording.is_series:
+        series.extend(node, location)
+    elif recording.has_points:
+        points.extend(node, location)
 
 
 def main() -> int:

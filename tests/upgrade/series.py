@@ -21,9 +21,9 @@ def add(node: Node, series: Path) -> None:
 
 def describe(weir: Path, series: Path) -> Recorded:
     """Lists the backups, and verifies each of them. For the series itself, that is the latest."""
-    listed = _printed(weir, "backups", series)
+    listed = printed(weir, "backups", series)
     folders = [series, *(series / backup["name"] for backup in listed["backups"])]
-    return {**listed, "verified": [_printed(weir, "verify", folder) for folder in folders]}
+    return {**listed, "verified": [printed(weir, "verify", folder) for folder in folders]}
 
 
 def extend(node: Node, series: Path) -> None:
@@ -36,12 +36,13 @@ def extend(node: Node, series: Path) -> None:
 
 
 def _names(weir: Path, series: Path) -> list[str]:
-    return [backup["name"] for backup in _printed(weir, "backups", series)["backups"] if backup["state"] == "complete"]
+    return [backup["name"] for backup in printed(weir, "backups", series)["backups"] if backup["state"] == "complete"]
 
 
-def _printed(weir: Path, command: str, folder: Path) -> Recorded:
+def printed(weir: Path, command: str, folder: Path) -> Recorded:
+    """What a command that only reads backups prints."""
     done = run(weir, ["cluster", command, str(folder), "--json"])
     if done.returncode != 0:
         raise Failure(f"weir cluster {command} {folder} ended with {done.returncode}: {done.stderr}")
-    printed: Recorded = lasting(json.loads(done.stdout), VARYING)
-    return printed
+    found: Recorded = lasting(json.loads(done.stdout), VARYING)
+    return found
