@@ -16,12 +16,27 @@ use super::tables::{self, EXPIRY, FORKS, GARBAGE, OUTBOX, PRODUCERS, ROWS};
 use crate::error::StorageError;
 use crate::replica::Import;
 
+/// redb keeps written pages in up to half of its cache, where they take no disk space yet. Callers check the free space before
+/// each chunk, and would miss all that a large cache holds. The chunks come in the order of their keys, so a small one is enough.
+const MAX_CACHE_BYTES: usize = 2 << 20;
+
 /// A store that is being imported. It is unusable before [`Import::finish`].
 pub(super) struct RedbImport {
+    /// It comes before the database, so that it is dropped first.
+    unfinished: AbandonOnDrop,
     database: Database,
     verifier: ExportVerifier,
     path: PathBuf,
     files: Arc<dyn StoreFiles>,
+}
+
+/// Keeps redb from writing out its cache when an import is given up, which is often for lack of space.
+struct AbandonOnDrop(Arc<backend::Control>);
+
+impl Drop for AbandonOnDrop {
+    fn drop(&mut self) {
+        self.0.abandon();
+    }
 }
 
 impl RedbImport {
@@ -29,9 +44,11 @@ impl RedbImport {
     pub(super) fn begin(path: &Path, cache_bytes: usize, files: Arc<dyn StoreFiles>) -> Result<Self, StorageError> {
         files::remove_any(&*files, path)?;
         let mut builder = Database::builder();
-        builder.set_cache_size(cache_bytes);
+        builder.set_cache_size(cache_bytes.min(MAX_CACHE_BYTES));
+        let control = Arc::new(backend::Control::default());
         Ok(Self {
-            database: backend::open(&builder, files.open(path)?, &Arc::default())?,
+            database: backend::open(&builder, files.open(path)?, &control)?,
+            unfinished: AbandonOnDrop(control),
             verifier: ExportVerifier::default(),
             path: path.to_owned(),
             files,
@@ -58,9 +75,14 @@ impl Import for RedbImport {
         tables::create_all(&transaction)?;
         transaction.commit().map_err(fault)?;
         let Self {
-            database, path, files, ..
+            unfinished,
+            database,
+            path,
+            files,
+            ..
         } = *self;
         drop(database);
+        drop(unfinished);
         Ok(files.sync(&path)?)
     }
 }
@@ -100,4 +122,66 @@ fn insert(transaction: &WriteTransaction, table: u8, key: &[u8], value: &[u8]) -
         _ => return Err(malformed()),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+    use std::path::Path;
+
+    use bytes::Bytes;
+    use weir_protocol::{ContentType, Create, Lifetime, Payload, StreamName, Timestamp};
+
+    use crate::{Import, RedbOptions, RedbStorage, Storage as _};
+
+    /// Puts all chunks of a store of 8 MiB into the file `copy`, with a cache that could hold them.
+    fn unfinished_import(dir: &Path) -> Box<dyn Import> {
+        let options = |name: &str| RedbOptions {
+            path: dir.join(name),
+            cache_bytes: 128 << 20,
+            waits_for_space: true,
+        };
+        let source = RedbStorage::open(&options("source")).unwrap();
+        let create = Create {
+            content_type: Some(ContentType::parse("text/plain").unwrap()),
+            lifetime: Lifetime::Forever,
+            payload: Payload::single(vec![b'x'; 8 << 20].into()).unwrap(),
+            closed: false,
+            fork: None,
+        };
+        let name = StreamName::new("a").unwrap();
+        let now = Timestamp::from_millis(1).into();
+        source.create_stream(&name, create, now).unwrap();
+        let export = source.replica().unwrap().export().unwrap();
+        let mut import = RedbStorage::import(&options("copy")).unwrap();
+        let mut next = Some(Bytes::new());
+        while let Some(cursor) = next {
+            let piece;
+            (piece, next) = export.piece(&cursor, 1 << 20).unwrap();
+            import.put(piece).unwrap();
+        }
+        import
+    }
+
+    #[test]
+    fn chunks_take_their_disk_space_before_finish() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk_bytes = || dir.path().join("copy").metadata().unwrap().blocks() * 512;
+        let import = unfinished_import(dir.path());
+        let before = disk_bytes();
+        import.finish().unwrap();
+        let after = disk_bytes();
+        assert!(after < before + (2 << 20), "from {before} to {after} bytes");
+    }
+
+    #[test]
+    fn dropped_import_writes_nothing_more() {
+        let dir = tempfile::tempdir().unwrap();
+        let content = || std::fs::read(dir.path().join("copy")).unwrap();
+        let import = unfinished_import(dir.path());
+        let before = content();
+        drop(import);
+        let is_unchanged = content() == before;
+        assert!(is_unchanged);
+    }
 }
