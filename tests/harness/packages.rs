@@ -20,7 +20,7 @@ const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 pub(crate) fn npm(set: &str) -> PathBuf {
     let is_recent = "process.exit(process.features.typescript ? 0 : 1)";
     require_success("Node.js 22.18 or later", command("node").args(["-e", is_recent]));
-    install(set, "package-lock.json", |directory| {
+    install(set, "package-lock.json", "", |directory| {
         run(Command::new(require(&["npm"]))
             .args([
                 "ci",
@@ -35,8 +35,18 @@ pub(crate) fn npm(set: &str) -> PathBuf {
 
 /// A directory with the files of `tests/{set}`, and the Python of a virtual environment with its requirements.
 pub(crate) fn python(set: &str) -> (PathBuf, PathBuf) {
-    let interpreter = require_python();
-    let directory = install(set, "requirements.txt", |directory| {
+    virtual_environment(set, Path::new(require_python()), "")
+}
+
+/// Like [`python`], with one of the interpreters that `tests/runner/setup.sh` installs under an alias.
+pub(crate) fn python_on(alias: &str, set: &str) -> (PathBuf, PathBuf) {
+    let interpreter = fs::canonicalize(require(&[alias])).unwrap();
+    let version = run(command(&interpreter).args(["-c", "import platform; print(platform.python_version())"]));
+    virtual_environment(set, &interpreter, &format!("-{}", version.trim()))
+}
+
+fn virtual_environment(set: &str, interpreter: &Path, suffix: &str) -> (PathBuf, PathBuf) {
+    let directory = install(set, "requirements.txt", suffix, |directory| {
         require_success(
             "Python's venv",
             command(interpreter).args(["-c", "import ensurepip, venv"]),
@@ -58,6 +68,14 @@ pub(crate) fn python(set: &str) -> (PathBuf, PathBuf) {
     });
     let python = directory.join("venv/bin/python");
     (directory, python)
+}
+
+/// Deno or Bun. Their makers publish an npm package for each platform under `scope`, with the program at `path`.
+pub(crate) fn npm_runtime(scope: &str, path: &str) -> PathBuf {
+    let platforms = fs::read_dir(npm("packages/runtimes").join("node_modules").join(scope)).unwrap();
+    let programs = platforms.map(|platform| platform.unwrap().path().join(path));
+    // An older npm also installs the package for musl, whose name is longer.
+    programs.min_by_key(|program| program.as_os_str().len()).unwrap()
 }
 
 /// A copy of [`npm`]'s directory outside the checkout, in which Weir's client is installed as users do.
@@ -118,9 +136,10 @@ fn hash_files(directory: &Path, hasher: &mut DefaultHasher) {
 }
 
 /// Copies the set's files into the build directory and runs `fill`, unless this was already done for the same `lock`.
-fn install(set: &str, lock: &str, fill: impl FnOnce(&Path)) -> PathBuf {
+/// Each `suffix` has a directory of its own.
+fn install(set: &str, lock: &str, suffix: &str, fill: impl FnOnce(&Path)) -> PathBuf {
     let name = set.rsplit('/').next().unwrap_or(set);
-    let directory = build_dir().join(format!("{}-{name}", lock.split('.').next().unwrap_or(lock)));
+    let directory = build_dir().join(format!("{}-{name}{suffix}", lock.split('.').next().unwrap_or(lock)));
     fs::create_dir_all(&directory).unwrap();
     // Tests run in parallel, and so may two cargo processes. Closing the file releases the lock.
     let guard = File::create(directory.join(".lock")).unwrap();

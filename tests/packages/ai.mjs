@@ -1,19 +1,18 @@
 // The adapter with the SDK's own chat, in whichever version of `ai` is installed.
 import assert from "node:assert/strict"
 import { once } from "node:events"
-import { describe, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { AbstractChat, streamText, validateUIMessages } from "ai"
 import { MockLanguageModelV3 } from "ai/test"
 import { Weir } from "weir-client"
 import { INTERRUPTED, readReply, respond, resume, stop, WeirChatTransport } from "weir-client/ai"
-import { newName, nodes, range, until, weir } from "./support.mjs"
+import { describe, newName, nodes, range, test, token, until, weir, withResolvers } from "./support.mjs"
 
 const textOf = (message) => message?.parts.map((part) => part.text ?? "").join("") ?? ""
 const counted = (count) => range(count).map((n) => `${n} `).join("")
 
 /** A backend with one reply, whose model counts until `finish` or `fail` is set. */
-function backend(options) {
+function backend(options, client = weir) {
   const app = { name: newName(), count: 0, calls: 0, errors: [] }
   const model = new MockLanguageModelV3({
     async doStream({ abortSignal }) {
@@ -35,7 +34,7 @@ function backend(options) {
   app.fetch = async (_, { method, body }) => {
     if (method === "GET") return resume(weir, app.name)
     if (method === "DELETE") return stop(weir, app.name)
-    return respond(weir, {
+    return respond(client, {
       name: app.name,
       messages: JSON.parse(body).messages,
       generate: (abortSignal) => streamText({ model, prompt: "Count", abortSignal, onError() {} }).toUIMessageStream(),
@@ -76,7 +75,7 @@ async function begin(app) {
 
 const toolCall = { type: "tool-input-available", toolCallId: "1", toolName: "pay", input: {} }
 
-describe("the adapter", { concurrency: true }, () => {
+await describe("the adapter", () => {
   test("a reply arrives once in tabs that send, resume, and resume again", async () => {
     const app = backend()
     assert.equal((await app.fetch("", { method: "GET" })).status, 204)
@@ -147,7 +146,7 @@ describe("the adapter", { concurrency: true }, () => {
 
   test("a stop finds the reply of a request that useChat has aborted", async () => {
     const app = backend()
-    const arrival = Promise.withResolvers()
+    const arrival = withResolvers()
     let posted
     const fetch = async (url, init) => {
       if (init.method !== "POST") return app.fetch(url, init).finally(arrival.resolve)
@@ -166,7 +165,7 @@ describe("the adapter", { concurrency: true }, () => {
 
   test("a stop that the backend does not answer neither blocks nor ends the next reply", async () => {
     const app = backend()
-    const hung = Promise.withResolvers()
+    const hung = withResolvers()
     let posts = 0
     const tab = new Tab({ fetch: (url, init) => (init.method === "POST" && posts++ === 0 ? hung.promise : app.fetch(url, init)) })
     const first = tab.sendMessage({ text: "Count" })
@@ -216,7 +215,7 @@ describe("the adapter", { concurrency: true }, () => {
   for (const isAwaited of [true, false]) {
     test(`a page's tool does not continue a stopped reply (awaited: ${isAwaited})`, async () => {
       const app = backend({ generate: () => ReadableStream.from(app.calls++ === 0 ? [toolCall] : []) })
-      const result = Promise.withResolvers()
+      const result = withResolvers()
       let running
       const tab = new Tab(app, [], {
         sendAutomaticallyWhen: () => app.calls === 1 && tab.lastMessage.parts[0].output === "paid",
@@ -265,7 +264,7 @@ describe("the adapter", { concurrency: true }, () => {
     await tab.resumeStream()
     assert.ifError(tab.error)
     const [paid, failed, approved] = tab.lastMessage.parts
-    assert.partialDeepStrictEqual([paid, failed, approved], [parts[0], parts[1], call])
+    for (const [part, expected] of [[paid, parts[0]], [failed, parts[1]], [approved, call]]) assert.deepEqual(part, { ...part, ...expected })
     assert.notEqual(approved.state, "approval-requested")
     await validateUIMessages({ messages: [{ ...tab.lastMessage, parts: [paid, failed] }] })
   })
@@ -302,7 +301,8 @@ describe("the adapter", { concurrency: true }, () => {
     const deltas = [...`{"n":123}`].flatMap((inputTextDelta) => ids.map((toolCallId) => ({ type: "tool-input-delta", toolCallId, inputTextDelta })))
     const starts = ids.map((toolCallId) => ({ type: "tool-input-start", toolCallId, toolName: "pay" }))
     await weir.create(app.name, { messages: [...starts, ...deltas, { type: "finish" }], closed: true })
-    const chunks = await Array.fromAsync(await new WeirChatTransport({ weir, fetch: app.fetch }).reconnectToStream({ chatId: "1" }))
+    const chunks = []
+    for await (const chunk of await new WeirChatTransport({ weir, fetch: app.fetch }).reconnectToStream({ chatId: "1" })) chunks.push(chunk)
     assert.deepEqual(chunks.flatMap((chunk) => chunk.inputTextDelta ?? []), [`{"n":123}`, `{"n":123}`])
   })
 
@@ -319,6 +319,34 @@ describe("the adapter", { concurrency: true }, () => {
     const app = backend({ generate: () => assert.fail("no model") })
     await assert.rejects(app.fetch("", { method: "POST", body: `{"messages":[]}` }), /no model/)
     assert.equal(await readReply(weir, app.name), undefined)
+  })
+
+  test("a backend that was cut off for its writer timeout reports that", async () => {
+    async function cutOff(url, init) {
+      if (app.calls > 0) await until(async () => (await weir.head(app.name)).closed)
+      return fetch(url, init)
+    }
+    const app = backend({ writerTimeoutSeconds: 8 }, new Weir({ nodes, token, fetch: cutOff }))
+    await new Tab(app).sendMessage({ text: "Count" })
+    assert.equal((await until(() => app.ended)).state, "interrupted")
+    assert.deepEqual(app.errors.map(({ type, abandoned }) => [type, abandoned]), [["stream-closed", true]])
+  })
+
+  test("a model is read no faster than its reply is stored", async () => {
+    let made = 0
+    let madeAtFirstBatch
+    function* chunks() {
+      for (; made < 20; made++) yield { type: "data-note", data: "x".repeat(200_000), transient: true }
+    }
+    async function counting(url, init) {
+      const response = await fetch(url, init)
+      if (init.body?.length > 200_000) madeAtFirstBatch ??= made
+      return response
+    }
+    const app = backend({ generate: () => ReadableStream.from(chunks()) }, new Weir({ nodes, token, fetch: counting }))
+    await app.fetch("", { method: "POST", body: `{"messages":[]}` })
+    assert.equal((await until(() => app.ended)).state, "complete")
+    assert.ok(madeAtFirstBatch < 10)
   })
 
   test("a reply whose backend is gone is interrupted", async () => {

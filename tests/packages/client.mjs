@@ -3,12 +3,11 @@ import assert from "node:assert/strict"
 import { once } from "node:events"
 import { createServer } from "node:http"
 import { text } from "node:stream/consumers"
-import { describe, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { DurableStream, IdempotentProducer } from "@durable-streams/client"
 import { RestartError, Weir } from "weir-client"
-import { FAULTS, randomFaults, seeded, startProxy } from "./proxy.mjs"
-import { jwt, newName, nodes, range, token, until, weir } from "./support.mjs"
+import { FAULTS, isBulk, randomFaults, seeded, startProxy } from "./proxy.mjs"
+import { describe, jwt, newName, nodes, range, stored, test, token, until, weir } from "./support.mjs"
 
 const TEXT = `Grüße 🌊 \u2028 \u0085 \r\n data: "x" \\ \ud800`
 
@@ -17,8 +16,6 @@ async function collect(batches) {
   for await (const batch of batches) messages.push(...batch.messages)
   return messages
 }
-
-const stored = async (name) => (await weir.read(name)).messages
 
 async function created(messages, options) {
   const name = newName()
@@ -31,10 +28,15 @@ async function meeting(method, faults, options) {
   return new Weir({ nodes: proxy.url, token, ...options })
 }
 
-describe("the client", { concurrency: true }, () => {
+await describe("the client", () => {
   test("writers and followers deliver each message once behind faulty proxies", async () => {
     const random = seeded(Number(process.env.SEED))
-    const proxies = await Promise.all(nodes.map((node) => startProxy(node, randomFaults(random), random)))
+    const chooseRandomly = randomFaults(random)
+    // Every fault meets appends on the bulk route, whatever the seed.
+    const bulkFaults = FAULTS.flatMap((fault) => [undefined, fault])
+    const hasAppends = (request, body) => isBulk(request) && body.includes("producer-seq")
+    const choose = (request, body) => (hasAppends(request, body) && bulkFaults.length > 0 ? bulkFaults.shift() : chooseRandomly(request))
+    const proxies = await Promise.all(nodes.map((node) => startProxy(node, choose, random)))
     const faulty = new Weir({ nodes: proxies.map(({ url }) => url), token, timeoutMs: 1500, retryForMs: 300_000 })
     async function exchange() {
       const name = newName()
@@ -57,7 +59,15 @@ describe("the client", { concurrency: true }, () => {
       await faulty.delete(name)
       assert.equal(await weir.head(name), undefined)
     }
-    await Promise.all([...range(10).map(exchange), ...range(4).map(appendSingly)])
+    async function meetBulkFaults() {
+      const { name } = await created()
+      const writer = await faulty.writer(name)
+      let count = 0
+      await until(() => (writer.append(count++), bulkFaults.length === 0))
+      await writer.close()
+      assert.deepEqual(await stored(name), range(count))
+    }
+    await Promise.all([meetBulkFaults(), ...range(10).map(exchange), ...range(4).map(appendSingly)])
     for (const fault of FAULTS) assert.ok(proxies.some(({ counts }) => counts[fault] > 0), fault)
   })
 
@@ -309,12 +319,39 @@ describe("the client", { concurrency: true }, () => {
   test("an idle writer survives a full disk", async () => {
     let keepAlives = 0
     const refusesOne = async (url, init) => {
-      if (!init.headers.has("weir-keep-alive") || keepAlives++ > 0) return fetch(url, init)
-      return Response.json({ type: "urn:weir:problem:storage-full" }, { status: 507 })
+      if (!init.body?.includes("weir-keep-alive") || keepAlives++ > 0) return fetch(url, init)
+      const line = JSON.stringify({ item: 0, status: 507, problem: { type: "urn:weir:problem:storage-full" } })
+      return new Response(`${line}\n`, { headers: { "content-type": "application/x-ndjson" } })
     }
-    const writer = await new Weir({ nodes, token, fetch: refusesOne }).writer(newName(), { create: { writerTimeoutSeconds: 300 } })
+    const { name } = await created([], { writerTimeoutSeconds: 300 })
+    const writer = await new Weir({ nodes, token, fetch: refusesOne }).writer(name)
     await until(() => keepAlives > 1 || writer.signal.aborted)
     await writer.close()
+  })
+
+  test("writers and followers outlast any passing 5xx of a proxy", async () => {
+    for (const status of [500, 521, 530, 599]) {
+      let failures = 0
+      const cdn = async (...request) => (failures-- > 0 ? new Response("<html></html>", { status }) : fetch(...request))
+      const { name } = await created()
+      const writer = await new Weir({ nodes, token, fetch: cdn }).writer(name)
+      failures = 4
+      writer.append(1)
+      await writer.close()
+      failures = 2
+      assert.deepEqual(await collect(new Weir({ nodes, token, fetch: cdn, retryForMs: 0 }).follow(name)), [1])
+    }
+  })
+
+  test("a follower that waits ends with its signal", async () => {
+    const { name } = await created()
+    const ended = new AbortController()
+    const batches = new Weir({ nodes, token, timeoutMs: 3_600_000 }).follow(name, { signal: ended.signal })
+    await batches.next()
+    const next = batches.next()
+    await weir.head(name)
+    ended.abort(new Error("enough"))
+    await assert.rejects(next, /enough/)
   })
 
   test("a proxy's 404 does not mean that the stream is missing", async () => {

@@ -1,90 +1,198 @@
 //! The client packages, built and installed outside the checkout, against three nodes with authentication.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
-use crate::harness::cluster::Cluster;
-use crate::harness::process::{command, program};
+use tempfile::TempDir;
+
+use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::process::{command, program, require};
 use crate::harness::program::{Program, run};
 use crate::harness::{packages, scratch, seeded, tests_dir};
 
 const JWT_SECRET: &str = "the secret that signs the JWTs of this test";
+const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Runs a test with the variables in which its programs find a cluster, its secrets and a seed.
-fn with_cluster(test: impl FnOnce([(&str, String); 4])) {
-    let secrets = scratch();
-    let file = |name: &str, text: &str| {
-        let path = secrets.path().join(name);
-        fs::write(&path, text).unwrap();
-        path.display().to_string()
-    };
-    let operator = file("token", "the operator's token of this test");
-    let flags = [
-        ["--auth", "on"],
-        ["--auth-token-file", &operator],
-        ["--auth-jwt-secret-file", &file("secret", JWT_SECRET)],
-        ["--auth-jwt-leeway", "0s"],
-        ["--webhook-networks", "loopback"],
-    ];
-    // The harness waits for a new cluster without a token.
-    let mut cluster = Cluster::start(&[]);
-    cluster.stop_all();
-    cluster.set_flags(flags.as_flattened());
-    cluster.start_all();
-    let admin_url = &cluster.admin_urls()[0];
-    let weir = |args: &[&str]| {
+/// Keeps Deno and Bun from contacting their makers.
+const OFFLINE: [(&str, &str); 2] = [("DENO_NO_UPDATE_CHECK", "1"), ("DO_NOT_TRACK", "1")];
+
+/// A cluster with authentication.
+struct Fixture {
+    cluster: Cluster,
+    operator_token_file: String,
+    _secrets: TempDir,
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let secrets = scratch();
+        let file = |name: &str, text: &str| {
+            let path = secrets.path().join(name);
+            fs::write(&path, text).unwrap();
+            path.display().to_string()
+        };
+        let operator_token_file = file("token", "the operator's token of this test");
+        let secret_file = file("secret", JWT_SECRET);
+        let flags = [
+            ["--auth", "on"],
+            ["--auth-token-file", &operator_token_file],
+            ["--auth-jwt-secret-file", &secret_file],
+            ["--auth-jwt-leeway", "0s"],
+            ["--webhook-networks", "loopback"],
+        ];
+        // The harness waits for a new cluster without a token.
+        let mut cluster = Cluster::start(&[]);
+        cluster.stop_all();
+        cluster.set_flags(flags.as_flattened());
+        let mut fixture = Self {
+            cluster,
+            operator_token_file,
+            _secrets: secrets,
+        };
+        fixture.start_nodes();
+        fixture
+    }
+
+    fn start_nodes(&mut self) {
+        self.cluster.start_all();
+        self.weir(&["cluster", "status", "--wait"]);
+    }
+
+    fn weir(&self, args: &[&str]) -> String {
+        let admin_url = &self.cluster.admin_urls()[0];
         run(program()
             .args(args)
-            .args(["--token-file", &operator, "--admin-url", admin_url]))
-    };
-    weir(&["cluster", "status", "--wait"]);
-    let token = weir(&["token", "create", "backend", "--allow", "all:/"]);
-    test([
-        ("NODES", cluster.urls().join(" ")),
-        ("TOKEN", token.trim().to_owned()),
-        ("JWT_SECRET", JWT_SECRET.to_owned()),
-        ("SEED", seeded().u32(1..).to_string()),
-    ]);
-}
-
-fn node_test(set: &str, script: &str) {
-    let project = packages::npm_with_client(set);
-    for name in [script, "support.mjs", "proxy.mjs"] {
-        fs::copy(tests_dir().join("packages").join(name), project.path().join(name)).unwrap();
+            .args(["--token-file", &self.operator_token_file, "--admin-url", admin_url]))
     }
-    with_cluster(|variables| {
-        run(command("node").arg(script).current_dir(project.path()).envs(variables));
-    });
+
+    /// Creates a token. Returns the variables in which programs find that, the cluster and a seed.
+    fn variables(&self) -> [(&'static str, String); 4] {
+        let token = self.weir(&["token", "create", "backend", "--allow", "all:/"]);
+        [
+            ("NODES", self.cluster.urls().join(" ")),
+            ("TOKEN", token.trim().to_owned()),
+            ("JWT_SECRET", JWT_SECRET.to_owned()),
+            ("SEED", seeded().u32(1..).to_string()),
+        ]
+    }
+}
+
+/// A directory with the npm packages of `set`, the TypeScript package and its tests.
+fn typescript_project(set: &str) -> TempDir {
+    let project = packages::npm_with_client(set);
+    for entry in fs::read_dir(tests_dir().join("packages")).unwrap().map(Result::unwrap) {
+        if entry.path().extension().is_some_and(|extension| extension == "mjs") {
+            fs::copy(entry.path(), project.path().join(entry.file_name())).unwrap();
+        }
+    }
+    project
+}
+
+/// Tests the TypeScript package in a runtime, whose `flags` precede a script.
+fn test_typescript(set: &str, runtime: &Path, flags: &[&str]) {
+    let project = typescript_project(set);
+    let certificates = project.path().join("certificates");
+    run(program().args(["cert", "ca", "--dir"]).arg(&certificates));
+    run(program()
+        .args(["cert", "node", "localhost", "127.0.0.1", "--dir"])
+        .arg(&certificates));
+    let fixture = Fixture::start();
+    let variables = fixture.variables();
+    let in_project = |executable: &Path| {
+        let mut test = command(executable);
+        test.current_dir(project.path()).envs(variables.clone()).envs(OFFLINE);
+        test.env("DENO_DIR", project.path().join("deno"));
+        test.env("CERTIFICATES", &certificates);
+        test
+    };
+    for script in ["client.mjs", "sender.mjs", "ai.mjs"] {
+        run(in_project(runtime).args(flags).arg(script));
+    }
+    run(in_project(Path::new("node"))
+        .arg("runtime.mjs")
+        .arg(runtime)
+        .args(flags));
 }
 
 #[test]
-fn typescript_client_works_behind_faulty_proxy() {
-    node_test("packages", "client.mjs");
+fn typescript_client_works_on_oldest_node_with_ai_sdk_6() {
+    test_typescript("packages/ai6", &require(&["node-oldest"]), &[]);
 }
 
 #[test]
-fn adapter_works_with_ai_sdk_7() {
-    node_test("packages", "ai.mjs");
+fn typescript_client_works_on_newest_node_with_ai_sdk_7() {
+    test_typescript("packages", &require(&["node-newest"]), &[]);
 }
 
 #[test]
-fn adapter_works_with_ai_sdk_6() {
-    node_test("packages/ai6", "ai.mjs");
+fn typescript_client_works_in_deno() {
+    test_typescript(
+        "packages",
+        &packages::npm_runtime("@deno", "deno"),
+        &["run", "--allow-all"],
+    );
 }
 
 #[test]
-fn python_client_works_behind_faulty_proxy() {
-    let (_, python) = packages::python("clients");
+fn typescript_client_works_in_bun() {
+    test_typescript("packages", &packages::npm_runtime("@oven", "bin/bun"), &["run"]);
+}
+
+#[test]
+fn typescript_writers_store_each_message_once_through_kills_and_split() {
+    let project = typescript_project("packages");
+    let mut fixture = Fixture::start();
+    let mut script = command("node");
+    script
+        .arg("faults.mjs")
+        .current_dir(project.path())
+        .envs(fixture.variables());
+    let mut writers = store_more(Program::start("faults.mjs", &mut script));
+    for node in 0..NODES {
+        fixture.cluster.kill(node);
+        writers = store_more(writers);
+        fixture.start_nodes();
+    }
+    fixture.weir(&["cluster", "split", "1", "--wait"]);
+    writers = store_more(writers);
+    writers.tell("end");
+    writers.finish(PATIENCE);
+}
+
+/// Waits until each writer of `faults.mjs` has stored more.
+fn store_more(mut writers: Program) -> Program {
+    writers.tell("more");
+    if writers.line(PATIENCE).is_none() {
+        writers.finish(PATIENCE);
+        panic!("faults.mjs ended early");
+    }
+    writers
+}
+
+fn test_python(interpreter: &str) {
+    let (_, python) = packages::python_on(interpreter, "packages");
     let site = packages::python_client(&python);
     let here = tests_dir().join("packages");
-    with_cluster(|variables| {
-        let mut proxy = Program::start(
-            "proxy.mjs",
-            command("node").arg(here.join("proxy.mjs")).envs(variables.clone()),
-        );
-        let proxies = proxy.line(Duration::from_secs(120)).unwrap();
-        let mut test = command(&python);
-        test.arg("-B").arg(here.join("client.py")).env("PROXIES", proxies);
-        run(test.env("PYTHONPATH", site.path()).envs(variables));
-    });
+    let fixture = Fixture::start();
+    let variables = fixture.variables();
+    let mut proxy = Program::start(
+        "proxy.mjs",
+        command("node").arg(here.join("proxy.mjs")).envs(variables.clone()),
+    );
+    let proxies = proxy.line(PATIENCE).unwrap();
+    let mut test = command(&python);
+    test.arg("-B").arg(here.join("client.py")).env("PROXIES", proxies);
+    test.env("WEIR", env!("CARGO_BIN_EXE_weir"));
+    run(test.env("PYTHONPATH", site.path()).envs(variables));
+}
+
+#[test]
+fn python_client_works_on_oldest_python() {
+    test_python("python-oldest");
+}
+
+#[test]
+fn python_client_works_on_newest_python() {
+    test_python("python-newest");
 }

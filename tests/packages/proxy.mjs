@@ -1,10 +1,12 @@
-// A proxy that drops, delays and cuts requests and responses. As a program, it prints the URL of one for each node.
+// A proxy that drops, delays, buffers and cuts requests and responses. As a program, it prints the URL of one for each node.
 import { once } from "node:events"
 import { createServer, request as forward } from "node:http"
 import { buffer } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 
-export const FAULTS = ["drop request", "cut request", "late request", "drop response", "cut response", "silence", "slow", "502", "503"]
+export const FAULTS = ["drop request", "cut request", "late request", "drop response", "cut response", "silence", "slow", "buffer", "502", "503"]
+
+export const isBulk = ({ url }) => url.endsWith("/v1/bulk")
 
 /** The Park–Miller generator. */
 export function seeded(seed) {
@@ -21,13 +23,13 @@ export function randomFaults(random) {
   }
 }
 
-/** `choose` gets each request, and returns its fault, if any. */
+/** `choose` gets each request and its body, and returns its fault, if any. */
 export async function startProxy(node, choose, random = Math.random) {
   const proxy = { counts: {} }
   const server = createServer(async (request, response) => {
     const body = await buffer(request).catch(() => undefined)
     if (!body) return
-    const fault = choose(request)
+    const fault = choose(request, body)
     proxy.counts[fault] = (proxy.counts[fault] ?? 0) + 1
     if (fault === "503") return response.writeHead(503).end("no upstream")
     if (["drop request", "cut request", "late request"].includes(fault)) response.destroy()
@@ -54,11 +56,15 @@ function relay(answer, response, fault, random) {
   const isCut = fault === "cut response" || fault === "silence"
   const breakOff = () => fault === "cut response" && response.destroy()
   const isLive = answer.headers["content-type"] === "text/event-stream"
-  const length = isLive ? 3000 : Number(answer.headers["content-length"] ?? 0)
+  const isStreamed = "transfer-encoding" in answer.headers
+  const length = isLive ? 3000 : Number(answer.headers["content-length"] ?? (isStreamed ? 500 : 0))
   if (isCut && (length === 0 || answer.req.method === "HEAD")) return breakOff()
   // A live read may pass a large message, or it would never get beyond one.
   let left = isCut ? Math.floor(random() * length * (isLive && random() < 0.3 ? 1000 : 1)) : Infinity
   delete answer.headers.connection
+  if (fault === "buffer" && !isLive) {
+    return buffer(answer).then((whole) => response.writeHead(answer.statusCode, answer.headers).end(whole), () => response.destroy())
+  }
   response.writeHead(answer.statusCode, answer.headers).flushHeaders()
   answer.on("data", (bytes) => {
     if (left < 0) return

@@ -7,6 +7,7 @@ export const nodes = process.env.NODES.split(" ")
 export const token = process.env.TOKEN
 export const weir = new Weir({ nodes, token })
 export const newName = () => `tests/${randomUUID()}`
+export const stored = async (name) => (await weir.read(name)).messages
 export const range = (count) => Array.from({ length: count }, (_, index) => index)
 
 export function jwt(seconds, grant = "read:tests") {
@@ -15,10 +16,41 @@ export function jwt(seconds, grant = "read:tests") {
   return `${text}.${createHmac("sha256", process.env.JWT_SECRET).update(text).digest("base64url")}`
 }
 
+/** Node.js 20 lacks `Promise.withResolvers`. */
+export function withResolvers() {
+  const resolvers = {}
+  const promise = new Promise((resolve, reject) => Object.assign(resolvers, { resolve, reject }))
+  return { promise, ...resolvers }
+}
+
 export async function until(condition) {
   for (const deadline = Date.now() + 120_000; Date.now() < deadline; await sleep(20)) {
     const result = await condition()
     if (result) return result
   }
   assert.fail(`timed out: ${condition}`)
+}
+
+const tests = new Map()
+
+export function test(name, body) {
+  tests.set(name, body)
+}
+
+/** Runs tests at the same time, which the `node:test` of Deno and Bun cannot, and ends the process. */
+export async function describe(subject, addTests) {
+  addTests()
+  const timeLimit = sleep(600_000).then(() => assert.fail("timed out"))
+  let failures = 0
+  async function run([name, body]) {
+    try {
+      await Promise.race([body(), timeLimit])
+      console.log(`ok: ${subject}: ${name}`)
+    } catch (error) {
+      failures++
+      console.error(`FAILED: ${subject}: ${name}`, error)
+    }
+  }
+  await Promise.all([...tests].map(run))
+  process.exit(failures > 0 ? 1 : 0)
 }

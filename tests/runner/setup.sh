@@ -4,11 +4,22 @@
 # A program that cannot be installed is no error here: the tests that need it are listed as skipped.
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+runtimes=$target/tools/runtimes
 # Debian leaves sbin, with nginx and mkfs.ext4, out of ordinary users' PATH.
-PATH=$PATH:/usr/sbin:/sbin:${CARGO_HOME:-$HOME/.cargo}/bin
+PATH=$PATH:/usr/sbin:/sbin:${CARGO_HOME:-$HOME/.cargo}/bin:$runtimes
 machine=$(uname -m)
 go_arch=${machine/x86_64/amd64}
 go_arch=${go_arch/aarch64/arm64}
+node_url=https://nodejs.org/dist/v@/node-v@-linux-${go_arch/amd64/x64}.tar.gz
+python_url=https://releases.astral.sh/github/python-build-standalone/releases/download/20261021
+python_url+=/cpython-@%2B20261021-$machine-unknown-linux-gnu-install_only_stripped.tar.gz
+# The versions that the client packages are tested on. tests/packages/runtimes pins Deno and Bun.
+client_runtimes=(
+    "node-oldest node nodejs 20.19.6 $node_url"
+    "node-newest node nodejs 26.10.0 $node_url"
+    "python-oldest python3 python 3.11.17 $python_url"
+    "python-newest python3 python 3.15.1 $python_url"
+)
 
 has() { command -v "$1" >/dev/null; }
 
@@ -90,6 +101,13 @@ install_tool() {
     PATH=${directory:?$prefix lacks $1}:$PATH
 }
 
+# install_runtime ALIAS PROGRAM PACKAGE VERSION URL: like install_tool, but the program is only a link in $runtimes, so
+# that it replaces no other version.
+install_runtime() (
+    mkdir -p "$runtimes" && rm -f "$runtimes/$1" || exit
+    install_tool "${@:2}" && ln -s "$(command -v "$2")" "$runtimes/$1"
+)
+
 check_python() {
     python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "the tests need Python 3.11 or later"
 }
@@ -105,9 +123,9 @@ set_up_tests() {
     )
     # Debian 12 and Ubuntu 24.04 have Node.js 18.
     if ! { has npm && printf 'v22.18\n%s\n' "$(node --version)" | sort --version-sort --check=quiet; }; then
-        tools+=("node nodejs 24.16.0 https://nodejs.org/dist/v@/node-v@-linux-${go_arch/amd64/x64}.tar.gz")
+        tools+=("node nodejs 24.16.0 $node_url")
     fi
-    for tool in "${tools[@]}"; do
+    for tool in "${tools[@]}" "${client_runtimes[@]#* }"; do
         read -ra words <<<"$tool"
         is_installed "${words[@]}" || missing+=("${words[0]}-${words[2]}")
     done
@@ -123,6 +141,10 @@ set_up_tests() {
     for tool in "${tools[@]}"; do
         read -ra words <<<"$tool"
         install_tool "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will be skipped" >&2
+    done
+    for tool in "${client_runtimes[@]}"; do
+        read -ra words <<<"$tool"
+        install_runtime "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will be skipped" >&2
     done
     has cc || fail "the build needs a C compiler"
     check_python

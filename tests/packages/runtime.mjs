@@ -1,0 +1,134 @@
+// What depends on the runtime's own timers and connections. Node.js runs this file, whose arguments are the runtime's command.
+import assert from "node:assert/strict"
+import { execFile } from "node:child_process"
+import { randomUUID } from "node:crypto"
+import { once } from "node:events"
+import { readFileSync, writeFileSync } from "node:fs"
+import { request as forward } from "node:http"
+import { createSecureServer } from "node:http2"
+import { connect, createServer } from "node:net"
+import { describe, test } from "node:test"
+import { promisify } from "node:util"
+import { newName, nodes, stored } from "./support.mjs"
+
+const execute = promisify(execFile)
+const [runtime, ...flags] = process.argv.slice(2)
+const { CERTIFICATES } = process.env
+
+/** Runs a function in a process of its own, which must exit by itself. */
+async function run(program, values) {
+  const file = `${randomUUID()}.mjs`
+  const imports = `import assert from "node:assert/strict"; import { Weir } from "weir-client"`
+  writeFileSync(file, `${imports}; await (${program})({ Weir, token: process.env.TOKEN, ...${JSON.stringify(values)} })`)
+  const authority = `${CERTIFICATES}/ca.crt`
+  await execute(runtime, [...flags, file], { timeout: 120_000, env: { ...process.env, NODE_EXTRA_CA_CERTS: authority, DENO_CERT: authority } })
+}
+
+async function listen(server) {
+  await once(server.listen(0, "127.0.0.1").unref(), "listening")
+  return server.address().port
+}
+
+/** Offers the first node with TLS, over HTTP/2 and HTTP/1.1. */
+function startTls() {
+  const [cert, key] = ["crt", "key"].map((extension) => readFileSync(`${CERTIFICATES}/localhost.${extension}`))
+  const endToEnd = (headers) => Object.fromEntries(Object.entries(headers).filter(([name]) => !/^(:|connection|keep-alive|transfer-)/.test(name)))
+  const server = createSecureServer({ cert, key, allowHTTP1: true }, (request, response) => {
+    const upstream = forward(nodes[0] + request.url, { method: request.method, headers: endToEnd(request.headers), agent: false })
+    upstream.on("response", (answer) => answer.pipe(response.writeHead(answer.statusCode, endToEnd(answer.headers))))
+    response.on("close", () => upstream.destroy())
+    request.pipe(upstream.on("error", () => response.destroy()))
+  })
+  return listen(server)
+}
+
+/** A TCP balancer. A request to `cutOff` silences the connections so far, while new ones work. */
+async function startBalancer(target) {
+  const sockets = []
+  const balancer = createServer((client) => {
+    const upstream = connect(target, "127.0.0.1").on("error", () => client.destroy())
+    client.on("error", () => {}).on("close", () => upstream.destroy())
+    client.pipe(upstream).pipe(client)
+    sockets.push(client, upstream)
+  })
+  const control = createServer((client) => {
+    for (const socket of sockets.splice(0)) socket.unpipe().resume()
+    client.on("error", () => {}).once("data", () => client.end("HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"))
+  })
+  return { port: await listen(balancer), cutOff: `http://127.0.0.1:${await listen(control)}` }
+}
+
+describe("the runtime", { concurrency: true }, () => {
+  for (const scheme of ["http", "https"]) {
+    test(`a writer and a follower leave silent connections: ${scheme}`, async () => {
+      const { port, cutOff } = await startBalancer(scheme === "https" ? await startTls() : new URL(nodes[0]).port)
+      async function program({ Weir, token, url, name, cutOff }) {
+        const weir = new Weir({ nodes: url, token, timeoutMs: 1500 })
+        const writer = await weir.writer(name, { create: {} })
+        const batches = weir.follow(name)
+        await batches.next()
+        for (const n of [1, 2]) {
+          await fetch(cutOff)
+          writer.append(n)
+          const [{ value }] = await Promise.all([batches.next(), writer.flush()])
+          assert.deepEqual(value.messages, [n])
+        }
+        process.exit()
+      }
+      await run(program, { url: `${scheme}://127.0.0.1:${port}`, name: newName(), cutOff })
+    })
+  }
+
+  test("queued messages keep a process running, and idle writers do not", async () => {
+    async function program({ Weir, token, nodes, name }) {
+      const writer = await new Weir({ nodes, token, sendIntervalMs: 1000 }).writer(name, { create: { writerTimeoutSeconds: 300 } })
+      writer.signal.throwIfAborted()
+      writer.append(1)
+      setTimeout(() => writer.append(2), 50)
+    }
+    const name = newName()
+    await run(program, { nodes, name })
+    assert.deepEqual(await stored(name), [1, 2])
+  })
+
+  test("a streamed body is stored where a Request would take its name, as in Firefox", async () => {
+    async function program({ Weir, token, nodes, name }) {
+      const weir = new Weir({ nodes, token })
+      await weir.create(name, { contentType: "text/plain" })
+      globalThis.Request = class extends Request {
+        constructor(input, init) {
+          super(input, init?.body?.[Symbol.asyncIterator] ? { ...init, body: String(init.body) } : init)
+        }
+      }
+      const post = (body) => weir.fetch(weir.url(name), { method: "POST", headers: { "content-type": "text/plain" }, body })
+      async function* pieces(...all) {
+        yield* all
+      }
+      await post(new Blob(["a"]).stream())
+      await post(pieces("b", Uint8Array.of(99)))
+      await assert.rejects(post(pieces({})), TypeError)
+    }
+    const name = newName()
+    await run(program, { nodes, name })
+    assert.deepEqual(await stored(name), ["abc"])
+  })
+
+  test("where timers and fetches end with their request, as on Cloudflare, other writers go on", async () => {
+    async function program({ Weir, token, nodes, name }) {
+      const { AsyncLocalStorage } = await import("node:async_hooks")
+      const ended = new AsyncLocalStorage()
+      const { fetch, setTimeout } = globalThis
+      globalThis.WebSocketPair = class {}
+      globalThis.fetch = (...request) => (ended.getStore() ? new Promise(() => {}) : fetch(...request))
+      globalThis.setTimeout = (...timer) => (ended.getStore() ? undefined : setTimeout(...timer))
+      const weir = new Weir({ nodes, token })
+      const [first, second] = await Promise.all([`${name}-first`, name].map((name) => weir.writer(name, { create: {} })))
+      ended.run(true, () => first.append(1))
+      second.append(2)
+      await second.close()
+    }
+    const name = newName()
+    await run(program, { nodes, name })
+    assert.deepEqual(await stored(name), [2])
+  })
+})

@@ -1,0 +1,286 @@
+// The sender that carries the messages of all writers of a TypeScript client.
+import assert from "node:assert/strict"
+import { setTimeout as sleep } from "node:timers/promises"
+import { Weir } from "weir-client"
+import { isBulk } from "./proxy.mjs"
+import { describe, jwt, newName, nodes, range, stored, test, token, until, weir, withResolvers } from "./support.mjs"
+
+/** Longer than any test, so that nothing passes because a timer has run out. */
+const NEVER_MS = 3_600_000
+
+/** A client that records its writes. `intercept` may respond in place of the node. */
+function observed(intercept = () => {}, options = {}) {
+  const [bulks, singles] = [[], []]
+  async function observe(url, init) {
+    const items = isBulk({ url }) ? JSON.parse(init.body) : undefined
+    if (items) bulks.push(items)
+    else if (init.method === "POST") singles.push(url)
+    const pass = () => fetch(url, init)
+    return (await intercept({ url, init, items, pass })) ?? pass()
+  }
+  return { client: new Weir({ nodes, token, fetch: observe, timeoutMs: NEVER_MS, ...options }), bulks, singles }
+}
+
+function open(client, count, create = {}) {
+  return Promise.all(range(count).map(newName).map(async (name) => Object.assign(await client.writer(name, { create }), { name })))
+}
+
+const write = (writer, message) => (writer.append(message), writer.flush())
+const writeAll = (writers, message) => Promise.all(writers.map((writer) => write(writer, message)))
+const streamsOf = (items) => items.map(({ stream }) => stream)
+const silence = () => new Promise(() => {})
+const results = (body) => new Response(body, { headers: { "content-type": "application/x-ndjson" } })
+const refusal = (item, status, type, headers) => `${JSON.stringify({ item, status, headers, problem: { type: `urn:weir:problem:${type}` } })}\n`
+
+async function assertStored(writers, messages) {
+  for (const { name } of writers) assert.deepEqual(await stored(name), messages)
+}
+
+const page = (status, headers) => () => new Response("<html></html>", { status, headers })
+const WITHOUT_ROUTE = {
+  "an older node": () => Response.json({ type: "urn:weir:problem:unknown-path" }, { status: 404, headers: { "content-type": "application/problem+json" } }),
+  ...Object.fromEntries([200, 401, 403, 404, 405, 413, 502, 503].map((status) => [`a proxy's ${status}`, page(status)])),
+  "a redirect": page(302, { location: "/login" }),
+  "a CORS failure": () => Promise.reject(new TypeError("Failed to fetch")),
+}
+
+await describe("the sender", () => {
+  test("writers share a request, and only later messages wait for the interval", async () => {
+    const { client, bulks, singles } = observed(undefined, { sendIntervalMs: NEVER_MS })
+    const writers = await open(client, 5)
+    const { offset } = writers[0].position
+    for (const writer of writers) writer.append(1)
+    await until(() => writers.every(({ position }) => position.offset !== offset))
+    assert.deepEqual(streamsOf(bulks[0]), writers.map(({ name }) => name))
+    for (const writer of writers) writer.append(2)
+    for (const n of range(10)) await write(writers[0], n)
+    await assertStored(writers.slice(1), [1])
+    await Promise.all(writers.map((writer) => writer.close()))
+    await assertStored(writers.slice(1), [1, 2])
+    assert.deepEqual(singles, [])
+    for (const sendIntervalMs of [-1, NaN, Infinity]) assert.throws(() => new Weir({ nodes, sendIntervalMs }), RangeError)
+  })
+
+  test("requests stay within the server's limits", async () => {
+    const { client, singles } = observed()
+    const writers = await open(client, 15)
+    await writeAll(writers, "€".repeat(30_000))
+    await assertStored(writers, ["€".repeat(30_000)])
+    assert.deepEqual(singles, [])
+
+    const headers = { "content-type": "application/json", "stream-next-offset": "1" }
+    const lines = (items) => items.map((_, item) => `${JSON.stringify({ item, status: 200, headers })}\n`).join("")
+    const crowded = observed(({ items }) => (items ? results(lines(items)) : new Response(null, { status: 201, headers })))
+    await writeAll(await open(crowded.client, 1001), 1)
+    assert.deepEqual(crowded.bulks.map(({ length }) => length), [1000, 1])
+  })
+
+  test("a slow item, a refused item and a large message hold up nobody", async () => {
+    const { promise: released, resolve: release } = withResolvers()
+    async function withSlowLine(response, index) {
+      const lines = (await response.text()).split(/(?<=\n)/)
+      async function start(output) {
+        const send = (line) => new TextEncoder().encode(line).forEach((byte) => output.enqueue(Uint8Array.of(byte)))
+        lines.filter((line) => JSON.parse(line).item !== index).forEach(send)
+        await released
+        lines.filter((line) => JSON.parse(line).item === index).forEach(send)
+        output.close()
+      }
+      return results(new ReadableStream({ start }))
+    }
+    const { client, bulks } = observed(async ({ init, items, pass }) => {
+      if (init.body?.length > 100_000) await released
+      if (items && items[0].stream === slow.name) return withSlowLine(await pass(), 0)
+    })
+    const [slow, refused, large, other] = await open(client, 4)
+    await weir.delete(refused.name)
+    for (const writer of [slow, refused, other]) writer.append(0)
+    large.append("x".repeat(100_000))
+    await until(() => bulks.length > 0)
+    await assert.rejects(refused.flush(), { type: "stream-not-found", status: 404, isOutcomeUnknown: false })
+    assert.deepEqual(streamsOf(bulks[0]), [slow.name, refused.name, other.name])
+    for (const n of [1, 2]) {
+      other.append(n)
+      await until(async () => (await stored(other.name)).includes(n))
+    }
+    release()
+    await Promise.all([slow.flush(), large.flush()])
+    await assertStored([slow], [0])
+    await assertStored([large], ["x".repeat(100_000)])
+  })
+
+  test("behind a proxy that buffers, an unavailable stream does not keep others from their results", async () => {
+    let down
+    const intercept = ({ url, items = [] }) => (down && (url.endsWith(down) || streamsOf(items).includes(down)) ? silence() : undefined)
+    const { client } = observed(intercept, { timeoutMs: 1500 })
+    const [slow, other] = await open(client, 2)
+    await write(other, 0)
+    down = slow.name
+    const late = write(slow, 1)
+    await write(other, 1)
+    down = undefined
+    await late
+    await assertStored([other], [0, 1])
+  })
+
+  test("an item without a result is repeated unchanged, and apart from fresh ones", async () => {
+    const retries = []
+    const cutsFirstResponse = async ({ items, pass }) => {
+      if (!items || bulks.length > 1) return
+      const lines = (await (await pass()).text()).split("\n")
+      for (const writer of writers) writer.append(2)
+      return results(`${lines.find((line) => JSON.parse(line).item === 0)}\n{"item":1,"status":2`)
+    }
+    const { client, bulks } = observed(cutsFirstResponse, { sendIntervalMs: 0, onRetry: ({ error }) => retries.push(error.type) })
+    const writers = await open(client, 3)
+    await writeAll(writers, 1)
+    await writeAll(writers, 3)
+    assert.deepEqual(bulks.slice(1).find((items) => streamsOf(items).includes(writers[1].name)), bulks[0].slice(1))
+    assert.deepEqual(retries.slice(0, 2), ["outcome-unknown", "outcome-unknown"])
+    await assertStored(writers, [1, 2, 3])
+  })
+
+  test("an item leaves its node, and gives up in the end with what is known of its outcome", async () => {
+    for (const type of ["unavailable", "outcome-unknown"]) {
+      const left = []
+      const options = { retryForMs: 60_000, onRetry: ({ node }) => left.push(node) }
+      const { client } = observed(({ items }) => items && results(refusal(0, 503, type, { "retry-after": "61" })), options)
+      const [writer] = await open(client, 1)
+      await assert.rejects(write(writer, 1), { type, status: 503, isOutcomeUnknown: type === "outcome-unknown" })
+      assert.notEqual(left.at(-1), left.at(-2))
+    }
+  })
+
+  test("after 429, an item waits for Retry-After, and the client sends less often", async () => {
+    const times = []
+    const { client } = observed(({ items }) => {
+      if (items && times.push(performance.now()) <= 4) return results(refusal(0, 429, "limit-reached", { "retry-after": "1" }))
+    })
+    const [writer] = await open(client, 1)
+    await write(writer, 1)
+    assert.ok(times[1] - times[0] > 990)
+    const began = performance.now()
+    await until(() => (writer.append(2), times.length >= 10))
+    assert.ok(performance.now() - began > 500)
+    await writer.close()
+  })
+
+  test("a refused token is renewed once for all writers", async () => {
+    let tokens = 0
+    const expires = ({ items, init }) => void (items && tokens === 1 && init.headers.set("authorization", `Bearer ${jwt(-10)}`))
+    const { client, singles } = observed(expires, { token: () => (tokens++, token) })
+    await writeAll(await open(client, 3), 1)
+    assert.deepEqual([tokens, singles], [2, []])
+  })
+
+  for (const [what, respond] of Object.entries(WITHOUT_ROUTE)) {
+    test(`${what} leads to single appends, until the route is there`, async () => {
+      let hasRoute = false
+      const { client, bulks, singles } = observed(({ items }) => (items && !hasRoute ? respond() : undefined))
+      const writers = await open(client, 2)
+      let count = 0
+      while (count < 3) await writeAll(writers, count++)
+      assert.ok(singles.length >= 6)
+      hasRoute = true
+      await until(async () => (await writeAll(writers, count++), bulks.at(-1)[0].json?.[0] === count - 1))
+      await assertStored(writers, range(count))
+    })
+  }
+
+  test("a single append decides, even for a client that repeats nothing", async () => {
+    for (const respond of Object.values(WITHOUT_ROUTE)) {
+      const headers = { "content-type": "application/json", "stream-next-offset": "1" }
+      const { client, singles } = observed(({ items }) => (items ? respond() : new Response(null, { status: 201, headers })), { retryForMs: 0 })
+      await writeAll(await open(client, 1), 1)
+      assert.equal(singles.length, 1)
+    }
+  })
+
+  test("an older node does not keep a client from the route of the next", async () => {
+    let isDown = false
+    const { client, bulks } = observed(({ url, items }) => {
+      if (url.startsWith(nodes[0]) && (isDown || items)) return WITHOUT_ROUTE[isDown ? "a CORS failure" : "an older node"]()
+    })
+    const writers = await open(client, 1)
+    await writeAll(writers, 1)
+    isDown = true
+    await writeAll(writers, 2)
+    assert.ok(bulks.flat().some(({ json }) => json?.[0] === 2))
+    await assertStored(writers, [1, 2])
+  })
+
+  test("single appends have a bounded rate, and do not wait for each other", async () => {
+    const { promise: released, resolve: release } = withResolvers()
+    const headers = { "content-type": "application/json", "stream-next-offset": "1" }
+    const { client, singles } = observed(async ({ items, init }) => {
+      if (items) return WITHOUT_ROUTE["an older node"]()
+      if (singles.length === 500) release()
+      if (init.method === "POST") await released
+      return new Response(null, { status: 201, headers })
+    })
+    const writers = await open(client, 500)
+    const began = performance.now()
+    await writeAll(writers, 1)
+    assert.ok(performance.now() - began > 400)
+  })
+
+  test("ready waits while the queue is full, and fails with the writer", async () => {
+    const { promise: released, resolve: release } = withResolvers()
+    const { client, singles } = observed(({ init }) => (init.method === "POST" ? released : undefined))
+    const [kept, deleted] = await open(client, 2)
+    const messages = range(8).map((n) => String(n).repeat(200_000))
+    for (const writer of [kept, deleted]) {
+      writer.append(messages[0])
+      await writer.ready()
+      for (const message of messages.slice(1)) writer.append(message)
+    }
+    const waits = [kept.ready(), assert.rejects(deleted.ready(), { type: "stream-not-found" })]
+    await until(() => singles.length === 2)
+    await weir.delete(deleted.name)
+    assert.equal(await Promise.race([...waits, sleep(0, "waiting")]), "waiting")
+    release()
+    await Promise.all(waits)
+    await assert.rejects(deleted.ready(), { type: "stream-not-found" })
+    await kept.close()
+    await assertStored([kept], messages)
+  })
+
+  test("idle writers are checked together, and only if their signal is in use", async () => {
+    const { client, bulks } = observed()
+    const [unwatched, ...watched] = await open(client, 4)
+    const signals = watched.map(({ signal }) => signal)
+    await until(() => bulks.length > 0)
+    assert.deepEqual(bulks[0].map(({ method, stream }) => [method, stream]), watched.map(({ name }) => ["HEAD", name]))
+    await Promise.all([unwatched, ...watched].map(({ name }) => weir.close(name)))
+    await until(() => signals.every(({ aborted }) => aborted))
+  })
+
+  test("a message does not wait for the interval until its stream is abandoned", async () => {
+    const [writer] = await open(observed(undefined, { sendIntervalMs: NEVER_MS }).client, 1, { writerTimeoutSeconds: 16 })
+    for (const n of [1, 2]) {
+      writer.append(n)
+      await until(async () => (await stored(writer.name)).includes(n))
+    }
+    await writer.close()
+  })
+
+  for (const [abandoned, isIdle, hasRoute] of range(8).map((bits) => [1, 2, 4].map((bit) => Boolean(bits & bit)))) {
+    test(`a writer tells a timeout from a stop: ${JSON.stringify({ abandoned, isIdle, hasRoute })}`, async () => {
+      const { promise: released, resolve: release } = withResolvers()
+      const { client } = observed(async ({ init, items }) => {
+        if (init.method !== "PUT") await released
+        if (items && !hasRoute) return WITHOUT_ROUTE["an older node"]()
+      })
+      const [writer] = await open(client, 1, { writerTimeoutSeconds: abandoned ? 3 : 600 })
+      if (!isIdle) writer.append(1)
+      const { signal } = writer
+      await (abandoned ? until(async () => (await weir.head(writer.name)).closed) : weir.close(writer.name))
+      release()
+      await until(() => signal.aborted)
+      const expected = { type: "stream-closed", status: 409, abandoned }
+      await assert.rejects(writer.flush(), expected)
+      await assert.rejects(weir.writer(writer.name), expected)
+      assert.equal(signal.reason.message.includes("writer timeout"), abandoned)
+    })
+  }
+})
