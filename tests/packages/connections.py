@@ -38,8 +38,10 @@ class Connections(Case):
                 await writer.flush()
 
         async def cancel_all():
-            async with AsyncWeir(NODES, token=lambda: TOKEN) as client:
-                for work, turns in itertools.product([append, follow, write], range(40)):
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            for work, turns in itertools.product([append, follow, write], range(40)):
+                # A new client must connect, which has turns of its own.
+                async with AsyncWeir(NODES, token=TOKEN, ssl_context=context) as client:
                     task = asyncio.create_task(work(client))
                     for _ in range(turns):
                         await asyncio.sleep(0)

@@ -164,7 +164,7 @@ def retire_connection(bulk_response: httpx.Response) -> None:
 
 @contextlib.contextmanager
 def keeping_cancellation() -> Iterator[None]:
-    """anyio cancels the task to end a connect or a timeout, and then swallows a cancellation of the same turn too."""
+    """anyio cancels the task to end a connect. Versions such as 4.4 then swallow a cancellation of the same turn too."""
     task = cast(asyncio.Task[object], asyncio.current_task())
     before = task.cancelling()
     try:
