@@ -116,6 +116,25 @@ test("a reply survives a reload and a killed node", async () => {
   await shows(page, ["count", model.finish()])
 })
 
+test("the chat's tokens travel in bulk requests", async () => {
+  async function countRequests() {
+    const urls = [12, 22].map((step) => `https://127.0.0.1:${basePort + step}/metrics`)
+    const metrics = await run(`curl -fsS --cacert certs/ca.crt -H "Authorization: Bearer $(cat operator.token)" ${urls.join(" ")}`)
+    const sum = (operation) => {
+      const lines = metrics.matchAll(new RegExp(`^weir_http_requests_total{operation="${operation}",status="200"} (\\d+)`, "gm"))
+      return [...lines].reduce((total, [, count]) => total + Number(count), 0)
+    }
+    return { bulks: sum("bulk"), appends: sum("append") }
+  }
+  await ask(page, "count")
+  await replyGrows(page)
+  const first = await countRequests()
+  const last = await until(() => countRequests().then((counts) => counts.appends >= first.appends + 20 && counts))
+  // Each item also counts as an append, and the one writer has one in each request.
+  assert.ok(last.bulks - first.bulks > 0.75 * (last.appends - first.appends), JSON.stringify({ first, last }))
+  model.finish()
+})
+
 test("the workers continue without that node, and past a stream that is not JSON", async () => {
   await operator("weir stream create orders/0 --content-type text/plain && weir stream append orders/0 tea")
   await workersPrint(/^orders\/0: /m)
