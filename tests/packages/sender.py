@@ -268,6 +268,12 @@ class Sender(Case):
         self.connect(retry_for=0).writer(name := new_name(), create={}).append(1)
         self.assertEqual(weir.read(name).messages, [1])
 
+    def test_slow_creates_hold_up_no_other(self):
+        barrier = threading.Barrier(20, timeout=60)
+        self.gateway.rule = lambda _: barrier.wait()
+        names, _ = self.open_async(barrier.parties)
+        self.assertTrue(all(map(weir.head, names)))
+
     def test_dead_group_takes_no_places_without_the_route(self):
         def rule(exchange):
             if exchange.items:

@@ -6,13 +6,17 @@ import atexit
 import contextlib
 import os
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import CancelledError
 from typing import TypeVar
 
 from ._threads import call_soon, choose_threads, running_loop
 
 T = TypeVar("T")
+
+# So many paced requests begin together. Each makes room for the next when it ends, or after this time.
+PACED_REQUESTS = 4
+PACE_SECONDS = 0.01
 
 _runners: dict[asyncio.AbstractEventLoop, "Runner"] = {}
 # The runner that all instances of `AsyncWeir` share, by process id.
@@ -49,6 +53,19 @@ async def run_on(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[T
     return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(result_of(work), loop))
 
 
+@contextlib.asynccontextmanager
+async def paced() -> AsyncIterator[None]:
+    """Spreads a burst of requests on a background loop, whose turns would otherwise become too long for keep-alives."""
+    loop = asyncio.get_running_loop()
+    places = _runners[loop].places
+    await places.acquire()
+    with contextlib.ExitStack() as place:
+        place.callback(places.release)
+        timer = loop.call_later(PACE_SECONDS, place.close)
+        place.callback(timer.cancel)
+        yield
+
+
 @atexit.register
 def _stop_runners() -> None:
     """A daemon thread or a suspended generator may never leave its `with` block. The runner's thread prints a loss."""
@@ -63,6 +80,7 @@ class Runner:
         """`finish` is the loop's last work."""
         self.process = os.getpid()
         self.threads = choose_threads()
+        self.places = asyncio.Semaphore(PACED_REQUESTS)
         self._finish = finish
         self._is_stopped = False
         # No call may reach the loop after its tasks are cancelled, as it would wait for ever.

@@ -12,7 +12,7 @@ from ._connection import Connection, check_options
 from ._errors import closed_error
 from ._items import Producer
 from ._outbox import Outbox
-from ._runner import run_on
+from ._runner import paced, run_on
 from ._sender import Sender
 from ._streams import Conditions, CreateOptions, Position, StreamInfo, info_of, put, require_head
 from ._threads import call_soon, running_loop
@@ -43,7 +43,8 @@ async def open_writer(connection: Connection, sender: Sender, name: str, options
 
     # The writer timeout runs from the create on, and the application's loop may be blocked when the response arrives.
     async def open_in_background() -> AsyncWriter:
-        stream = await open_stream(connection, name, options)
+        async with paced():
+            stream = await open_stream(connection, name, options)
         outbox = Outbox(sender, Producer(name, stream, options.get("expected_offset")))
         sender.add(outbox)
         # If the caller is cancelled meanwhile, the writer is dropped, which releases it.
