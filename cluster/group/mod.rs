@@ -13,7 +13,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `propose`, `batch` | writes: queueing, batching, waiting for the outcome |
+//! | `propose`, `batch`, `late_waker` | writes: queueing, batching, waiting for the outcome |
 //! | `attempt`, `leader_hint` | sending a batch to the leader, and retries; the leader hint in a refusal |
 //! | `read`, `read_barrier` | reads; the read index that makes them linearizable |
 //! | `list`, `list_updated` | one level of the hierarchy of names, and a stream's forks; the most recently updated streams |
@@ -48,6 +48,7 @@ mod failover;
 mod health;
 mod housekeeping;
 mod lag;
+mod late_waker;
 mod leader_hint;
 mod list;
 mod list_updated;

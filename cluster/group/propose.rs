@@ -17,6 +17,7 @@ use weir_storage::{ExtendedOp, Outcome, RulesVersion, split};
 
 use super::Group;
 use super::batch::{Batches, Limits, Proposal, RequestIds, batch_bytes, encoded_bytes, gather};
+use super::late_waker::LateWaker;
 use super::read_barrier::NO_MAJORITY;
 use super::trace::Spans;
 use crate::codec::proposal_to_pb;
@@ -175,20 +176,20 @@ pub(super) async fn run(group: Weak<Group>, proposals: Proposals) {
     let mut in_flight = Batches::default();
     let mut was_uncontended = true;
     let mut held_back = None;
+    let late_waker = LateWaker::of_task().await;
     loop {
+        // Writers that are ready at the same time, such as the items of a bulk request, should share a batch. A single writer
+        // does not pay for this.
+        let expects_others = !was_uncontended || !in_flight.is_empty();
+        let next = next_proposal(&mut held_back, &mut queue);
         let first = tokio::select! {
             biased;
             Some(()) = in_flight.next() => continue,
-            first = next_proposal(&mut held_back, &mut queue), if in_flight.can_start_another() => first,
+            first = late_waker.wait(next, expects_others), if in_flight.can_start_another() => first,
         };
         let (Some(first), Some(group)) = (first, group.upgrade()) else {
             break;
         };
-        // The runtime runs this task as soon as the first write wakes it. Yielding lets other writers that are ready
-        // join the batch, which about doubles its size under load. A single writer does not pay for this.
-        if !was_uncontended || !in_flight.is_empty() {
-            tokio::task::yield_now().await;
-        }
         let limits = Limits {
             max_bytes: group.fit_to_journal(batch_bytes()),
             // After a refusal, commands that need no space go in batches of their own, which the leader accepts.

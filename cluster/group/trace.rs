@@ -42,7 +42,9 @@ impl Spans {
             let spans = Arc::make_mut(self.0.get_or_insert_default());
             for context in other.iter() {
                 // The items of a bulk request share its span.
-                let is_repeated = spans.last().is_some_and(|last| last.span().span_context() == context.span().span_context());
+                let is_repeated = spans
+                    .last()
+                    .is_some_and(|last| last.span().span_context() == context.span().span_context());
                 if !is_repeated {
                     spans.push(context.clone());
                 }

@@ -185,8 +185,9 @@ async fn exchange_frames(
     let mut was_shared = false;
     loop {
         if let Some(first) = next.take() {
-            // On a busy link, other groups are about to send as well. Yielding lets them share the message.
-            if was_shared || !waiting.calls.is_empty() {
+            // On a busy link, other groups are about to send as well. Yielding lets them share the message. One open call
+            // does not make it busy: that is usually a commit index, whose acknowledgement is delayed.
+            if was_shared || waiting.calls.len() > 1 {
                 tokio::task::yield_now().await;
             }
             let packed = waiting.pack(first, outgoing);

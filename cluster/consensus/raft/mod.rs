@@ -5,7 +5,7 @@
 //! | `replica` | one replica: open, propose, leadership transfer, close |
 //! | `checkpoint` | making its state durable, and purging its log |
 //! | `rounds` | group commit: gathering the commands of busy leaders |
-//! | `backlog` | piggybacking commit indexes on the next entries |
+//! | `backlog`, `acks` | piggybacking commit indexes on the next entries, and their acknowledgements on the next response |
 //! | `read_index` | confirming that a leader still leads, for linearizable reads |
 //! | `members` | membership changes |
 //! | `history` | notices a leader whose log conflicts with what the replica has applied |
@@ -32,6 +32,7 @@
 //!
 //! `README.md` explains what it takes to build on openraft.
 
+mod acks;
 mod backlog;
 mod checkpoint;
 mod compare;

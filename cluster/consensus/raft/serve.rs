@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use weir_proto::peer::Frame;
 use weir_proto::raft as pb;
 
+use super::acks::Acks;
 use super::encode::{self, Malformed};
 use super::gate::Gate;
 use super::replica::{Replica, WeirRaft};
@@ -32,6 +33,8 @@ type Response = (Status, Bytes);
 struct Bounds {
     waiting: usize,
     held_back: usize,
+    /// See [`Acks`].
+    may_delay_acks: bool,
 }
 
 /// For log entries.
@@ -39,6 +42,7 @@ const ENTRIES: Bounds = Bounds {
     waiting: 256,
     // More than openraft takes before it has responded.
     held_back: 128,
+    may_delay_acks: true,
 };
 
 /// For heartbeats. With a full or stalled disk, none of them gets its response. Heartbeats of all groups share a stream
@@ -46,6 +50,8 @@ const ENTRIES: Bounds = Bounds {
 const HEARTBEATS: Bounds = Bounds {
     waiting: 3,
     held_back: 2,
+    // The next heartbeat waits for the response.
+    may_delay_acks: false,
 };
 
 /// Append requests of one stream between two nodes, in order for each replica.
@@ -147,8 +153,9 @@ fn start(raft: WeirRaft, gate: Gate, bounds: Bounds) -> Queue {
             return;
         };
         let mut responses = std::pin::pin!(responses);
+        let mut acks = Acks::new();
         loop {
-            let response = match gate.pass(responses.next()).await {
+            let response = match acks.during(gate.pass(responses.next())).await {
                 Ok(Some(response)) => response,
                 Ok(None) => return,
                 Err(fatal) => Err(fatal),
@@ -159,6 +166,10 @@ fn start(raft: WeirRaft, gate: Gate, bounds: Bounds) -> Queue {
             let is_fatal = response.is_err();
             if let Some(reply) = pending.settle() {
                 match response {
+                    Ok(result) if bounds.may_delay_acks => {
+                        let matched = result.as_ref().ok().copied().flatten();
+                        acks.send(matched, reply.send(Status::Done, append_reply(result))).await;
+                    }
                     Ok(result) => reply.send(Status::Done, append_reply(result)).await,
                     Err(fatal) => reply.send(Status::Failed, Bytes::from(fatal.to_string())).await,
                 }
