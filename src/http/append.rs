@@ -40,6 +40,10 @@ async fn append(app: &App, parts: &mut Parts, body: &mut Incoming) -> Result<Res
                 Err(_) => problem,
             })
         }
+        // Boxed, so that it does not enlarge the future of every append.
+        Err(problem) if problem.is(Code::StreamClosed) => {
+            Err(Box::pin(writer_timeout::explain_close(app, &name, problem)).await)
+        }
         result => result,
     };
     result.map_err(|problem| with_producer_sequence(problem, &parts.headers).about(&name))

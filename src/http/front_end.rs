@@ -43,7 +43,7 @@ use crate::settings::Settings;
 use crate::token_lease::TokenLease;
 use crate::{
     alias, append, bulk, compression, control, create, delete, head, list, middleware, openapi, read, request_metrics,
-    usage, welcome,
+    usage, welcome, writer_timeout,
 };
 
 /// Serves the whole protocol over [`Streams`]. Pass it to [`crate::serve()`].
@@ -403,6 +403,8 @@ fn caller_of(route: &Route, request: &HeaderMap, login: Arc<Login>) -> Caller {
     match route {
         Route::Bulk => Caller::Bulk(login),
         _ if is_producer(route, request) => Caller::Producer(login),
+        // Delayed writes use up the limit, so a keep-alive that could be refused would never get a turn.
+        Route::Append if matches!(writer_timeout::is_keep_alive(request.into()), Ok(true)) => Caller::Producer(login),
         _ => Caller::Client(login),
     }
 }

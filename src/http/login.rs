@@ -54,7 +54,7 @@ pub(crate) enum Caller {
     /// A client that has logged in, or is anonymous.
     Client(Arc<Login>),
     /// A client that appends with producer headers. The official `IdempotentProducer` never retries a 429, and loses that
-    /// batch and all later ones. So the limits delay it instead.
+    /// batch and all later ones. So the limits delay it instead, and keep-alives with it.
     Producer(Arc<Login>),
     /// A client that sends a bulk request. Its items count against the limits in its place.
     Bulk(Arc<Login>),

@@ -43,6 +43,14 @@ fn mixed_keep_alive() -> Problem {
     Problem::new(Code::InvalidHeader, detail)
 }
 
+/// Tells a writer whose stream is closed if the timeout has done that. It may be unable to ask, for the reason that made it late.
+pub(crate) async fn explain_close(app: &App, name: &StreamName, problem: Problem) -> Problem {
+    match app.streams.head_described(name, Consistency::Linearizable).await {
+        Ok(stream) if stream.is_abandoned => problem.with_text(headers::WEIR_ABANDONED, &true),
+        _ => problem,
+    }
+}
+
 /// Refuses a POST that names a timeout which the stream does not have, as [`crate::retention::refuse_change`] does for limits.
 pub(crate) async fn refuse_change(app: &App, name: &StreamName, headers: Fields<'_>) -> Result<(), Problem> {
     match parse_limit(headers, headers::WEIR_WRITER_TIMEOUT)? {

@@ -62,6 +62,10 @@ fn readers_of_every_kind_can_tell_the_end() {
         assert_eq!(events.matches("streamClosed").count(), 1, "{events}");
         assert!(events.contains(r#""abandoned":true"#), "{events}");
         assert_eq!(keep_alive(&url(node, "")), 409);
+        assert_eq!(
+            send("POST", &url(node, ""), &[], "late").headers()["weir-abandoned"],
+            "true"
+        );
     }
 
     let url = stream(&cluster, 0, "regular");

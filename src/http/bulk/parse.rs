@@ -183,12 +183,20 @@ impl<'de> Visitor<'de> for HeadersVisitor {
                     "an item cannot have the header `{name}`"
                 )));
             };
+            // The protocol ignores any other value, so an item with 1 would succeed and leave its stream open.
+            if known.as_str() == headers::STREAM_CLOSED && !is_boolean(&value) {
+                return Err(A::Error::custom(format_args!("`{name}` must be true or false")));
+            }
             if headers.insert(known, value).is_some() {
                 return Err(A::Error::custom(format_args!("an item has the header `{name}` twice")));
             }
         }
         Ok(headers)
     }
+}
+
+fn is_boolean(value: &HeaderValue) -> bool {
+    value.as_bytes().eq_ignore_ascii_case(b"true") || value.as_bytes().eq_ignore_ascii_case(b"false")
 }
 
 /// The value of a header.

@@ -106,6 +106,7 @@ async fn malformed_request_stores_nothing() {
         r#"{"stream": "s", "method": "DELETE"}"#,
         r#"{"stream": "s", "method": "HEAD", "text": "a"}"#,
         r#"{"stream": "s", "method": "HEAD", "headers": {"stream-closed": true}}"#,
+        r#"{"stream": "s", "text": "a", "headers": {"stream-closed": 1}}"#,
         r#"{"stream": "s", "headers": {"weir-trim-before": "now"}}"#,
         r#"{"stream": "s", "headers": {"authorization": "Bearer other"}}"#,
         r#"{"stream": "s", "headers": {"stream-seq": "a", "Stream-Seq": "b"}}"#,
@@ -247,6 +248,9 @@ async fn each_item_counts_against_request_limit() {
     let response = send(&front, json!([{"stream": "s", "text": "b", "headers": headers}])).await;
     assert_eq!(statuses(&response.body), [(0, 200)]);
     assert!(began.elapsed() > Duration::ZERO, "a producer is delayed");
+
+    let response = send(&front, json!([{"stream": "s", "headers": {"weir-keep-alive": true}}])).await;
+    assert_eq!(statuses(&response.body), [(0, 204)], "and so is a keep-alive");
 }
 
 #[tokio::test]

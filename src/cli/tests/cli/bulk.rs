@@ -54,7 +54,7 @@ fn random_write(random: &mut Rng) -> Write {
         ("stream-incarnation", 3, &[CURRENT, CURRENT, "other"]),
         ("stream-expected-offset", 10, &["-1", "now"]),
         ("stream-seq", 4, &["a", "b", "c"]),
-        ("stream-closed", 12, &["true", "yes"]),
+        ("stream-closed", 12, &["true", "false"]),
         ("weir-keep-alive", 10, &["true"]),
         ("weir-snapshot", 10, &["true", "maybe"]),
         ("weir-message-lengths", 12, &["1,2"]),
