@@ -135,8 +135,10 @@ fn strings_after<'a>(source: &'a str, marker: &'a str) -> impl Iterator<Item = &
 
 /// The paths of the client port, from the source: `Route` cannot list them.
 fn client_routes() -> BTreeSet<String> {
-    let source =
-        |module: &str| std::fs::read_to_string(format!("{}/../http/{module}.rs", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let source = |module: &str| {
+        let read = |end| std::fs::read_to_string(format!("{}/../http/{module}{end}", env!("CARGO_MANIFEST_DIR")));
+        read(".rs").or_else(|_| read("/mod.rs")).unwrap()
+    };
     let mut routes = BTreeSet::from(["/v1/stream/999".to_owned()]);
     for line in source("route").lines().map(str::trim) {
         if let Some((module, _)) = line
