@@ -28,6 +28,7 @@ function open(client, count, create = {}) {
 const write = (writer, message) => (writer.append(message), writer.flush())
 const writeAll = (writers, message) => Promise.all(writers.map((writer) => write(writer, message)))
 const streamsOf = (items) => items.map(({ stream }) => stream)
+const nodeOf = (client) => new URL(client.url("any")).origin
 const silence = () => new Promise(() => {})
 const results = (body) => new Response(body, { headers: { "content-type": "application/x-ndjson" } })
 const refusal = (item, status, type, headers) => `${JSON.stringify({ item, status, headers, problem: { type: `urn:weir:problem:${type}` } })}\n`
@@ -140,7 +141,7 @@ await describe("the sender", () => {
     await assertStored(writers, [1, 2, 3])
   })
 
-  test("an item leaves its node, and gives up in the end with what is known of its outcome", async () => {
+  test("an item tries other nodes, and gives up in the end with what is known of its outcome", async () => {
     for (const type of ["unavailable", "outcome-unknown"]) {
       const left = []
       const options = { retryForMs: 60_000, onRetry: ({ node }) => left.push(node) }
@@ -148,6 +149,73 @@ await describe("the sender", () => {
       const [writer] = await open(client, 1)
       await assert.rejects(write(writer, 1), { type, status: 503, isOutcomeUnknown: type === "outcome-unknown" })
       assert.notEqual(left.at(-1), left.at(-2))
+    }
+  })
+
+  test("the repeats of an unavailable group take no other writer to a silent node", async () => {
+    const { promise: reached, resolve: reach } = withResolvers()
+    const { client } = observed(({ url, items }) => {
+      if (!items) return
+      if (!url.startsWith(first)) return reach(), silence()
+      if (items[0].stream === unlucky.name) return results(refusal(0, 503, "unavailable"))
+    })
+    const [unlucky, other] = await open(client, 2)
+    const first = nodeOf(client)
+    unlucky.append(1)
+    await reached
+    assert.equal(nodeOf(client), first)
+    await write(other, 1)
+  })
+
+  test("a writer avoids a node that lacks its group, and the client leaves one that serves nothing", async () => {
+    const headers = { "content-type": "application/json", "stream-next-offset": "1" }
+    const refused = []
+    let isDown = false
+    const { client } = observed(({ url, items }) => {
+      function line({ stream }, item) {
+        const isServed = !url.startsWith(nodes[0]) || (!isDown && stream === other.name)
+        if (isServed) return `${JSON.stringify({ item, status: 200, headers })}\n`
+        refused.push(stream)
+        return refusal(item, 503, "unavailable")
+      }
+      return items ? results(items.map(line).join("")) : new Response(null, { status: 201, headers })
+    })
+    const [unlucky, other] = await open(client, 2)
+    for (const n of range(3)) await writeAll([unlucky, other], n)
+    assert.deepEqual([refused, nodeOf(client)], [[unlucky.name], nodes[0]])
+    isDown = true
+    await write(other, 3)
+    assert.equal(nodeOf(client), nodes[1])
+  })
+
+  test("a check that waits for its repetition delays neither a keep-alive nor a message", async () => {
+    const refusesChecks = ({ items }) => (items?.[0].method === "HEAD" ? results(refusal(0, 429, "limit-reached", { "retry-after": "3000" })) : undefined)
+    const { client, bulks } = observed(refusesChecks, { retryForMs: NEVER_MS })
+    const [writer] = await open(client, 1, { writerTimeoutSeconds: 16 })
+    const { signal } = writer
+    await until(() => bulks.at(-1)?.[0].method === "HEAD")
+    await until(() => bulks.at(-1)[0].headers["weir-keep-alive"])
+    await write(writer, 1)
+    assert.equal(signal.aborted, false)
+  })
+
+  test("a writer asks why its stream is closed only if the refusal does not say so", async () => {
+    for (const isOlderNode of [false, true]) {
+      const name = newName()
+      let heads = 0
+      const { client } = observed(async ({ init, items }) => {
+        heads += init.method === "HEAD"
+        if (init.method !== "POST") return
+        await until(async () => (await weir.head(name)).closed)
+        if (!isOlderNode) return
+        const headers = { "stream-closed": "true" }
+        if (items) return results(refusal(0, 409, "stream-closed", headers))
+        return Response.json({ type: "urn:weir:problem:stream-closed" }, { status: 409, headers })
+      })
+      const writer = await client.writer(name, { create: { writerTimeoutSeconds: 3 } })
+      heads = 0
+      await assert.rejects(write(writer, 1), { type: "stream-closed", abandoned: true })
+      assert.equal(heads > 0, isOlderNode)
     }
   })
 

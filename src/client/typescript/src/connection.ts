@@ -63,9 +63,10 @@ export interface Call {
 /** How one attempt ended. Without a response there is an error. */
 export type Outcome = { response: Response; error?: WeirError } | { response?: undefined; error: WeirError }
 
-/** Where one attempt goes, and with which secret. */
+/** Where one attempt goes, when, and with which secret. */
 export interface Target {
   node: string
+  sentAt: number
   credential: Credential
   secret: Promise<string | undefined>
 }
@@ -131,17 +132,26 @@ export class Connection {
     const mayRepeat = isRepeatable(call.method, call.headers ?? {}, Boolean(call.body?.length))
     const credential = call.headers?.authorization ? new Credential(undefined) : (call.link ?? this.token)
     const progress = new Progress()
+    const { detour } = progress
     for (;;) {
-      const target = this.target(credential)
+      const target = this.target(this.nodes.choose(detour), credential)
       const outcome = await this.attempt(target, call, progress)
-      const pauseMs = outcome.error && this.pauseAfter(outcome.error, target, progress, mayRepeat)
+      if (!outcome.error) {
+        // A call's detour ends with it, so the next call would meet the same failure.
+        this.nodes.follow(detour)
+        this.nodes.noteServed(target.node, detour)
+        return outcome
+      }
+      const pauseMs = this.pauseAfter(outcome.error, target, progress, mayRepeat)
       if (pauseMs === undefined) return outcome
+      // The caller may abort before any node has served it.
+      this.nodes.followIfFailing(detour)
       await sleep(pauseMs, call.signal)
     }
   }
 
-  target(credential = this.token): Target {
-    return { node: this.nodes.current, credential, secret: credential.get() }
+  target(node: string, credential = this.token): Target {
+    return { node, sentAt: performance.now(), credential, secret: credential.get() }
   }
 
   /** How long the next attempt may be silent. `shorterMs` shortens the first timeout. */
@@ -150,27 +160,34 @@ export class Connection {
   }
 
   /** Handles a failed attempt. Returns the pause before the next one, or nothing if the error is final. */
-  pauseAfter(error: WeirError, { node, credential, secret }: Target, progress: Progress, mayRepeat = true): number | undefined {
+  pauseAfter(error: WeirError, target: Target, progress: Progress, mayRepeat = true): number | undefined {
+    const { node, credential, secret } = target
     progress.failures++
     progress.wasRenewed = error.status === 401 && !progress.wasRenewed && credential.discard(secret)
     if (progress.wasRenewed) return 0
     const hasResponse = error.status !== 0 || error.type === "redirected"
-    if (hasResponse && !isWorthRepeating(error.status, error.type)) return undefined
+    if (hasResponse && !isWorthRepeating(error.status, error.type)) {
+      this.nodes.noteServed(node, progress.detour)
+      return undefined
+    }
     const now = performance.now()
     // The limit of a client is not the node's fault.
     const isLimited = error.status === 429
     if (isLimited) this.throttle.tighten(now)
-    else this.#leave(node)
+    else this.#noteFailure(target, progress)
     const hasTriedAll = isLimited || progress.failures >= this.nodes.count
     const pauseMs = hasTriedAll ? Math.max(retryAfterMs(error.headers), backoffMs(progress.failures)) : 0
-    if (progress.isOutcomeUnknown && !mayRepeat) return undefined
-    if (now + pauseMs >= progress.beganAt + this.#retryForMs) return undefined
+    const isTooLate = now + pauseMs >= progress.beganAt + this.#retryForMs
+    if (isTooLate || (progress.isOutcomeUnknown && !mayRepeat)) {
+      this.nodes.followIfFailing(progress.detour)
+      return undefined
+    }
     this.reportRetry(node, error)
     return pauseMs
   }
 
-  #leave(node: string): void {
-    this.nodes.leave(node)
+  #noteFailure({ node, sentAt }: Target, { detour }: Progress): void {
+    this.nodes.noteFailure(node, detour, sentAt)
     this.#failedNodes.add(node)
   }
 
@@ -254,7 +271,8 @@ export class Connection {
       } catch (cause) {
         watchdog.end()
         if (watchdog.signal.aborted && !watchdog.hasFired) throw cause
-        this.#leave(node)
+        this.nodes.leave(node)
+        this.#failedNodes.add(node)
         throw new WeirError("unavailable", `the response of ${node} broke off: ${describe(cause)}`, { cause })
       }
     }

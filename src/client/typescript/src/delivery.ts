@@ -3,6 +3,7 @@ import { bulkCall, errorOfResult, errorWithoutResult, hasResults, MAX_ITEMS, MAX
 import type { Item, Line, Result, Template } from "./bulk.ts"
 import type { Connection, Outcome, Target } from "./connection.ts"
 import { isProblem, type WeirError } from "./errors.ts"
+import type { Detour } from "./nodes.ts"
 import { isWorthRepeating, Progress } from "./repeat.ts"
 import type { Routes } from "./routes.ts"
 
@@ -10,6 +11,8 @@ import type { Routes } from "./routes.ts"
 export interface Source {
   /** How long a node may be silent at most. */
   timeoutMs: number
+  /** All jobs of a writer share it, so that they go to a node that reaches its group. */
+  detour: Detour
   /** Whether the process may exit instead of repeating the job. */
   isBackground: boolean
   /** Called for each attempt, when its request is built. Without an item, the job is dropped. */
@@ -21,12 +24,13 @@ export interface Source {
 /** A batch, a keep-alive or a check, through all its attempts. */
 export class Job {
   readonly source: Source
-  readonly progress = new Progress()
+  readonly progress: Progress
   /** Whether it needs a request of its own. */
   isSingle = false
 
   constructor(source: Source) {
     this.source = source
+    this.progress = new Progress(source.detour)
   }
 }
 
@@ -41,12 +45,14 @@ export class Bulk {
   /** By the index of their item. Each is cleared once it has a result. */
   readonly entries: (Entry | undefined)[] = []
   readonly progress = new Progress()
+  readonly node: string
   readonly timeoutMs: number
   readonly isRepeated: boolean
   hasReachedRoute = false
   #size = 0
 
-  constructor(timeoutMs: number, isRepeated: boolean) {
+  constructor(node: string, timeoutMs: number, isRepeated: boolean) {
+    this.node = node
     this.timeoutMs = timeoutMs
     this.isRepeated = isRepeated
   }
@@ -78,21 +84,21 @@ export class Delivery {
     this.#repeat = repeat
   }
 
-  get hasRoute(): boolean {
-    return this.#routes.of(this.#connection.nodes.current).state !== "missing"
+  hasRoute(node: string): boolean {
+    return this.#routes.of(node).state !== "missing"
   }
 
   async sendSingle(job: Job): Promise<void> {
     const { source, progress } = job
     const item = source.item()
     if (!item) return
-    const target = this.#connection.target()
+    const target = this.#connection.target(this.#connection.nodes.choose(source.detour))
     const timeoutMs = this.#connection.timeoutMs(progress, source.timeoutMs)
     try {
       const { response, error } = await this.#connection.attempt(target, singleCall(item), progress, timeoutMs)
       if (error) return this.#repeatOrFail(job, target, error)
       const { status, headers } = response as Response
-      source.onSuccess({ status, headers: Object.fromEntries(headers) })
+      this.#succeed(job, target, { status, headers: Object.fromEntries(headers) })
       void this.#routes.of(target.node).probe(this.#connection, target.node, item.template.stream)
     } catch (error) {
       source.onFailure(error)
@@ -100,7 +106,7 @@ export class Delivery {
   }
 
   async sendBulk(bulk: Bulk): Promise<void> {
-    const target = this.#connection.target()
+    const target = this.#connection.target(bulk.node)
     const route = this.#routes.of(target.node)
     const wasWorking = route.state === "working"
     const onRoute = () => {
@@ -123,7 +129,7 @@ export class Delivery {
     entries[line.item] = undefined
     const { job, template } = entry
     try {
-      if (line.status < 300) job.source.onSuccess(line)
+      if (line.status < 300) this.#succeed(job, target, line)
       else this.#repeatOrFail(job, target, errorOfResult(line, template, target.node, job.progress))
     } catch (error) {
       job.source.onFailure(error)
@@ -158,6 +164,11 @@ export class Delivery {
       if (pauseMs !== undefined || (mayLackRoute && !wasWorking)) this.#repeat(job, pauseMs ?? 0)
       else job.source.onFailure(error)
     }
+  }
+
+  #succeed({ source }: Job, { node }: Target, result: Result): void {
+    this.#connection.nodes.noteServed(node, source.detour)
+    source.onSuccess(result)
   }
 
   #repeatOrFail(job: Job, target: Target, error: WeirError): void {

@@ -1,7 +1,7 @@
 // Keeps the stream of an idle writer open, and notices when somebody else closes it.
-import { Template, type Item, type Result } from "./bulk.ts"
-import type { Source } from "./delivery.ts"
+import { Template, type Result } from "./bulk.ts"
 import { closedError, isTransient } from "./errors.ts"
+import type { Detour } from "./nodes.ts"
 import type { StreamInfo } from "./read.ts"
 import { TICK_MS, type OnTick, type Sender } from "./sender.ts"
 
@@ -11,6 +11,7 @@ const TICKS_PER_CLOSE_CHECK = 2
 const MIN_TIMEOUT_MS = 1000
 
 interface WatchedWriter {
+  detour: Detour
   /** Whether it has no batch to send, and has neither ended nor failed. */
   isIdle(): boolean
   /** Sends its batch at once, which counts as a keep-alive. */
@@ -18,8 +19,7 @@ interface WatchedWriter {
   fail(error: unknown): void
 }
 
-export class IdleWatch implements Source {
-  readonly isBackground = true
+export class IdleWatch {
   /** Leaves a silent node in time for a short writer timeout. */
   readonly timeoutMs: number
   readonly #sender: Sender
@@ -30,9 +30,8 @@ export class IdleWatch implements Source {
   #renewedAt = -Infinity
   #checksForClose = false
   #isStopped = false
-  #hasJob = false
-  /** When the job's last attempt began, if that is a keep-alive. */
-  #keepAliveSentAt: number | undefined
+  /** Those that have a job. Each has its own, so that a check that is slow or repeated does not delay a keep-alive. */
+  readonly #underWay = new Set<Template>()
 
   constructor(sender: Sender, name: string, stream: StreamInfo, writer: WatchedWriter) {
     const headers = { "stream-incarnation": stream.incarnation }
@@ -48,7 +47,7 @@ export class IdleWatch implements Source {
   start(createdAt: number | undefined): void {
     if (this.#keepAliveMs === Infinity) return
     this.#sender.watch(this.#onTick)
-    if (createdAt === undefined) this.#addJob()
+    if (createdAt === undefined) this.#addJob(this.#keepAlive)
     else this.renew(createdAt)
   }
 
@@ -67,24 +66,18 @@ export class IdleWatch implements Source {
     this.#renewedAt = Math.max(this.#renewedAt, sentAt)
   }
 
-  item(): Item | undefined {
-    this.#hasJob = this.#writer.isIdle()
-    if (!this.#hasJob) return undefined
-    const now = performance.now()
-    const isDue = this.#isKeepAliveDue(now)
-    this.#keepAliveSentAt = isDue ? now : undefined
-    this.#hasJob = isDue || this.#checksForClose
-    return this.#hasJob ? { template: isDue ? this.#keepAlive : this.#closeCheck } : undefined
+  #isNeeded(template: Template, now: number): boolean {
+    return this.#writer.isIdle() && (template === this.#closeCheck || this.#isKeepAliveDue(now))
   }
 
-  onSuccess({ headers = {} }: Result): void {
-    this.#hasJob = false
-    if (this.#keepAliveSentAt !== undefined) this.renew(this.#keepAliveSentAt)
-    if ("stream-closed" in headers) this.onFailure(closedError(this.#closeCheck.stream, "weir-abandoned" in headers))
+  #onSuccess(template: Template, sentAt: number, { headers = {} }: Result): void {
+    this.#underWay.delete(template)
+    if (template === this.#keepAlive) this.renew(sentAt)
+    if ("stream-closed" in headers) this.#onFailure(template, closedError(template.stream, "weir-abandoned" in headers))
   }
 
-  onFailure(error: unknown): void {
-    this.#hasJob = false
+  #onFailure(template: Template, error: unknown): void {
+    this.#underWay.delete(template)
     // A batch that has begun meanwhile finds out for itself, and the close may be this writer's own.
     if (!isTransient(error) && this.#writer.isIdle()) this.#writer.fail(error)
   }
@@ -92,9 +85,9 @@ export class IdleWatch implements Source {
   readonly #onTick: OnTick = (now, tick) => {
     if (this.#isKeepAliveDue(now)) {
       this.#writer.hurry()
-      this.#addJob()
+      this.#addJob(this.#keepAlive)
     } else if (this.#checksForClose && tick % TICKS_PER_CLOSE_CHECK === 0 && now - this.#renewedAt >= TICK_MS) {
-      this.#addJob()
+      this.#addJob(this.#closeCheck)
     }
   }
 
@@ -103,9 +96,23 @@ export class IdleWatch implements Source {
     return now + TICK_MS - this.#renewedAt > this.#keepAliveMs
   }
 
-  #addJob(): void {
-    if (this.#hasJob || !this.#writer.isIdle()) return
-    this.#hasJob = true
-    this.#sender.hurry(this.#sender.add(this))
+  #addJob(template: Template): void {
+    if (this.#underWay.has(template) || !this.#writer.isIdle()) return
+    this.#underWay.add(template)
+    let sentAt = -Infinity
+    const job = this.#sender.add({
+      timeoutMs: this.timeoutMs,
+      detour: this.#writer.detour,
+      isBackground: true,
+      item: () => {
+        sentAt = performance.now()
+        if (this.#isNeeded(template, sentAt)) return { template }
+        this.#underWay.delete(template)
+        return undefined
+      },
+      onSuccess: (result) => this.#onSuccess(template, sentAt, result),
+      onFailure: (error) => this.#onFailure(template, error),
+    })
+    this.#sender.hurry(job)
   }
 }

@@ -1,7 +1,25 @@
-/** The addresses of a cluster. All requests go to one of them, until that fails. */
+/** After so long, a writer tries the client's node again, where it shares requests with the others. */
+const DETOUR_MS = 60_000
+
+/** Where one writer or call goes after a failure. It ends when the client moves. */
+export class Detour {
+  node: string | undefined
+  /** How often the client had moved when it began. */
+  moves = 0
+  endsAt = 0
+}
+
+/**
+ * The addresses of a cluster. Requests go to the current one. A failure may be that of one group, so only what has failed takes
+ * a detour over the next nodes. The client follows if its own node serves nothing.
+ */
 export class Nodes {
   readonly #urls: string[]
   #current: string
+  #moves = 0
+  #servedAt = -Infinity
+  /** Whether an attempt at the current node has failed, and that has served nothing since the attempt began. */
+  #isFailing = false
 
   constructor(urls: string | readonly string[]) {
     this.#urls = [...new Set([urls].flat().map(baseUrl))]
@@ -20,8 +38,49 @@ export class Nodes {
 
   /** Moves on to the next node, unless a concurrent request has done so. */
   leave(node: string): void {
+    if (node === this.#current) this.#moveTo(this.#after(node))
+  }
+
+  choose({ node, moves }: Detour): string {
+    return node !== undefined && moves === this.#moves ? node : this.#current
+  }
+
+  noteFailure(node: string, detour: Detour, sentAt: number): void {
+    if (node === this.#current && this.#servedAt <= sentAt) this.#isFailing = true
+    if (node !== this.choose(detour)) return
+    detour.node = this.#after(node)
+    detour.moves = this.#moves
+    detour.endsAt = performance.now() + DETOUR_MS
+  }
+
+  /** Notes a success, or a final refusal. */
+  noteServed(node: string, detour: Detour): void {
+    const now = performance.now()
+    if (node === detour.node) this.followIfFailing(detour)
+    if (now > detour.endsAt) detour.node = undefined
     if (node !== this.#current) return
-    this.#current = this.#urls[(this.#urls.indexOf(node) + 1) % this.count] ?? node
+    this.#servedAt = now
+    this.#isFailing = false
+  }
+
+  follow(detour: Detour): void {
+    this.#moveTo(this.choose(detour))
+  }
+
+  followIfFailing(detour: Detour): void {
+    if (this.#isFailing) this.follow(detour)
+  }
+
+  #moveTo(node: string): void {
+    if (node === this.#current) return
+    this.#current = node
+    this.#moves++
+    this.#servedAt = -Infinity
+    this.#isFailing = false
+  }
+
+  #after(node: string): string {
+    return this.#urls[(this.#urls.indexOf(node) + 1) % this.count] ?? node
   }
 
   /** What follows a node's URL in `target`, which may also be only that. */

@@ -1,4 +1,5 @@
 // Decides which requests may be sent again.
+import { Detour } from "./nodes.ts"
 
 /** Errors of Node.js and Bun that mean that no connection was made. A browser does not tell. */
 const NOT_CONNECTED = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT", "ConnectionRefused"]
@@ -10,11 +11,16 @@ const FINAL_SERVER_ERRORS = [501, 505, 507]
 /** What the attempts of one request have in common. */
 export class Progress {
   readonly beganAt = performance.now()
+  readonly detour: Detour
   failures = 0
   timeouts = 0
   isOutcomeUnknown = false
   /** Whether the last failure has led to a new token. */
   wasRenewed = false
+
+  constructor(detour = new Detour()) {
+    this.detour = detour
+  }
 }
 
 /** Whether a request does no harm if it takes effect twice. */

@@ -30,7 +30,7 @@ export class Route {
     const item = encodeItem({ template: new Template("HEAD", stream, {}) })
     const call = bulkCall([item], () => (this.state = "unproven"), () => {})
     // Single requests report whatever is wrong.
-    await connection.attempt({ ...connection.target(), node }, call, new Progress()).catch(() => {})
+    await connection.attempt(connection.target(node), call, new Progress()).catch(() => {})
   }
 }
 

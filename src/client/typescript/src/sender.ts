@@ -133,7 +133,7 @@ export class Sender {
   #send(jobs: Job[]): Promise<unknown> {
     const bulks: Bulk[] = []
     const all = this.#singles.concat(jobs)
-    this.#singles = this.#delivery.hasRoute ? this.#pack(all, bulks) : all
+    this.#singles = this.#pack(all, bulks)
     const sent = bulks.map((bulk) => this.#delivery.sendBulk(bulk))
     this.#sendSingles()
     return Promise.all(sent)
@@ -143,6 +143,11 @@ export class Sender {
   #pack(jobs: Job[], bulks: Bulk[]): Job[] {
     const singles: Job[] = []
     for (const job of jobs) {
+      const node = this.#connection.nodes.choose(job.source.detour)
+      if (!this.#delivery.hasRoute(node)) {
+        singles.push(job)
+        continue
+      }
       const item = job.source.item()
       if (!item) continue
       if (job.isSingle || (item.body?.length ?? 0) > MAX_ITEM_SIZE) {
@@ -153,9 +158,9 @@ export class Sender {
       const timeoutMs = this.#connection.timeoutMs(job.progress, job.source.timeoutMs)
       // What has failed is likely to be slow, and a proxy may hold a response back until it is complete.
       const isRepeated = job.progress.failures > 0
-      let bulk = bulks.findLast((bulk) => bulk.timeoutMs === timeoutMs && bulk.isRepeated === isRepeated)
+      let bulk = bulks.findLast((bulk) => bulk.node === node && bulk.timeoutMs === timeoutMs && bulk.isRepeated === isRepeated)
       if (!bulk?.hasRoomFor(encoded)) {
-        bulk = new Bulk(timeoutMs, isRepeated)
+        bulk = new Bulk(node, timeoutMs, isRepeated)
         bulks.push(bulk)
       }
       bulk.add(job, item.template, encoded)

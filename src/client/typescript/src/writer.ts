@@ -5,6 +5,7 @@ import type { Job, Source } from "./delivery.ts"
 import { closedError, hasType, type WeirError } from "./errors.ts"
 import { IdleWatch } from "./idle.ts"
 import { encode, formatOf, join, type Encoded, type Format } from "./messages.ts"
+import { Detour } from "./nodes.ts"
 import { infoOf, positionOf, requireHead, type StreamInfo } from "./read.ts"
 import type { Sender } from "./sender.ts"
 import { calculatedEnd, put, randomId, type CreateOptions, type Position } from "./write.ts"
@@ -105,13 +106,16 @@ export class Writer<T = unknown> {
       "producer-id": randomId(),
       "producer-epoch": 0,
     })
+    const detour = new Detour()
     this.#idle = new IdleWatch(sender, name, stream, {
+      detour,
       isIdle: () => !this.#job && !this.#end && !this.#hasFailed,
       hurry: () => this.#job && sender.hurry(this.#job),
       fail: (error) => void this.#fail(error),
     })
     this.#source = {
       timeoutMs: this.#idle.timeoutMs,
+      detour,
       isBackground: false,
       item: () => (this.#hasFailed ? undefined : (this.#batch ??= this.#cutBatch())),
       onSuccess: (result) => this.#batch && this.#acknowledge(this.#batch, result),
@@ -240,8 +244,9 @@ export class Writer<T = unknown> {
     for (const { reject } of this.#waiters.splice(0)) reject(error)
   }
 
-  /** The refusal of a write does not say whether the writer timeout has closed the stream, but a HEAD does. */
+  /** An older node's refusal does not say whether the writer timeout has closed the stream, but a HEAD does. */
   async #explainClose(error: WeirError): Promise<WeirError> {
+    if (error.headers.has("weir-abandoned")) return closedError(this.#name, true, error)
     const { incarnation, writerTimeoutSeconds } = this.#stream
     const isRefusal = error.headers.has("stream-closed")
     if (!isRefusal || writerTimeoutSeconds === undefined) return error
