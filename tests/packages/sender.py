@@ -137,6 +137,13 @@ class Sender(Case):
         self.finish(slow.close())
         self.assertEqual(weir.read(name).messages, [1])
 
+    def test_buffering_proxy_holds_items_for_only_one_timeout(self):
+        names, writers = self.open_async(2, timeout=1.5)
+        self.on_bulk(lambda exchange: exchange.stay_silent())
+        self.append_together(writers, 1)
+        self.finish(*(writer.flush() for writer in writers))
+        self.assertEqual((len(self.gateway.bulks), set(self.gateway.singles)), (1, set(names)))
+
     def test_refused_item_fails_only_its_writer(self):
         names, [closed, deleted, other] = self.open_async(3)
         weir.close(names[0])
@@ -173,6 +180,68 @@ class Sender(Case):
         self.on_bulk(refuse_on_first_connection)
         self.connect().writer(name := new_name(), create={}).append(1)
         self.assertEqual(connections.count(connections[0]), 1)
+
+    def connect_with_second_node(self):
+        second = self.enterContext(Gateway(NODES[1]))
+        return self.enterContext(Weir([self.gateway.url, second.url], token=TOKEN, timeout=300)), second
+
+    def test_unavailable_group_takes_no_other_writer_to_a_silent_node(self):
+        client, second = self.connect_with_second_node()
+        unlucky = client.writer(name := new_name(), create={}).__enter__()
+        other = client.writer(new_name(), create={})
+        second.rule = lambda exchange: self.hold() if name.encode() in exchange.body else None
+        self.on_item(name, lambda: refusal(503, "unavailable"))
+        unlucky.append(1)
+        until(lambda: second.bulks)
+        other.append(1)
+        self.assertEqual([item["stream"] for items in second.bulks for item in items], [name])
+
+    def test_writer_avoids_a_node_without_its_group_and_the_client_one_that_serves_nothing(self):
+        def refuse_while_serving():
+            other.append(0)
+            return refusal(503, "unavailable")
+
+        client, second = self.connect_with_second_node()
+        unlucky = client.writer(name := new_name(), create={})
+        other = client.writer(new_name(), create={})
+        self.on_item(name, refuse_while_serving)
+        for number in range(3):
+            unlucky.append(number)
+            other.append(number)
+        self.assertEqual([items[0]["stream"] for items in self.gateway.bulks].count(name), 1)
+        self.assertEqual([items[0]["stream"] for items in second.bulks], [name] * 3)
+        self.on_bulk(lambda exchange: exchange.drop())
+        other.append(3)
+        self.assertIn(second.url, client.link(name, 60))
+
+    def test_repeated_check_delays_neither_a_keep_alive_nor_a_message(self):
+        def is_checking():
+            return any(items[0].get("method") == "HEAD" for items in self.gateway.bulks[-1:])
+
+        limited = refusal(429, "limit-reached", {"retry-after": "200"})
+        self.on_item(name := new_name(), lambda: limited if is_checking() else None)
+        with self.connect(retry_for=300).writer(name, create={"writer_timeout_seconds": 10}) as writer:
+            aborted = writer.aborted
+            until(is_checking)
+            before = len(self.gateway.bulks)
+            until(lambda: any("weir-keep-alive" in items[0]["headers"] for items in self.gateway.bulks[before:]))
+            until(is_checking)
+            writer.append(1)
+            until(lambda: weir.read(name).messages)
+            self.assertFalse(aborted.is_set())
+
+    def test_writer_asks_why_its_stream_is_closed_only_if_the_refusal_does_not_say(self):
+        def write():
+            self.connect().writer(name, create={"writer_timeout_seconds": 300}).append(1)
+
+        headers = {"stream-closed": "true", "weir-abandoned": "true"}
+        newer_node = [refusal(409, "stream-closed", headers)]
+        older_node = [refusal(409, "stream-closed"), {"status": 200, "headers": headers}]
+        for results in [newer_node, older_node]:
+            self.gateway.bulks.clear()
+            self.on_item(name := new_name(), iter(results).__next__)
+            self.assertTrue(self.assert_fails("stream-closed", write).abandoned)
+            self.assertEqual(len(self.gateway.bulks), len(results))
 
     def test_item_gives_up_as_a_single_request_does(self):
         writer = self.connect().writer(name := new_name(), create={})

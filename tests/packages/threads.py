@@ -1,6 +1,7 @@
-"""Writers beside an event loop that is blocked or has ended, in forked processes, and under gevent."""
+"""Writers beside an event loop that is blocked or has ended, in forked processes, and under gevent and uvloop."""
 
 import asyncio
+import ssl
 import sys
 import threading
 
@@ -102,6 +103,44 @@ class Threads(Case):
             with Gateway(NODES[0], expire) as gateway:
                 asyncio.run(write(token))
             self.assertEqual((calls, gateway.singles), ([thread] * 2, []))
+
+    def test_blocked_token_functions_spare_other_clients(self):
+        # Python's default executor has at most 32 threads.
+        barrier = threading.Barrier(33, timeout=60)
+        # Loading the certificates for each client would be slow.
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+        def token():
+            barrier.wait()
+            return TOKEN
+
+        async def head():
+            async with AsyncWeir(NODES, token=token, timeout=300, ssl_context=context) as client:
+                return await client.head(new_name())
+
+        async def head_together():
+            return await asyncio.gather(*(head() for _ in range(barrier.parties)))
+
+        self.assertEqual(asyncio.run(head_together()), [None] * barrier.parties)
+
+    def test_clients_work_under_the_policy_of_uvloop(self):
+        code = """
+import asyncio, uvloop
+asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
+async def token():
+    assert isinstance(asyncio.get_running_loop(), uvloop.Loop)
+    return os.environ["TOKEN"]
+async def write():
+    async with weir_client.AsyncWeir(os.environ["NODES"].split(), token=token) as weir:
+        async with await weir.writer(name) as writer:
+            writer.append(2)
+        print([message async for batch in weir.follow(name) for message in batch.messages])
+with connect() as weir:
+    weir.writer(name, create={}).append(1)
+asyncio.run(write())
+"""
+        ended = run_program(new_name(), code)
+        self.assertEqual((ended.returncode, ended.stdout), (0, "[1, 2]\n"), ended.stderr)
 
     def test_exit_in_a_token_function_spares_other_clients(self):
         async def write(token):

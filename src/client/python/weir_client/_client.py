@@ -99,7 +99,7 @@ class AsyncWeir:
 
     async def link(self, name: str, seconds: float) -> str:
         """A URL with which anybody can read a stream for a while. It needs a token from `weir token create`, or none."""
-        url = self._connection.node + streams.stream_path(name)
+        url = self._connection.nodes.current + streams.stream_path(name)
         token = await self._connection.token.get()
         return f"{url}?link={sign_link(token, name, seconds)}" if token else url
 

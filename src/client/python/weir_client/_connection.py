@@ -15,6 +15,7 @@ import httpx
 
 from ._credential import Credential, Secret
 from ._errors import WeirError, parse_problem, type_of_status
+from ._nodes import Detour, Nodes
 from ._pool import PoolingClient
 from ._repeat import (
     READS,
@@ -83,7 +84,10 @@ class Progress:
     timeouts: int = 0
     was_renewed: bool = False
     is_outcome_unknown: bool = False
+    detour: Detour = field(default_factory=Detour)
+    # Those of the last attempt.
     secret: str | None = None
+    sent_at: float = 0
 
     def note(self, cause: httpx.RequestError, is_write: bool) -> None:
         self.timeouts += isinstance(cause, httpx.TimeoutException)
@@ -94,21 +98,6 @@ def defined(fields: Fields) -> dict[str, str]:
     """Headers or parameters as text, without those that are `None` or `False`."""
     given = {name: value for name, value in fields.items() if value is not None and value is not False}
     return {name: "true" if value is True else str(value) for name, value in given.items()}
-
-
-def base_url(text: str) -> str:
-    """A node's URL may have a path, behind a proxy."""
-    url = httpx.URL(text)
-    if url.scheme not in ("http", "https") or not url.host or url.userinfo or url.query:
-        raise ValueError("a node's URL must look like http://127.0.0.1:4437, without a login or a query")
-    return str(url).rstrip("/").removesuffix("/v1/stream")
-
-
-def parse_nodes(nodes: str | Sequence[str]) -> list[str]:
-    urls = list(dict.fromkeys(map(base_url, [nodes] if isinstance(nodes, str) else nodes)))
-    if not urls:
-        raise ValueError("nodes must have at least one URL")
-    return urls
 
 
 def check_options(options: Mapping[str, object], kind: type) -> None:
@@ -122,8 +111,7 @@ class Connection:
 
     def __init__(self, nodes: str | Sequence[str], options: ConnectionOptions) -> None:
         check_options(options, ConnectionOptions)
-        self._nodes = parse_nodes(nodes)
-        self.node = self._nodes[0]
+        self.nodes = Nodes(nodes)
         self.token = Credential(options.get("token"))
         self._timeout = options.get("timeout", 5)
         self.retry_for = options.get("retry_for", 60)
@@ -139,14 +127,9 @@ class Connection:
     async def close(self) -> None:
         await self._http.aclose()
 
-    def leave(self, node: str) -> None:
-        """Moves on to the next node, unless a concurrent request has done so."""
-        if node == self.node:
-            self.node = self._nodes[(self._nodes.index(node) + 1) % len(self._nodes)]
-
     def path_of(self, target: str) -> str:
         """What follows a node's URL in `target`, which may also be only that."""
-        for node in ["", *self._nodes]:
+        for node in ["", *self.nodes.urls]:
             if target.startswith(f"{node}/"):
                 return target.removeprefix(node)
         raise ValueError("give a path that begins with /, or a URL on one of the nodes")
@@ -161,13 +144,20 @@ class Connection:
         credential = Credential(None) if "authorization" in headers else call.link or self.token
         progress = Progress(credential, time.monotonic() + self.retry_for, may_repeat)
         while True:
-            node = self.node
+            node = self.nodes.choose(progress.detour)
             try:
-                return await self.attempt(node, call, progress)
+                response = await self.attempt(node, call, progress)
             except WeirError as error:
                 pause = self.pause_after(node, error, progress)
                 if pause is None:
                     raise
+            else:
+                # A call's detour ends with it, so the next call would meet the same failure.
+                self.nodes.follow(progress.detour)
+                self.nodes.note_served(node, progress.detour)
+                return response
+            # The caller may cancel before any node has served it.
+            self.nodes.follow_if_failing(progress.detour)
             await asyncio.sleep(pause)
 
     def pause_after(self, node: str, error: WeirError, progress: Progress) -> float | None:
@@ -177,10 +167,12 @@ class Connection:
         if progress.was_renewed:
             return 0
         if error.status and not is_worth_repeating(error.status, error.type):
+            self.nodes.note_served(node, progress.detour)
             return None
         progress.failures += 1
-        pause = self._move_on(node, error, progress.failures)
+        pause = self._move_on(node, error, progress)
         if (progress.is_outcome_unknown and not progress.may_repeat) or time.monotonic() + pause >= progress.deadline:
+            self.nodes.follow_if_failing(progress.detour)
             return None
         log.info("repeating a request: %s", error)
         return pause
@@ -196,21 +188,22 @@ class Connection:
         incarnation: str | None = response.headers.get("stream-incarnation")
         return incarnation
 
-    def _move_on(self, node: str, error: WeirError, failures: int) -> float:
+    def _move_on(self, node: str, error: WeirError, progress: Progress) -> float:
         """Returns the pause before the next attempt."""
         # The limit of a client is not the node's fault.
         is_limited = error.status == 429
         if is_limited:
             self.slowdown.increase()
         else:
-            self.leave(node)
-        if is_limited or failures >= len(self._nodes):
-            return max(retry_after(error.headers), backoff(failures))
+            self.nodes.note_failure(node, progress.detour, progress.sent_at)
+        if is_limited or progress.failures >= len(self.nodes.urls):
+            return max(retry_after(error.headers), backoff(progress.failures))
         return 0
 
     async def attempt(self, node: str, call: Call, progress: Progress) -> httpx.Response:
         """Sends a request once. Returns only a success."""
         what = describe(node, call)
+        progress.sent_at = time.monotonic()
         patience = 2 ** (progress.timeouts // TIMEOUTS_PER_DOUBLING)
         try:
             progress.secret = await progress.credential.get(2 * patience * self._timeout)

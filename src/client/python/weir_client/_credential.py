@@ -1,13 +1,20 @@
 """Keeps a token or a link until it is refused."""
 
 import asyncio
+import contextvars
 import inspect
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from ._runner import background_loop, is_background, run_on
 
+T = TypeVar("T")
+
 Secret = str | Callable[[], str | None | Awaitable[str | None]] | None
+
+# A call that has timed out keeps its thread, so a function that hangs would take ever more of them.
+MAX_CALLS = 8
 
 
 class Credential:
@@ -19,6 +26,7 @@ class Credential:
         self._is_current = not callable(secret)
         # A forked process has another loop, and may have inherited a lock that is held.
         self._renewing: dict[asyncio.AbstractEventLoop, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._calls: dict[asyncio.AbstractEventLoop, asyncio.Semaphore] = {}
         self._application: asyncio.AbstractEventLoop | None = None
 
     def bind(self) -> None:
@@ -39,12 +47,20 @@ class Credential:
             if self._is_current or not callable(self._secret):
                 return
             # A plain function may block.
-            value = await asyncio.to_thread(self._secret)
+            value = await self._call_in_thread(self._secret)
             if inspect.isawaitable(value):
                 self._value = await run_on(self._application or loop, lambda: value)
             else:
                 self._value = value
             self._is_current = True
+
+    async def _call_in_thread(self, function: Callable[[], T]) -> T:
+        loop = asyncio.get_running_loop()
+        calls = self._calls.setdefault(loop, asyncio.Semaphore(MAX_CALLS))
+        await calls.acquire()
+        call = loop.run_in_executor(None, contextvars.copy_context().run, function)
+        call.add_done_callback(lambda _: calls.release())
+        return await asyncio.shield(call)
 
     def discard(self, refused: str | None) -> bool:
         """Drops a value, unless a concurrent request has replaced it. Returns whether there can be another."""

@@ -3,7 +3,7 @@
 import contextlib
 import copy
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import httpx
 
@@ -17,7 +17,7 @@ from ._repeat import is_worth_repeating
 # After so many bulk requests in a row that Weir has not answered, the route counts as missing.
 MAX_ROUTE_FAILURES = 2
 # After so many bulk requests without any result, an item goes alone. A proxy that buffers responses may be holding its
-# result back behind that of another item, whose group is unavailable.
+# result back behind that of another item, whose group is unavailable. One is enough if it has timed out.
 MAX_FRUITLESS_REQUESTS = 2
 # The pause between two probes of a missing route doubles from the first value to the second.
 MIN_PROBE_SECONDS = 0.25
@@ -25,7 +25,7 @@ MAX_PROBE_SECONDS = 30
 
 
 class Route:
-    """Whether bulk requests get through. An older node lacks the route, and a proxy may do anything with it."""
+    """Whether bulk requests reach one node. An older one lacks the route, and a proxy may do anything with it."""
 
     def __init__(self) -> None:
         self.works = True
@@ -58,23 +58,21 @@ class Delivery:
     """Each item ends up with its outbox, or with `repeat`, which also gets the pause and whether it must go alone."""
 
     def __init__(self, connection: Connection, repeat: Callable[[Item, float, bool], None]) -> None:
-        self.route = Route()
+        self.routes = {node: Route() for node in connection.nodes.urls}
         self._connection = connection
         self._repeat = repeat
 
-    async def send_single(self, item: Item) -> bool:
+    async def send_single(self, node: str, item: Item) -> bool:
         """Returns whether it has succeeded."""
-        node = self._connection.node
         try:
             response = await self._connection.attempt(node, item.outbox.producer.as_call(item), self._progress(item))
         except WeirError as error:
             self._repeat_or_reject(node, item, error)
             return False
-        item.outbox.accept(item, response.status_code, response.headers)
+        self._accept(node, item, response.status_code, response.headers)
         return True
 
-    async def send_bulk(self, items: list[Item], call: Call) -> None:
-        node = self._connection.node
+    async def send_bulk(self, node: str, items: list[Item], call: Call) -> None:
         timeouts = max((item.progress.timeouts for item in items if item.progress), default=0)
         request = Progress(self._connection.token, timeouts=timeouts)
         pending = dict(enumerate(items))
@@ -91,15 +89,16 @@ class Delivery:
             broken = unanswered(describe(node, call), cause, request)
             broken.__cause__ = cause
             for item in pending.values():
-                item.fruitless_requests += len(pending) == len(items)
+                if len(pending) == len(items):
+                    note_fruitless(item, broken, len(items))
                 self._repeat_or_reject(node, item, self._share(broken, request, item))
 
-    async def probe(self, item: Item) -> None:
+    async def probe(self, node: str, item: Item) -> None:
         """Tries the route with a check of the item's stream, so that no message has to wait for the outcome."""
         [(_, call)] = bulk.pack([Item(item.outbox, "check", item.began)])
         call.is_streamed = False
         with contextlib.suppress(WeirError):
-            await self._open(self._connection.node, call, Progress(self._connection.token))
+            await self._open(node, call, Progress(self._connection.token))
 
     async def _open(self, node: str, call: Call, request: Progress) -> httpx.Response:
         response = await self._connection.attempt(node, call, request)
@@ -107,7 +106,7 @@ class Delivery:
             await response.aclose()
             request.is_outcome_unknown = True
             raise WeirError(f"{describe(node, call)}: the response is not Weir's", response=response)
-        self.route.note_success()
+        self.routes[node].note_success()
         return response
 
     async def _read_results(
@@ -122,7 +121,7 @@ class Delivery:
                 if item is None:
                     raise httpx.DecodingError("the response has a result for an unknown item")
                 if 200 <= result["status"] < 300:
-                    item.outbox.accept(item, result["status"], result["headers"])
+                    self._accept(node, item, result["status"], result["headers"])
                     continue
                 if result["status"] == httpx.codes.SERVICE_UNAVAILABLE:
                     # Weir closes the connection after a single request's 503, so that a load balancer chooses again.
@@ -131,9 +130,14 @@ class Delivery:
         if pending:
             raise httpx.ReadError("the response has ended without the item's result")
 
+    def _accept(self, node: str, item: Item, status: int, headers: Mapping[str, str]) -> None:
+        self._connection.nodes.note_served(node, item.outbox.detour)
+        item.outbox.accept(item, status, headers)
+
     def _fail_item(self, node: str, item: Item, response: httpx.Response, request: Progress) -> None:
         progress = self._progress(item)
         progress.secret = request.secret
+        progress.sent_at = request.sent_at
         what = describe(node, item.outbox.producer.as_call(item))
         self._repeat_or_reject(node, item, refused(what, response, item.kind != "check", progress))
 
@@ -147,9 +151,9 @@ class Delivery:
         # A token that has expired is no reason to leave the route.
         needs_login = error.status == 401 and is_problem(error.headers)
         is_missing = is_refusal and not needs_login
-        self.route.note_failure(error, is_certain=is_missing)
+        self.routes[node].note_failure(error, is_certain=is_missing)
         for item in items:
-            item.fruitless_requests += 1
+            note_fruitless(item, error, len(items))
             own_error = self._share(error, request, item)
             pause = None if is_missing else self._connection.pause_after(node, own_error, self._progress(item))
             self._repeat(item, pause or 0, pause is None or item.fruitless_requests >= MAX_FRUITLESS_REQUESTS)
@@ -158,6 +162,7 @@ class Delivery:
         """Counts the failure of a whole request as that of one item, and returns the item's own error."""
         progress = self._progress(item)
         progress.secret = request.secret
+        progress.sent_at = request.sent_at
         progress.timeouts += isinstance(error.__cause__, httpx.TimeoutException)
         progress.is_outcome_unknown |= request.is_outcome_unknown and item.kind != "check"
         own = copy.copy(error)
@@ -177,8 +182,13 @@ class Delivery:
     def _progress(self, item: Item) -> Progress:
         if item.progress is None:
             deadline = item.began + min(item.retry_for, self._connection.retry_for)
-            item.progress = Progress(self._connection.token, deadline)
+            item.progress = Progress(self._connection.token, deadline, detour=item.outbox.detour)
         return item.progress
+
+
+def note_fruitless(item: Item, error: WeirError, items_in_request: int) -> None:
+    may_be_held_back = items_in_request > 1 and isinstance(error.__cause__, httpx.TimeoutException)
+    item.fruitless_requests += MAX_FRUITLESS_REQUESTS if may_be_held_back else 1
 
 
 def would_fail_alone(error: WeirError) -> bool:

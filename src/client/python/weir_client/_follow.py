@@ -95,7 +95,7 @@ async def read_live(
     call.link = link
     call.is_streamed = True
     response = await connection.call(call)
-    node = connection.node
+    node = connection.nodes.current
     try:
         if not response.headers.get("content-type", "").startswith("text/event-stream"):
             raise WeirError(f"the response for {name} is no event stream: is this URL Weir's?")
@@ -116,7 +116,7 @@ async def read_live(
                     yield batch_of(messages, json.loads(data), response.headers)
                     messages = []
     except httpx.RequestError as cause:
-        connection.leave(node)
+        connection.nodes.leave(node)
         raise WeirError(f"the live read of {name} broke off: {cause!r}", "unavailable") from cause
     finally:
         await response.aclose()

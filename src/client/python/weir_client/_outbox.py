@@ -13,6 +13,7 @@ from ._connection import log
 from ._errors import WeirError, closed_error, is_transient
 from ._items import Item, Producer
 from ._messages import encode, join
+from ._nodes import Detour
 from ._streams import tail_of
 from ._threads import call_soon
 
@@ -38,6 +39,8 @@ class Outbox:
     def __init__(self, sender: "Sender", producer: Producer) -> None:
         self.producer = producer
         self.failure: Exception | None = None
+        # All its items share it, so that they go to a node that reaches its group.
+        self.detour = Detour()
         self._sender = sender
         self._process = os.getpid()
         # Unlike the locks of `threading`, gevent leaves this one as it is.
@@ -49,12 +52,14 @@ class Outbox:
         self._steps_done = 0
         self._steps_awaited = 0
         self._end: Literal["close", "release"] | None = None
-        self._is_in_flight = False
+        self._in_flight: Item | None = None
+        # An idle check does not make it busy: any other item replaces that, as it may be slow or repeated.
+        self._is_busy = False
         # Most of the writer timeout may have passed already.
         self._keep_alive_at = 0 if producer.keep_alive_seconds < math.inf else math.inf
         self._idle_item: Literal["keep-alive", "check"] | None = None
         self._sent_at = 0.0
-        # The `stream-closed` of a write, while a check finds out whether the stream was abandoned.
+        # The `stream-closed` of a write, while a check asks whether it was abandoned, which an older node omits.
         self._refusal: WeirError | None = None
         self._waiters: dict[asyncio.Future[None], Callable[[], bool]] = {}
         self._watchers: list[Callable[[], object]] = []
@@ -73,7 +78,7 @@ class Outbox:
                 raise ValueError(f"the writer of {self.producer.name} has ended")
             if not encoded:
                 return
-            was_idle = not self._queue and not self._is_in_flight
+            was_idle = not self._queue and not self._is_busy
             self._queue.append(encoded)
             self._queued_bytes += len(encoded)
             self._steps += 1
@@ -206,22 +211,22 @@ class Outbox:
 
     def plan_keep_alive(self, due_by: float) -> bool:
         """Returns whether it has become due."""
-        if self._keep_alive_at > due_by or self._is_in_flight or self._idle_item == "keep-alive":
+        if self._keep_alive_at > due_by or self._is_busy or self._idle_item == "keep-alive":
             return False
         self._idle_item = "keep-alive"
         return True
 
     def plan_check(self, idle_since: float) -> bool:
         """Returns whether it has become due."""
-        if not self._watchers or self._sent_at > idle_since or self._is_in_flight or self._idle_item:
+        if not self._watchers or self._sent_at > idle_since or self._in_flight or self._idle_item:
             return False
         self._idle_item = "check"
         return True
 
     def take(self, now: float) -> Item | None:
-        """The next item, if there is one. It is in flight until `accept` or `reject`."""
+        """The next item, if there is one. It is in flight until `accept` or `reject`, or until it is replaced."""
         with self._lock:
-            if self._is_in_flight or self.has_ended():
+            if self._is_busy or self.has_ended():
                 return None
             if self._refusal:
                 item = Item(self, "check", now, retry_for=REASON_SECONDS)
@@ -231,10 +236,14 @@ class Outbox:
                 item = Item(self, self._idle_item, now)
             else:
                 return None
-            self._is_in_flight = True
+            self._in_flight = item
+            self._is_busy = item.kind != "check" or self._refusal is not None
             self._idle_item = None
             self._sent_at = now
             return item
+
+    def awaits(self, item: Item) -> bool:
+        return item is self._in_flight and not self.has_ended()
 
     def _cut_batch(self, now: float) -> Item:
         batch: list[bytes] = []
@@ -251,6 +260,8 @@ class Outbox:
 
     def accept(self, item: Item, status: int, headers: Mapping[str, str]) -> None:
         """Takes the successful response to the item in flight."""
+        if item is not self._in_flight:
+            return
         try:
             if item.kind == "batch":
                 self.producer.acknowledge(item, status, headers)
@@ -271,6 +282,8 @@ class Outbox:
 
     def reject(self, item: Item, error: WeirError) -> None:
         """Takes the error of the item in flight, which is not repeated any more."""
+        if item is not self._in_flight:
+            return
         if self._refusal:
             self.fail(self._refusal)
         elif error.abandoned:
@@ -285,7 +298,8 @@ class Outbox:
 
     def _go_on(self, steps_done: int) -> None:
         with self._lock:
-            self._is_in_flight = False
+            self._in_flight = None
+            self._is_busy = False
             self._steps_done += steps_done
             self._wake_waiters()
             has_work = self._steps_done < self._steps

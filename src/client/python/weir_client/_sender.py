@@ -4,7 +4,7 @@ import asyncio
 import math
 import random
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Coroutine, Iterator
 from functools import partial
 
@@ -161,7 +161,7 @@ class Sender:
         self._round.clear()
         if is_full:
             self._interval_began = now
-        if self._delivery.route.works:
+        if self._delivery.routes[self._connection.nodes.current].works:
             first_attempts = [self._urgent, self._fresh, self._checks] if is_full else [self._urgent]
             self._round.update(self._send_together(first_attempts, now))
             # Behind a proxy that buffers responses, they would hold up the fresh items.
@@ -172,14 +172,21 @@ class Sender:
 
     def _send_together(self, queues: list[Queue], now: float) -> list[asyncio.Task[None]]:
         """Returns the bulk requests."""
-        small = []
+        by_node = defaultdict(list)
         for queue in queues:
             for item in drain(queue, now):
+                node = self._connection.nodes.choose(item.outbox.detour)
                 if len(item.body) > MAX_ITEM_BYTES:
                     self._start(self._send_single(item), [item])
+                elif self._delivery.routes[node].works:
+                    by_node[node].append(item)
                 else:
-                    small.append(item)
-        return [self._start(self._delivery.send_bulk(items, call), items) for items, call in bulk.pack(small)]
+                    self._singles.append(item)
+        return [
+            self._start(self._delivery.send_bulk(node, items, call), items)
+            for node, small in by_node.items()
+            for items, call in bulk.pack(small)
+        ]
 
     def _send_singly(self, queues: list[Queue], now: float) -> None:
         """Any round may have one request, so the rate does not limit a writer that flushes after each message."""
@@ -190,9 +197,10 @@ class Sender:
                 self._round.add(self._start(self._send_single(item), [item]))
 
     async def _send_single(self, item: Item) -> None:
+        node = self._connection.nodes.choose(item.outbox.detour)
         # Only a success shows that a probe is worth it. So an outage does not lengthen the pause between probes.
-        if await self._delivery.send_single(item) and self._delivery.route.begin_probe():
-            self._start(self._delivery.probe(item), [])
+        if await self._delivery.send_single(node, item) and self._delivery.routes[node].begin_probe():
+            self._start(self._delivery.probe(node, item), [])
 
     def _start(self, request: Coroutine[None, None, None], items: list[Item]) -> asyncio.Task[None]:
         task = self.loop.create_task(request)
@@ -219,5 +227,5 @@ def drain(queue: Queue, now: float) -> Iterator[Item]:
         if isinstance(entry, Outbox):
             if item := entry.take(now):
                 yield item
-        elif not entry.outbox.has_ended():
+        elif entry.outbox.awaits(entry):
             yield entry

@@ -41,8 +41,13 @@ def choose_threads() -> "Threads":
 class Threads:
     def start(self, run: Callable[[Loop], None]) -> tuple[Loop, Callable[[], object]]:
         """Calls `run` with a new loop in a daemon thread. Returns the loop, and a function that waits for the thread."""
-        loop = asyncio.new_event_loop()
-        loop.set_default_executor(LastingExecutor())
+        # The application's policy may choose a loop that lacks features, as uvloop lacks `happy_eyeballs_delay`.
+        if sys.platform == "win32":
+            loop = asyncio.ProactorEventLoop()
+        else:
+            loop = asyncio.SelectorEventLoop()
+        # Under a common limit, the blocked token functions of some clients would stall the others.
+        loop.set_default_executor(LastingExecutor(max_workers=sys.maxsize))
         thread = threading.Thread(target=run, args=[loop], name="weir-client", daemon=True)
         thread.start()
         return loop, thread.join
