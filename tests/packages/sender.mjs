@@ -167,6 +167,22 @@ await describe("the sender", () => {
     await write(other, 1)
   })
 
+  test("a call to an unavailable group takes no writer to a silent node", async () => {
+    const nodesInUse = []
+    const { client } = observed(({ url }) => {
+      if (url.startsWith(nodes[0])) return new Response(null, { status: 503 })
+      nodesInUse.push(nodeOf(client))
+    })
+    await client.head(newName())
+    assert.equal(nodesInUse[0], nodes[0])
+  })
+
+  test("the items of a silent node stay together", async () => {
+    const { client, bulks } = observed(({ items }) => (items && bulks.length === 1 ? silence() : undefined), { timeoutMs: 1500 })
+    await writeAll(await open(client, 2), 1)
+    assert.deepEqual(bulks[1], bulks[0])
+  })
+
   test("a writer avoids a node that lacks its group, and the client leaves one that serves nothing", async () => {
     const headers = { "content-type": "application/json", "stream-next-offset": "1" }
     const refused = []

@@ -137,12 +137,12 @@ class Sender(Case):
         self.finish(slow.close())
         self.assertEqual(weir.read(name).messages, [1])
 
-    def test_buffering_proxy_holds_items_for_only_one_timeout(self):
+    def test_buffering_proxy_holds_items_for_only_two_timeouts(self):
         names, writers = self.open_async(2, timeout=1.5)
         self.on_bulk(lambda exchange: exchange.stay_silent())
         self.append_together(writers, 1)
         self.finish(*(writer.flush() for writer in writers))
-        self.assertEqual((len(self.gateway.bulks), set(self.gateway.singles)), (1, set(names)))
+        self.assertEqual((len(self.gateway.bulks), set(self.gateway.singles)), (2, set(names)))
 
     def test_refused_item_fails_only_its_writer(self):
         names, [closed, deleted, other] = self.open_async(3)
@@ -195,6 +195,14 @@ class Sender(Case):
         until(lambda: second.bulks)
         other.append(1)
         self.assertEqual([item["stream"] for items in second.bulks for item in items], [name])
+
+    def test_call_to_an_unavailable_group_takes_no_writer_to_a_silent_node(self):
+        client, second = self.connect_with_second_node()
+        nodes_in_use = []
+        self.gateway.rule = lambda exchange: exchange.refuse(503, "unavailable")
+        second.rule = lambda _: nodes_in_use.append(client.link("any", 60))
+        client.head(new_name())
+        self.assertIn(self.gateway.url, nodes_in_use[0])
 
     def test_writer_avoids_a_node_without_its_group_and_the_client_one_that_serves_nothing(self):
         def refuse_while_serving():

@@ -104,6 +104,29 @@ class Threads(Case):
                 asyncio.run(write(token))
             self.assertEqual((calls, gateway.singles), ([thread] * 2, []))
 
+    def test_block_fails_if_a_disconnect_has_left_its_stream_open(self):
+        async def write():
+            client = AsyncWeir(NODES, token=TOKEN)
+            async with await client.writer(new_name(), create={}):
+                await client.disconnect()
+
+        self.assertRaisesRegex(ValueError, "was released", asyncio.run, write())
+
+    def test_flush_may_interrupt_an_append_at_any_line(self):
+        """A signal handler can do that."""
+        code = """
+def interrupt(frame, *_):
+    if "weir_client" in frame.f_code.co_filename:
+        writer.flush()
+        return interrupt
+with connect() as weir, weir.writer(name, create={}) as writer:
+    sys.settrace(interrupt)
+    writer.append(1)
+    sys.settrace(None)
+"""
+        ended = run_program(name := new_name(), code)
+        self.assertEqual((ended.returncode, weir.read(name).messages), (0, [1]), ended.stderr)
+
     def test_blocked_token_functions_spare_other_clients(self):
         # Python's default executor has at most 32 threads.
         barrier = threading.Barrier(33, timeout=60)

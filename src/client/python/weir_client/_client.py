@@ -106,7 +106,7 @@ class AsyncWeir:
     async def disconnect(self) -> None:
         """Releases all writers, and closes the connections. Raises if a writer has lost messages unnoticed."""
         outboxes = [outbox for outbox in self._outboxes if not outbox.is_settled()]
-        results = await asyncio.gather(*(outbox.release() for outbox in outboxes), return_exceptions=True)
+        results = await asyncio.gather(*(outbox.disconnect() for outbox in outboxes), return_exceptions=True)
         if self._sender and is_background(self._sender.loop):
             await run_on(self._sender.loop, self._sender.stop)
         await self._connection.close()

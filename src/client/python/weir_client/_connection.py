@@ -151,13 +151,14 @@ class Connection:
                 pause = self.pause_after(node, error, progress)
                 if pause is None:
                     raise
+                # The caller may cancel before any node has served it. A node that responds may lack only one group.
+                if not error.status and node == self.nodes.current:
+                    self.nodes.follow_if_failing(progress.detour)
             else:
                 # A call's detour ends with it, so the next call would meet the same failure.
                 self.nodes.follow(progress.detour)
                 self.nodes.note_served(node, progress.detour)
                 return response
-            # The caller may cancel before any node has served it.
-            self.nodes.follow_if_failing(progress.detour)
             await asyncio.sleep(pause)
 
     def pause_after(self, node: str, error: WeirError, progress: Progress) -> float | None:

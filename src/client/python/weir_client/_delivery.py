@@ -17,7 +17,8 @@ from ._repeat import is_worth_repeating
 # After so many bulk requests in a row that Weir has not answered, the route counts as missing.
 MAX_ROUTE_FAILURES = 2
 # After so many bulk requests without any result, an item goes alone. A proxy that buffers responses may be holding its
-# result back behind that of another item, whose group is unavailable. One is enough if it has timed out.
+# result back behind that of another item, whose group is unavailable. One such request may only mean a lost node,
+# after which single requests would be too slow for many writers.
 MAX_FRUITLESS_REQUESTS = 2
 # The pause between two probes of a missing route doubles from the first value to the second.
 MIN_PROBE_SECONDS = 0.25
@@ -90,7 +91,7 @@ class Delivery:
             broken.__cause__ = cause
             for item in pending.values():
                 if len(pending) == len(items):
-                    note_fruitless(item, broken, len(items))
+                    item.fruitless_requests += 1
                 self._repeat_or_reject(node, item, self._share(broken, request, item))
 
     async def probe(self, node: str, item: Item) -> None:
@@ -153,7 +154,7 @@ class Delivery:
         is_missing = is_refusal and not needs_login
         self.routes[node].note_failure(error, is_certain=is_missing)
         for item in items:
-            note_fruitless(item, error, len(items))
+            item.fruitless_requests += 1
             own_error = self._share(error, request, item)
             pause = None if is_missing else self._connection.pause_after(node, own_error, self._progress(item))
             self._repeat(item, pause or 0, pause is None or item.fruitless_requests >= MAX_FRUITLESS_REQUESTS)
@@ -184,11 +185,6 @@ class Delivery:
             deadline = item.began + min(item.retry_for, self._connection.retry_for)
             item.progress = Progress(self._connection.token, deadline, detour=item.outbox.detour)
         return item.progress
-
-
-def note_fruitless(item: Item, error: WeirError, items_in_request: int) -> None:
-    may_be_held_back = items_in_request > 1 and isinstance(error.__cause__, httpx.TimeoutException)
-    item.fruitless_requests += MAX_FRUITLESS_REQUESTS if may_be_held_back else 1
 
 
 def would_fail_alone(error: WeirError) -> bool:

@@ -64,13 +64,13 @@ class Outbox:
         self._waiters: dict[asyncio.Future[None], Callable[[], bool]] = {}
         self._watchers: list[Callable[[], object]] = []
         self._is_dropped = False
+        self._is_released_by_user = False
         self._has_raised = False
         self._has_logged = False
 
     # The application's side.
 
-    def append(self, message: object, after_turn: bool) -> None:
-        """With `after_turn`, the other messages of the event loop's current turn can join this one."""
+    def append(self, message: object) -> None:
         self._check()
         encoded = encode(self.producer.format, message)
         with self._lock:
@@ -83,7 +83,7 @@ class Outbox:
             self._queued_bytes += len(encoded)
             self._steps += 1
         if was_idle:
-            self._sender.enlist(self, after_turn)
+            self._sender.enlist(self)
 
     def is_ready(self) -> bool:
         self._check()
@@ -112,6 +112,11 @@ class Outbox:
         await self.flush()
 
     async def release(self) -> None:
+        self._is_released_by_user = True
+        await self.disconnect()
+
+    async def disconnect(self) -> None:
+        """Releases the writer unasked. Its `with` block then fails, as that was meant to close the stream."""
         self._set_end("release")
         await self.flush()
 
@@ -125,7 +130,7 @@ class Outbox:
 
     async def end_block(self, error: BaseException | None) -> None:
         if error is None:
-            await (self.flush() if self._end == "release" else self.close())
+            await (self.flush() if self._is_released_by_user else self.close())
         elif not self.is_settled():
             try:
                 await self.release()
@@ -306,7 +311,7 @@ class Outbox:
         if self._refusal or self._steps_done < self._steps_awaited or self._queued_bytes >= BATCH_BYTES:
             self._sender.hurry(self)
         elif has_work:
-            self._sender.enlist(self, after_turn=True)
+            self._sender.enlist(self)
 
     def fail(self, error: Exception) -> None:
         with self._lock:

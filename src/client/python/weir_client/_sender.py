@@ -65,14 +65,14 @@ class Sender:
         if self._ticker is None:
             self._ticker = self.loop.call_later(TICK_SECONDS, self._tick, 1)
 
-    def enlist(self, outbox: Outbox, after_turn: bool) -> None:
+    def enlist(self, outbox: Outbox) -> None:
         """Gives the outbox a place in the next round. That wakes the sender's thread at most once per round."""
         self._fresh.append(outbox)
         if self._is_awake:
             return
         self._is_awake = True
-        if after_turn and (loop := running_loop()):
-            # If this turn blocks, the next tick finds the outbox.
+        if loop := running_loop():
+            # The other messages of this turn can join. If it blocks, the next tick finds the outbox.
             loop.call_soon(self._wake)
         else:
             self._wake()

@@ -78,10 +78,14 @@ class Writer:
 
     def append(self, message: object) -> None:
         """Queues a message within `with`, and otherwise waits until it is stored. Raises if the writer has failed."""
-        self._runner.check()
-        self._outbox.append(message, after_turn=False)
-        if not self._is_in_block:
-            self.flush()
+
+        async def append() -> None:
+            self._writer.append(message)
+            if not self._is_in_block:
+                await self._writer.flush()
+
+        # The calling thread must not hold the queue's lock, as a signal handler may interrupt it and flush.
+        self._runner.run(append)
 
     def ready(self) -> None:
         """Returns at once while little is queued, and otherwise when the queue has drained. Raises if the writer has failed."""

@@ -90,7 +90,7 @@ class AsyncWriter:
 
     def append(self, message: object) -> None:
         """Queues a message. Raises if the writer has failed. A source that never waits must await `ready` too."""
-        self._outbox.append(message, after_turn=True)
+        self._outbox.append(message)
 
     async def ready(self) -> None:
         """Returns at once while little is queued, and otherwise when the queue has drained. Raises if the writer has failed."""

@@ -144,8 +144,8 @@ export class Connection {
       }
       const pauseMs = this.pauseAfter(outcome.error, target, progress, mayRepeat)
       if (pauseMs === undefined) return outcome
-      // The caller may abort before any node has served it.
-      this.nodes.followIfFailing(detour)
+      // The caller may abort before any node has served it. A node that responds may lack only one group.
+      if (outcome.error.status === 0 && target.node === this.nodes.current) this.nodes.followIfFailing(detour)
       await sleep(pauseMs, call.signal)
     }
   }

@@ -157,8 +157,9 @@ export class Delivery {
       progress.isOutcomeUnknown ||= template.method === "POST" && (!failure || bulk.progress.isOutcomeUnknown)
       const error = errorWithoutResult(failure, template, progress)
       const pauseMs = this.#connection.pauseAfter(error, target, progress)
-      // A proxy that buffers responses holds all results back for one slow item, and would do so again.
-      const mayBeHeldBack = hasNoResult && bulk.progress.timeouts > 0 && unanswered.length > 1
+      // A proxy that buffers responses holds all results back for one slow item, and would do so again. A first timeout may only
+      // mean a lost node, after which single requests would be too slow for many writers.
+      const mayBeHeldBack = hasNoResult && progress.timeouts > 1 && unanswered.length > 1
       job.isSingle = mayBeHeldBack || pauseMs === undefined
       // No job fails only because the route is missing.
       if (pauseMs !== undefined || (mayLackRoute && !wasWorking)) this.#repeat(job, pauseMs ?? 0)
