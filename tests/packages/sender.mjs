@@ -177,6 +177,13 @@ await describe("the sender", () => {
     assert.equal(nodesInUse[0], nodes[0])
   })
 
+  test("a call that fails at every node moves no writer", async () => {
+    let attempts = 0
+    const { client } = observed(() => new Response(null, { status: 503, headers: { "retry-after": attempts++ < nodes.length ? "0" : "3600" } }))
+    await assert.rejects(client.head(newName()), { type: "unavailable" })
+    assert.equal(nodeOf(client), nodes[0])
+  })
+
   test("the items of a silent node stay together", async () => {
     const { client, bulks } = observed(({ items }) => (items && bulks.length === 1 ? silence() : undefined), { timeoutMs: 1500 })
     await writeAll(await open(client, 2), 1)

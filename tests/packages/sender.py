@@ -204,6 +204,13 @@ class Sender(Case):
         client.head(new_name())
         self.assertIn(self.gateway.url, nodes_in_use[0])
 
+    def test_call_that_fails_at_every_node_moves_no_writer(self):
+        client, second = self.connect_with_second_node()
+        pauses = iter(["0", "0", "3600"])
+        self.gateway.rule = second.rule = lambda exchange: exchange.respond(503, {"retry-after": next(pauses)})
+        self.assert_fails("unavailable", lambda: client.head(new_name()))
+        self.assertIn(self.gateway.url, client.link("any", 60))
+
     def test_writer_avoids_a_node_without_its_group_and_the_client_one_that_serves_nothing(self):
         def refuse_while_serving():
             other.append(0)

@@ -112,17 +112,42 @@ class Threads(Case):
 
         self.assertRaisesRegex(ValueError, "was released", asyncio.run, write())
 
-    def test_flush_may_interrupt_an_append_at_any_line(self):
-        """A signal handler can do that."""
+    def test_queued_messages_are_stored_when_all_tasks_are_cancelled(self):
+        async def reply(is_queued):
+            async with await AsyncWeir(NODES, token=TOKEN, send_interval=3600).writer(name, create={}) as writer:
+                writer.append(1)
+                await writer.flush()
+                writer.append(2)
+                is_queued.set()
+                await asyncio.Event().wait()
+
+        async def end_during_reply():
+            task = asyncio.create_task(reply(is_queued := asyncio.Event()))
+            await is_queued.wait()
+            return task
+
+        name = new_name()
+        self.assertTrue(asyncio.run(end_during_reply()).cancelled())
+        self.assertEqual(weir.read(name).messages, [1, 2])
+
+    def test_signal_handler_may_flush_or_disconnect_within_an_append(self):
+        """A trace function stands for the handler, as it can run at every line."""
         code = """
-def interrupt(frame, *_):
-    if "weir_client" in frame.f_code.co_filename:
-        writer.flush()
-        return interrupt
-with connect() as weir, weir.writer(name, create={}) as writer:
-    sys.settrace(interrupt)
-    writer.append(1)
-    sys.settrace(None)
+import contextlib
+def flush(*_):
+    writer.flush()
+    return flush
+def disconnect(frame, *_):
+    if frame.f_code.co_name == "call_soon_threadsafe":
+        weir.disconnect()
+weir = connect()
+writer = weir.writer(name, create={}).__enter__()
+sys.settrace(flush)
+writer.append(1)
+sys.settrace(disconnect)
+with contextlib.suppress(ValueError):
+    writer.append(2)
+    sys.exit("the append has succeeded after the disconnect")
 """
         ended = run_program(name := new_name(), code)
         self.assertEqual((ended.returncode, weir.read(name).messages), (0, [1]), ended.stderr)

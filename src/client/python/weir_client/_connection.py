@@ -173,7 +173,9 @@ class Connection:
         progress.failures += 1
         pause = self._move_on(node, error, progress)
         if (progress.is_outcome_unknown and not progress.may_repeat) or time.monotonic() + pause >= progress.deadline:
-            self.nodes.follow_if_failing(progress.detour)
+            # If it has failed at every node, none is better.
+            if progress.failures < len(self.nodes.urls):
+                self.nodes.follow_if_failing(progress.detour)
             return None
         log.info("repeating a request: %s", error)
         return pause

@@ -145,12 +145,23 @@ class Outbox:
     def end_with_loop(self) -> None:
         """The sender outlives the application's loop. A loop that ends cancels its tasks, so a task can notice that."""
 
+        async def flush_when_cancelled() -> None:
+            try:
+                await self._until(self.has_ended)
+            except asyncio.CancelledError:
+                if self._process == os.getpid():
+                    self._steps_awaited = self._steps
+                    self._sender.hurry(self)
+                    await self._until(lambda: self._steps_done == self._steps)
+                    self._log_loss()
+                raise
+
         def on_done(_: object) -> None:
             if self._process == os.getpid() and not self.has_ended():
                 self._log_loss()
                 self.fail(WeirError(f"the writer of {self.producer.name} was cancelled", is_outcome_unknown=True))
 
-        asyncio.create_task(self._until(self.has_ended)).add_done_callback(on_done)
+        asyncio.create_task(flush_when_cancelled()).add_done_callback(on_done)
 
     def watch(self, on_failure: Callable[[], object]) -> None:
         """Turns on the checks while the writer is idle. `on_failure` may be called in any thread."""

@@ -1,6 +1,5 @@
 """An event loop in a thread of its own, which goes on while the application is blocked."""
 
-import _thread
 import asyncio
 import atexit
 import contextlib
@@ -10,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import CancelledError
 from typing import TypeVar
 
-from ._threads import call_soon, choose_threads, running_loop
+from ._threads import Latch, call_soon, choose_threads, running_loop
 
 T = TypeVar("T")
 
@@ -83,9 +82,8 @@ class Runner:
         self.places = asyncio.Semaphore(PACED_REQUESTS)
         self._finish = finish
         self._is_stopped = False
-        # No call may reach the loop after its tasks are cancelled, as it would wait for ever.
-        # Unlike the locks of `threading`, gevent leaves this one as it is.
-        self._submitting = _thread.RLock()
+        # The calls that wait. The loop's end wakes those that have come too late.
+        self._callers: set[Latch] = set()
         self._stop = asyncio.Event()
         self.loop, self._join = self.threads.start(self._run_loop)
         _runners[self.loop] = self
@@ -99,30 +97,38 @@ class Runner:
             raise ValueError("the client is disconnected, or this writer or reader is the parent process's")
 
     def run(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Blocks the calling thread until the work is done."""
-        self.check()
+        """Blocks the calling thread until the work is done. It holds no lock, as a signal handler may use the client."""
         if running_loop() is self.loop:
             raise ValueError("an async function that the client calls cannot use the client")
-        done = self.threads.new_event()
+        done = self.threads.new_latch()
         tasks: list[asyncio.Task[T]] = []
 
         def start() -> None:
-            tasks.append(self.loop.create_task(result_of(work)))
-            tasks[0].add_done_callback(lambda _: done.set())
+            if not self._is_stopped:
+                tasks.append(self.loop.create_task(result_of(work)))
+                tasks[0].add_done_callback(lambda _: self._wake(done))
 
-        with self._submitting:
-            self.check()
-            self.loop.call_soon_threadsafe(start)
+        self._callers.add(done)
         try:
+            self.check()
+            call_soon(self.loop, start)
             done.wait()
         except BaseException:
+            self._callers.discard(done)
             # After Ctrl-C.
-            call_soon(self.loop, lambda: tasks[0].cancel())
+            if self.is_running():
+                call_soon(self.loop, lambda: [task.cancel() for task in tasks])
             raise
+        if not tasks:
+            self.check()
         if tasks[0].cancelled():
             raise CancelledError
         # An error's traceback refers to this frame, which must not refer to the error in turn.
         return tasks.pop().result()
+
+    def _wake(self, caller: Latch) -> None:
+        self._callers.discard(caller)
+        caller.open()
 
     def stop_soon(self) -> None:
         """Does not wait, so the garbage collector can call it in any thread."""
@@ -141,12 +147,13 @@ class Runner:
                 # If a token function exits, its caller gets that exception, and other callers still need the loop.
                 with contextlib.suppress(SystemExit, KeyboardInterrupt):
                     loop.run_until_complete(stopped)
-            with self._submitting:
-                self._is_stopped = True
+            self._is_stopped = True
             try:
                 loop.run_until_complete(self._shut_down())
             finally:
                 del _runners[loop]
+                for caller in self._callers.copy():
+                    self._wake(caller)
 
     async def _shut_down(self) -> None:
         try:

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from importlib import import_module
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, NamedTuple, ParamSpec, TypeVar
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -38,6 +38,13 @@ def choose_threads() -> "Threads":
     return GeventThreads() if monkey and monkey.is_module_patched("threading") else Threads()
 
 
+class Latch(NamedTuple):
+    """One thread waits until another has opened it, once."""
+
+    open: Callable[[], object]
+    wait: Callable[[], object]
+
+
 class Threads:
     def start(self, run: Callable[[Loop], None]) -> tuple[Loop, Callable[[], object]]:
         """Calls `run` with a new loop in a daemon thread. Returns the loop, and a function that waits for the thread."""
@@ -55,6 +62,12 @@ class Threads:
     def new_event(self) -> threading.Event:
         """An event that the calling thread waits for, and that another thread sets."""
         return threading.Event()
+
+    def new_latch(self) -> Latch:
+        """Unlike setting an event, opening it cannot block while a signal handler interrupts the waiting thread."""
+        lock = threading.Lock()
+        lock.acquire()
+        return Latch(lock.release, lock.acquire)
 
 
 class LastingExecutor(ThreadPoolExecutor):
@@ -103,6 +116,10 @@ class GeventThreads(Threads):
 
     def new_event(self) -> threading.Event:
         return HubEvent()
+
+    def new_latch(self) -> Latch:
+        event = HubEvent()
+        return Latch(event.set, event.wait)
 
 
 class HubEvent(threading.Event):

@@ -179,7 +179,8 @@ export class Connection {
     const pauseMs = hasTriedAll ? Math.max(retryAfterMs(error.headers), backoffMs(progress.failures)) : 0
     const isTooLate = now + pauseMs >= progress.beganAt + this.#retryForMs
     if (isTooLate || (progress.isOutcomeUnknown && !mayRepeat)) {
-      this.nodes.followIfFailing(progress.detour)
+      // If it has failed at every node, none is better.
+      if (!hasTriedAll) this.nodes.followIfFailing(progress.detour)
       return undefined
     }
     this.reportRetry(node, error)
