@@ -222,23 +222,19 @@ await describe("the sender", () => {
     assert.equal(signal.aborted, false)
   })
 
-  test("a writer asks why its stream is closed only if the refusal does not say so", async () => {
-    for (const isOlderNode of [false, true]) {
+  test("the refusal alone tells a timeout from a stop", async () => {
+    for (const abandoned of [true, false]) {
       const name = newName()
       let heads = 0
-      const { client } = observed(async ({ init, items }) => {
+      const { client } = observed(async ({ init }) => {
         heads += init.method === "HEAD"
-        if (init.method !== "POST") return
-        await until(async () => (await weir.head(name)).closed)
-        if (!isOlderNode) return
-        const headers = { "stream-closed": "true" }
-        if (items) return results(refusal(0, 409, "stream-closed", headers))
-        return Response.json({ type: "urn:weir:problem:stream-closed" }, { status: 409, headers })
+        if (init.method === "POST") await until(async () => (await weir.head(name)).closed)
       })
-      const writer = await client.writer(name, { create: { writerTimeoutSeconds: 3 } })
+      const writer = await client.writer(name, { create: { writerTimeoutSeconds: abandoned ? 3 : 300 } })
+      if (!abandoned) await weir.close(name)
       heads = 0
-      await assert.rejects(write(writer, 1), { type: "stream-closed", abandoned: true })
-      assert.equal(heads > 0, isOlderNode)
+      await assert.rejects(write(writer, 1), { type: "stream-closed", abandoned })
+      assert.equal(heads, 0)
     }
   })
 

@@ -245,18 +245,15 @@ class Sender(Case):
             until(lambda: weir.read(name).messages)
             self.assertFalse(aborted.is_set())
 
-    def test_writer_asks_why_its_stream_is_closed_only_if_the_refusal_does_not_say(self):
+    def test_refusal_alone_tells_a_timeout_from_a_stop(self):
         def write():
             self.connect().writer(name, create={"writer_timeout_seconds": 300}).append(1)
 
-        headers = {"stream-closed": "true", "weir-abandoned": "true"}
-        newer_node = [refusal(409, "stream-closed", headers)]
-        older_node = [refusal(409, "stream-closed"), {"status": 200, "headers": headers}]
-        for results in [newer_node, older_node]:
+        for headers, abandoned in [({"weir-abandoned": "true"}, True), ({}, False)]:
             self.gateway.bulks.clear()
-            self.on_item(name := new_name(), iter(results).__next__)
-            self.assertTrue(self.assert_fails("stream-closed", write).abandoned)
-            self.assertEqual(len(self.gateway.bulks), len(results))
+            self.on_item(name := new_name(), lambda headers=headers: refusal(409, "stream-closed", headers))
+            self.assertEqual(self.assert_fails("stream-closed", write).abandoned, abandoned)
+            self.assertEqual(len(self.gateway.bulks), 1)
 
     def test_item_gives_up_as_a_single_request_does(self):
         writer = self.connect().writer(name := new_name(), create={})

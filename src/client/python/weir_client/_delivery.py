@@ -182,7 +182,7 @@ class Delivery:
 
     def _progress(self, item: Item) -> Progress:
         if item.progress is None:
-            deadline = item.began + min(item.retry_for, self._connection.retry_for)
+            deadline = item.began + self._connection.retry_for
             item.progress = Progress(self._connection.token, deadline, detour=item.outbox.detour)
         return item.progress
 

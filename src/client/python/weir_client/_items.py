@@ -29,8 +29,6 @@ class Item:
     body: bytes = b""
     messages: int = 0
     closes: bool = False
-    # Shortens the client's `retry_for`.
-    retry_for: float = math.inf
     # Most items succeed at once, and never need one.
     progress: Progress | None = None
     # How many bulk requests with this item have ended without any result.

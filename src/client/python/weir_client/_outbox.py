@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 BATCH_BYTES = 256 * 1024
 # `ready` waits while so much is queued.
 READY_BYTES = 4 * BATCH_BYTES
-# For so long a writer tries to learn why its stream is closed. It fails only after that.
-REASON_SECONDS = 2
 
 
 def resolve(future: asyncio.Future[None]) -> None:
@@ -59,8 +57,6 @@ class Outbox:
         self._keep_alive_at = 0 if producer.keep_alive_seconds < math.inf else math.inf
         self._idle_item: Literal["keep-alive", "check"] | None = None
         self._sent_at = 0.0
-        # The `stream-closed` of a write, while a check asks whether it was abandoned, which an older node omits.
-        self._refusal: WeirError | None = None
         self._waiters: dict[asyncio.Future[None], Callable[[], bool]] = {}
         self._watchers: list[Callable[[], object]] = []
         self._is_dropped = False
@@ -244,16 +240,14 @@ class Outbox:
         with self._lock:
             if self._is_busy or self.has_ended():
                 return None
-            if self._refusal:
-                item = Item(self, "check", now, retry_for=REASON_SECONDS)
-            elif self._steps_done < self._steps:
+            if self._steps_done < self._steps:
                 item = self._cut_batch(now)
             elif self._idle_item:
                 item = Item(self, self._idle_item, now)
             else:
                 return None
             self._in_flight = item
-            self._is_busy = item.kind != "check" or self._refusal is not None
+            self._is_busy = item.kind != "check"
             self._idle_item = None
             self._sent_at = now
             return item
@@ -291,8 +285,8 @@ class Outbox:
         self._go_on(item.messages + item.closes)
 
     def _require_open(self, headers: Mapping[str, str]) -> None:
-        if self._refusal or "stream-closed" in headers:
-            raise closed_error(self.producer.name, "weir-abandoned" in headers, self._refusal)
+        if "stream-closed" in headers:
+            raise closed_error(self.producer.name, "weir-abandoned" in headers)
         # It raises for a response that is not Weir's.
         tail_of(headers)
 
@@ -300,13 +294,8 @@ class Outbox:
         """Takes the error of the item in flight, which is not repeated any more."""
         if item is not self._in_flight:
             return
-        if self._refusal:
-            self.fail(self._refusal)
-        elif error.abandoned:
+        if error.abandoned:
             self.fail(closed_error(self.producer.name, True, error))
-        elif error.type == "stream-closed" and self.producer.keep_alive_seconds < math.inf:
-            self._refusal = error
-            self._go_on(0)
         elif item.kind != "batch" and is_transient(error):
             self._go_on(0)
         else:
@@ -319,7 +308,7 @@ class Outbox:
             self._steps_done += steps_done
             self._wake_waiters()
             has_work = self._steps_done < self._steps
-        if self._refusal or self._steps_done < self._steps_awaited or self._queued_bytes >= BATCH_BYTES:
+        if self._steps_done < self._steps_awaited or self._queued_bytes >= BATCH_BYTES:
             self._sender.hurry(self)
         elif has_work:
             self._sender.enlist(self)

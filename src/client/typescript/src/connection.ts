@@ -52,8 +52,6 @@ export interface Call {
   isStreamed?: boolean
   /** Reads the body of a success as part of the attempt, within one timeout. */
   receive?: (response: Response, reader: ReadableStreamDefaultReader<Uint8Array>) => Promise<void>
-  /** Shortens the timeout. */
-  timeoutMs?: number
   /** How a write refuses a redirect. With "error", that looks like a failure of the network. */
   redirect?: "manual" | "error"
   /** Further options of `fetch`. */
@@ -196,7 +194,7 @@ export class Connection {
     this.#options.onRetry?.({ node, error })
   }
 
-  async attempt(target: Target, call: Call, progress: Progress, timeoutMs = this.timeoutMs(progress, call.timeoutMs)): Promise<Outcome> {
+  async attempt(target: Target, call: Call, progress: Progress, timeoutMs = this.timeoutMs(progress)): Promise<Outcome> {
     const { node, credential, secret } = target
     // The query may have a link.
     const what = `${call.method} ${node}${call.path.split("?")[0]}`

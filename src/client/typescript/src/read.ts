@@ -86,10 +86,10 @@ export function infoOf(headers: Headers): StreamInfo {
 export async function requireHead(
   connection: Connection,
   name: string,
-  { incarnation, signal, timeoutMs }: { incarnation?: string; signal?: AbortSignal; timeoutMs?: number },
+  { incarnation, signal }: { incarnation?: string; signal?: AbortSignal },
 ): Promise<StreamInfo> {
   const headers = defined({ "stream-incarnation": incarnation })
-  return infoOf((await connection.call({ method: "HEAD", path: streamPath(name), headers, signal, timeoutMs })).headers)
+  return infoOf((await connection.call({ method: "HEAD", path: streamPath(name), headers, signal })).headers)
 }
 
 export async function head(connection: Connection, name: string, signal?: AbortSignal): Promise<StreamInfo | undefined> {

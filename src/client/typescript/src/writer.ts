@@ -2,7 +2,7 @@
 import { Template, type Item, type Result } from "./bulk.ts"
 import type { Connection } from "./connection.ts"
 import type { Job, Source } from "./delivery.ts"
-import { closedError, hasType, type WeirError } from "./errors.ts"
+import { closedError, hasType } from "./errors.ts"
 import { IdleWatch } from "./idle.ts"
 import { encode, formatOf, join, type Encoded, type Format } from "./messages.ts"
 import { Detour } from "./nodes.ts"
@@ -14,8 +14,6 @@ import { calculatedEnd, put, randomId, type CreateOptions, type Position } from 
 const BATCH_SIZE = 256 * 1024
 /** `ready` waits while this much is queued. */
 const FULL_QUEUE_SIZE = 4 * BATCH_SIZE
-/** How long a writer tries to learn why its stream is closed. Its error waits for that. */
-const EXPLAIN_CLOSE_MS = 5000
 
 export interface WriterOptions {
   /** Creates the stream with these options, unless it exists. */
@@ -111,7 +109,7 @@ export class Writer<T = unknown> {
       detour,
       isIdle: () => !this.#job && !this.#end && !this.#hasFailed,
       hurry: () => this.#job && sender.hurry(this.#job),
-      fail: (error) => void this.#fail(error),
+      fail: (error) => this.#fail(error),
     })
     this.#source = {
       timeoutMs: this.#idle.timeoutMs,
@@ -119,7 +117,7 @@ export class Writer<T = unknown> {
       isBackground: false,
       item: () => (this.#hasFailed ? undefined : (this.#batch ??= this.#cutBatch())),
       onSuccess: (result) => this.#batch && this.#acknowledge(this.#batch, result),
-      onFailure: (error) => void this.#fail(error),
+      onFailure: (error) => this.#fail(error),
     }
     this.#idle.start(createdAt)
   }
@@ -176,7 +174,7 @@ export class Writer<T = unknown> {
 
   async #waitUntil(isDone: () => boolean): Promise<void> {
     this.#failure.signal.throwIfAborted()
-    if (isDone() && !this.#hasFailed) return
+    if (isDone()) return
     await new Promise<void>((resolve, reject) => {
       this.#waiters.push({ isDone, resolve, reject })
       this.#schedule()
@@ -233,26 +231,15 @@ export class Writer<T = unknown> {
     }
   }
 
-  async #fail(cause: unknown): Promise<void> {
+  #fail(cause: unknown): void {
     if (this.#hasFailed) return
     this.#hasFailed = true
     this.#idle.stop()
-    const error = hasType(cause, "stream-closed") ? await this.#explainClose(cause) : cause
+    const isAbandoned = hasType(cause, "stream-closed") && cause.headers.has("weir-abandoned")
+    const error = isAbandoned ? closedError(this.#name, true, cause) : cause
     this.#queue = []
     this.#batch = undefined
     this.#failure.abort(error)
     for (const { reject } of this.#waiters.splice(0)) reject(error)
-  }
-
-  /** An older node's refusal does not say whether the writer timeout has closed the stream, but a HEAD does. */
-  async #explainClose(error: WeirError): Promise<WeirError> {
-    if (error.headers.has("weir-abandoned")) return closedError(this.#name, true, error)
-    const { incarnation, writerTimeoutSeconds } = this.#stream
-    const isRefusal = error.headers.has("stream-closed")
-    if (!isRefusal || writerTimeoutSeconds === undefined) return error
-    const signal = AbortSignal.timeout(EXPLAIN_CLOSE_MS)
-    const options = { incarnation, signal, timeoutMs: EXPLAIN_CLOSE_MS / 3 }
-    const stream = await requireHead(this.#connection, this.#name, options).catch(() => undefined)
-    return stream?.abandoned ? closedError(this.#name, true, error) : error
   }
 }
