@@ -160,7 +160,8 @@ def claimed(port: int) -> Iterator[socket.socket]:
                 return False
             return True
 
-        wait_until(is_mine, f"port {port}, which another run of these tests may have", 300)
+        # All recordings of clusters take turns on one port, and some need minutes on a busy machine.
+        wait_until(is_mine, f"port {port}, which another run of these tests may have", 1800)
         yield claim
 
 
