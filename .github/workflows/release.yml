@@ -19,12 +19,13 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # A binary runs on the C library that it was built with, and on later ones.
     container: rust:1.95-bookworm
-    timeout-minutes: 60
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
       - name: Check that the tag is the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: apt-get update && apt-get install -y --no-install-recommends build-essential debhelper lintian
+      - run: apt-get update && apt-get install -y --no-install-recommends build-essential debhelper lintian python3
+      - run: rustup component add llvm-tools
       - run: deploy/package/build --out dist
       - run: lintian --fail-on error dist/*.deb
       - run: apt-get install -y --no-install-recommends ./dist/*.deb && weir config --config /etc/weir/weir.toml
