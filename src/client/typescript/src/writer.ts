@@ -57,7 +57,7 @@ export async function openWriter<T>(
   const isNew = created?.status === 201
   const stream = isNew ? infoOf(created.headers) : await requireHead(connection, name, { incarnation, signal: create?.signal })
   if (stream.closed) throw closedError(name, stream.abandoned)
-  return new Writer(connection, sender, { name, stream, expectedOffset, createdAt: isNew ? began : undefined })
+  return new Writer(sender, { name, stream, expectedOffset, createdAt: isNew ? began : undefined })
 }
 
 /**
@@ -65,7 +65,6 @@ export async function openWriter<T>(
  * more, so the stream has no gap. End it with `close` or `release`.
  */
 export class Writer<T = unknown> {
-  readonly #connection: Connection
   readonly #sender: Sender
   readonly #name: string
   readonly #stream: StreamInfo
@@ -90,8 +89,7 @@ export class Writer<T = unknown> {
   #hasFailed = false
 
   /** @internal */
-  constructor(connection: Connection, sender: Sender, { name, stream, expectedOffset, createdAt }: Opening) {
-    this.#connection = connection
+  constructor(sender: Sender, { name, stream, expectedOffset, createdAt }: Opening) {
     this.#sender = sender
     this.#name = name
     this.#stream = stream
