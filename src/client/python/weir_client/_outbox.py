@@ -2,6 +2,7 @@
 
 import _thread
 import asyncio
+import contextvars
 import math
 import os
 from collections import deque
@@ -39,6 +40,8 @@ class Outbox:
         self.failure: Exception | None = None
         # All its items share it, so that they go to a node that reaches its group.
         self.detour = Detour()
+        # That of the call that opens the writer. A token function may look up its user there.
+        self.context = contextvars.copy_context()
         self._sender = sender
         self._process = os.getpid()
         # Unlike the locks of `threading`, gevent leaves this one as it is.

@@ -203,7 +203,9 @@ class Sender:
             self._start(self._delivery.probe(node, item), [])
 
     def _start(self, request: Coroutine[None, None, None], items: list[Item]) -> asyncio.Task[None]:
-        task = self.loop.create_task(request)
+        # The current context is that of whoever woke the sender. A probe inherits that of its single request.
+        context = items[0].outbox.context.copy() if items else None
+        task = self.loop.create_task(request, context=context)
         self._tasks.add(task)
         task.add_done_callback(partial(self._finish, items))
         return task
