@@ -21,7 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import httpx
-from support import NODES, PATIENT, PROXIES, TEXT, TOKEN, Case, collect, new_name, run_program, weir
+from support import NODES, PATIENT, PROXIES, TEXT, TOKEN, Case, collect, new_name, run_program, until, weir
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
 
 
@@ -227,16 +227,24 @@ next(suspended := tokens())
                     await writer.flush()
                 return weakref.ref(writer)
 
+        def is_freed():
+            gc.collect()
+            return writer() is None
+
         writer = asyncio.run(fail())
-        gc.collect()
-        self.assertIsNone(writer())
+        # The sender's thread may still be in the turn that has ended it.
+        until(is_freed)
 
     def test_dropped_writer_lets_its_stream_close(self):
         async def drop_both():
             async with asyncio.timeout(60), AsyncWeir(NODES, token=TOKEN) as client:
                 name = new_name()
-                weir.writer(name, create={"writer_timeout_seconds": 3}).append(1)
+                first = weir.writer(name, create={"writer_timeout_seconds": 3})
+                first.append(1)
                 (await client.writer(name)).append(2)
+                # The first one keeps the stream open for the second one's message.
+                until(lambda: len(weir.read(name).messages) == 2, pause=0.1)
+                del first
                 return [message async for batch in client.follow(name) for message in batch.messages]
 
         self.assertEqual(asyncio.run(drop_both()), [1, 2])

@@ -12,12 +12,13 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from gateway import NDJSON, Gateway
-from support import NODES, PATIENT, TOKEN, Case, collect, new_name, weir
+from support import NODES, PATIENT, UNHURRIED, UnhurriedCase, collect, new_name, timing_out, until, weir
 from weir_client import AsyncWeir, Weir
 
 
-class Connections(Case):
+class Connections(UnhurriedCase):
     def setUp(self):
+        super().setUp()
         self.gateway = self.enterContext(Gateway(NODES[0]))
         self.name = new_name()
         weir.create(self.name)
@@ -41,7 +42,7 @@ class Connections(Case):
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             for work, turns in itertools.product([append, follow, write], range(40)):
                 # A new client must connect, which has turns of its own.
-                async with AsyncWeir(NODES, token=TOKEN, ssl_context=context) as client:
+                async with AsyncWeir(NODES, ssl_context=context, **UNHURRIED) as client:
                     task = asyncio.create_task(work(client))
                     for _ in range(turns):
                         await asyncio.sleep(0)
@@ -51,6 +52,10 @@ class Connections(Case):
 
         asyncio.run(cancel_all())
 
+    def keep_idle_connections(self):
+        self.enterContext(mock.patch("weir_client._pool.IDLE_SECONDS", 300))
+        self.enterContext(mock.patch("httpcore.AsyncHTTP11Connection.has_expired", lambda _: False))
+
     def fill_pool(self, client, size):
         """Sends requests that all must be open at the same time."""
         barrier = threading.Barrier(size, timeout=60)
@@ -59,25 +64,31 @@ class Connections(Case):
             list(pool.map(client.head, [self.name] * size))
 
     def test_many_connections_are_kept_also_beside_followers(self):
-        with Weir(self.gateway.url, token=TOKEN, timeout=60) as client, contextlib.ExitStack() as followers:
+        self.keep_idle_connections()
+        with Weir(self.gateway.url, **UNHURRIED) as client, contextlib.ExitStack() as followers:
             for _ in range(35):
                 next(followers.enter_context(contextlib.closing(client.follow(self.name))))
-            for _ in range(3):
-                self.fill_pool(client, 35)
-            # On a slow machine, some may have expired.
-            self.assertLess(len(self.gateway.connections), 3 * 35)
+            self.fill_pool(client, 35)
+            before = len(self.gateway.connections)
+            self.fill_pool(client, 35)
+            self.assertEqual(len(self.gateway.connections), before)
 
     def test_retry_avoids_the_idle_connections_of_a_silent_node(self):
         def silence_old(exchange):
             if exchange in old:
                 tried.append(exchange)
-                exchange.stay_silent()
+                # Only the first attempt times out.
+                exchange.stay_silent() if len(tried) == 1 else exchange.drop()
 
-        with Weir(self.gateway.url, **PATIENT) as client:
+        self.keep_idle_connections()
+        with Weir(self.gateway.url, **UNHURRIED) as client:
             self.fill_pool(client, 4)
             old, tried = list(self.gateway.connections), []
             self.gateway.rule = silence_old
-            client.head(self.name)
+            attempts = itertools.count()
+            with timing_out(lambda request: self.name in request.url.path and next(attempts) == 0):
+                client.head(self.name)
+        until(lambda: tried)
         self.assertEqual(len(tried), 1)
 
     def test_writer_and_follower_leave_a_node_that_falls_silent(self):
@@ -99,13 +110,15 @@ class Connections(Case):
             self.assertEqual(followed.result(60), [1])
 
     def test_writer_and_follower_outlast_the_errors_of_a_cdn(self):
-        self.gateway.rule = lambda exchange: exchange.respond(statuses.pop()) if statuses else None
-        statuses = []
-        with Weir(self.gateway.url, token=TOKEN) as client, client.writer(self.name) as writer:
-            statuses += [521, 530, 599]
+        def failing(statuses):
+            return lambda exchange: exchange.respond(statuses.pop()) if statuses else None
+
+        with Weir(self.gateway.url, **UNHURRIED) as client, client.writer(self.name) as writer:
+            self.gateway.rule = failing([521, 530, 599])
             writer.append(1)
-        statuses += [500, 521]
-        with Weir(self.gateway.url, token=TOKEN, retry_for=0) as client:
+        # The writer's probe may still reach the first gateway.
+        second = self.enterContext(Gateway(NODES[0], failing([500, 521])))
+        with Weir(second.url, **(UNHURRIED | {"retry_for": 0})) as client:
             self.assertEqual(collect(client.follow(self.name)), [1])
 
     def test_streamed_body_is_repeated_whole(self):
@@ -113,16 +126,20 @@ class Connections(Case):
             yield b"[1,"
             yield b"2]"
 
-        refusals = ["unavailable"]
-        self.gateway.rule = lambda exchange: exchange.refuse(503, refusals.pop()) if refusals else None
-        with Weir(self.gateway.url, token=TOKEN) as client:
+        def refuse_first(exchange):
+            bodies.append(exchange.body)
+            exchange.refuse(503, "unavailable") if len(bodies) == 1 else exchange.respond(204)
+
+        bodies = []
+        self.gateway.rule = refuse_first
+        with Weir(self.gateway.url, **UNHURRIED) as client:
             client.request("POST", f"/v1/stream/{self.name}", headers={"content-type": "application/json"}, body=body())
-        self.assertEqual(weir.read(self.name).messages, [1, 2])
+        self.assertEqual(bodies, [b"[1,2]"] * 2)
 
     def test_proxy_variables_count(self):
         for exempt, is_proxied in [("127.0.0.1", False), ("", True)]:
             with mock.patch.dict(os.environ, http_proxy=self.gateway.url, no_proxy=exempt):
-                client = Weir(NODES[0], token=TOKEN)
+                client = Weir(NODES[0], **UNHURRIED)
             with client:
                 client.writer(self.name).append(1)
             self.assertEqual(bool(self.gateway.bulks), is_proxied)
@@ -145,8 +162,8 @@ class Connections(Case):
         authority = issue()
         gateway = self.enterContext(Gateway(NODES[0], require_cookie, tls))
         with mock.patch.dict(os.environ, SSL_CERT_FILE=authority):
-            client = self.enterContext(Weir(gateway.url, token=TOKEN))
-            impatient = self.enterContext(Weir(gateway.url, token=TOKEN, retry_for=0, timeout=60))
+            client = self.enterContext(Weir(gateway.url, **UNHURRIED))
+            impatient = self.enterContext(Weir(gateway.url, **(UNHURRIED | {"retry_for": 0})))
         client.writer(self.name).append(1)
         self.assertEqual(gateway.singles, [])
         gateway.rule = lambda _: None

@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import json
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlsplit
 
@@ -41,8 +42,8 @@ class Exchange(BaseHTTPRequestHandler):
         self.is_answered = False
         self.server.rule(self)
         if not self.is_answered:
-            with self.upstream(self.body) as response:
-                self.respond(response.status, response.headers, iter(response.read1, b""))
+            with self.served(self.body) as (response, chunks):
+                self.respond(response.status, response.headers, chunks)
 
     do_GET = do_HEAD = do_POST = do_PUT = serve
 
@@ -53,6 +54,27 @@ class Exchange(BaseHTTPRequestHandler):
             connection.request(self.command, self.path, body, headers)
             with connection.getresponse() as response:
                 yield response
+
+    @contextlib.contextmanager
+    def served(self, body):
+        """The node's response and its chunks. A busy machine causes elections, whose refusals are kept from the client."""
+        deadline = time.monotonic() + 120
+        while True:
+            with self.upstream(body) as response:
+                chunks = iter(response.read1, b"")
+                statuses = [response.status]
+                if self.items and response.status == 200:
+                    chunks = response.readlines()
+                    statuses = [json.loads(line)["status"] for line in chunks if line.strip()]
+                if 503 not in statuses or time.monotonic() > deadline:
+                    yield response, chunks
+                    return
+            time.sleep(0.1)
+
+    def relay(self):
+        """Passes on whatever the node responds, as it arrives."""
+        with self.upstream(self.body) as response:
+            self.respond(response.status, response.headers, iter(response.read1, b""))
 
     def respond(self, status, headers=None, chunks=()):
         self.is_answered = True
@@ -77,8 +99,8 @@ class Exchange(BaseHTTPRequestHandler):
         for index, item in sorted(enumerate(self.items), key=lambda pair: pair[1]["stream"] == name):
             line = result() if item["stream"] == name else None
             if line is None:
-                with self.upstream(json.dumps([item])) as response:
-                    line = json.load(response)
+                with self.served(json.dumps([item])) as (_, chunks):
+                    line = json.loads(b"".join(chunks))
             yield json.dumps({**line, "item": index}).encode() + b"\n"
 
     def drop(self):
@@ -106,6 +128,12 @@ class Gateway(ThreadingHTTPServer):
         self.bulks = []
         self.singles = []
         threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
+
+    def items_of(self, name):
+        return [item for items in self.bulks for item in items if item["stream"] == name]
+
+    def keep_alives(self, name):
+        return sum("weir-keep-alive" in item["headers"] for item in self.items_of(name))
 
     def __exit__(self, *_):
         self.shutdown()

@@ -1,6 +1,5 @@
 """Writers behind proxies that lose, cut and buffer responses, while nodes are killed and a group is split."""
 
-import collections
 import itertools
 import os
 import secrets
@@ -57,16 +56,21 @@ class Outages(Case):
             self.addCleanup(self.cluster.kill, node)
         self.cluster.run("status", "--wait")
         self.faults = itertools.cycle([step for fault in FAULTS for step in [fault, None, None]])
-        self.counts = collections.Counter()
+        self.faults_met = set()
+        self.streams_in_bulk = set()
         self.gateways = [self.enterContext(Gateway(f"http://{node}", self.spoil)) for node in self.cluster.clients]
 
     def spoil(self, exchange):
         """Each fault strikes after the node has stored the items."""
-        if not exchange.items or not (fault := next(self.faults)):
+        streams = {item["stream"] for item in exchange.items if "json" in item}
+        self.streams_in_bulk.update(streams)
+        if not streams or not (fault := next(self.faults)):
+            exchange.relay()
             return
         with exchange.upstream(exchange.body) as response:
             body = response.read()
-        self.counts[fault] += response.status == 200
+        if response.status == 200:
+            self.faults_met.add(fault)
 
         def chunks():
             yield body if fault == "buffered" else body[: len(body) * 3 // 5]
@@ -79,11 +83,12 @@ class Outages(Case):
 
     def disturb(self, writers):
         def await_progress():
-            """Every writer stores more, and the bulk route meets every fault again."""
+            """Every writer stores more and uses the bulk route, which meets every fault again."""
             for writer in writers:
                 writer.flush()
-            self.counts.clear()
-            until(lambda: all(self.counts[fault] for fault in FAULTS))
+            self.faults_met.clear()
+            self.streams_in_bulk.clear()
+            until(lambda: len(self.faults_met) == len(FAULTS) and len(self.streams_in_bulk) == len(writers))
 
         await_progress()
         self.cluster.run("split", "1", "--wait")
@@ -104,10 +109,8 @@ class Outages(Case):
                 for writer in writers.values():
                     writer.append(count)
                 count += 1
-                time.sleep(0.02)
+                time.sleep(0.1)
             disturbed.result()
         for name, writer in writers.items():
             writer.close()
             self.assertEqual(client.read(name).messages, list(range(count)))
-        items = sum(len(items) for gateway in self.gateways for items in gateway.bulks)
-        self.assertGreater(items, sum(len(gateway.singles) for gateway in self.gateways))

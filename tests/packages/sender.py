@@ -1,13 +1,14 @@
 """The sender: what travels together, what holds up nothing, and what happens without the bulk route."""
 
 import asyncio
+import contextlib
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from gateway import NDJSON, Gateway, problem
-from support import NODES, TEXT, TOKEN, Case, new_name, until, weir
+from support import NODES, TEXT, UNHURRIED, UnhurriedCase, new_name, timing_out, until, weir
 from weir_client import AsyncWeir, Weir
 
 # What an older node or a proxy may do with a bulk request.
@@ -27,8 +28,21 @@ def refusal(status, type, headers=None):
     return {"status": status, "headers": headers or {}, "problem": problem(type)}
 
 
-class Sender(Case):
+@contextlib.contextmanager
+def stalled_sender(writer):
+    """Keeps the rounds and ticks of the sender's thread from falling between the statements of the block."""
+    stalled, ended = threading.Event(), threading.Event()
+    writer._outbox._sender.loop.call_soon_threadsafe(lambda: (stalled.set(), ended.wait()))
+    stalled.wait()
+    try:
+        yield
+    finally:
+        ended.set()
+
+
+class Sender(UnhurriedCase):
     def setUp(self):
+        super().setUp()
         self.gateway = self.enterContext(Gateway(NODES[0]))
         self.gate = threading.Event()
         self.run_async = self.enterContext(asyncio.Runner()).run
@@ -37,32 +51,27 @@ class Sender(Case):
         self.gate.set()
 
     def connect(self, **options):
-        # No timeout frees a writer that is held up.
-        return self.enterContext(Weir(self.gateway.url, **{"token": TOKEN, "timeout": 300, **options}))
+        return self.enterContext(Weir(self.gateway.url, **(UNHURRIED | options)))
 
     def open_async(self, count, **options):
         """Returns the names, and their writers."""
-        client = AsyncWeir(self.gateway.url, **{"token": TOKEN, "timeout": 300, **options})
+        client = AsyncWeir(self.gateway.url, **(UNHURRIED | options))
         self.addCleanup(lambda: self.run_async(client.disconnect()))
         names = [new_name() for _ in range(count)]
         return names, self.finish(*(client.writer(name, create={}) for name in names))
 
     def finish(self, *works):
         async def gather():
-            async with asyncio.timeout(60):
+            async with asyncio.timeout(120):
                 return await asyncio.gather(*works)
 
         return self.run_async(gather())
 
     def append_together(self, writers, message):
-        """Stalls the sender meanwhile, so that none of its ticks falls between the messages."""
-        stalled, appended = threading.Event(), threading.Event()
-        writers[0]._outbox._sender.loop.call_soon_threadsafe(lambda: (stalled.set(), appended.wait()))
-        stalled.wait()
         before = len(self.gateway.bulks)
-        for writer in writers:
-            writer.append(message)
-        appended.set()
+        with stalled_sender(writers[0]):
+            for writer in writers:
+                writer.append(message)
         until(lambda: len(self.gateway.bulks) > before)
 
     def on_bulk(self, rule):
@@ -138,11 +147,19 @@ class Sender(Case):
         self.assertEqual(weir.read(name).messages, [1])
 
     def test_buffering_proxy_holds_items_for_only_two_timeouts(self):
-        names, writers = self.open_async(2, timeout=1.5)
+        def attempts():
+            """Each item has a random pause of its own, so repetitions need not share a request. Probes have no message."""
+            return [sum("json" in item for item in self.gateway.items_of(name)) for name in names]
+
+        names, writers = self.open_async(2)
         self.on_bulk(lambda exchange: exchange.stay_silent())
-        self.append_together(writers, 1)
-        self.finish(*(writer.flush() for writer in writers))
-        self.assertEqual((len(self.gateway.bulks), set(self.gateway.singles)), (2, set(names)))
+        with timing_out(lambda request: request.url.path == "/v1/bulk"):
+            self.append_together(writers, 1)
+            self.finish(*(writer.flush() for writer in writers))
+        # The gateway may read a request after the client has given it up.
+        until(lambda: min(attempts()) >= 2)
+        self.assertEqual(attempts(), [2, 2])
+        self.assertCountEqual(self.gateway.singles, names)
 
     def test_refused_item_fails_only_its_writer(self):
         names, [closed, deleted, other] = self.open_async(3)
@@ -183,7 +200,7 @@ class Sender(Case):
 
     def connect_with_second_node(self):
         second = self.enterContext(Gateway(NODES[1]))
-        return self.enterContext(Weir([self.gateway.url, second.url], token=TOKEN, timeout=300)), second
+        return self.enterContext(Weir([self.gateway.url, second.url], **UNHURRIED)), second
 
     def test_unavailable_group_takes_no_other_writer_to_a_silent_node(self):
         client, second = self.connect_with_second_node()
@@ -230,17 +247,24 @@ class Sender(Case):
         self.assertIn(second.url, client.link(name, 60))
 
     def test_repeated_check_delays_neither_a_keep_alive_nor_a_message(self):
-        def is_checking():
-            return any(items[0].get("method") == "HEAD" for items in self.gateway.bulks[-1:])
+        def limit_checks(exchange):
+            if exchange.items[0].get("method") == "HEAD":
+                exchange.respond(200, NDJSON, exchange.lines(name, lambda: limited))
+
+        def repetitions():
+            return sum("repeating" in line and name in line for line in logs.output)
 
         limited = refusal(429, "limit-reached", {"retry-after": "200"})
-        self.on_item(name := new_name(), lambda: limited if is_checking() else None)
-        with self.connect(retry_for=300).writer(name, create={"writer_timeout_seconds": 10}) as writer:
+        self.on_bulk(limit_checks)
+        writer = self.connect().writer(name := new_name(), create={"writer_timeout_seconds": 600})
+        with self.assertLogs("weir_client") as logs, writer:
+            until(lambda: self.gateway.keep_alives(name) == 1)
             aborted = writer.aborted
-            until(is_checking)
-            before = len(self.gateway.bulks)
-            until(lambda: any("weir-keep-alive" in items[0]["headers"] for items in self.gateway.bulks[before:]))
-            until(is_checking)
+            until(lambda: repetitions() == 1)
+            # It makes the next one due, without a writer timeout that could run out.
+            writer._outbox._keep_alive_at = 0
+            until(lambda: self.gateway.keep_alives(name) == 2)
+            until(lambda: repetitions() == 2)
             writer.append(1)
             until(lambda: weir.read(name).messages)
             self.assertFalse(aborted.is_set())
@@ -266,9 +290,12 @@ class Sender(Case):
         results = [refusal(429, "limit-reached")] * 4
         self.on_item(name, lambda: results.pop() if results else None)
         with mock.patch("weir_client._repeat.SLOWDOWN_HALF_LIFE_SECONDS", 1e9):
+            # A flush could let the next message skip the interval.
+            empty = writer.position
             writer.append(0)
-            self.finish(writer.flush())
+            until(lambda: writer.position != empty)
             began, before = time.monotonic(), len(self.gateway.bulks)
+            self.append_together([writer], 0)
             until(lambda: writer.append(0) or len(self.gateway.bulks) >= before + 2)
         self.assertGreater(time.monotonic() - began, 0.39)
 
@@ -305,8 +332,10 @@ class Sender(Case):
 
     def test_idle_writers_are_checked_together_and_only_if_watched(self):
         names, writers = self.open_async(4)
-        events = [writer.aborted for writer in writers[:3]]
-        until(lambda: any(len(items) == 3 for items in self.gateway.bulks))
+        with stalled_sender(writers[0]):
+            events = [writer.aborted for writer in writers[:3]]
+        until(lambda: self.gateway.bulks)
+        self.assertEqual(len(self.gateway.bulks[0]), 3)
         weir.delete(names[0])
         self.finish(events[0].wait())
         self.assert_fails("stream-not-found", lambda: writers[0].append(1))
@@ -332,11 +361,11 @@ class Sender(Case):
                 return len(gateway.singles) == before
 
             sent = []
-            with Gateway(NODES[0], without_route) as gateway, Weir(gateway.url, token=TOKEN) as client:
+            with Gateway(NODES[0], without_route) as gateway, Weir(gateway.url, **UNHURRIED) as client:
                 writer = client.writer(name := new_name(), create={})
                 self.assertEqual([append(), append(), append()], [False] * 3)
                 gateway.rule = lambda _: None
-                until(append)
+                until(append, pause=0.25)
             self.assertEqual(weir.read(name).messages, sent)
 
         with ThreadPoolExecutor(5) as pool:
@@ -351,7 +380,7 @@ class Sender(Case):
 
     def test_slow_creates_hold_up_no_other(self):
         barrier = threading.Barrier(20, timeout=60)
-        self.gateway.rule = lambda _: barrier.wait()
+        self.gateway.rule = lambda exchange: barrier.wait() if exchange.command == "PUT" else None
         names, _ = self.open_async(barrier.parties)
         self.assertTrue(all(map(weir.head, names)))
 

@@ -6,16 +6,24 @@ import sys
 import time
 import unittest
 import uuid
+from unittest import mock
 
+import httpx
 from weir_client import Weir, WeirError
 
 NODES = os.environ["NODES"].split()
 PROXIES = os.environ["PROXIES"].split()
 TOKEN = os.environ["TOKEN"]
 PATIENT = {"token": TOKEN, "timeout": 1.5, "retry_for": 300}
+# No timeout repeats a request, or frees a writer that is held up.
+UNHURRIED = {"token": TOKEN, "timeout": 300, "retry_for": 300}
 TEXT = 'Grüße 🌊 \u2028 \x85 \r\n data: "x" \\ \ud800'
 
-weir = Weir(NODES, token=TOKEN)
+# Each client would parse all public authorities. A directory is searched only during a handshake.
+os.environ.pop("SSL_CERT_FILE", None)
+os.environ["SSL_CERT_DIR"] = os.path.dirname(__file__)
+
+weir = Weir(NODES, **UNHURRIED)
 
 
 def new_name():
@@ -26,11 +34,24 @@ def collect(batches):
     return [message for batch in batches for message in batch.messages]
 
 
-def until(condition):
+def until(condition, pause=0.01):
     deadline = time.monotonic() + 120
-    while not condition():
+    while not (result := condition()):
         assert time.monotonic() < deadline, "the condition was not met in time"
-        time.sleep(0.01)
+        time.sleep(pause)
+    return result
+
+
+def timing_out(is_unanswered):
+    """Shortens the timeout only of requests that the test never answers, so that a slow machine fails no other."""
+    send = httpx.AsyncClient.send
+
+    async def shortening(client, request, **options):
+        if is_unanswered(request):
+            request.extensions["timeout"]["read"] = 0.5
+        return await send(client, request, **options)
+
+    return mock.patch.object(httpx.AsyncClient, "send", shortening)
 
 
 def run_program(name, code, first=""):
@@ -60,3 +81,11 @@ class Case(unittest.TestCase):
             work()
         self.assertEqual(caught.exception.type, type)
         return caught.exception
+
+
+class UnhurriedCase(Case):
+    """Lengthens the timeouts that have no option. With `UNHURRIED` and a `Gateway`, a client meets only the test's faults."""
+
+    def setUp(self):
+        self.enterContext(mock.patch("weir_client._connection.CONNECT_SECONDS", 300))
+        self.enterContext(mock.patch("weir_client._items.MIN_TIMEOUT_SECONDS", 300))

@@ -1,13 +1,15 @@
 """Writers beside an event loop that is blocked or has ended, in forked processes, and under gevent and uvloop."""
 
 import asyncio
-import ssl
+import contextlib
+import contextvars
 import sys
 import threading
+from unittest import mock
 
 from gateway import Gateway
-from support import NODES, TOKEN, Case, collect, new_name, run_program, until, weir
-from weir_client import AsyncWeir, Weir
+from support import NODES, TOKEN, UNHURRIED, UnhurriedCase, collect, new_name, run_program, until, weir
+from weir_client import AsyncWeir, Weir, WeirError
 
 GEVENT = """
 import asyncio, gevent, time
@@ -28,8 +30,9 @@ with connect() as second:
     writer.__enter__().append(2)
     while writer.position == before:
         native_sleep(0.01)
-    gevent.spawn(second.close, name)
+    closing = gevent.spawn(second.close, name)
     writer.aborted.wait()
+    closing.get()
     assert follower.get() == [1] * 20 + [2]
 if child := os.fork():
     assert os.waitpid(child, 0)[1] == 0
@@ -37,44 +40,57 @@ weir.writer(name + "/exit", create={}).__enter__().append("parent" if child else
 """
 
 
-class Threads(Case):
-    def test_writer_timeout_spares_a_blocked_loop_and_differs_from_a_stop(self):
-        """One test, as all of its cases wait for the same timeout."""
-        kept, opening, ended, lost, stopped = (new_name() for _ in range(5))
-        short = {"writer_timeout_seconds": 3}
-        is_connected = threading.Event()
+class Threads(UnhurriedCase):
+    def test_keep_alives_go_on_beside_a_blocked_loop_and_end_with_the_loop(self):
+        kept, opening, ended = (new_name() for _ in range(3))
+        gateway = self.enterContext(Gateway(NODES[0]))
+        # Keep-alives are frequent, but no stream depends on their being in time.
+        create = {"writer_timeout_seconds": 300}
+        self.enterContext(mock.patch("weir_client._items.KEEP_ALIVES_PER_TIMEOUT", 1000))
 
         async def open_and_end():
-            return await AsyncWeir(NODES, token=TOKEN).writer(ended, create=short)
+            return await AsyncWeir(gateway.url, **UNHURRIED).writer(ended, create=create)
 
         async def block():
-            async with AsyncWeir(NODES, token=TOKEN) as client, await client.writer(kept, create=short) as writer:
-                second = asyncio.create_task(client.writer(opening, create=short))
+            client = AsyncWeir(gateway.url, **UNHURRIED)
+            async with client, await client.writer(kept, create=create) as writer:
+                second = asyncio.create_task(client.writer(opening, create=create))
                 await asyncio.sleep(0)
                 writer.append(1)
-                until(lambda: weir.read(kept).messages and weir.head(opening))
-                weir.create(marker := new_name(), writer_timeout_seconds=4)
-                for name in [marker, ended, lost]:
-                    until(lambda name=name: weir.head(name).abandoned)
+                enough = gateway.keep_alives(kept) + 4
+                until(lambda: all(gateway.keep_alives(name) >= enough for name in [kept, opening]))
+                self.assertEqual(weir.read(kept).messages, [1])
                 writer.append(2)
                 async with await second as late:
                     late.append(1)
 
+        orphan = asyncio.run(open_and_end())
+        before = gateway.keep_alives(ended)
+        asyncio.run(block())
+        # One may have been under way.
+        self.assertLessEqual(gateway.keep_alives(ended), before + 1)
+        self.assertEqual(collect(weir.follow(kept)), [1, 2])
+        self.assertIn("cancelled", str(self.assert_fails("unknown", lambda: orphan.append(1))))
+
+    def test_writer_timeout_differs_from_a_stop(self):
         def cut_off(exchange):
             if exchange.command == "POST" and not is_connected.is_set():
                 exchange.refuse(503, "unavailable")
 
-        with Gateway(NODES[0], cut_off) as gateway, Weir(gateway.url, token=TOKEN) as distant:
-            unlucky = distant.writer(lost, create=short)
-            orphan = asyncio.run(open_and_end())
-            asyncio.run(block())
+        def open_writer():
+            # A create that is repeated after an election may find its stream abandoned already.
+            with contextlib.suppress(WeirError):
+                return (name := new_name()), distant.writer(name, create={"writer_timeout_seconds": 1})
+
+        is_connected = threading.Event()
+        with Gateway(NODES[0], cut_off) as gateway, Weir(gateway.url, **UNHURRIED) as distant:
+            lost, unlucky = until(open_writer)
+            until(lambda: weir.head(lost).abandoned, pause=0.25)
             is_connected.set()
             for work in [lambda: unlucky.append(1), lambda: weir.writer(lost)]:
                 error = self.assert_fails("stream-closed", work)
                 self.assertEqual((error.abandoned, "abandoned" in str(error), error.status), (True, True, 409))
-        self.assertEqual(collect(weir.follow(kept)), [1, 2])
-        self.assertIn("cancelled", str(self.assert_fails("unknown", lambda: orphan.append(1))))
-        writer = weir.writer(stopped, create={"writer_timeout_seconds": 300})
+        writer = weir.writer(stopped := new_name(), create={"writer_timeout_seconds": 300})
         weir.close(stopped)
         self.assertFalse(self.assert_fails("stream-closed", lambda: writer.append(1)).abandoned)
 
@@ -93,7 +109,10 @@ class Threads(Case):
 
         async def write(token):
             name = new_name()
-            async with AsyncWeir(gateway.url, token=token) as client, await client.writer(name, create={}) as writer:
+            async with (
+                AsyncWeir(gateway.url, token=token, timeout=300) as client,
+                await client.writer(name, create={}) as writer,
+            ):
                 writer.append(1)
                 if token is plain:
                     until(lambda: weir.read(name).messages)
@@ -103,6 +122,45 @@ class Threads(Case):
             with Gateway(NODES[0], expire) as gateway:
                 asyncio.run(write(token))
             self.assertEqual((calls, gateway.singles), ([thread] * 2, []))
+
+    def test_token_is_renewed_in_the_context_that_opened_the_writer(self):
+        def expire(exchange):
+            if exchange.command == "POST" and len(users) == 1:
+                exchange.refuse(401, "login-needed")
+
+        def plain():
+            users.append(user.get())
+            return TOKEN
+
+        async def asynchronous():
+            return plain()
+
+        async def write(token):
+            async with AsyncWeir(gateway.url, token=token, timeout=300) as client:
+                writer = await client.writer(new_name(), create={})
+                user.set("other")
+                writer.append(1)
+
+        def write_blocking(message):
+            with Weir(gateway.url, token=plain, timeout=300) as client:
+                writer = client.writer(new_name(), create={})
+                user.set("other")
+                writer.append(message)
+
+        user = contextvars.ContextVar("user")
+        gateway = self.enterContext(Gateway(NODES[0], expire))
+        works = {
+            "plain": lambda: asyncio.run(write(plain)),
+            "async": lambda: asyncio.run(write(asynchronous)),
+            "blocking": lambda: write_blocking(1),
+            "single request": lambda: write_blocking("x" * 40_000),
+        }
+        for kind, work in works.items():
+            with self.subTest(kind):
+                users = []
+                user.set("owner")
+                work()
+                self.assertEqual(users, ["owner", "owner"])
 
     def test_block_fails_if_a_disconnect_has_left_its_stream_open(self):
         async def write():
@@ -155,15 +213,13 @@ with contextlib.suppress(ValueError):
     def test_blocked_token_functions_spare_other_clients(self):
         # Python's default executor has at most 32 threads.
         barrier = threading.Barrier(33, timeout=60)
-        # Loading the certificates for each client would be slow.
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
         def token():
             barrier.wait()
             return TOKEN
 
         async def head():
-            async with AsyncWeir(NODES, token=token, timeout=300, ssl_context=context) as client:
+            async with AsyncWeir(NODES, token=token, timeout=300) as client:
                 return await client.head(new_name())
 
         async def head_together():
