@@ -322,12 +322,17 @@ await describe("the adapter", () => {
   })
 
   test("a backend that was cut off for its writer timeout reports that", async () => {
-    async function cutOff(url, init) {
-      if (app.calls > 0) await until(async () => (await weir.head(app.name)).closed)
-      return fetch(url, init)
+    async function cutOffOnceGenerating() {
+      async function cutOff(url, init) {
+        if (app.calls > 0) await until(async () => (await weir.head(app.name)).closed)
+        return fetch(url, init)
+      }
+      const app = backend({ writerTimeoutSeconds: 8 }, new Weir({ nodes, token, fetch: cutOff, shareRequests: true }))
+      await new Tab(app).sendMessage({ text: "Count" })
+      return app.calls > 0 && app
     }
-    const app = backend({ writerTimeoutSeconds: 8 }, new Weir({ nodes, token, fetch: cutOff }))
-    await new Tab(app).sendMessage({ text: "Count" })
+    // On a slow machine, the timeout may run out before the model has begun.
+    const app = await until(cutOffOnceGenerating)
     assert.equal((await until(() => app.ended)).state, "interrupted")
     assert.deepEqual(app.errors.map(({ type, abandoned }) => [type, abandoned]), [["stream-closed", true]])
   })
@@ -343,7 +348,7 @@ await describe("the adapter", () => {
       if (init.body?.length > 200_000) madeAtFirstBatch ??= made
       return response
     }
-    const app = backend({ generate: () => ReadableStream.from(chunks()) }, new Weir({ nodes, token, fetch: counting }))
+    const app = backend({ generate: () => ReadableStream.from(chunks()) }, new Weir({ nodes, token, fetch: counting, shareRequests: true }))
     await app.fetch("", { method: "POST", body: `{"messages":[]}` })
     assert.equal((await until(() => app.ended)).state, "complete")
     assert.ok(madeAtFirstBatch < 10)

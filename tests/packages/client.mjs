@@ -316,17 +316,37 @@ await describe("the client", () => {
     assert.deepEqual(await stored(name), [2])
   })
 
-  test("an idle writer survives a full disk", async () => {
-    let keepAlives = 0
-    const refusesOne = async (url, init) => {
-      if (!init.body?.includes("weir-keep-alive") || keepAlives++ > 0) return fetch(url, init)
-      const line = JSON.stringify({ item: 0, status: 507, problem: { type: "urn:weir:problem:storage-full" } })
-      return new Response(`${line}\n`, { headers: { "content-type": "application/x-ndjson" } })
+  for (const shareRequests of [true, false]) {
+    test(`an idle writer survives a full disk (shareRequests: ${shareRequests})`, async () => {
+      let keepAlives = 0
+      const problem = { type: "urn:weir:problem:storage-full" }
+      const refusesOne = async (url, init) => {
+        const isKeepAlive = init.headers.has("weir-keep-alive") || init.body?.includes("weir-keep-alive")
+        if (!isKeepAlive || keepAlives++ > 0) return fetch(url, init)
+        if (!isBulk({ url })) return Response.json(problem, { status: 507 })
+        const line = JSON.stringify({ item: 0, status: 507, problem })
+        return new Response(`${line}\n`, { headers: { "content-type": "application/x-ndjson" } })
+      }
+      const { name } = await created([], { writerTimeoutSeconds: 300 })
+      const writer = await new Weir({ nodes, token, fetch: refusesOne, shareRequests }).writer(name)
+      await until(() => keepAlives > 1 || writer.signal.aborted)
+      await writer.close()
+    })
+  }
+
+  test("the halves of a surrogate pair are joined across messages, and a lone half is replaced", async () => {
+    const pieces = ["a\ud83c", "", "\udf0a\ud83c", "b\ud83c", Uint8Array.of(99), "\ud83c"]
+    const text = "a🌊\ufffdb\ufffdc\ufffd"
+    const { name } = await created(pieces, { contentType: "text/plain" })
+    for (const end of ["release", "close"]) {
+      const writer = await weir.writer(name)
+      for (const piece of pieces) {
+        writer.append(piece)
+        await writer.flush()
+      }
+      await writer[end]()
     }
-    const { name } = await created([], { writerTimeoutSeconds: 300 })
-    const writer = await new Weir({ nodes, token, fetch: refusesOne }).writer(name)
-    await until(() => keepAlives > 1 || writer.signal.aborted)
-    await writer.close()
+    assert.deepEqual(await stored(name), [text.repeat(3)])
   })
 
   test("writers and followers outlast any passing 5xx of a proxy", async () => {
@@ -334,7 +354,7 @@ await describe("the client", () => {
       let failures = 0
       const cdn = async (...request) => (failures-- > 0 ? new Response("<html></html>", { status }) : fetch(...request))
       const { name } = await created()
-      const writer = await new Weir({ nodes, token, fetch: cdn }).writer(name)
+      const writer = await new Weir({ nodes, token, fetch: cdn, shareRequests: true }).writer(name)
       failures = 4
       writer.append(1)
       await writer.close()

@@ -1,5 +1,6 @@
 // The sender that carries the messages of all writers of a TypeScript client.
 import assert from "node:assert/strict"
+import { AsyncLocalStorage } from "node:async_hooks"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Weir } from "weir-client"
 import { isBulk } from "./proxy.mjs"
@@ -18,7 +19,7 @@ function observed(intercept = () => {}, options = {}) {
     const pass = () => fetch(url, init)
     return (await intercept({ url, init, items, pass })) ?? pass()
   }
-  return { client: new Weir({ nodes, token, fetch: observe, timeoutMs: NEVER_MS, ...options }), bulks, singles }
+  return { client: new Weir({ nodes, token, fetch: observe, shareRequests: true, timeoutMs: NEVER_MS, ...options }), bulks, singles }
 }
 
 function open(client, count, create = {}) {
@@ -32,6 +33,15 @@ const nodeOf = (client) => new URL(client.url("any")).origin
 const silence = () => new Promise(() => {})
 const results = (body) => new Response(body, { headers: { "content-type": "application/x-ndjson" } })
 const refusal = (item, status, type, headers) => `${JSON.stringify({ item, status, headers, problem: { type: `urn:weir:problem:${type}` } })}\n`
+
+/** Stands in for a node that is never slow, and at which no writer timeout runs out. */
+function acceptAll({ init, items }) {
+  const headers = { "content-type": "application/json", "stream-next-offset": "1" }
+  if (items) return results(items.map((_, item) => `${JSON.stringify({ item, status: 200, headers })}\n`).join(""))
+  const timeout = init.headers.get("weir-writer-timeout")
+  if (timeout) headers["weir-writer-timeout"] = timeout
+  return new Response(null, { status: 201, headers })
+}
 
 async function assertStored(writers, messages) {
   for (const { name } of writers) assert.deepEqual(await stored(name), messages)
@@ -69,9 +79,7 @@ await describe("the sender", () => {
     await assertStored(writers, ["€".repeat(30_000)])
     assert.deepEqual(singles, [])
 
-    const headers = { "content-type": "application/json", "stream-next-offset": "1" }
-    const lines = (items) => items.map((_, item) => `${JSON.stringify({ item, status: 200, headers })}\n`).join("")
-    const crowded = observed(({ items }) => (items ? results(lines(items)) : new Response(null, { status: 201, headers })))
+    const crowded = observed(acceptAll)
     await writeAll(await open(crowded.client, 1001), 1)
     assert.deepEqual(crowded.bulks.map(({ length }) => length), [1000, 1])
   })
@@ -212,12 +220,17 @@ await describe("the sender", () => {
   })
 
   test("a check that waits for its repetition delays neither a keep-alive nor a message", async () => {
-    const refusesChecks = ({ items }) => (items?.[0].method === "HEAD" ? results(refusal(0, 429, "limit-reached", { "retry-after": "3000" })) : undefined)
-    const { client, bulks } = observed(refusesChecks, { retryForMs: NEVER_MS })
+    let laterItems
+    function refusesChecks({ init, items }) {
+      laterItems?.push(...(items ?? []))
+      if (items?.[0].method !== "HEAD") return acceptAll({ init, items })
+      laterItems = []
+      return results(refusal(0, 429, "limit-reached", { "retry-after": "3000" }))
+    }
+    const { client } = observed(refusesChecks, { retryForMs: NEVER_MS })
     const [writer] = await open(client, 1, { writerTimeoutSeconds: 16 })
     const { signal } = writer
-    await until(() => bulks.at(-1)?.[0].method === "HEAD")
-    await until(() => bulks.at(-1)[0].headers["weir-keep-alive"])
+    await until(() => laterItems?.some(({ headers }) => headers["weir-keep-alive"]))
     await write(writer, 1)
     assert.equal(signal.aborted, false)
   })
@@ -240,15 +253,18 @@ await describe("the sender", () => {
 
   test("after 429, an item waits for Retry-After, and the client sends less often", async () => {
     const times = []
-    const { client } = observed(({ items }) => {
+    const { client } = observed(({ init, items }) => {
       if (items && times.push(performance.now()) <= 4) return results(refusal(0, 429, "limit-reached", { "retry-after": "1" }))
+      return acceptAll({ init, items })
     })
     const [writer] = await open(client, 1)
     await write(writer, 1)
     assert.ok(times[1] - times[0] > 990)
     const began = performance.now()
     await until(() => (writer.append(2), times.length >= 10))
-    assert.ok(performance.now() - began > 500)
+    // Four refusals raise the interval to 400 ms, and it halves every 5 s. A timer may be 1 ms early.
+    const leastIntervalMs = 400 / 2 ** ((times[9] - times[0]) / 5000) - 1
+    assert.ok(times[9] - began > 4 * leastIntervalMs)
     await writer.close()
   })
 
@@ -296,19 +312,48 @@ await describe("the sender", () => {
     await assertStored(writers, [1, 2])
   })
 
-  test("single appends have a bounded rate, and do not wait for each other", async () => {
-    const { promise: released, resolve: release } = withResolvers()
-    const headers = { "content-type": "application/json", "stream-next-offset": "1" }
-    const { client, singles } = observed(async ({ items, init }) => {
-      if (items) return WITHOUT_ROUTE["an older node"]()
-      if (singles.length === 500) release()
-      if (init.method === "POST") await released
-      return new Response(null, { status: 201, headers })
+  for (const shareRequests of [true, false]) {
+    test(`single appends have a bounded rate, and do not wait for each other (shareRequests: ${shareRequests})`, async () => {
+      const { promise: released, resolve: release } = withResolvers()
+      async function holdsAppends({ items, init }) {
+        if (items) return WITHOUT_ROUTE["an older node"]()
+        if (singles.length === 500) release()
+        if (init.method === "POST") await released
+        return acceptAll({ init })
+      }
+      const { client, singles } = observed(holdsAppends, { shareRequests })
+      const writers = await open(client, 500)
+      const began = performance.now()
+      await writeAll(writers, 1)
+      assert.ok(performance.now() - began > 400)
     })
-    const writers = await open(client, 500)
-    const began = performance.now()
-    await writeAll(writers, 1)
-    assert.ok(performance.now() - began > 400)
+  }
+
+  test("a custom fetch gets each request of a writer with its stream's URL, and in its async context", async () => {
+    const user = new AsyncLocalStorage()
+    // So many must wait for their turns.
+    const kindsByUser = new Map(range(25).map((n) => [`user-${n}`, new Set()]))
+    const strays = []
+    async function asUser(url, init) {
+      const name = user.getStore()
+      if (!url.endsWith(`/v1/stream/${name}`)) strays.push({ name, url })
+      const kind = ["weir-keep-alive", "stream-closed"].find((header) => init.headers.has(header)) ?? init.method
+      const kinds = kindsByUser.get(name)
+      const isFirst = !kinds.has(kind)
+      kinds.add(kind)
+      return isFirst ? new Response(null, { status: 503 }) : acceptAll({ init })
+    }
+    const client = new Weir({ nodes: nodes[0], fetch: asUser })
+    async function reply(name, kinds) {
+      const writer = await client.writer(name, { create: { writerTimeoutSeconds: 4 } })
+      writer.signal.throwIfAborted()
+      writer.append(1)
+      await until(() => (assert.deepEqual(strays, []), ["POST", "HEAD", "weir-keep-alive"].every((kind) => kinds.has(kind))))
+      await write(writer, 2)
+      await writer.close()
+    }
+    await Promise.all([...kindsByUser].map(([name, kinds]) => user.run(name, reply, name, kinds)))
+    assert.deepEqual(strays, [])
   })
 
   test("ready waits while the queue is full, and fails with the writer", async () => {
@@ -342,13 +387,18 @@ await describe("the sender", () => {
     await until(() => signals.every(({ aborted }) => aborted))
   })
 
-  test("a message does not wait for the interval until its stream is abandoned", async () => {
-    const [writer] = await open(observed(undefined, { sendIntervalMs: NEVER_MS }).client, 1, { writerTimeoutSeconds: 16 })
-    for (const n of [1, 2]) {
-      writer.append(n)
-      await until(async () => (await stored(writer.name)).includes(n))
-    }
-    await writer.close()
+  test("a message waits for the interval only until a keep-alive is due", async () => {
+    const { client, bulks } = observed(acceptAll, { sendIntervalMs: NEVER_MS })
+    const [busy, idle] = await open(client, 2, { writerTimeoutSeconds: 16 })
+    for (const writer of [busy, idle]) writer.append(1)
+    // A flush before the first request would not begin the interval.
+    await until(() => bulks.flat().some(({ json }) => json))
+    await Promise.all([busy.flush(), idle.flush()])
+    await writeAll([busy, idle], 2)
+    busy.append(3)
+    bulks.length = 0
+    await until(() => streamsOf(bulks.flat()).includes(idle.name))
+    assert.deepEqual(bulks[0][0].json, [3])
   })
 
   for (const [abandoned, isIdle, hasRoute] of range(8).map((bits) => [1, 2, 4].map((bit) => Boolean(bits & bit)))) {

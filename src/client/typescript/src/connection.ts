@@ -3,6 +3,7 @@ import { Credential, type Secret } from "./credential.ts"
 import { errorOf, parseProblem, WeirError, type Problem } from "./errors.ts"
 import { defined, withQuery } from "./names.ts"
 import { Nodes } from "./nodes.ts"
+import { Pacer } from "./pacer.ts"
 import { isRead, isRepeatable, isWorthRepeating, leavesOutcomeUnknown, needsIncarnation, retryAfterMs, wasNotSent } from "./repeat.ts"
 import { Progress } from "./repeat.ts"
 import { withoutHttp2 } from "./runtime.ts"
@@ -15,7 +16,7 @@ const UPLOAD_BYTES_PER_MS = 50
 const LONG_POLL_MS = 60_000
 /** The timeout doubles after so many in a row: the cluster may be slow instead of silent. */
 const TIMEOUTS_PER_DOUBLING = 3
-const SEND_INTERVAL_MS = 10
+const SEND_INTERVAL_MS = 7
 
 export interface ConnectionOptions {
   /** The URLs of the nodes, or that of a load balancer. */
@@ -26,12 +27,17 @@ export interface ConnectionOptions {
   timeoutMs?: number
   /** How long a request is repeated. 60 s by default. */
   retryForMs?: number
-  /** The least time between two requests with the messages of all writers. `flush` does not wait for it. 10 ms by default. */
+  /** The least time between two requests with the messages of all writers. `flush` does not wait for it. 7 ms by default. */
   sendIntervalMs?: number
   /** Called for each attempt that fails and is repeated. */
   onRetry?: (retry: Retry) => void
   /** Replaces the global `fetch`, for example to add a client certificate. */
   fetch?: typeof fetch
+  /**
+   * Whether writers share bulk requests, which is far cheaper. Otherwise each sends its own, to its stream's URL and in its own
+   * async context. True by default, except with a custom `fetch`, which may choose credentials by either.
+   */
+  shareRequests?: boolean
 }
 
 export interface Retry {
@@ -74,6 +80,8 @@ export class Connection {
   readonly token: Credential
   readonly hasToken: boolean
   readonly sendIntervalMs: number
+  readonly shareRequests: boolean
+  readonly pacer = new Pacer()
   readonly throttle = new Throttle()
   readonly #timeoutMs: number
   readonly #retryForMs: number
@@ -87,6 +95,7 @@ export class Connection {
     this.token = new Credential(options.token)
     this.hasToken = Boolean(options.token)
     this.sendIntervalMs = options.sendIntervalMs ?? SEND_INTERVAL_MS
+    this.shareRequests = options.shareRequests ?? !options.fetch
     this.#timeoutMs = options.timeoutMs ?? 5000
     this.#retryForMs = options.retryForMs ?? 60_000
     this.#options = options

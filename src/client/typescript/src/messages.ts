@@ -1,6 +1,7 @@
 // The messages of a JSON stream are its values. Those of a text stream are strings, and those of any other bytes.
 
 export const JSON_TYPE = "application/json"
+const HIGH_SURROGATE = /[\ud800-\udbff]/
 
 export type Format = "json" | "text" | "bytes"
 export type Encoded = string | Uint8Array<ArrayBuffer>
@@ -11,16 +12,41 @@ export function formatOf(contentType: string | null): Format {
   return type?.startsWith("text/") ? "text" : "bytes"
 }
 
-/** Copies a message, so that the caller may change it afterwards. */
-export function encode(format: Format, message: unknown): Encoded {
-  if (format === "json") {
-    const text: string | undefined = ArrayBuffer.isView(message) ? undefined : JSON.stringify(message)
-    if (text === undefined) throw new TypeError("a message of a JSON stream must be a JSON value")
-    return text
+/** Encodes consecutive messages. If a string ends in the first half of a surrogate pair, that half waits for the next one. */
+export class Encoder {
+  readonly #format: Format
+  #half = ""
+
+  constructor(format: Format) {
+    this.#format = format
   }
-  if (typeof message === "string") return new TextEncoder().encode(message)
-  if (message instanceof Uint8Array) return new Uint8Array(message)
-  throw new TypeError("a message of this stream must be a string or a Uint8Array, as its type is not application/json")
+
+  /** Copies a message, so that the caller may change it afterwards. */
+  encode(message: unknown): Encoded {
+    if (this.#format === "json") return encodeJson(message)
+    if (typeof message === "string") return this.#encodeText(this.#half + message)
+    if (message instanceof Uint8Array) return concat([this.finish(), message])
+    throw new TypeError("a message of this stream must be a string or a Uint8Array, as its type is not application/json")
+  }
+
+  /** Returns a replacement character if a half is waiting, and otherwise no bytes. */
+  finish(): Uint8Array<ArrayBuffer> {
+    const bytes = new TextEncoder().encode(this.#half)
+    this.#half = ""
+    return bytes
+  }
+
+  #encodeText(text: string): Encoded {
+    const last = text.slice(-1)
+    this.#half = HIGH_SURROGATE.test(last) ? last : ""
+    return new TextEncoder().encode(this.#half ? text.slice(0, -1) : text)
+  }
+}
+
+function encodeJson(message: unknown): string {
+  const text: string | undefined = ArrayBuffer.isView(message) ? undefined : JSON.stringify(message)
+  if (text === undefined) throw new TypeError("a message of a JSON stream must be a JSON value")
+  return text
 }
 
 /** The body of an append, or nothing without messages. */

@@ -9,9 +9,6 @@ import { afterThisTurn, unref, type Timer } from "./runtime.ts"
 const MAX_WAIT_MS = 25
 /** A larger batch, in bytes or characters, gets a request of its own, as the others would wait for its upload. */
 const MAX_ITEM_SIZE = 32 * 1024
-/** A request takes far more CPU than a message. Beyond this rate of single requests, batches grow instead. */
-const SINGLES_PER_SLOT = 10
-const SINGLES_SLOT_MS = 10
 /** Pauses end at multiples of this, so that repeated jobs share requests. */
 const REPEAT_SLOT_MS = 50
 /** Timers may fire this much too early. */
@@ -34,8 +31,9 @@ export class Sender {
   #isAboutToSend = false
   /** Jobs that wait for a single request. */
   #singles: Job[] = []
-  #slot = { endsAt: -Infinity, free: 0 }
-  #slotTimer: Timer | undefined
+  /** The turn that is reserved for the first of them. */
+  #singleAt: number | undefined
+  #singleTimer: Timer | undefined
   readonly #watchers = new Set<OnTick>()
   #tickTimer: Timer | undefined
 
@@ -133,7 +131,7 @@ export class Sender {
   #send(jobs: Job[]): Promise<unknown> {
     const bulks: Bulk[] = []
     const all = this.#singles.concat(jobs)
-    this.#singles = this.#pack(all, bulks)
+    this.#singles = this.#connection.shareRequests ? this.#pack(all, bulks) : all
     const sent = bulks.map((bulk) => this.#delivery.sendBulk(bulk))
     this.#sendSingles()
     return Promise.all(sent)
@@ -170,15 +168,19 @@ export class Sender {
 
   /** Limits their rate, and not how many are in flight, as an unavailable group would take all places. */
   #sendSingles(): void {
-    clearTimeout(this.#slotTimer)
-    if (this.#singles.length === 0) return
+    clearTimeout(this.#singleTimer)
     const now = performance.now()
-    if (now + TIMER_ERROR_MS >= this.#slot.endsAt) this.#slot = { endsAt: now + SINGLES_SLOT_MS, free: SINGLES_PER_SLOT }
-    const jobs = this.#singles.splice(0, this.#slot.free)
-    this.#slot.free -= jobs.length
-    for (const job of jobs) void this.#delivery.sendSingle(job)
-    if (this.#singles.length === 0) return
-    this.#slotTimer = setTimeout(() => this.#send([]), Math.ceil(this.#slot.endsAt - now))
-    if (this.#singles.every((job) => job.source.isBackground)) unref(this.#slotTimer)
+    for (let job; (job = this.#singles[0]); ) {
+      this.#singleAt ??= this.#connection.pacer.reserve(now)
+      if (this.#singleAt > now + TIMER_ERROR_MS) return this.#scheduleSingles(this.#singleAt - now)
+      this.#singleAt = undefined
+      this.#singles.shift()
+      void this.#delivery.sendSingle(job)
+    }
+  }
+
+  #scheduleSingles(ms: number): void {
+    this.#singleTimer = setTimeout(() => this.#send([]), Math.ceil(ms))
+    if (this.#singles.every((job) => job.source.isBackground)) unref(this.#singleTimer)
   }
 }

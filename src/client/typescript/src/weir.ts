@@ -69,8 +69,10 @@ export class Weir {
 
   /** Opens a writer for an open stream. */
   writer<T = unknown>(name: string, options: WriterOptions = {}): Promise<Writer<T>> {
-    // In such a runtime, a shared sender would end with the request that happens to run it, and strand the writers of the others.
-    const sender = isolatesRequests() ? new Sender(this.connection, this.#routes) : this.#sender
+    // A shared sender runs in the async context of any of its writers. Where requests are isolated, it would also end with the one
+    // that happens to run it, and strand the writers of the others.
+    const sharesSender = this.connection.shareRequests && !isolatesRequests()
+    const sender = sharesSender ? this.#sender : new Sender(this.connection, this.#routes)
     return openWriter(this.connection, sender, name, options)
   }
 

@@ -1,7 +1,7 @@
 // Writes of one request each.
 import type { Connection } from "./connection.ts"
 import { isMissing, WeirError } from "./errors.ts"
-import { encode, formatOf, join, JSON_TYPE, type Encoded } from "./messages.ts"
+import { Encoder, formatOf, join, JSON_TYPE, type Encoded } from "./messages.ts"
 import { defined, offsetAt, streamPath, type Query } from "./names.ts"
 import { positionOf, requireHead } from "./read.ts"
 
@@ -49,7 +49,10 @@ export interface AppendOptions extends Conditions {
 function bodyOf(contentType: string, messages: readonly unknown[]): Encoded | undefined {
   if (!Array.isArray(messages)) throw new TypeError("messages must be an array")
   const format = formatOf(contentType)
-  const encoded = Array.from(messages, (message) => encode(format, message))
+  const encoder = new Encoder(format)
+  const encoded = Array.from(messages, (message) => encoder.encode(message))
+  const rest = encoder.finish()
+  if (rest.length > 0) encoded.push(rest)
   return join(format, encoded)
 }
 

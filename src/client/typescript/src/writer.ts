@@ -4,7 +4,7 @@ import type { Connection } from "./connection.ts"
 import type { Job, Source } from "./delivery.ts"
 import { closedError, hasType } from "./errors.ts"
 import { IdleWatch } from "./idle.ts"
-import { encode, formatOf, join, type Encoded, type Format } from "./messages.ts"
+import { Encoder, formatOf, join, type Encoded, type Format } from "./messages.ts"
 import { Detour } from "./nodes.ts"
 import { infoOf, positionOf, requireHead, type StreamInfo } from "./read.ts"
 import type { Sender } from "./sender.ts"
@@ -69,6 +69,7 @@ export class Writer<T = unknown> {
   readonly #name: string
   readonly #stream: StreamInfo
   readonly #format: Format
+  readonly #encoder: Encoder
   readonly #template: Template
   readonly #source: Source
   readonly #idle: IdleWatch
@@ -86,7 +87,6 @@ export class Writer<T = unknown> {
   #job: Job | undefined
   /** Set once the job is sent, so that every attempt has the same bytes. */
   #batch: Batch | undefined
-  #hasFailed = false
 
   /** @internal */
   constructor(sender: Sender, { name, stream, expectedOffset, createdAt }: Opening) {
@@ -94,6 +94,7 @@ export class Writer<T = unknown> {
     this.#name = name
     this.#stream = stream
     this.#format = formatOf(stream.contentType)
+    this.#encoder = new Encoder(this.#format)
     this.#offset = stream.offset
     this.#expectedOffset = expectedOffset
     this.#template = new Template("POST", name, {
@@ -105,7 +106,7 @@ export class Writer<T = unknown> {
     const detour = new Detour()
     this.#idle = new IdleWatch(sender, name, stream, {
       detour,
-      isIdle: () => !this.#job && !this.#end && !this.#hasFailed,
+      isIdle: () => !this.#job && !this.#end && !this.#failure.signal.aborted,
       hurry: () => this.#job && sender.hurry(this.#job),
       fail: (error) => this.#fail(error),
     })
@@ -113,7 +114,7 @@ export class Writer<T = unknown> {
       timeoutMs: this.#idle.timeoutMs,
       detour,
       isBackground: false,
-      item: () => (this.#hasFailed ? undefined : (this.#batch ??= this.#cutBatch())),
+      item: () => (this.#failure.signal.aborted ? undefined : (this.#batch ??= this.#cutBatch())),
       onSuccess: (result) => this.#batch && this.#acknowledge(this.#batch, result),
       onFailure: (error) => this.#fail(error),
     }
@@ -133,14 +134,9 @@ export class Writer<T = unknown> {
 
   /** Queues a message. Throws if the writer has failed. A fast source should await `ready` before each. */
   append(message: T): void {
-    if (this.#hasFailed) this.#failure.signal.throwIfAborted()
+    this.#failure.signal.throwIfAborted()
     if (this.#end) throw new TypeError(`the writer of ${this.#name} has ended`)
-    const encoded = encode(this.#format, message)
-    if (encoded.length === 0) return
-    this.#queue.push(encoded)
-    this.#queuedSize += encoded.length
-    this.#steps++
-    this.#schedule()
+    this.#enqueue(this.#encoder.encode(message))
   }
 
   /** Resolves when less than about 1 MiB is queued, which is usually at once. Rejects if the writer has failed. */
@@ -157,6 +153,7 @@ export class Writer<T = unknown> {
   /** Flushes, and closes the stream with the last batch. */
   async close(): Promise<void> {
     if (this.#end === "release") throw new TypeError(`the writer of ${this.#name} was released`)
+    this.#enqueue(this.#encoder.finish())
     if (!this.#end) this.#steps++
     this.#end = "close"
     this.#idle.stop()
@@ -165,9 +162,18 @@ export class Writer<T = unknown> {
 
   /** Flushes, and leaves the stream open. Its writer timeout then runs out, unless another writer takes over. */
   async release(): Promise<void> {
+    this.#enqueue(this.#encoder.finish())
     this.#end ??= "release"
     this.#idle.stop()
     await this.flush()
+  }
+
+  #enqueue(encoded: Encoded): void {
+    if (encoded.length === 0) return
+    this.#queue.push(encoded)
+    this.#queuedSize += encoded.length
+    this.#steps++
+    this.#schedule()
   }
 
   async #waitUntil(isDone: () => boolean): Promise<void> {
@@ -230,8 +236,7 @@ export class Writer<T = unknown> {
   }
 
   #fail(cause: unknown): void {
-    if (this.#hasFailed) return
-    this.#hasFailed = true
+    if (this.#failure.signal.aborted) return
     this.#idle.stop()
     const isAbandoned = hasType(cause, "stream-closed") && cause.headers.has("weir-abandoned")
     const error = isAbandoned ? closedError(this.#name, true, cause) : cause
