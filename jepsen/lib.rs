@@ -12,6 +12,7 @@
 //! | `cluster/` | Real `weir` processes, their namespaces and disks |
 //! | `net/` | The network between the nodes, and its faults |
 //! | `nemesis/` | The faults: what, when and on which nodes |
+//! | `sick/` | The kinds of sick node, and the probe that samples the service meanwhile |
 //! | `workload/` | The load that clients generate meanwhile |
 //! | `client/` | A protocol client that classifies outcomes conservatively |
 //! | `doctor/` | Checks which faults this machine supports |
@@ -20,7 +21,7 @@
 //!
 //! # Invariants
 //! - Checkers see nothing but the history: everything that a verdict depends on is in the file.
-//! - `history/`, `check/`, `workload/` and `client/` do not depend on where nodes run: the simulation uses them too.
+//! - `history/`, `check/`, `sick/`, `workload/` and `client/` do not depend on where nodes run: the simulation uses them too.
 //! - A time-out, a reset or a 5xx is an unknown outcome, never a failure ([`history::Recorder`] enforces it).
 
 pub mod check;
@@ -33,6 +34,7 @@ pub mod net;
 pub mod profile;
 pub mod report;
 pub mod run;
+pub mod sick;
 pub mod workload;
 
 mod cluster;

@@ -13,6 +13,7 @@
 
 mod alarms;
 mod append_order;
+mod availability;
 mod batch;
 mod close;
 mod delivery;
@@ -51,7 +52,7 @@ use view::View;
 type Checker = fn(&View<'_>) -> Check;
 
 /// Every checker: its name, its function, and its promise.
-const CHECKERS: [(&str, Checker, &str); 24] = [
+const CHECKERS: [(&str, Checker, &str); 25] = [
     ("order", order::check, "any two reads agree wherever they overlap"),
     (
         "lost",
@@ -135,6 +136,11 @@ const CHECKERS: [(&str, Checker, &str); 24] = [
         "liveness",
         liveness::check,
         "after healing everything works and agrees within the limit",
+    ),
+    (
+        "availability",
+        availability::check,
+        "beside a sick node, every ready node serves within 10 s, the others fail quickly, and heartbeats are true",
     ),
     ("state-hash", state_hash::check, "replicas at one index have one state"),
     (

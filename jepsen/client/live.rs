@@ -90,8 +90,8 @@ fn start(from: From, headers: &HeaderMap) -> Option<u64> {
 /// A control event.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Control {
-    stream_next_offset: String,
+pub(crate) struct Control {
+    pub(crate) stream_next_offset: String,
     #[serde(default)]
     up_to_date: bool,
     #[serde(default)]

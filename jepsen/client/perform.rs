@@ -214,7 +214,7 @@ pub(super) fn offset(position: u64) -> String {
 }
 
 /// The value of `offset=` for the start of a read.
-pub(super) fn offset_of(from: From) -> String {
+pub(crate) fn offset_of(from: From) -> String {
     match from {
         From::Start => "-1".to_owned(),
         From::Now => "now".to_owned(),
@@ -307,7 +307,7 @@ pub(super) fn is_true(from: &HeaderMap, name: &str) -> bool {
 }
 
 /// Parses `Stream-Next-Offset`, if there is one. An offset that Weir cannot have made is an error.
-pub(super) fn position(from: &HeaderMap) -> Result<Option<u64>, ()> {
+pub(crate) fn position(from: &HeaderMap) -> Result<Option<u64>, ()> {
     let Some(text) = text(from, headers::STREAM_NEXT_OFFSET) else {
         return Ok(None);
     };

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::command::run;
 use super::error::Error;
@@ -28,6 +29,18 @@ pub(crate) enum LastBreath {
 pub(crate) struct Disk {
     node: u32,
     scratch: PathBuf,
+}
+
+/// A frozen file system. Dropping this thaws it, because not even SIGKILL ends a process that waits for it.
+pub(crate) struct Frozen(PathBuf);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        let thawed = Command::new("fsfreeze").arg("--unfreeze").arg(&self.0).status();
+        if !thawed.is_ok_and(|status| status.success()) {
+            eprintln!("jepsen: {} cannot be thawed", self.0.display());
+        }
+    }
 }
 
 impl Disk {
@@ -134,6 +147,16 @@ impl Disk {
 
     fn ballast(&self) -> PathBuf {
         self.mount_point().join("ballast")
+    }
+
+    /// Lets every write wait until the result is dropped.
+    ///
+    /// # Errors
+    /// When the file system refuses.
+    pub(crate) async fn freeze(&self) -> Result<Frozen, Error> {
+        let frozen = Frozen(self.mount_point());
+        run("fsfreeze", &["--freeze", &text(&frozen.0)]).await?;
+        Ok(frozen)
     }
 
     /// Makes the file system read-only, as after a device error.

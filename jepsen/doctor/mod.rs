@@ -74,6 +74,8 @@ pub(crate) struct Machine {
     pub(crate) power: Probe,
     /// Control groups that limit a disk.
     pub(crate) throttle: Probe,
+    /// The program that freezes a file system.
+    pub(crate) freeze: Probe,
     /// The libfaketime library; the result is its path.
     pub(crate) faketime: Probe,
 }
@@ -88,6 +90,7 @@ impl Machine {
             disks: no(),
             power: no(),
             throttle: no(),
+            freeze: no(),
             faketime: faketime().await,
         }
     }
@@ -118,6 +121,7 @@ impl Machine {
             disks: Probe::of(disk.map(|_| "ext4 on a loop device")),
             power,
             throttle,
+            freeze: Probe::of(run("fsfreeze", &["--version"]).await.map(|_| "fsfreeze")),
             faketime: faketime().await,
         }
     }
@@ -135,6 +139,7 @@ impl Machine {
             ("disks", &self.disks),
             ("power loss", &self.power),
             ("slow disks", &self.throttle),
+            ("hung disks", &self.freeze),
             ("clocks", &self.faketime),
         ];
         let mut text = String::new();
@@ -148,8 +153,8 @@ impl Machine {
         text.push('\n');
         for (kind, name, what) in KINDS {
             let line = match kind.missing(self) {
-                None => format!("{name:<12} runs     {what}\n"),
-                Some(why) => format!("{name:<12} SKIPPED  {what}: {why}\n"),
+                None => format!("{name:<17} runs     {what}\n"),
+                Some(why) => format!("{name:<17} SKIPPED  {what}: {why}\n"),
             };
             text.push_str(&line);
         }

@@ -58,6 +58,7 @@ mod reader;
 mod recorder;
 mod retention;
 mod run;
+mod sample;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -75,4 +76,5 @@ pub(crate) use retention::WITH_SNAPSHOTS;
 pub(crate) use retention::covers;
 pub use retention::{Policy, Retain, TRIMMABLE, Usage};
 pub use run::{Limits, LogFile, Run};
+pub use sample::{Case, Leader, Sample, Service};
 pub use subscription::{Ack, Link, Told};

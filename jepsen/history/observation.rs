@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::alarm::Alarm;
+use super::sample::Sample;
 
 /// One observation. The event's `node` says on which node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +89,8 @@ pub enum Observation {
     },
     /// A bulk request has ended. Each client records the outcome of its own item.
     Bulk(BulkRequest),
+    /// The probe has sampled the service while a node is sick.
+    Probe(Sample),
 }
 
 /// What became of the items of one bulk request.

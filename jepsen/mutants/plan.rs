@@ -4,6 +4,7 @@ use weir_mutant::Mutant;
 
 use crate::nemesis::Kind;
 use crate::profile::plan::Plan;
+use crate::sick::Sickness;
 use crate::workload::Workload;
 
 /// Keeps so little of the log that a follower needs a snapshot after seconds of absence.
@@ -84,6 +85,10 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         Mutant::ForcedClusterSweeps => (Workload::Retention, &[Kind::Force], 10),
         // A stream grows between two points.
         Mutant::SkipRangeInPoint => (Workload::Queue, &[Kind::Kill], 15),
+        // The node responds to pings, so it keeps its groups and stays ready.
+        Mutant::IgnoreProgress => (Workload::Queue, &[Kind::Sick(Sickness::HungDisk)], 16),
+        // The others acknowledge appends that this node's replicas cannot store.
+        Mutant::HeartbeatWithoutConfirming => (Workload::Live, &[Kind::Sick(Sickness::HungDisk)], 16),
     };
     let mut run = Plan::new(workload, nemeses, time_s, 1);
     run.points = mutant == Mutant::SkipRangeInPoint;

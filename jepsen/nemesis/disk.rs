@@ -46,7 +46,8 @@ pub(super) async fn slow(stage: &mut Stage) -> Result<(), Error> {
     Ok(())
 }
 
-async fn limit(stage: &Stage, id: u32, writes_per_s: Option<u32>) -> Result<bool, Error> {
+/// Sets or removes the limit of a node. Returns whether it runs, and has a disk of its own.
+pub(super) async fn limit(stage: &Stage, id: u32, writes_per_s: Option<u32>) -> Result<bool, Error> {
     let mut held = stage.cluster.node(id).hold().await;
     let (Some(pid), Some(disk)) = (held.pid(), &held.node().disk.clone()) else {
         return Ok(false);

@@ -11,6 +11,7 @@
 //! | `clock` | Wall clocks that jump |
 //! | `power` | Power loss, with the loss of unsynced data |
 //! | `disk` | Full, slow and read-only disks |
+//! | `sick` | A leader that is sick but not dead, with the service judged meanwhile |
 //! | `damage` | Files with flipped bits, and truncated files |
 //! | `bit_rot` | Flipped bits in stores, which the cluster must repair, with backups and replaced nodes |
 //! | `rejoin` | A damaged journal, identity or meta state, on one node or on a majority |
@@ -47,6 +48,7 @@ pub(crate) mod process;
 pub(crate) mod recover;
 pub(crate) mod rejoin;
 pub(crate) mod restore;
+pub(crate) mod sick;
 pub(crate) mod stage;
 pub(crate) mod transfer;
 pub(crate) mod wipe;
@@ -58,6 +60,7 @@ use tokio::time::Instant;
 
 use crate::cluster::Error;
 use crate::doctor::Machine;
+use crate::sick::Sickness;
 pub(crate) use stage::Stage;
 
 /// A kind of fault. [`KINDS`] has the names for the command line.
@@ -90,10 +93,11 @@ pub(crate) enum Kind {
     Recover,
     Restore,
     Copy,
+    Sick(Sickness),
 }
 
 /// All kinds, with their names and descriptions.
-pub(crate) const KINDS: [(Kind, &str, &str); 27] = [
+pub(crate) const KINDS: [(Kind, &str, &str); 36] = [
     (
         Kind::Kill,
         "kill",
@@ -189,6 +193,51 @@ pub(crate) const KINDS: [(Kind, &str, &str); 27] = [
         "copy",
         "at the end, a copy of the cluster that uses the same folder of the bucket",
     ),
+    (
+        Kind::Sick(Sickness::HungDisk),
+        "sick-hung-disk",
+        "a leader whose disk hangs",
+    ),
+    (
+        Kind::Sick(Sickness::SlowDisk),
+        "sick-slow-disk",
+        "a leader whose disk takes two writes per second",
+    ),
+    (
+        Kind::Sick(Sickness::StarvedCpu),
+        "sick-starved-cpu",
+        "a leader that runs for 20 ms in every 500",
+    ),
+    (
+        Kind::Sick(Sickness::BrokenLink),
+        "sick-broken-link",
+        "a broken link between a leader and one follower",
+    ),
+    (
+        Kind::Sick(Sickness::OneWayLink),
+        "sick-one-way-link",
+        "such a link that is broken in one direction",
+    ),
+    (
+        Kind::Sick(Sickness::CutOff),
+        "sick-cut-off",
+        "a leader that only clients reach",
+    ),
+    (
+        Kind::Sick(Sickness::NarrowLink),
+        "sick-narrow-link",
+        "a leader with links of 2 Mbit/s, and a large write",
+    ),
+    (
+        Kind::Sick(Sickness::Flapping),
+        "sick-flapping",
+        "a leader that is cut off three times",
+    ),
+    (
+        Kind::Sick(Sickness::AllSlow),
+        "sick-all-slow",
+        "equally slow links between all nodes",
+    ),
 ];
 
 impl Kind {
@@ -212,7 +261,16 @@ impl Kind {
             Self::Power | Self::PowerAll => machine.power.missing(),
             Self::DiskSlow => machine.throttle.missing(),
             Self::DiskFull | Self::DiskReadOnly => machine.disks.missing(),
+            Self::Sick(Sickness::HungDisk) => machine.disks.missing().or(machine.freeze.missing()),
+            Self::Sick(Sickness::SlowDisk) => machine.throttle.missing(),
+            Self::Sick(Sickness::NarrowLink | Sickness::AllSlow) => machine.switch.missing(),
+            Self::Sick(_) => None,
         }
+    }
+
+    /// Whether the service is judged during the fault.
+    pub(crate) const fn is_sickness(self) -> bool {
+        matches!(self, Self::Sick(_))
     }
 
     /// Whether the fault needs a spare node.
@@ -275,6 +333,7 @@ impl Kind {
             Self::Journals => rejoin::majority(stage).await,
             Self::OldEntry => old_entry::strike(stage).await,
             Self::Object => object::strike(stage).await,
+            Self::Sick(sickness) => sick::strike(stage, sickness).await,
             Self::Force | Self::Recover | Self::Restore | Self::Copy => Ok(()),
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
 use crate::history::{Fault, Observation, Recorder, Stage as End};
@@ -29,7 +29,7 @@ const SHORT_MS: RangeInclusive<u64> = 800..=2500;
 pub(crate) struct Stage {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) rng: Rng,
-    recorder: Recorder,
+    pub(super) recorder: Recorder,
     stop: watch::Receiver<bool>,
     deadline: Instant,
     next_id: u64,
@@ -37,6 +37,8 @@ pub(crate) struct Stage {
     replication: u32,
     /// Nodes with files that the harness damaged. They may refuse to start.
     pub(crate) spoiled: BTreeSet<u32>,
+    /// Whether the run has one nemesis and no splits, so that nothing else moves leaders.
+    pub(crate) has_single_cause: bool,
 }
 
 /// A fault in progress.
@@ -64,6 +66,7 @@ impl Stage {
             next_id: 1,
             replication,
             spoiled: BTreeSet::new(),
+            has_single_cause: false,
         }
     }
 
@@ -114,6 +117,12 @@ impl Stage {
 
     /// Waits, but not beyond the deadline.
     pub(crate) async fn rest(&mut self, time: Duration) {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        self.wait(time.min(left)).await;
+    }
+
+    /// Waits, unless the run is stopped.
+    pub(crate) async fn wait(&mut self, time: Duration) {
         let stopped = async {
             // An error means that the sender is gone, so nobody can stop the run any more.
             if self.stop.wait_for(|stop| *stop).await.is_err() {
@@ -122,7 +131,6 @@ impl Stage {
         };
         tokio::select! {
             () = sleep(time) => {}
-            () = sleep_until(self.deadline) => {}
             () = stopped => {}
         }
     }

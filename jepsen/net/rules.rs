@@ -49,7 +49,7 @@ pub struct Counts {
     pub cut: u64,
     /// Frames lost at random.
     pub lost: u64,
-    /// Frames delayed by a delay or jitter.
+    /// Frames delayed by a delay, jitter or a narrow link.
     pub delayed: u64,
     /// Frames delivered after later ones.
     pub reordered: u64,
@@ -88,6 +88,8 @@ pub(crate) enum Fate {
 
 struct State {
     links: BTreeMap<(End, End), Rule>,
+    /// The ends whose links to nodes are narrow, with the bytes per second of each link and direction.
+    rates: BTreeMap<End, u32>,
     counts: Counts,
     rng: fastrand::Rng,
 }
@@ -102,6 +104,7 @@ impl Rules {
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
             links: BTreeMap::new(),
+            rates: BTreeMap::new(),
             counts: Counts::default(),
             rng: fastrand::Rng::with_seed(seed),
         })))
@@ -122,14 +125,32 @@ impl Rules {
         self.set(other, one, rule);
     }
 
+    /// Limits the rate of the links between a node and the other nodes. Only the switch applies it.
+    pub(crate) fn narrow(&self, node: End, bytes_per_s: u32) {
+        self.state().rates.insert(node, bytes_per_s);
+    }
+
+    /// How long a frame occupies its link, if that is narrow.
+    pub(crate) fn transmission(&self, from: End, to: End, bytes: usize) -> Option<Duration> {
+        if from == CLIENTS || to == CLIENTS {
+            return None;
+        }
+        let mut state = self.state();
+        let bytes_per_s = *state.rates.get(&from).or(state.rates.get(&to))?;
+        state.counts.delayed += 1;
+        Some(Duration::from_secs(bytes as u64) / bytes_per_s)
+    }
+
     /// Removes the faults from all links.
     pub fn heal(&self) {
         self.state().links.clear();
+        self.state().rates.clear();
     }
 
     /// Removes the faults from all links of one end.
     pub fn heal_end(&self, end: End) {
         self.state().links.retain(|(from, to), _| *from != end && *to != end);
+        self.state().rates.remove(&end);
     }
 
     /// The counters so far.
@@ -147,7 +168,7 @@ impl Rules {
     /// Decides what happens to the next frame from `from` to `to`.
     pub(crate) fn next(&self, from: End, to: End) -> Fate {
         let mut state = self.state();
-        let State { links, counts, rng } = &mut *state;
+        let State { links, counts, rng, .. } = &mut *state;
         let rule = links.get(&(from, to)).copied().unwrap_or_default();
         if rule.cut {
             counts.cut += 1;
@@ -173,6 +194,17 @@ impl Rules {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_links_between_nodes_are_narrow() {
+        let rules = Rules::new(1);
+        rules.narrow(2, 1000);
+        let times = [(1, 2), (2, 3), (1, 3), (CLIENTS, 2)].map(|(from, to)| rules.transmission(from, to, 500));
+        let half = Some(Duration::from_millis(500));
+        assert_eq!(times, [half, half, None, None]);
+        rules.heal();
+        assert_eq!(rules.transmission(1, 2, 500), None);
+    }
 
     #[test]
     fn cut_is_one_way_and_counted() {

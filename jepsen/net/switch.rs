@@ -9,6 +9,7 @@ use std::future::pending;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -22,6 +23,9 @@ const FRAME_BYTES: usize = MTU as usize + 64;
 
 /// Length of the queue to one end. Like a real switch, this one drops frames when it is full.
 const QUEUE_FRAMES: usize = 4096;
+
+/// A link with a limited rate drops frames that would wait longer than this.
+const MAX_BACKLOG: Duration = Duration::from_millis(300);
 
 /// Creates a TAP device in this network namespace. The caller moves it to its node.
 ///
@@ -135,7 +139,7 @@ async fn collect(from: End, device: Arc<AsyncDevice>, queues: Vec<mpsc::Sender<F
             Ok(length) => length,
             // The device is down for now, as in a namespace that is not set up yet.
             Err(_) => {
-                tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+                tokio::time::sleep(Duration::from_millis(5)).await;
                 continue;
             }
         };
@@ -147,6 +151,12 @@ async fn collect(from: End, device: Arc<AsyncDevice>, queues: Vec<mpsc::Sender<F
                 Fate::Late(by) => {
                     let last = last_due.entry(to).or_insert(now);
                     *last = (*last).max(now + by);
+                    if let Some(transmission) = rules.transmission(from, to, length) {
+                        if *last > now + by + MAX_BACKLOG {
+                            continue;
+                        }
+                        *last += transmission;
+                    }
                     *last
                 }
                 Fate::Overtaken(by) => now + by,
@@ -212,7 +222,7 @@ mod tests {
     fn frames_leave_in_order_of_due_time() {
         let now = Instant::now();
         let frame = |ms, number| Frame {
-            due: now + std::time::Duration::from_millis(ms),
+            due: now + Duration::from_millis(ms),
             number,
             bytes: Vec::new(),
         };

@@ -2,6 +2,7 @@
 
 use super::Profile;
 use crate::nemesis::{KINDS, Kind};
+use crate::sick::Sickness;
 use crate::workload::{WORKLOADS, Workload};
 
 /// The settings of one run.
@@ -118,6 +119,10 @@ fn ci(seed: u64) -> Vec<Plan> {
             splits: true,
             ..Plan::new(Workload::Retention, &[], 20, seed + 8)
         },
+        Plan {
+            rate: 20,
+            ..Plan::new(Workload::Live, &[Kind::Sick(Sickness::HungDisk)], 16, seed + 9)
+        },
     ]
 }
 
@@ -182,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn ci_profile_fits_into_six_minutes() {
+    fn ci_profile_fits_into_six_and_a_half_minutes() {
         // Bootstrap, healing, final reads and the report take about ten seconds per run.
         // A forced new cluster adds two grace periods of the tier.
         let extra_s = |plan: &Plan| if plan.nemeses.contains(&Kind::Force) { 50 } else { 10 };
@@ -191,6 +196,6 @@ mod tests {
             .iter()
             .map(|plan| plan.time_s + extra_s(plan) + points_s(plan))
             .sum();
-        assert!(total <= 360, "{total} s");
+        assert!(total <= 390, "{total} s");
     }
 }

@@ -33,6 +33,16 @@ const POINT_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a stopped run may continue its current step.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
+/// Flags with which elections and the ends of SSE responses fit into short faults.
+const SHORT_TIMES: [&str; 6] = [
+    "--heartbeat-interval",
+    "200ms",
+    "--election-timeout",
+    "1s",
+    "--sse-max-duration",
+    "10s",
+];
+
 /// Crashes are numbered from here, and faults from 1.
 const FIRST_CRASH: u64 = 1_000_000;
 
@@ -220,6 +230,7 @@ pub(super) async fn strike(
         deadline,
         options.replicas(),
     );
+    stage.has_single_cause = kinds.len() == 1 && !options.splits;
     nemesis::run(kinds, &mut stage).await?;
     while !stage.is_over() {
         stage.rest(Duration::from_secs(1)).await;
@@ -254,7 +265,9 @@ pub(super) fn possible(options: &RunOptions, machine: &Machine) -> (Vec<Kind>, V
     for kind in &options.nemesis {
         let lacks_replicas = kind.needs_full_replication() && options.replicas() < options.nodes;
         let lacks_replicas = lacks_replicas.then(|| "some nodes lack a replica of a group".to_owned());
-        match kind.missing(machine).or(lacks_replicas) {
+        let lacks_majority = kind.is_sickness() && options.replicas() < 3;
+        let lacks_majority = lacks_majority.then(|| "a group has no majority without the sick node".to_owned());
+        match kind.missing(machine).or(lacks_replicas).or(lacks_majority) {
             None => kinds.push(*kind),
             Some(why) => skipped.push(format!("{}: {why}", kind.name())),
         }
@@ -282,19 +295,12 @@ pub(super) fn setup(
     store: &Path,
     kinds: &[Kind],
 ) -> Result<Setup, Error> {
-    let flags = [
-        "--heartbeat-interval",
-        "200ms",
-        "--election-timeout",
-        "1s",
-        "--long-poll-timeout",
-        "3s",
-        "--sse-max-duration",
-        "10s",
-        "--cache-bytes",
-        "33554432",
-    ];
+    let flags = ["--long-poll-timeout", "3s", "--cache-bytes", "33554432"];
     let mut flags = flags.map(str::to_owned).to_vec();
+    // The promise about sick nodes is made for the defaults.
+    if kinds.is_empty() || !kinds.iter().all(|kind| kind.is_sickness()) {
+        flags.extend(SHORT_TIMES.map(str::to_owned));
+    }
     flags.extend(["--replication-factor".to_owned(), options.replicas().to_string()]);
     if options.workload == Workload::Subscriptions {
         flags.extend(["--webhook-networks", "private"].map(str::to_owned));

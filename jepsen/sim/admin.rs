@@ -1,4 +1,5 @@
-//! The part of the admin API that the workload `retention` uses. The real routes belong to the server, which is not simulated.
+//! The part of the admin API that the workload `retention` and the probe use. The real routes belong to the server, which is not
+//! simulated.
 
 use std::convert::Infallible;
 
@@ -44,6 +45,11 @@ async fn respond(node: &Node, request: Request<Incoming>) -> Result<Response<Ful
 async fn execute(node: &Node, request: Request<Incoming>) -> Result<Value, AdminError> {
     let (admin, (head, body)) = (node.admin(), request.into_parts());
     match (head.method, head.uri.path()) {
+        (Method::GET, "/readyz") => {
+            if let Some(reason) = admin.why_not_ready() {
+                return Err(AdminError::Impossible(reason));
+            }
+        }
         (Method::GET, "/v1/policies") => {
             let policies: Value = admin.policies().await?.iter().map(render).collect();
             return Ok(json!({ "policies": policies }));

@@ -40,6 +40,8 @@ pub struct Steps {
     durable: Arc<Durable>,
     /// Maximum duration of a sync, in milliseconds.
     sync_ms: Arc<AtomicU64>,
+    /// How long the journal stands still before each step.
+    stall: Arc<Mutex<Duration>>,
 }
 
 impl Steps {
@@ -49,6 +51,7 @@ impl Steps {
         Self {
             node,
             sync_ms: Arc::new(AtomicU64::new(plan.sync_ms)),
+            stall: Arc::default(),
             plan,
             rng: Mutex::new(rng),
             journal: Mutex::default(),
@@ -60,6 +63,11 @@ impl Steps {
     pub fn set_sync_ms(&self, sync_ms: Option<u64>) {
         self.sync_ms
             .store(sync_ms.unwrap_or(self.plan.sync_ms), Ordering::Relaxed);
+    }
+
+    /// Sets how long the journal stands still before each step. It also applies to the step that is waiting.
+    pub fn set_stall(&self, stall: Duration) {
+        *self.stall.lock() = stall;
     }
 
     /// Records what the node has on disk, before its process ends.
@@ -87,15 +95,19 @@ impl StepJournal for Steps {
         *self.journal.lock() = Arc::downgrade(journal);
         self.durable.recovered(self.node, journal);
         let rng = Rng::new(self.rng.lock().draw());
-        tokio::spawn(run(stepper, rng, Arc::clone(&self.sync_ms)));
+        tokio::spawn(run(stepper, rng, Arc::clone(&self.sync_ms), Arc::clone(&self.stall)));
     }
 }
 
 /// Alternates between the journal's writer and its preparer.
-async fn run(mut stepper: Stepper, mut rng: Rng, sync_ms: Arc<AtomicU64>) {
+async fn run(mut stepper: Stepper, mut rng: Rng, sync_ms: Arc<AtomicU64>, stall: Arc<Mutex<Duration>>) {
     let mut tidied = tokio::time::Instant::now();
     let mut retry = tokio::time::Instant::now();
     loop {
+        let began = tokio::time::Instant::now();
+        while began.elapsed() < *stall.lock() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
         if tokio::time::Instant::now() >= retry {
             match stepper.prepare() {
                 Prepared::Stopped => return finish(stepper),

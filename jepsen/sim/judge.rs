@@ -10,7 +10,7 @@ use weir_jepsen::history::{History, Outcome};
 pub struct Judged {
     /// The verdict.
     pub verdict: String,
-    /// The errors, or why a checker could not decide; one per line.
+    /// The errors, why a checker could not decide, and the pauses beside a sick node; one per line.
     pub findings: String,
     /// The errors that make the history invalid.
     pub violation: Option<String>,
@@ -48,6 +48,13 @@ pub fn judge(bytes: &[u8]) -> Judged {
         if check.verdict == Verdict::Unknown {
             // Writing to a string does not fail.
             let _ = writeln!(judged.findings, "{}: {}", check.name, check.why);
+        }
+        if check.name == "availability" && check.verdict != Verdict::NotApplicable {
+            let _ = writeln!(judged.findings, "{}: {:?}", check.name, check.statistics);
+            // A seed with a sick node exists for this verdict.
+            if check.verdict == Verdict::Unknown {
+                judged.violation.get_or_insert(format!("{}: {}", check.name, check.why));
+            }
         }
         for example in &check.examples {
             let text = format!(

@@ -11,10 +11,11 @@
 //! | `tier`, `bucket` | Faults in each step of the cold tier's work, and its invariants; a bucket that fails |
 //! | `split` | An operator who splits groups, and faults in each step of that |
 //! | `disaster/` | Seeds in which a cluster goes back in time or exists twice: their clients and checks |
+//! | `sick` | Seeds in which a node is sick but not dead |
 //! | `world` | The simulation step by step: faults, restarts, phases |
 //! | `cost` | What the nodes of a large cluster send each other |
 //! | `node` | One node: its hardware and its process |
-//! | `admin` | A node's admin API for policies and usage |
+//! | `admin` | A node's admin API for readiness, policies and usage |
 //! | `script` | The clients |
 //! | `jobs` | Runs an operator's command, or a client, on a host |
 //! | `judge` | Runs the checkers on the history |
@@ -22,6 +23,7 @@
 //! | `alarms` | Fails a simulation whose nodes raise an alarm without a fault |
 //! | `files` | The files of redb, on the disk that loses unsynced data (`../disk`) |
 //! | `network`, `links` | Connections, and the partitions between hosts |
+//! | `narrow` | Links with a limited rate |
 //! | `webhook` | Webhooks from the nodes to the clients' host |
 //! | `encryption` | Encrypted connections between nodes |
 //! | `journal` | Runs a journal without threads, step by step |
@@ -49,6 +51,7 @@ pub mod jobs;
 pub mod journal;
 pub mod judge;
 mod links;
+mod narrow;
 pub mod network;
 pub mod node;
 pub mod one_clock;
@@ -57,6 +60,7 @@ pub mod plan;
 pub mod runner;
 pub mod script;
 pub mod seed;
+pub mod sick;
 pub mod split;
 pub mod tier;
 pub mod trace;

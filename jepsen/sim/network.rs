@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream;
@@ -12,6 +13,7 @@ use turmoil::net::{TcpListener, TcpStream};
 use weir_cluster::{Connect, Connection, PeerListener};
 use weir_tls::MembersTls;
 
+use crate::narrow::Paced;
 use crate::{encryption, trace};
 
 /// The port for other nodes.
@@ -20,6 +22,9 @@ pub const PEER_PORT: u16 = 4436;
 pub const CLIENT_PORT: u16 = 4437;
 /// The port of the admin API.
 pub const ADMIN_PORT: u16 = 4439;
+
+/// After this time, TCP repeats an unanswered request for a connection.
+const SYN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A host's name.
 #[must_use]
@@ -48,12 +53,27 @@ impl Connect for SimNetwork {
         let address = self.resolve(address);
         let tls = self.tls.clone();
         Box::pin(async move {
-            let stream = TcpStream::connect(address.ok_or(io::ErrorKind::NotFound)?).await?;
+            let stream = connect(address.ok_or(io::ErrorKind::NotFound)?).await?;
             match tls {
-                None => Ok(Box::new(Traced(stream)) as Box<dyn Connection>),
+                None => Ok(Box::new(Traced(Paced::new(stream))) as Box<dyn Connection>),
                 Some(tls) => encryption::connect(&tls, stream).await,
             }
         })
+    }
+}
+
+/// Sets whether a node tries again when its connection is refused. turmoil refuses connections over a broken link, as if the other
+/// process had ended, whereas a real link is silent.
+pub(crate) fn hide_refusals(hides: bool) {
+    HIDES_REFUSALS.set(hides);
+}
+
+async fn connect(address: String) -> io::Result<TcpStream> {
+    loop {
+        match TcpStream::connect(address.clone()).await {
+            Err(_) if HIDES_REFUSALS.get() => tokio::time::sleep(SYN_INTERVAL).await,
+            connected => return connected,
+        }
     }
 }
 
@@ -68,13 +88,14 @@ pub async fn listen_for_peers(tls: Option<MembersTls>) -> io::Result<PeerListene
     }
     let incoming = stream::unfold(listener, |listener| async move {
         let accepted = listener.accept().await;
-        let stream = accepted.map(|(stream, _)| Box::new(Traced(stream)) as Box<dyn Connection>);
+        let stream = accepted.map(|(stream, _)| Box::new(Traced(Paced::new(stream))) as Box<dyn Connection>);
         Some((stream, listener))
     });
     Ok(PeerListener::Other(Box::pin(incoming)))
 }
 
 thread_local! {
+    static HIDES_REFUSALS: Cell<bool> = const { Cell::new(false) };
     static SENT: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
 }
 

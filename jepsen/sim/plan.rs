@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use weir_jepsen::check;
 use weir_jepsen::history::{Limits, Run};
+use weir_jepsen::sick::Sickness;
 use weir_jepsen::workload::Workload;
 
 use crate::clock::BEGIN_MS;
@@ -15,6 +16,7 @@ use crate::node::ClusterPlan;
 use crate::one_clock;
 use crate::rng::Rng;
 use crate::runner::Variant;
+use crate::sick;
 use crate::upgrade::Upgrade;
 use crate::window::{Ambush, ambushes};
 
@@ -120,6 +122,9 @@ impl Plan {
         if let Some(disaster) = variant.disaster {
             disaster.change(&mut self);
         }
+        if variant.sick.is_some() {
+            sick::change(&mut self);
+        }
         if variant.splits {
             // Splits begin only once the upgrade has ended.
             self.upgrade = self
@@ -135,7 +140,9 @@ impl Plan {
                 self.upgrade = self.upgrade.map(Upgrade::since_last);
                 // Subscriptions change the state often, and each look at it costs as much as all else in a step.
                 self.look_at_one_of = self.look_at_one_of.max(40);
-                self.ambushes = ambushes(self.seed, self.load.as_millis() as u64);
+                if variant.sick.is_none() {
+                    self.ambushes = ambushes(self.seed, self.load.as_millis() as u64);
+                }
             }
             if workload == Workload::Retention {
                 self.upgrade = self.upgrade.map(Upgrade::since_last);
@@ -170,7 +177,7 @@ impl Plan {
                 clock_error_ms: self.clock_error_ms(),
                 // A node collects the renewals from its reads and sends them later, so it may stop or be isolated before
                 // that.
-                renew_lag_ms: match self.faults.is_empty() && !self.variant.splits {
+                renew_lag_ms: match self.faults.is_empty() && !self.variant.splits && self.variant.sick.is_none() {
                     true => Limits::default().renew_lag_ms,
                     false => RENEW_LAG_MS,
                 },
@@ -179,6 +186,11 @@ impl Plan {
             },
             ..Run::default()
         }
+    }
+
+    /// The sickness, if the seed has one.
+    pub(crate) fn sickness(&self) -> Option<Sickness> {
+        self.variant.sick.map(|sick| sick.of(self.seed))
     }
 
     /// The time of day at the start, where clients name instants.

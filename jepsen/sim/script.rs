@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use turmoil::net::TcpStream;
 use weir_jepsen::client::{Connect, Connecting, Connection, read_all};
 use weir_jepsen::history::{Mark, Recorder};
+use weir_jepsen::sick::ProbeOptions;
 use weir_jepsen::workload::{Load, LoadOptions, Workload};
 
 use crate::jobs::Jobs;
@@ -54,7 +55,7 @@ pub struct Script {
     now_ms: Arc<AtomicU64>,
     /// Records all operations.
     pub recorder: Recorder,
-    /// What runs in place of the workloads in a seed with a disaster.
+    /// What runs in place of the workloads in a seed with a disaster, or beside them in one with a sick node.
     pub(crate) jobs: Jobs,
 }
 
@@ -125,7 +126,19 @@ impl Script {
         }
     }
 
-    fn nodes(&self) -> u32 {
+    /// The cluster, for a probe on the clients' host.
+    pub(crate) fn probe_options(&self) -> ProbeOptions {
+        ProbeOptions {
+            recorder: self.recorder.clone(),
+            network: Arc::new(Clients(CLIENT_PORT)),
+            admin: Arc::new(Clients(ADMIN_PORT)),
+            nodes: self.nodes(),
+            groups: self.plan.cluster.groups,
+            id: self.plan.seed,
+        }
+    }
+
+    pub(crate) fn nodes(&self) -> u32 {
         u32::try_from(self.plan.cluster.nodes).unwrap_or(u32::MAX)
     }
 }
@@ -140,6 +153,10 @@ pub async fn run(script: Rc<Script>) -> turmoil::Result {
         script.set_phase(Phase::Load);
         script.jobs.serve().await;
         return Ok(());
+    }
+    if script.plan.variant.sick.is_some() {
+        let script = Rc::clone(&script);
+        tokio::task::spawn_local(async move { script.jobs.serve().await });
     }
     let (end_load, load_ended) = watch::channel(false);
     let workloads = script.plan.workloads.clone();

@@ -1,5 +1,6 @@
 //! Planted histories: bad ones that a named checker must reject, and good ones that all checkers must accept.
 
+mod availability;
 mod bad_live;
 mod bad_order;
 mod bad_state;
@@ -65,6 +66,7 @@ fn all_are_found(planted: &[Planted]) {
 #[test]
 fn every_checker_has_planted_histories() {
     let tables = [
+        availability::PLANTED,
         bad_order::PLANTED,
         bad_writes::PLANTED,
         bad_live::PLANTED,

@@ -35,10 +35,11 @@ use crate::check::Verdict;
 use crate::cli;
 use crate::cluster::{Cluster, Error, Place};
 use crate::nemesis::Kind;
+use crate::sick::Sickness;
 use crate::workload::Workload;
 
 /// The others need the harness's own bucket, or leave clocks wrong beyond the end of a round.
-const FAULTS: [Kind; 18] = {
+const FAULTS: [Kind; 27] = {
     use Kind::*;
     [
         Kill,
@@ -59,6 +60,15 @@ const FAULTS: [Kind; 18] = {
         Amnesia,
         Rejoin,
         OldEntry,
+        Sick(Sickness::HungDisk),
+        Sick(Sickness::SlowDisk),
+        Sick(Sickness::StarvedCpu),
+        Sick(Sickness::BrokenLink),
+        Sick(Sickness::OneWayLink),
+        Sick(Sickness::CutOff),
+        Sick(Sickness::NarrowLink),
+        Sick(Sickness::Flapping),
+        Sick(Sickness::AllSlow),
     ]
 };
 

@@ -26,6 +26,7 @@ use thiserror::Error;
 use weir_jepsen::workload::Workload;
 
 use crate::disaster::Disaster;
+use crate::sick::Sick;
 
 pub use child::Child;
 pub use many::{ManyOptions, many};
@@ -88,6 +89,9 @@ pub struct Variant {
     /// Let the cluster go back in time or exist twice, with clients and checks of its own
     #[arg(long, value_enum, conflicts_with = "workload")]
     pub disaster: Option<Disaster>,
+    /// Make a leader sick, and judge the service meanwhile: a kind such as hung-disk or broken-link, or any
+    #[arg(long, value_name = "KIND", conflicts_with_all = ["disaster", "tier", "splits"])]
+    pub sick: Option<Sick>,
 }
 
 impl Variant {
@@ -99,7 +103,8 @@ impl Variant {
         let tier = self.tier.then(|| "--tier".to_owned());
         let splits = self.splits.then(|| "--splits".to_owned());
         let disaster = self.disaster.map(|disaster| format!("--disaster={}", disaster.name()));
-        let arguments = [workload, planted, tier, splits, disaster];
+        let sick = self.sick.map(|sick| format!("--sick={}", sick.name()));
+        let arguments = [workload, planted, tier, splits, disaster, sick];
         arguments.into_iter().flatten().collect()
     }
 }

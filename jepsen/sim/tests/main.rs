@@ -133,6 +133,33 @@ fn recovery_repeats_byte_for_byte() {
     assert!(text.contains("1 seeds twice, 0 differ"), "{text}");
 }
 
+/// Nine consecutive seeds have every kind of sickness, some on five nodes, and some of the meta group's leader.
+#[test]
+fn sick_node_costs_seconds() {
+    let count = (seeds() / 30 * 9).to_string();
+    let text = must_hold(&["many", "--sick=any", "--from", "1", "--count", &count]);
+    assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
+    for kind in [
+        "hung-disk",
+        "slow-disk",
+        "starved-cpu",
+        "broken-link",
+        "one-way-link",
+        "cut-off",
+        "narrow-link",
+        "flapping",
+        "all-slow",
+    ] {
+        assert!(text.contains(&format!("sick-{kind} ")), "{kind}: {text}");
+    }
+}
+
+#[test]
+fn sickness_repeats_byte_for_byte() {
+    let text = must_hold(&["twice", "--sick=hung-disk", "--from", "1", "--count", "1"]);
+    assert!(text.contains("1 seeds twice, 0 differ"), "{text}");
+}
+
 #[cfg_attr(feature = "mutants", test)]
 #[cfg_attr(not(feature = "mutants"), allow(dead_code))]
 fn planted_bugs_are_found() {
@@ -172,6 +199,8 @@ fn planted_bugs_are_found() {
             "a node that went back is noticed",
         ),
         ("ignore-marker", "--disaster=copy", "a copy and its original both alert"),
+        ("ignore-progress", "--sick=hung-disk", "ready-without-service"),
+        ("heartbeat-without-confirming", "--sick=any", "false-heartbeat"),
     ] {
         let _turn = TURN.lock();
         // Any change of the product shifts what a seed does, and some bugs show in only one seed of ten.

@@ -2,6 +2,7 @@
 
 mod disaster;
 mod faults;
+mod sick;
 mod upgrade;
 
 use std::cell::{Cell, RefCell};
@@ -245,6 +246,9 @@ impl World {
             self.faults()?;
             self.upgrades();
             self.step()?;
+        }
+        if let Some(sickness) = self.plan.sickness() {
+            self.sickness(sickness)?;
         }
         self.heal()?;
         trace::line("healed");
