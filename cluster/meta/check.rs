@@ -33,10 +33,10 @@ pub enum StateError {
     /// A slot belongs to a group that does not exist, the groups are not numbered from 1 on, or a split is invalid.
     #[error("its slot table and its groups do not match")]
     Slots,
-    /// Two nodes have the same UUID or peer address, or a node has an id that was never assigned.
+    /// Two nodes have the same UUID or peer address, or a node has an id that was never assigned, or an invalid cordon.
     #[error("node {0} is invalid")]
     Node(NodeId),
-    /// A group has no replicas, two on one node, more than the replication factor, or an invalid move.
+    /// A group has no replicas, two on one node, more than the replication factor, or an invalid move or pin.
     #[error("group {0} is invalid")]
     Group(GroupId),
     /// A replica id is used twice, or was never assigned.
@@ -71,6 +71,7 @@ impl MetaState {
                 .map_err(|error| error.unwrap_or(StateError::Group(*id)))?;
         }
         self.check_splits(cluster, &mut replicas)?;
+        self.check_leadership()?;
         let is_valid = |(name, token): (&String, &TokenInfo)| tokens::is_valid(name, token);
         let may_have_tokens = Feature::Tokens.is_in(cluster.version) || self.tokens.is_empty();
         if !may_have_tokens || !self.tokens.iter().all(is_valid) {
@@ -124,6 +125,22 @@ impl MetaState {
         }
         for (_, replica) in self.reserved() {
             self.check_replica(replica.id, replicas)?;
+        }
+        Ok(())
+    }
+
+    fn check_leadership(&self) -> Result<(), StateError> {
+        let is_present = |node: NodeId| self.node(node).is_some_and(|info| info.state != NodeState::Removed);
+        for node in self.cordoned_nodes() {
+            if !self.has(Feature::Cordons) || !is_present(*node) {
+                return Err(StateError::Node(*node));
+            }
+        }
+        for (group, pin) in &self.leadership.pins {
+            let has_valid_target = is_present(pin.to) && !self.is_cordoned(pin.to);
+            if !self.has(Feature::PinnedLeaders) || !self.groups.contains_key(group) || !has_valid_target {
+                return Err(StateError::Group(*group));
+            }
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! | `state` | the replicated state |
 //! | `split` | splits in that state, and their commands |
 //! | `history` | its last recovery, the markers in its bucket, and whether nodes need authentication |
+//! | `leadership` | its cordoned nodes and pinned leaders |
 //! | `apply/` | the effect of each command |
 //! | `plan/` | planners, which decide what to do next: moves, splits, voters, leaders, a recovery |
 //! | `placement/` | assigns slots to groups, and replicas to nodes |
@@ -33,6 +34,7 @@ pub mod encode;
 mod hashing;
 mod history;
 pub mod ids;
+mod leadership;
 pub mod limits;
 pub mod placement;
 pub mod plan;
@@ -48,6 +50,7 @@ pub use encode::DecodeError;
 pub use hashing::HASH_VERSION;
 pub use history::{HistoryCommand, is_later, recoveries};
 pub use ids::{ClusterId, GroupId, IdError, NodeId, NodeUuid, ReplicaId};
+pub use leadership::LeadershipCommand;
 pub use slots::{Slot, SlotTable, slot_of};
 pub use split::{ExtendedCommand, POLICIES_PATH, SPLIT_VERSION, Split, SplitCommand, SplitStage, Splits, Unsplittable};
 pub use state::{

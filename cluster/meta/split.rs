@@ -115,6 +115,14 @@ pub enum ExtendedCommand {
     History(crate::HistoryCommand),
     /// Replaces the token of this name, if it has the same secret.
     UpdateToken(String, crate::TokenInfo),
+    /// A command about leadership.
+    Leadership(crate::LeadershipCommand),
+}
+
+impl From<crate::LeadershipCommand> for ExtendedCommand {
+    fn from(command: crate::LeadershipCommand) -> Self {
+        Self::Leadership(command)
+    }
 }
 
 impl From<crate::HistoryCommand> for ExtendedCommand {

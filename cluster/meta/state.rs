@@ -45,6 +45,7 @@ pub struct MetaState {
     pub(crate) markers: pb::Markers,
     pub(crate) auth: pb::Auth,
     pub(crate) last_point: Option<pb::BackupPoint>,
+    pub(crate) leadership: crate::leadership::Leadership,
 }
 
 /// Settings that are fixed when the cluster is bootstrapped, except for the cluster version and the slots.

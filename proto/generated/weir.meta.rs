@@ -35,6 +35,26 @@ pub struct State {
     pub auth: i32,
     #[prost(message, optional, tag = "26")]
     pub last_point: ::core::option::Option<BackupPoint>,
+    /// From cluster version 8 on. Both are in the order of their ids.
+    #[prost(uint64, repeated, tag = "27")]
+    pub cordoned_nodes: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "28")]
+    pub pins: ::prost::alloc::vec::Vec<Pin>,
+}
+/// An operator's transfer of a group's leadership.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Pin {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The node that should lead.
+    #[prost(uint64, tag = "2")]
+    pub to: u64,
+    /// The nodes that the group was taken from.
+    #[prost(uint64, repeated, tag = "3")]
+    pub from: ::prost::alloc::vec::Vec<u64>,
+    /// Milliseconds since 1970.
+    #[prost(uint64, tag = "4")]
+    pub at: u64,
 }
 /// The last point that a backup job has added to its series. Times are seconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -354,7 +374,7 @@ pub struct Token {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -411,7 +431,26 @@ pub mod command {
         UpdateToken(super::Token),
         #[prost(message, tag = "29")]
         RecordPoint(super::BackupPoint),
+        /// From cluster version 8 on.
+        #[prost(uint64, tag = "30")]
+        Cordon(u64),
+        #[prost(uint64, tag = "31")]
+        Uncordon(u64),
+        #[prost(message, tag = "32")]
+        PinLeader(super::PinLeader),
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PinLeader {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+    #[prost(uint64, tag = "3")]
+    pub to: u64,
+    /// Milliseconds since 1970.
+    #[prost(uint64, tag = "4")]
+    pub at: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinishStep {

@@ -4,7 +4,7 @@
 //! apply the log by other rules. The version of a released feature never changes.
 
 /// The newest cluster version that this program supports.
-pub const NEWEST_VERSION: u32 = 7;
+pub const NEWEST_VERSION: u32 = 8;
 
 /// Defines [`Feature`] from a table. A row may give the beginning of its refusal.
 macro_rules! features {
@@ -144,6 +144,12 @@ features! {
         BackupPoints = "backup points and restore-streams need",
         /// One write to a byte stream can have several messages.
         MessageLengths = "Weir-Message-Lengths needs",
+    }
+    8 => {
+        /// The meta group records the nodes that an operator keeps from leading.
+        Cordons = "cordon and uncordon need",
+        /// The meta group records an operator's transfers of leadership, so that the balancer does not revert them.
+        PinnedLeaders,
     }
 }
 

@@ -11,7 +11,7 @@ from page import blocks
 from release import Release, check_out
 from shell import eventually, expect, get, kubectl, refused, run
 
-OLD_COMMIT = "33ea65a9"
+OLD_COMMIT = "28153d21"
 
 
 def install(release: Release) -> None:

@@ -1,6 +1,7 @@
 //! The effect of each command, in one file per kind of command.
 
 mod bootstrap;
+mod leadership;
 mod moves;
 mod nodes;
 mod replace;
@@ -38,6 +39,7 @@ impl MetaState {
             }
             ExtendedCommand::Split(command) => next.split(command)?,
             ExtendedCommand::History(command) => next.apply_history(command)?,
+            ExtendedCommand::Leadership(command) => next.apply_leadership(command)?,
             ExtendedCommand::UpdateToken(name, token) => next.update_token(&name, token)?,
         };
         if next != *self {

@@ -25,6 +25,10 @@ impl MetaState {
             None => self.new_node(&node)?,
         };
         let lost = self.mark_holder_lost(&node.addresses.peer, id);
+        // A node that rejoins with an empty directory gets a new id, but it is still the machine that the operator meant.
+        if existing.is_none() && lost.is_some_and(|lost| self.is_cordoned(lost)) {
+            self.leadership.cordoned_nodes.insert(id);
+        }
         let info = self.present_node(id)?;
         info.uuid = node.uuid;
         info.addresses = node.addresses;
@@ -123,6 +127,8 @@ impl MetaState {
         let info = self.present_node(node)?;
         info.state = NodeState::Removed;
         info.replaced_by = None;
+        self.leadership.cordoned_nodes.remove(&node);
+        self.unpin_from(node);
         Ok(Detail::Done)
     }
 

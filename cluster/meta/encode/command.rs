@@ -120,6 +120,9 @@ impl TryFrom<pb::Command> for MetaCommand {
             | Kind::ConfirmMarker(_)
             | Kind::Claim(_)
             | Kind::RecordPoint(_)
+            | Kind::Cordon(_)
+            | Kind::Uncordon(_)
+            | Kind::PinLeader(_)
             | Kind::SetAuth(_) => return Err(DecodeError::Impossible("command")),
         })
     }

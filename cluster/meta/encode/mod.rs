@@ -6,11 +6,13 @@
 //! | `state` | The state, for snapshots |
 //! | `command` | Commands, for log entries |
 //! | `split` | Splits, and the commands from cluster version 6 on |
+//! | `leadership` | Cordons, pins and their commands |
 //! | `outcome` | Results of commands |
 //! | `error` | Refusals of commands |
 
 mod command;
 mod error;
+mod leadership;
 mod outcome;
 mod split;
 mod state;

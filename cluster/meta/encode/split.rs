@@ -4,9 +4,11 @@ use weir_proto::meta as pb;
 use weir_proto::meta::command::Kind;
 use weir_proto::meta::split_command::Kind as SplitKind;
 
+use super::leadership::{leadership_kind, pin_leader};
 use super::{DecodeError, group_id, required, set};
 use crate::history::HistoryCommand;
-use crate::ids::GroupId;
+use crate::ids::{GroupId, NodeId};
+use crate::leadership::LeadershipCommand;
 use crate::slots::SlotTable;
 use crate::split::{ExtendedCommand, Split, SplitCommand, SplitStage, Splits};
 use crate::state::Replica;
@@ -30,6 +32,9 @@ impl From<&ExtendedCommand> for pb::Command {
             ExtendedCommand::History(command) => Self {
                 kind: Some(history_kind(*command)),
             },
+            ExtendedCommand::Leadership(command) => Self {
+                kind: Some(leadership_kind(*command)),
+            },
             ExtendedCommand::UpdateToken(name, token) => Self {
                 kind: Some(Kind::UpdateToken(super::token_message(name, token))),
             },
@@ -52,6 +57,9 @@ impl TryFrom<pb::Command> for ExtendedCommand {
             Some(Kind::Claim(claim)) => Ok(HistoryCommand::Claim(claim.try_into().unwrap_or_default()).into()),
             Some(Kind::SetAuth(auth)) => Ok(HistoryCommand::SetAuth(auth.from(), auth.to()).into()),
             Some(Kind::RecordPoint(point)) => Ok(HistoryCommand::RecordPoint(point).into()),
+            Some(Kind::Cordon(node)) => Ok(LeadershipCommand::Cordon(NodeId(node)).into()),
+            Some(Kind::Uncordon(node)) => Ok(LeadershipCommand::Uncordon(NodeId(node)).into()),
+            Some(Kind::PinLeader(pin)) => Ok(pin_leader(pin).into()),
             Some(Kind::UpdateToken(token)) => {
                 let (name, token) = super::name_and_token(token)?;
                 Ok(Self::UpdateToken(name, token))

@@ -34,6 +34,8 @@ impl From<&MetaState> for pb::State {
             markers: (state.markers != pb::Markers::default()).then(|| state.markers.clone()),
             auth: state.auth.into(),
             last_point: state.last_point,
+            cordoned_nodes: state.cordoned_nodes().iter().map(|node| node.0).collect(),
+            pins: super::leadership::pin_messages(&state.leadership),
             tokens: state
                 .tokens
                 .iter()
@@ -58,6 +60,7 @@ impl TryFrom<pb::State> for MetaState {
         let state = Self {
             auth: message.auth(),
             last_point: message.last_point,
+            leadership: super::leadership::leadership(message.cordoned_nodes, message.pins)?,
             recovery: message.recovery,
             markers: message.markers.unwrap_or_default(),
             version: message.version,

@@ -3,20 +3,20 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::leaders::can_lead;
+use super::leaders::{IsAllowed, Leaders, Transfer, can_lead};
 use super::splits::is_uneven;
 use crate::ids::{GroupId, NodeId};
 use crate::state::MetaState;
 
-type Leaders = BTreeMap<GroupId, NodeId>;
-
-/// A group, its leader's node, and the target node.
-type Transfer = (GroupId, NodeId, NodeId);
-
 /// Transfers that together relieve a node that leads too much. All nodes that they touch end below its load, so exchanges cannot
 /// go in a circle.
 pub fn leader_exchange(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) -> Vec<(GroupId, NodeId, NodeId)> {
-    let planner = Planner::new(state);
+    exchange_among(state, leaders, &|_, _| true)
+}
+
+/// [`leader_exchange`], with only some targets.
+pub(super) fn exchange_among(state: &MetaState, leaders: &Leaders, is_allowed: IsAllowed<'_>) -> Vec<Transfer> {
+    let planner = Planner::new(state, is_allowed);
     if !planner.is_uneven(leaders) {
         return Vec::new();
     }
@@ -36,19 +36,29 @@ pub fn leader_exchange(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) -
 
 /// Whether [`leader_exchange`] can make the leaders even, with the replicas where they are.
 pub(super) fn can_spread(state: &MetaState) -> bool {
-    let planner = Planner::new(state);
+    let planner = Planner::new(state, &|_, _| true);
     !planner.is_uneven(&planner.spread())
 }
 
 struct Planner<'a> {
     state: &'a MetaState,
     weights: BTreeMap<GroupId, usize>,
+    is_allowed: IsAllowed<'a>,
+    /// The number of nodes that share the load.
+    nodes: usize,
 }
 
 impl<'a> Planner<'a> {
-    fn new(state: &'a MetaState) -> Self {
+    fn new(state: &'a MetaState, is_allowed: IsAllowed<'a>) -> Self {
         let weights = state.weights();
-        Self { state, weights }
+        let shares_load = |node: NodeId| weights.keys().any(|group| is_allowed(*group, node));
+        let nodes = state.active_nodes().filter(|(node, _)| shares_load(*node)).count();
+        Self {
+            state,
+            weights,
+            is_allowed,
+            nodes,
+        }
     }
 
     fn weight(&self, group: GroupId) -> usize {
@@ -59,7 +69,7 @@ impl<'a> Planner<'a> {
         let replicas = self.state.group(group).into_iter().flat_map(|info| &info.replicas);
         replicas
             .map(|replica| replica.node)
-            .filter(move |node| can_lead(self.state, group, *node))
+            .filter(move |node| can_lead(self.state, group, *node) && (self.is_allowed)(group, *node))
     }
 
     fn loads(&self, leaders: &Leaders) -> BTreeMap<NodeId, usize> {
@@ -76,7 +86,7 @@ impl<'a> Planner<'a> {
 
     fn is_uneven(&self, leaders: &Leaders) -> bool {
         let loads = Vec::from_iter(self.loads(leaders).into_values());
-        is_uneven(&loads, self.state.active_nodes().count())
+        is_uneven(&loads, self.nodes)
     }
 
     /// Assigns leaders from scratch: the largest groups first, each to its least loaded node. Chains then even out the rest.

@@ -6,6 +6,15 @@ use std::collections::BTreeMap;
 use crate::ids::{GroupId, NodeId};
 use crate::state::{MetaState, NodeState};
 
+/// The node of each group's leader.
+pub(super) type Leaders = BTreeMap<GroupId, NodeId>;
+
+/// A group, its leader's node, and the target node.
+pub(super) type Transfer = (GroupId, NodeId, NodeId);
+
+/// Whether a plan may place a group's leader on a node.
+pub(super) type IsAllowed<'a> = &'a dyn Fn(GroupId, NodeId) -> bool;
+
 /// Leadership transfers, each with the group, its leader's node, and the target node. Afterwards, no leader is on a node
 /// that is being emptied, and no transfer would spread the led slots more evenly. There is at most
 /// one transfer per group.
@@ -13,6 +22,11 @@ use crate::state::{MetaState, NodeState};
 /// `leaders` has the node of each group's leader, if it is known. A target must be a member both before and after the
 /// group's current move.
 pub fn leader_balance(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) -> Vec<(GroupId, NodeId, NodeId)> {
+    balance_among(state, leaders, &|_, _| true)
+}
+
+/// [`leader_balance`], with only some targets.
+pub(super) fn balance_among(state: &MetaState, leaders: &Leaders, is_allowed: IsAllowed<'_>) -> Vec<Transfer> {
     let mut placed: BTreeMap<GroupId, NodeId> = leaders
         .iter()
         .filter(|(group, _)| state.group(**group).is_some())
@@ -20,7 +34,7 @@ pub fn leader_balance(state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) ->
         .collect();
     let weights = state.weights();
     // Ends, as each round reduces the number of leaders on leaving nodes, or the sum of squares of the led slots per node.
-    while let Some((group, to)) = best_transfer(state, &placed, &weights) {
+    while let Some((group, to)) = best_transfer(state, &placed, &weights, is_allowed) {
         placed.insert(group, to);
     }
     placed
@@ -36,6 +50,7 @@ fn best_transfer(
     state: &MetaState,
     placed: &BTreeMap<GroupId, NodeId>,
     weights: &BTreeMap<GroupId, usize>,
+    is_allowed: IsAllowed<'_>,
 ) -> Option<(GroupId, NodeId)> {
     let weight = |group: &GroupId| weights.get(group).copied().unwrap_or(1);
     let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
@@ -49,7 +64,7 @@ fn best_transfer(
             .group(*group)
             .into_iter()
             .flat_map(|info| info.replicas.iter().map(|replica| replica.node))
-            .filter(move |to| to != from && can_lead(state, *group, *to))
+            .filter(move |to| to != from && can_lead(state, *group, *to) && is_allowed(*group, *to))
             .filter_map(move |to| {
                 let gain = super::rebalance::load_gain(weight(group), count(*from), count(to));
                 (must_move || gain > 0).then_some((must_move, gain, Reverse(count(to)), Reverse(*group), to))

@@ -11,6 +11,7 @@ mod recovery;
 mod remove;
 mod splits;
 mod survivors;
+mod transfers;
 mod voters;
 
 pub use alone::leave_others;
@@ -22,4 +23,5 @@ pub use rebalance::rebalance_moves;
 pub use recovery::{GroupPlan, Loss, PlanError, RecoveryOptions, RecoveryPlan, ReplicaSummary, recovery};
 pub use remove::may_remove;
 pub use splits::next_splits;
+pub use transfers::leader_transfers;
 pub use voters::meta_voters;

@@ -18,6 +18,7 @@ use crate::command::NewNode;
 use crate::encode::DecodeError;
 use crate::history::{note_dropped, recoveries};
 use crate::ids::{ClusterId, GroupId, NodeId, ReplicaId};
+use crate::leadership::Leadership;
 use crate::slots::Slot;
 use crate::split::{SplitCommand, SplitStage};
 use crate::state::{GroupInfo, MetaState, NodeState, Replica};
@@ -315,6 +316,8 @@ impl<'a> Planner<'a> {
             self.recovery.copied_from = previous.copied_from;
         }
         state.version += MARGIN;
+        // Cordoned nodes may be all that is left, and the plan chooses the leaders.
+        state.leadership = Leadership::default();
         let origin = match self.options.new_cluster {
             Some(_) => crate::EPOCH_OF_COPY,
             None => state.epoch & crate::EPOCH_OF_COPY,

@@ -7,6 +7,7 @@ mod commands;
 mod encode;
 mod history;
 mod ids;
+mod leadership;
 mod placement;
 mod plan;
 mod recovery;

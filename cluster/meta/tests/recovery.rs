@@ -1,7 +1,9 @@
 //! Plans of recoveries, from the survivors' reports.
 
 use weir_meta::plan::{Loss, PlanError, RecoveryOptions, RecoveryPlan, recovery};
-use weir_meta::{ClusterId, GroupId, MetaCommand, MetaState, NEWEST_VERSION, NodeId, NodeState, recoveries};
+use weir_meta::{
+    ClusterId, GroupId, LeadershipCommand, MetaCommand, MetaState, NEWEST_VERSION, NodeId, NodeState, recoveries,
+};
 use weir_proto::control::{SurvivingReplica, Survivor};
 use weir_proto::raft::{EntryChecksum, LeaderId, LogId, LogReport, Membership, Voters};
 
@@ -243,4 +245,17 @@ fn repeated_recovery_of_a_copy_keeps_its_new_id() {
     assert_eq!(repeated.copied_from(), original.cluster().map(|cluster| cluster.id));
     assert_eq!(recoveries(repeated.history()), 2);
     assert_eq!(MetaState::decode(&repeated.encode()).unwrap(), repeated);
+}
+
+#[test]
+fn recovery_ends_cordons() {
+    let mut state = bootstrapped(1, 3, &[""; 3]);
+    state.apply(MetaCommand::Upgrade { to: NEWEST_VERSION }).unwrap();
+    for node in [1, 2] {
+        state
+            .apply_extended(LeadershipCommand::Cordon(NodeId(node)).into())
+            .unwrap();
+    }
+    let plan = plan(&[survivor(&state, 1, (1, 5), (1, 5))]);
+    assert!(plan.state.cordoned_nodes().is_empty());
 }
