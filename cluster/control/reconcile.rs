@@ -10,18 +10,17 @@ use std::time::Duration;
 use weir_consensus::limits::CAUGHT_UP_ENTRIES;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::{ExpectedMembership, ReplicaStatus, rest};
-use weir_meta::plan::{feasible_moves, leader_balance, leader_exchange, may_remove, meta_voters, rebalance_moves};
+use weir_meta::plan::{feasible_moves, may_remove, meta_voters, rebalance_moves};
 use weir_meta::{GroupId, MetaCommand, MetaState, NodeId, NodeState, ReplicaId};
 use weir_proto::control::{ReplicaProblem, TierReport};
 use weir_protocol::Feature;
 
 use super::commands::Commands;
-use super::fitness::Fitness;
 use super::meta_group_state::MetaGroupState;
 use super::splits::Retries;
-use super::survey::{Survey, in_use};
+use super::survey::Survey;
+use crate::health::HealthState;
 use crate::lease::{Leases, Waiter, Work};
-use crate::replicas::calls::transfer_leadership;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
@@ -37,8 +36,8 @@ const BALANCE_EVERY: u64 = 20;
 /// Concurrent moves. Each one copies a group's streams.
 const MAX_MOVES: usize = 4;
 
-/// The nodes' health, as the repair component reports it.
-pub(crate) trait NodeHealth: Send + Sync {
+/// The replicas' health, as the repair component reports it.
+pub(crate) trait ReplicaHealth: Send + Sync {
     /// The state that the planners work on: nodes that have been unreachable for too long count as lost.
     fn without_dead_nodes(&self, state: &Arc<MetaState>) -> Arc<MetaState>;
 
@@ -56,8 +55,8 @@ pub(crate) struct Reconciler {
     pub(crate) machine: Arc<MetaGroupState>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) survey: Arc<Survey>,
-    pub(crate) fitness: Arc<Fitness>,
-    pub(crate) health: Arc<dyn NodeHealth>,
+    pub(crate) health: Arc<HealthState>,
+    pub(crate) replicas: Arc<dyn ReplicaHealth>,
     pub(crate) versions: Arc<weir_consensus::version::Compatibility>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) splits: super::SplitOptions,
@@ -98,7 +97,7 @@ pub(crate) async fn run(reconciler: Reconciler) {
         if state.cluster().is_none() {
             continue;
         }
-        let without_dead = reconciler.health.without_dead_nodes(&state);
+        let without_dead = reconciler.replicas.without_dead_nodes(&state);
         // The steps of a recovery need each group's replicas to stay where they are.
         if state.recovery_step().is_none() {
             let leaders = reconciler.groups(&without_dead, is_balancing_round).await;
@@ -260,41 +259,5 @@ impl Reconciler {
             |command| !matches!(command, MetaCommand::StartMove { to: Some(to), .. } if reachability.is_silent(to.0)),
         );
         commands
-    }
-
-    async fn balance_leaders(&self, state: &MetaState, leaders: &BTreeMap<GroupId, NodeId>) {
-        let mut wanted = leader_balance(state, leaders);
-        let is_exchange = wanted.is_empty();
-        if is_exchange {
-            wanted = leader_exchange(state, leaders);
-        }
-        if wanted.is_empty() {
-            return;
-        }
-        // A node may have stopped or started since the last survey. A group transferred to it would accept no writes
-        // for seconds.
-        let responses = self.survey.round(in_use(state)).await;
-        let is_fit = |node: NodeId, group: u64| {
-            if node.0 == self.survey.node() {
-                self.fitness.is_fit_to_lead() && self.health.problems().iter().all(|problem| problem.group != group)
-            } else {
-                responses
-                    .get(&node.0)
-                    .is_some_and(|node| node.is_fit_to_lead() && node.is_healthy_in(group))
-            }
-        };
-        // The next round would undo a partial exchange.
-        if is_exchange && !wanted.iter().all(|(group, _, to)| is_fit(*to, group.0)) {
-            return;
-        }
-        for (group, from, to) in wanted {
-            if !is_fit(to, group.0) {
-                continue;
-            }
-            let Some(info) = state.group(group) else { continue };
-            if let (Some(from), Some(to)) = (info.replica_on(from), info.replica_on(to)) {
-                let _ = transfer_leadership(&self.peers, group.0, from.id.0, from.node.0, to.id.0).await;
-            }
-        }
     }
 }

@@ -26,6 +26,7 @@ import tier
 import tokens
 import version6
 import version7
+import version8
 from bucket import TIER_URL, Bucket
 from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack
 from exchanges import IDENTITY, LIST, Probe, Recorded, compare, covers, lasting, record
@@ -155,6 +156,23 @@ def restore(weir: Path, home: Path, bucket: Bucket | None) -> None:
         raise Failure(f"the backup was not restored: {done.stderr}")
 
 
+def upgrade_and_try_features(recording: Recording, node: Node) -> int:
+    """Raises the cluster version, and returns it. The features of the recording's next version must work only afterwards."""
+    # A restore makes a cluster of the newest version.
+    tries_limits = recording.version == 6 and not recording.is_backup and version7.has_limits(node)
+    tries_cordons = recording.version == 7 and not recording.is_backup and version8.has_cordons(node)
+    if tries_limits:
+        version7.check_refused(node)
+    if tries_cordons:
+        version8.check_refused(node)
+    version = upgrade(node)
+    if tries_limits:
+        version7.check_accepted(node)
+    if tries_cordons:
+        version8.check_accepted(node)
+    return version
+
+
 def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> None:
     """Opens an unpacked recording twice, and asks for all that it holds, has it written on, and asks again: also after the
     cluster version was raised and a group was split, and after the cold tier was repacked and recalled."""
@@ -186,14 +204,8 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
             nodes[0].end()
         with running(nodes):
             examiner.ask("stored still", nodes)
-            # A restore makes a cluster of the newest version.
-            tries_limits = recording.version == 6 and not recording.is_backup and version7.has_limits(nodes[0])
-            if tries_limits:
-                version7.check_refused(nodes[0])
             if has_upgrade(weir):
-                version = upgrade(nodes[0])
-                if tries_limits:
-                    version7.check_accepted(nodes[0])
+                version = upgrade_and_try_features(recording, nodes[0])
                 if recording.is_split:
                     split(nodes, 1)
                 examiner.ask("stored still", nodes)

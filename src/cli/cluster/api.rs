@@ -35,6 +35,8 @@ pub(super) struct Status {
     /// `None` from a server that only supports version 1.
     pub(super) cluster_version: Option<u32>,
     pub(super) nodes: Vec<Node>,
+    #[serde(flatten)]
+    pub(super) health: Health,
     #[serde(default)]
     pub(super) problems: Vec<Problem>,
     #[serde(default)]
@@ -178,6 +180,46 @@ impl fmt::Display for Problem {
 #[derive(Debug, Deserialize)]
 pub(super) struct Nodes {
     pub(super) nodes: Vec<Node>,
+    #[serde(flatten)]
+    pub(super) health: Health,
+}
+
+/// The health of the nodes. An older server reports none.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Health {
+    pub(super) node_health: Vec<NodeHealth>,
+    pub(super) cordoned_nodes: Vec<u64>,
+}
+
+/// How a node judges itself.
+#[derive(Debug, Deserialize)]
+pub(super) struct NodeHealth {
+    pub(super) node: u64,
+    pub(super) status: String,
+    pub(super) cause: Option<String>,
+    pub(super) detail: Option<String>,
+}
+
+impl Health {
+    pub(super) fn of(&self, node: u64) -> Option<&NodeHealth> {
+        self.node_health.iter().find(|health| health.node == node)
+    }
+}
+
+impl NodeHealth {
+    pub(super) fn is_sick(&self) -> bool {
+        matches!(self.status.as_str(), "impaired" | "cut-off" | "stalled")
+    }
+}
+
+impl fmt::Display for NodeHealth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.cause {
+            Some(cause) => write!(f, "{} ({cause})", self.status),
+            None => f.write_str(&self.status),
+        }
+    }
 }
 
 /// One node.

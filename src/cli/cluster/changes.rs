@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::client::{Client, ClientError, report};
+use crate::client::{Client, ClientError, print_stderr, report};
 
 use super::api::{self, Group, Node};
 use super::wait;
@@ -43,7 +43,7 @@ pub(super) struct MoveArgs {
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
     /// The node
-    node: u64,
+    pub(super) node: u64,
 }
 
 /// A node, and whether to wait.
@@ -107,6 +107,7 @@ pub(super) async fn transfer(client: &Client, args: &TransferArgs, json: bool) -
     let body = json!({ "node": to });
     if !wait {
         let response = api::post(client, &path, &body).await?;
+        warn_unless_pinned(&response);
         return report(json, &response, &format!("node {to} was asked to lead group {group}"));
     }
     let mut last_request: Option<(Instant, Value)> = None;
@@ -132,7 +133,16 @@ pub(super) async fn transfer(client: &Client, args: &TransferArgs, json: bool) -
     };
     wait::until(poll, missing).await?;
     let response = last_request.map(|(_, response)| response).unwrap_or_default();
+    warn_unless_pinned(&response);
     report(json, &response, &format!("node {to} leads group {group}"))
+}
+
+fn warn_unless_pinned(response: &Value) {
+    if response["pinned"] == false {
+        print_stderr(format_args!(
+            "weir: the balancer may revert this soon: an upgrade is unfinished, or the meta group did not respond"
+        ));
+    }
 }
 
 pub(super) async fn move_replica(client: &Client, args: &MoveArgs, json: bool) -> Result<(), ClientError> {
@@ -260,6 +270,11 @@ pub(super) async fn remove(client: &Client, args: &NodeArgs, json: bool) -> Resu
     report(json, &response, &text)
 }
 
-async fn post_for_node(client: &Client, node: u64, action: &str, body: &Value) -> Result<Value, ClientError> {
+pub(super) async fn post_for_node(
+    client: &Client,
+    node: u64,
+    action: &str,
+    body: &Value,
+) -> Result<Value, ClientError> {
     api::post(client, &format!("/v1/cluster/nodes/{node}/{action}"), body).await
 }

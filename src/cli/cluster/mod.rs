@@ -5,6 +5,7 @@
 //! | `admin_url`, `api` | the address of the admin API, its requests and responses |
 //! | `show` | `status`, `nodes`, `groups`, and how to add a node |
 //! | `changes` | `upgrade`, `auth`, `transfer`, `move`, `decommission`, `activate`, `remove`, `replace` |
+//! | `cordon` | `cordon` and `uncordon` |
 //! | `recover` | continuing with the surviving nodes |
 //! | `backup`, `restore` | copying a running cluster's streams, and a new cluster from the copy |
 //! | `points`, `point` | `backup --every`: the job, and copying what has changed |
@@ -28,6 +29,7 @@ pub(crate) mod api;
 mod backup;
 mod backups;
 mod changes;
+mod cordon;
 mod download;
 mod erase;
 mod hash;
@@ -89,6 +91,10 @@ enum Operation {
     Upgrade,
     /// Transfer a group's leadership to another node
     Transfer(TransferArgs),
+    /// Keep leadership off a node until `uncordon`, without moving its data
+    Cordon(NodeArgs),
+    /// Let a cordoned node lead again
+    Uncordon(NodeArgs),
     /// Move a replica of a group to another node
     Move(MoveArgs),
     /// Move all replicas off a node, so that it can be removed
@@ -139,6 +145,8 @@ impl ClusterArgs {
             Operation::Add => show::add(client, json).await,
             Operation::Upgrade => changes::upgrade(client, json).await,
             Operation::Transfer(args) => changes::transfer(client, args, json).await,
+            Operation::Cordon(args) => cordon::cordon(client, args.node, json).await,
+            Operation::Uncordon(args) => cordon::uncordon(client, args.node, json).await,
             Operation::Move(args) => changes::move_replica(client, args, json).await,
             Operation::Decommission(args) => changes::decommission(client, args, json).await,
             Operation::Activate(args) => changes::activate(client, args, json).await,

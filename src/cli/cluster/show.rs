@@ -11,7 +11,7 @@ use weir_server::exit::Exit;
 use super::recover::Recovery;
 use crate::client::{Client, ClientError, report};
 
-use super::api::{self, Group, Node, Status};
+use super::api::{self, Group, Health, Node, Nodes, Status};
 use super::split::Splits;
 use super::wait;
 use crate::format::{count, shell_quote, size, table};
@@ -59,7 +59,7 @@ pub(super) async fn status(client: &Client, args: &StatusArgs, json: bool) -> Re
         status.groups,
         status.wanted_replicas,
         status.moves,
-        surveyed_table(&status.nodes)
+        surveyed_table(&status.nodes, &status.health)
     );
     report(json, &value, &text)
 }
@@ -136,6 +136,14 @@ fn unsettled(status: &Status) -> Option<String> {
             problem.group, problem.node
         ));
     }
+    // A node that is cut off because the others are down is not the cause.
+    let explains = |node: u64| status.silent_nodes.is_empty() || status.silent_nodes == [node];
+    let mut sick = status.health.node_health.iter().filter(|health| health.is_sick());
+    if status.unfit_leaders.is_empty()
+        && let Some(health) = sick.find(|health| explains(health.node))
+    {
+        return Some(format!("node {} is {health}", health.node));
+    }
     match (status.silent_nodes.as_slice(), status.unfit_leaders.as_slice()) {
         (silent @ [_, ..], _) => Some(format!("no response from node {}", numbers(silent))),
         ([], unfit @ [first, ..]) => {
@@ -156,11 +164,11 @@ fn unsettled(status: &Status) -> Option<String> {
 }
 
 pub(super) async fn nodes(client: &Client, json: bool) -> Result<(), ClientError> {
-    let (value, nodes) = api::nodes(client).await?;
-    report(json, &value, &nodes_table(&nodes))
+    let (value, Nodes { nodes, health }) = api::get(client, "/v1/cluster/nodes").await?;
+    report(json, &value, &nodes_table(&nodes, &health))
 }
 
-fn nodes_table(nodes: &[Node]) -> String {
+fn nodes_table(nodes: &[Node], health: &Health) -> String {
     let row = |node: &Node| {
         [
             node.id.to_string(),
@@ -171,13 +179,31 @@ fn nodes_table(nodes: &[Node]) -> String {
             node.client_address.clone(),
             node.peer_address.clone(),
             node.admin_address.clone(),
+            health_cell(node, health),
         ]
     };
     let rows: Vec<_> = nodes.iter().map(row).collect();
     table(
-        ["NODE", "STATE", "REPLICAS", "META", "ZONE", "CLIENTS", "PEERS", "ADMIN"],
+        [
+            "NODE", "STATE", "REPLICAS", "META", "ZONE", "CLIENTS", "PEERS", "ADMIN", "HEALTH",
+        ],
         &rows,
     )
+}
+
+/// A node's status with its cause, and its cordon. The node's own report may lag behind a change of the cordon.
+fn health_cell(node: &Node, health: &Health) -> String {
+    let is_cordoned = health.cordoned_nodes.contains(&node.id);
+    let reported = match health.of(node.id) {
+        Some(own) if !matches!(own.status.as_str(), "healthy" | "cordoned") => Some(own.to_string()),
+        Some(_) if !is_cordoned && node.answers != Some(false) => Some("healthy".to_owned()),
+        _ => None,
+    };
+    let mut parts = Vec::from_iter(reported);
+    if is_cordoned {
+        parts.push("cordoned".to_owned());
+    }
+    parts.join(", ")
 }
 
 /// The current version, and a newer one that may follow.
@@ -200,24 +226,25 @@ fn version(status: &Status) -> String {
 }
 
 /// The nodes, with what each reports about itself.
-fn surveyed_table(nodes: &[Node]) -> String {
+fn surveyed_table(nodes: &[Node], health: &Health) -> String {
     let row = |node: &Node| {
         let versions = node.cluster_versions.as_ref();
         let clock = node.clock_ahead_ms.map(|ahead| match ahead.abs() {
             ..1000 => "same".to_owned(),
             _ => format!("{:+.1} s", ahead as f64 / 1000.0),
         });
+        let detail = health.of(node.id).and_then(|health| health.detail.as_ref());
         [
             node.id.to_string(),
             node.program.clone().unwrap_or_else(|| "no response".to_owned()),
             versions.map_or_else(String::new, |range| format!("{} to {}", range.oldest, range.newest)),
             clock.unwrap_or_default(),
-            node.trouble.clone().unwrap_or_default(),
+            detail.or(node.trouble.as_ref()).cloned().unwrap_or_default(),
         ]
     };
     let rows: Vec<_> = nodes.iter().filter(|node| node.state != "removed").map(row).collect();
     let reports = table(["NODE", "PROGRAM", "KNOWS VERSIONS", "CLOCK", "SHOULD NOT LEAD"], &rows);
-    format!("{}\n\n{reports}", nodes_table(nodes))
+    format!("{}\n\n{reports}", nodes_table(nodes, health))
 }
 
 fn state(node: &Node) -> String {
@@ -382,6 +409,21 @@ mod tests {
             changes["settled"] = json!(false);
             let text = pending(&status(&changes), 0).unwrap();
             assert!(text.contains(reason), "{text}");
+        }
+    }
+
+    #[test]
+    fn status_names_sick_node_and_cause() {
+        let stalled = json!({"node": 1, "status": "stalled", "cause": "disk-stalled", "detail": "its disk hangs"});
+        let sick = status(&json!({"settled": false, "node_health": [stalled], "cordoned_nodes": [1, 2]}));
+        assert_eq!(unsettled(&sick).unwrap(), "node 1 is stalled (disk-stalled)");
+        let text = surveyed_table(&sick.nodes, &sick.health);
+        for cell in [
+            "  stalled (disk-stalled), cordoned\n",
+            "  cordoned\n",
+            "  its disk hangs\n",
+        ] {
+            assert!(text.contains(cell), "{text}");
         }
     }
 

@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use crate::client::{ClientError, print_stderr};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Calls `poll` repeatedly, and returns the first response for which `pending` returns nothing.
 ///

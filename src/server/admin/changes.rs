@@ -38,6 +38,8 @@ pub(super) fn routes() -> Router<Admin> {
         .route("/v1/cluster/groups/{group}/split", post(split))
         .route("/v1/cluster/groups/{group}/transfer", post(transfer))
         .route("/v1/cluster/groups/{group}/move", post(move_replica))
+        .route("/v1/cluster/nodes/{node}/cordon", post(cordon))
+        .route("/v1/cluster/nodes/{node}/uncordon", post(uncordon))
         .route("/v1/cluster/nodes/{node}/decommission", post(decommission))
         .route("/v1/cluster/nodes/{node}/activate", post(activate))
         .route("/v1/cluster/nodes/{node}/remove", post(remove))
@@ -60,9 +62,10 @@ async fn transfer(
     let request: Transfer = parse(&headers, body).await?;
     let group = number("group", &group)?;
     node(&admin)?.transfer(group, request.node).await?;
+    let pinned = node(&admin)?.pinned_leader(group) == Some(request.node);
     Ok(response(
         StatusCode::ACCEPTED,
-        &json!({ "group": group, "node": request.node }),
+        &json!({ "group": group, "node": request.node, "pinned": pinned }),
     ))
 }
 
@@ -194,6 +197,30 @@ async fn cancel_splits(State(admin): State<Admin>, headers: HeaderMap, body: Bod
     let NoArguments {} = parse(&headers, body).await?;
     let version = node(&admin)?.cancel_splits().await?;
     Ok(response(StatusCode::ACCEPTED, &json!({ "version": version })))
+}
+
+async fn cordon(
+    State(admin): State<Admin>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let NoArguments {} = parse(&headers, body).await?;
+    let id = number("node", &id)?;
+    let version = node(&admin)?.cordon(id).await?;
+    Ok(response(StatusCode::OK, &json!({ "node": id, "version": version })))
+}
+
+async fn uncordon(
+    State(admin): State<Admin>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let NoArguments {} = parse(&headers, body).await?;
+    let id = number("node", &id)?;
+    let version = node(&admin)?.uncordon(id).await?;
+    Ok(response(StatusCode::OK, &json!({ "node": id, "version": version })))
 }
 
 async fn decommission(

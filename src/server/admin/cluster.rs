@@ -34,6 +34,7 @@ struct Status {
     health: Health,
     /// How many of the configured nodes have never joined the cluster.
     missing_nodes: usize,
+    cordoned_nodes: Vec<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tier: Option<TierStatus>,
     /// When the last backup was completed, in seconds since 1970.
@@ -75,6 +76,7 @@ impl Status {
             cluster,
             health,
             missing_nodes,
+            cordoned_nodes: Vec::new(),
             tier: None,
             backed_up_at: None,
             last_point: None,
@@ -107,6 +109,7 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
     let backed_up_at = state.backed_up_at();
     let status = Status {
         splits,
+        cordoned_nodes: cordoned_nodes(node),
         tier: node.tier(),
         backed_up_at: (backed_up_at > 0).then_some(backed_up_at),
         last_point: state.last_point().map(|point| LastPoint {
@@ -123,7 +126,19 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
 }
 
 async fn nodes(State(admin): State<Admin>) -> Result<Response, Problem> {
-    Ok(response(StatusCode::OK, &json!({ "nodes": node(&admin)?.nodes() })))
+    let node = node(&admin)?;
+    let body = json!({
+        "nodes": node.nodes(),
+        "node_health": node.health().node_health,
+        "cordoned_nodes": cordoned_nodes(node),
+    });
+    Ok(response(StatusCode::OK, &body))
+}
+
+/// A node's own status does not show its cordon while it is sick or silent.
+fn cordoned_nodes(node: &weir_cluster::Admin) -> Vec<u64> {
+    let state = node.states().borrow().clone();
+    state.cordoned_nodes().iter().map(|node| node.0).collect()
 }
 
 async fn groups(State(admin): State<Admin>) -> Result<Response, Problem> {

@@ -3,7 +3,9 @@
 //! The node's values are written for each scrape instead of being kept in the recorder, where a replica that has left would
 //! stay for ever.
 
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
+use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -29,6 +31,11 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
     lines.gauge("weir_tasks", "Asynchronous tasks that have not ended.", tasks as u64);
     if let Some(node) = admin.readiness.node() {
         lines.report(&node.report());
+        let health = node.node_health();
+        lines.node_status(&health.status, health.cause.as_deref());
+        let progress = node.progress();
+        lines.delays(progress.unfinished_sync, progress.scheduling_delay);
+        lines.round_trips(&progress.round_trips);
         let mut repairs = node.repair_report();
         if administrator.is_none() {
             // Any token may read the metrics, but not other tenants' stream names.
@@ -71,6 +78,36 @@ impl Lines {
 
     fn counter(&mut self, name: &str, help: &str, value: u64) {
         self.metric(name, "counter", help, value);
+    }
+
+    fn duration(&mut self, name: &str, help: &str, value: Duration) {
+        self.header(name, "gauge", help);
+        self.line(format_args!("{name} {:.6}", value.as_secs_f64()));
+    }
+
+    fn node_status(&mut self, status: &str, cause: Option<&str>) {
+        let name = "weir_node_status";
+        self.header(name, "gauge", "1, with this node's status and its cause.");
+        let cause = cause.unwrap_or_default();
+        self.line(format_args!(r#"{name}{{status="{status}",cause="{cause}"}} 1"#));
+    }
+
+    fn delays(&mut self, unfinished_sync: Duration, scheduling_delay: Duration) {
+        let help = "How long the journal has been waiting for its disk; 0 if it is not waiting.";
+        self.duration("weir_journal_unfinished_sync_seconds", help, unfinished_sync);
+        let help = "How late this node's timers have recently fired.";
+        self.duration("weir_scheduling_delay_seconds", help, scheduling_delay);
+    }
+
+    fn round_trips(&mut self, round_trips: &BTreeMap<u64, Duration>) {
+        let name = "weir_peer_round_trip_seconds";
+        self.header(name, "gauge", "How long the last ping of another node has taken.");
+        for (peer, round_trip) in round_trips {
+            self.line(format_args!(
+                r#"{name}{{peer="{peer}"}} {:.6}"#,
+                round_trip.as_secs_f64()
+            ));
+        }
     }
 
     fn repairs(&mut self, report: &RepairReport) {
@@ -365,6 +402,9 @@ mod tests {
         };
         let mut lines = Lines(String::new());
         lines.report(&report);
+        lines.node_status("stalled", Some("disk-stalled"));
+        lines.delays(Duration::from_millis(4500), Duration::from_millis(2));
+        lines.round_trips(&[(2, Duration::from_micros(350))].into());
         let mut tier = TierStatus::default();
         tier.requests.insert("get", 4);
         lines.object_storage(Some(&tier), 1_798_000_000);
@@ -374,6 +414,10 @@ mod tests {
         let text = lines.0;
         for line in [
             "weir_refuses_writes 0",
+            "weir_node_status{status=\"stalled\",cause=\"disk-stalled\"} 1",
+            "weir_journal_unfinished_sync_seconds 4.500000",
+            "weir_scheduling_delay_seconds 0.002000",
+            "weir_peer_round_trip_seconds{peer=\"2\"} 0.000350",
             "weir_backup_completed_timestamp_seconds 1798000000",
             "weir_tier_requests_total{kind=\"get\"} 4",
             "weir_cluster_nodes{state=\"active\"} 3",

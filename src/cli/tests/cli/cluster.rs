@@ -49,6 +49,9 @@ fn invalid_admin_requests_change_nothing() {
         ("/v1/cluster/nodes/7/decommission", JSON, "", 404, "unknown-member"),
         ("/v1/cluster/nodes/x/decommission", JSON, "", 404, "unknown-member"),
         ("/v1/cluster/nodes/-1/remove", JSON, "", 404, "unknown-member"),
+        ("/v1/cluster/nodes/7/cordon", JSON, "", 404, "unknown-member"),
+        ("/v1/cluster/nodes/7/uncordon", JSON, "", 404, "unknown-member"),
+        ("/v1/cluster/nodes/1/cordon", JSON, "", 409, "refused"),
         ("/v1/cluster/nodes/1/remove", JSON, "{}", 409, "refused"),
         ("/v1/cluster/nodes/1/replace", JSON, "{\"with\": 1}", 409, "refused"),
         (

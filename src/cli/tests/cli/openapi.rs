@@ -253,6 +253,7 @@ fn admin_port_matches_openapi() {
         "/v1/cluster/split/cancel",
         "/v1/cluster/nodes/{node}/decommission",
         "/v1/cluster/nodes/{node}/activate",
+        "/v1/cluster/nodes/{node}/uncordon",
     ] {
         api.call("post", path, &json!({}));
     }

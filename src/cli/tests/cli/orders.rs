@@ -91,6 +91,37 @@ fn transfer_and_move_reach_target_node() {
 }
 
 #[test]
+fn cordon_takes_all_leadership_until_undone() {
+    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let _nodes = three(&ports, &home.path().join("three"), &["--groups", "3"]);
+    let admin = ports.admin(2);
+    let status = || cluster_json(&admin, &["status", "--wait", "--json"]);
+    let node = status()["meta_leader"].clone();
+    let id = node.to_string();
+    let transfer = ["transfer", "1", "--to", &id];
+    waiting(&admin, &transfer);
+
+    let said = cluster(&admin, &["cordon", &id]).ok();
+    assert_eq!(said, format!("node {id} is cordoned, and leads no group\n"));
+    for group in groups(&admin) {
+        assert_ne!(group["leader_node"], node);
+        assert_eq!(nodes_of(&group).len(), 3);
+    }
+    let cordoned = status();
+    assert_ne!(cordoned["meta_leader"], node);
+    assert_eq!(cordoned["cordoned_nodes"][0], node);
+    assert_eq!(cluster(&admin, &["nodes"]).ok().matches("cordoned").count(), 1);
+    let complaint = cluster(&ports.admin(3), &transfer).refused(5);
+    assert!(
+        complaint.contains(&format!("weir cluster uncordon {id}")),
+        "{complaint}"
+    );
+
+    cluster(&admin, &["uncordon", &id]).ok();
+    assert_eq!(waiting(&admin, &transfer), format!("node {id} leads group 1\n"));
+}
+
+#[test]
 fn replace_decommission_and_remove_nodes() {
     let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
     let dir = home.path().join("three");

@@ -1,0 +1,110 @@
+//! Steers leadership: transferring that of a group, and cordoning a node.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use weir_meta::{GroupId, LeadershipCommand, MetaError, NodeId};
+use weir_protocol::Feature;
+
+use super::{Admin, AdminError};
+use crate::control::CommandError;
+use crate::replicas::calls::transfer_leadership;
+
+/// How long a transfer waits for its pin. It goes ahead without one, as it must work while the meta group has no leader.
+const PIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a response waits for this node to apply a command that the meta group has committed.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Admin {
+    /// Transfers the leadership of `group` to its replica on `node`. [`Admin::groups`] shows soon after whether that
+    /// succeeded, and [`Admin::pinned_leader`] whether the balancer will leave it there.
+    pub async fn transfer(&self, group: u64, node: u64) -> Result<(), AdminError> {
+        let state = self.state();
+        let info = state.group(GroupId(group));
+        let info = info.ok_or_else(|| AdminError::Unknown(format!("there is no group {group}")))?;
+        let to = info.replica_on(NodeId(node));
+        let to = to.ok_or_else(|| AdminError::Unknown(format!("group {group} has no replica on node {node}")))?;
+        let status = self.group(GroupId(group), info).await;
+        let (Some(leader), Some(leader_node)) = (status.leader, status.leader_node) else {
+            return Err(AdminError::Unavailable(format!(
+                "group {group} currently has no leader"
+            )));
+        };
+        let was_pinned = self.pinned_leader(group) == Some(leader_node);
+        // The pin comes first, or the group could be handed back before it is recorded. It also brings this node's state up to
+        // date for the check of the cordon.
+        self.pin_leader(group, leader_node, node).await;
+        if self.state().is_cordoned(NodeId(node)) {
+            return Err(AdminError::Impossible(format!(
+                "node {node} is cordoned: run `weir cluster uncordon {node}` first"
+            )));
+        }
+        let result = transfer_leadership(&self.peers, group, leader, leader_node, to.id.0).await;
+        if result.is_err() && was_pinned {
+            // A failed transfer must not expose the previous one to the balancer.
+            self.pin_leader(group, leader_node, leader_node).await;
+        }
+        result.map_err(|error| AdminError::Unavailable(error.to_string()))
+    }
+
+    /// The node to which an operator has transferred `group` in the last ten minutes, as far as this node knows.
+    #[must_use]
+    pub fn pinned_leader(&self, group: u64) -> Option<u64> {
+        let now = self.manager.context().time.wall();
+        self.state().pinned_leader(GroupId(group), now).map(|node| node.0)
+    }
+
+    /// Keeps leadership off a node until [`Admin::uncordon`]. Returns the version of the control plane's state.
+    ///
+    /// # Errors
+    /// [`AdminError`]; also if no other node could lead.
+    pub async fn cordon(&self, node: u64) -> Result<u64, AdminError> {
+        self.require(Feature::Cordons)?;
+        let result = self.run_leadership(LeadershipCommand::Cordon(NodeId(node))).await;
+        result.map_err(|error| match error {
+            CommandError::Refused(MetaError::LastReplica(_)) => AdminError::Impossible(format!(
+                "node {node} cannot be cordoned: no active node would be left to lead"
+            )),
+            other => other.into(),
+        })
+    }
+
+    /// Lets a cordoned node lead again. Returns the version of the control plane's state.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub async fn uncordon(&self, node: u64) -> Result<u64, AdminError> {
+        self.require(Feature::Cordons)?;
+        Ok(self.run_leadership(LeadershipCommand::Uncordon(NodeId(node))).await?)
+    }
+
+    /// Records a transfer, if the cluster version and the meta group allow it.
+    async fn pin_leader(&self, group: u64, from: u64, to: u64) {
+        if !self.state().has(Feature::PinnedLeaders) {
+            return;
+        }
+        let command = LeadershipCommand::PinLeader {
+            group: GroupId(group),
+            from: NodeId(from),
+            to: NodeId(to),
+            at: self.manager.context().time.wall(),
+        };
+        let result = timeout(PIN_TIMEOUT, self.run_leadership(command)).await;
+        if !matches!(result, Ok(Ok(_))) {
+            tracing::info!(
+                group,
+                to,
+                "the meta group has not confirmed a transfer, so it may be reverted"
+            );
+        }
+    }
+
+    /// Runs a command, and lets this node apply it, so that the caller's next request sees it.
+    async fn run_leadership(&self, command: LeadershipCommand) -> Result<u64, CommandError> {
+        let version = self.commands.run_extended(&command.into()).await?.version;
+        let mut states = self.states();
+        let _ = timeout(APPLY_TIMEOUT, states.wait_for(|state| state.version() >= version)).await;
+        Ok(version)
+    }
+}

@@ -1,0 +1,85 @@
+//! Cordons and transfers at the edges: an older cluster version, a restart, a failed transfer, and no meta leader.
+
+use weir_cluster::Node;
+use weir_cluster::meta::NodeId;
+
+use crate::support::{places, three, until, until_led};
+
+async fn lead(asked: &Node, node: u64) {
+    let admin = asked.admin();
+    until("the node leads, and is pinned", || async {
+        let _ = admin.transfer(1, node).await;
+        admin.groups().await[0].leader_node == Some(node) && admin.pinned_leader(1) == Some(node)
+    })
+    .await;
+}
+
+fn id(node: &Node) -> u64 {
+    node.admin().node_health().node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_version_refuses_cordon_but_transfers() {
+    let (mut places, _) = places(1).await;
+    let node = places[0].open(|options| options.versions.newest = 7).await.unwrap();
+    until_led(&node).await;
+    let admin = node.admin();
+    for result in [admin.cordon(1).await, admin.uncordon(1).await] {
+        assert!(result.unwrap_err().to_string().contains("need cluster version 8"));
+    }
+    admin.transfer(1, 1).await.unwrap();
+    assert_eq!(admin.pinned_leader(1), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pin_outlasts_failed_transfer_and_cordon_outlasts_restart() {
+    let (mut places, mut nodes) = three().await;
+    let third = nodes.pop().unwrap();
+    let stopped = id(&third);
+    let admin = nodes[0].admin();
+    let leader = id(&nodes[1]);
+    until("the cluster has settled", || async { admin.status().await.settled }).await;
+    third.close().await.unwrap();
+    until("the others have a meta leader", || async {
+        admin.uncordon(stopped).await.is_ok()
+    })
+    .await;
+    until("a transfer fails, and leaves the pin", || async {
+        // A leader accepts the stopped node as its successor until it has missed some heartbeats.
+        lead(&nodes[0], leader).await;
+        admin.transfer(1, stopped).await.is_err() && admin.pinned_leader(1) == Some(leader)
+    })
+    .await;
+
+    admin.cordon(stopped).await.unwrap();
+    let third = places[2].open(|_| {}).await.unwrap();
+    until("the restarted node is cordoned", || async {
+        third.admin().states().borrow().is_cordoned(NodeId(stopped)) && !third.admin().node_health().may_lead
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transfer_works_without_meta_leader() {
+    // Of two nodes, only the first votes in the meta group. The second gets the only replica of some group.
+    let (mut places, addresses) = places(2).await;
+    let first = places[0].open(|options| options.replication_factor = 1).await.unwrap();
+    let join = vec![addresses[0].clone()];
+    let second = places[1].open(|options| options.join = join).await.unwrap();
+    let admin = second.admin();
+    let led = || async {
+        admin
+            .groups()
+            .await
+            .into_iter()
+            .find(|group| group.leader_node == Some(2))
+    };
+    until("the second node has a group", || async {
+        led().await.is_some() && admin.status().await.settled
+    })
+    .await;
+    let group = led().await.unwrap().id;
+    first.close().await.unwrap();
+    admin.transfer(group, 2).await.unwrap();
+    assert_eq!(admin.pinned_leader(group), None);
+}

@@ -1,0 +1,31 @@
+"""Cordons. An older node could not decode their commands, so they wait for the cluster version."""
+
+from __future__ import annotations
+
+import json
+
+from launcher import Failure
+from nodes import Node, run
+from version7 import REFUSED
+
+
+def has_cordons(node: Node) -> bool:
+    """Whether the node's program has these commands. One that makes a recording may not."""
+    return run(node.program, ["cluster", "cordon", "--help"]).returncode == 0
+
+
+def own_id(node: Node) -> str:
+    """The node's id in its cluster."""
+    return str(json.loads(node.operate("cluster", "status", "--json").stdout)["answered_by"])
+
+
+def check_refused(node: Node) -> None:
+    """Before the upgrade."""
+    done = node.operate("cluster", "cordon", own_id(node))
+    if done.returncode != REFUSED or "cluster version 8" not in done.stderr:
+        raise Failure(f"weir cluster cordon ended with {done.returncode}: {done.stdout}{done.stderr}")
+
+
+def check_accepted(node: Node) -> None:
+    """After the upgrade. A sole node cannot be cordoned, but the opposite command needs the same version."""
+    node.require("cluster", "uncordon", own_id(node))
