@@ -21,10 +21,14 @@ BACKED_UP = "weir_backup_completed_timestamp_seconds"
 POINT = "weir_backup_point_timestamp_seconds"
 POINT_INTERVAL = "weir_backup_point_interval_seconds"
 FULL_DUE = "weir_backup_full_due_timestamp_seconds"
+IS_HEALTHY = 'weir_node_status{status="healthy",cause=""}'
+UNFINISHED_SYNC = "weir_journal_unfinished_sync_seconds"
 HEALTHY: dict[str, Value] = {
     "up": 1,
     "process_start_time_seconds": -86400,
     "weir_ready": 1,
+    IS_HEALTHY: 1,
+    UNFINISHED_SYNC: 0.004,
     "weir_refuses_writes": 0,
     "weir_disk_free_bytes": lambda minute: 50 * GB - minute * 10**6,
     'weir_cluster_nodes{state="active"}': 3,
@@ -314,6 +318,32 @@ def disks() -> Iterator[Case]:
     yield case.fires("WeirErasureOverdue", 20, summary, instance="weir-1")
 
 
+def sickness() -> Iterator[Case]:
+    def with_status(name: str, status: str, cause: str, minutes: range) -> Case:
+        case = Case(name)
+        for minute in minutes:
+            case.set(IS_HEALTHY, None, "weir-1", minute, minute + 1)
+            case.set(f'weir_node_status{{status="{status}",cause="{cause}"}}', 1, "weir-1", minute, minute + 1)
+        return case
+
+    case = with_status("a node is starved of CPU", "impaired", "cpu-starved", range(10, 45))
+    yield case.fires("WeirNodeSick", 13, "weir-1 is sick: cpu-starved", instance="weir-1", cause="cpu-starved")
+    case = with_status("a link breaks every other minute", "impaired", "link-broken", range(10, 45, 2))
+    yield case.fires("WeirNodeSick", 14, "weir-1 is sick: link-broken", instance="weir-1", cause="link-broken")
+    yield with_status("a disk is slow for a moment", "impaired", "disk-slow", range(10, 11))
+    yield with_status("a node is cordoned", "cordoned", "cordoned", range(10, 45))
+    yield with_status("a node is on probation", "probation", "recent-failures", range(10, 20))
+
+    summary = "the disk of {} has not finished a sync for more than 10 s"
+    case = with_status("a disk hangs", "stalled", "disk-stalled", range(10, 45))
+    case.set(UNFINISHED_SYNC, counter(60, 9), "weir-1")
+    yield case.fires("WeirDiskStalled", 10, summary.format("weir-1"), instance="weir-1")
+    case = Case("all disks hang, so no node is worse than the others").set(UNFINISHED_SYNC, counter(60, 9))
+    for node in NODES:
+        case.fires("WeirDiskStalled", 10, summary.format(node), instance=node)
+    yield case
+
+
 def buckets() -> Iterator[Case]:
     case = Case("backups stop", 27 * HOUR, {"up": 1, BACKED_UP: 60})
     yield case.fires("WeirBackupTooOld", 26 * HOUR + 2, "the last complete backup is 1d 2h 1m 0s old")
@@ -378,4 +408,4 @@ def clients() -> Iterator[Case]:
     yield case.fires("WeirLoginKeysRefused", 20, summary, instance="weir-1", source="jwks")
 
 
-CASES = [*ordinary_events(), *nodes(), *groups(), *histories(), *disks(), *buckets(), *clients()]
+CASES = [*ordinary_events(), *nodes(), *groups(), *histories(), *disks(), *sickness(), *buckets(), *clients()]

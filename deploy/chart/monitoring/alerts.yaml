@@ -86,7 +86,23 @@ groups:
           action: "weir cluster groups names their nodes. Start them with their data directories."
           runbook_url: src/docs/runbook.md#weirgroupmissing
 
-      # Such a node stays ready, and may still be scraped. One that has isolated itself has an alert of its own.
+      # Each node judges itself against the others. Sickness in a third of the scrapes counts, so that flapping does too.
+      # The other causes have alerts of their own.
+      - alert: WeirNodeSick
+        expr: |
+          sum by (namespace, job, instance, cause) (count_over_time(weir_node_status{
+            cause=~"disk-slow|cpu-starved|network-slow|apply-stalled|commits-slow|link-broken|port-blocked|leader-unreachable"
+          }[5m]))
+            / on (namespace, job, instance) group_left sum by (namespace, job, instance) (count_over_time(weir_node_status[5m]))
+            > 0.3
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is sick: {{ $labels.cause }}"
+          action: "weir cluster status has the details. Other nodes take over its leadership; weir cluster cordon keeps it from returning."
+          runbook_url: src/docs/runbook.md#weirnodesick
+
+      # Such a node may still be scraped. One that has isolated itself has an alert of its own.
       - alert: WeirNodeCutOff
         expr: |
           max by (namespace, job, instance) (weir_group_has_leader) == 0
@@ -225,6 +241,15 @@ groups:
           summary: "the volume of {{ $labels.instance }} will be full within a day at this rate"
           action: "Enlarge it, or trim or delete streams. weir usage shows the largest ones."
           runbook_url: src/docs/runbook.md#weirvolumefillsup
+
+      # WeirSlowDisk counts only finished writes. This does not go by the node's status, as a sole node never gives up.
+      - alert: WeirDiskStalled
+        expr: weir_journal_unfinished_sync_seconds > 10
+        labels: { severity: critical }
+        annotations:
+          summary: "the disk of {{ $labels.instance }} has not finished a sync for more than 10 s"
+          action: "Check its volume. Writes go on only in groups that have a majority of their replicas on other disks."
+          runbook_url: src/docs/runbook.md#weirdiskstalled
 
       - alert: WeirSlowDisk
         expr: histogram_quantile(0.99, sum by (namespace, job, instance, le) (rate(weir_journal_write_seconds_bucket[5m]))) > 0.25
