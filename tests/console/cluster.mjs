@@ -97,7 +97,7 @@ test("the cluster page transfers a group and decommissions a node", async () => 
   await page.getByTitle(`Transfer group 1 to node ${id}`).click()
   const [request] = await Promise.all([page.waitForRequest("**/groups/1/transfer"), confirm("Transfer")])
   assert.deepEqual(request.postDataJSON(), { node: id })
-  // The balancer may move the leader back at any time, but the term stays raised.
+  // A replica that lacks entries may lose the election, but the term stays raised.
   await eventually(async () => assert.ok((await groups())[0].term > before.term))
 
   await button("Decommission", nodeRow(nodes[2])).click()
@@ -109,12 +109,23 @@ test("the cluster page transfers a group and decommissions a node", async () => 
   await shows("Active", nodeRow(nodes[2]))
 })
 
+test("the cluster page cordons a node, and undoes it", async () => {
+  await open("cluster")
+  await button("Cordon", nodeRow(nodes[2])).click()
+  await confirm("Cordon")
+  await shows(/Cordoned.* 0 of 3/, nodeRow(nodes[2]))
+  await button("Uncordon").click()
+  await confirm("Uncordon")
+  await eventually(async () => assert.deepEqual((await admin("cluster")).cordoned_nodes, []))
+})
+
 // Real damage and moves are over too soon to be seen reliably, so they are added to real responses.
-test("damage, lag and moves are shown", async (t) => {
+test("damage, sickness, lag and moves are shown", async (t) => {
   const [cluster, [group]] = [await admin("cluster"), await groups()]
   cluster.problems = [
     { node: 2, group: 1, kind: "damaged", file: "1.redb", stream: MARKUP, cause: "bad checksum", repair_error: null },
   ]
+  cluster.node_health = [{ node: 3, status: "impaired", cause: "disk-slow", detail: "its disk is slow" }]
   Object.assign(group, { leader_node: 1, move: { from_node: 2, to_node: 3 } })
   Object.assign(
     group.replicas.find(({ node }) => node === 3),
@@ -126,6 +137,7 @@ test("damage, lag and moves are shown", async (t) => {
   await open("")
   await shows(`group 1 on node 2 is damaged Bad checksum. Stream: ${MARKUP}. File: 1.redb. Weir repairs it`)
   await open("cluster")
+  await shows(/Impaired.*ts disk is slow/, nodeRow({ id: 3 }))
   for (const text of ["Damaged", "Joining · 1,234 behind", "Moving from node 2 to node 3"])
     await shows(text, row("Group 1"))
 })

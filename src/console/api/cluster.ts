@@ -16,6 +16,17 @@ export interface ClusterNode {
   trouble?: string
 }
 
+/** How a node judges itself. */
+export interface NodeHealth {
+  node: number
+  status: string
+  /** A label such as `disk-stalled`. */
+  cause?: string | null
+  detail?: string | null
+  may_lead: boolean
+  is_ready: boolean
+}
+
 export interface ReplicaProblem {
   node: number
   /** 0 stands for the node itself. */
@@ -71,6 +82,9 @@ export interface Cluster {
   wanted_replicas: number
   settled: boolean
   nodes: ClusterNode[]
+  /** Of the nodes that responded. */
+  node_health: NodeHealth[]
+  cordoned_nodes: number[]
   problems: ReplicaProblem[]
   warnings: string[]
   /** Those of `warnings` that concern the cold tier. */
@@ -103,7 +117,9 @@ export interface Group extends Partial<Totals> {
 /** The cluster, without its removed nodes. */
 async function getCluster(signal: AbortSignal): Promise<Cluster> {
   const cluster = jsonOf<Cluster>(await send({ path: "v1/cluster", timeoutMs: 15_000 }, signal))
-  return { ...cluster, nodes: cluster.nodes.filter((node) => node.state !== "removed") }
+  // Behind a load balancer, an older node may respond.
+  const { node_health = [], cordoned_nodes = [] } = cluster
+  return { ...cluster, node_health, cordoned_nodes, nodes: cluster.nodes.filter((node) => node.state !== "removed") }
 }
 
 async function listGroups(signal: AbortSignal): Promise<Group[]> {
@@ -132,6 +148,10 @@ export const transferLeadership = (group: number, node: number): ApiRequest =>
   post(`v1/cluster/groups/${group}/transfer`, { node })
 
 export const splitGroup = (group: number): ApiRequest => post(`v1/cluster/groups/${group}/split`)
+
+export const cordonNode = (node: number): ApiRequest => post(`v1/cluster/nodes/${node}/cordon`)
+
+export const uncordonNode = (node: number): ApiRequest => post(`v1/cluster/nodes/${node}/uncordon`)
 
 export const decommissionNode = (node: number): ApiRequest => post(`v1/cluster/nodes/${node}/decommission`)
 

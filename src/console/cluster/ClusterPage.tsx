@@ -6,7 +6,15 @@ import { Badge } from "../ui/Badge"
 import { Loaded } from "../ui/Loaded"
 import { Notice } from "../ui/Notice"
 import { PageHeader } from "../ui/PageHeader"
-import { ActivateDialog, DecommissionDialog, SplitDialog, type Transfer, TransferDialog } from "./dialogs"
+import {
+  ActivateDialog,
+  CordonDialog,
+  DecommissionDialog,
+  SplitDialog,
+  type Transfer,
+  TransferDialog,
+  UncordonDialog,
+} from "./dialogs"
 import { GroupMatrix } from "./GroupMatrix"
 import { NodeTable } from "./NodeTable"
 
@@ -15,6 +23,8 @@ export function ClusterPage() {
   const [transfer, setTransfer] = useState<Transfer | null>(null)
   const [split, setSplit] = useState<number | null>(null)
   const [node, setNode] = useState<ClusterNode | null>(null)
+  const [toCordon, setToCordon] = useState<ClusterNode | null>(null)
+  const [toUncordon, setToUncordon] = useState<ClusterNode | null>(null)
   const status = query.error ? undefined : query.data?.cluster
   const badge =
     status && (status.settled ? <Badge tone="good">Settled</Badge> : <Badge tone="warning">Not settled</Badge>)
@@ -41,12 +51,20 @@ export function ClusterPage() {
                 {sentence(warning)}
               </Notice>
             ))}
-            <NodeTable cluster={cluster} groups={groups} onChange={setNode} />
+            <NodeTable
+              cluster={cluster}
+              groups={groups}
+              onChange={setNode}
+              onCordon={setToCordon}
+              onUncordon={setToUncordon}
+            />
             <GroupMatrix cluster={cluster} groups={groups} onTransfer={setTransfer} onSplit={setSplit} />
             {node?.state === "active" && (
               <DecommissionDialog cluster={cluster} node={node} onClose={() => setNode(null)} />
             )}
             {node?.state === "draining" && <ActivateDialog node={node} onClose={() => setNode(null)} />}
+            {toCordon && <CordonDialog node={toCordon} onClose={() => setToCordon(null)} />}
+            {toUncordon && <UncordonDialog node={toUncordon} onClose={() => setToUncordon(null)} />}
             {split !== null && <SplitDialog group={split} onClose={() => setSplit(null)} />}
             {transfer && <TransferDialog {...transfer} onClose={() => setTransfer(null)} />}
           </>

@@ -2,9 +2,11 @@ import {
   activateNode,
   type Cluster,
   type ClusterNode,
+  cordonNode,
   decommissionNode,
   splitGroup,
   transferLeadership,
+  uncordonNode,
 } from "../api/cluster"
 import { plural } from "../lib/format"
 import { Notice } from "../ui/Notice"
@@ -30,8 +32,8 @@ export function TransferDialog({ group, node, onClose }: Transfer & { onClose: (
       request={() => transferLeadership(group, node)}
     >
       <p>
-        The replica on node {node} becomes the leader. Writes to the group wait for a moment. The cluster may later move
-        leaders again to balance them.
+        The replica on node {node} becomes the leader. Writes to the group wait for a moment. From cluster version 8 on,
+        the balancer leaves it there for ten minutes.
       </p>
     </RequestDialog>
   )
@@ -49,6 +51,37 @@ export function SplitDialog({ group, onClose }: { group: number; onClose: () => 
       <p>
         Half of its streams move to a new group, and their requests wait for a moment. Groups cannot be merged again.
       </p>
+    </RequestDialog>
+  )
+}
+
+export function CordonDialog({ node, onClose }: NodeProps) {
+  return (
+    <RequestDialog
+      title={`Cordon node ${node.id}?`}
+      action="Cordon"
+      done="Node cordoned"
+      onClose={onClose}
+      request={() => cordonNode(node.id)}
+    >
+      <p>
+        Until you uncordon it, the node hands over every group that another replica can lead. It keeps its replicas, and
+        serves clients.
+      </p>
+    </RequestDialog>
+  )
+}
+
+export function UncordonDialog({ node, onClose }: NodeProps) {
+  return (
+    <RequestDialog
+      title={`Uncordon node ${node.id}?`}
+      action="Uncordon"
+      done="Node uncordoned"
+      onClose={onClose}
+      request={() => uncordonNode(node.id)}
+    >
+      <p>The node gets its share of the leaders again, if it is healthy.</p>
     </RequestDialog>
   )
 }

@@ -26,6 +26,8 @@ const HEALTHY: Cluster = {
       votes_in_meta_group: true,
     },
   ],
+  node_health: [],
+  cordoned_nodes: [],
   problems: [],
   warnings: [],
   tier_warnings: [],
@@ -61,5 +63,24 @@ test("a differing setting is shown once", () => {
   const warnings = [`the setting auth should be the same on all nodes, but is ${values}`]
   assert.deepEqual(findingsOf({ warnings, differing_settings: { auth: values } }), [
     "warning: the nodes differ in the setting auth",
+  ])
+})
+
+test("a sick node is shown once, with its cause", () => {
+  const detail = "its disk has not finished a sync"
+  const health = { node: 1, status: "stalled", cause: "disk-stalled", detail, may_lead: false, is_ready: false }
+  const sick = { node_health: [health], warnings: [`node 1 is stalled: ${detail}`] }
+  assert.deepEqual(findingsOf(sick), ["warning: node 1 is stalled"])
+  assert.deepEqual(findingsOf({ ...sick, unfit_leaders: [1] }), ["bad: node 1 is stalled"])
+  const [finding] = diagnose({ ...HEALTHY, ...sick }, [])
+  assert.equal(finding?.detail, "Its disk has not finished a sync.")
+  assert.match(finding.advice, /volume/)
+})
+
+test("probation and a cordon are no warnings", () => {
+  const node_health = [{ node: 1, status: "probation", may_lead: false, is_ready: true }]
+  assert.deepEqual(findingsOf({ node_health, cordoned_nodes: [1] }), [
+    "info: node 1 is on probation",
+    "info: node 1 is cordoned",
   ])
 })

@@ -3,6 +3,7 @@ import type { Cluster, ClusterNode, Group, ReplicaProblem } from "../api/cluster
 import type { Metrics } from "../api/metrics"
 import type { PolicyState } from "../api/retention"
 import type { Subscription } from "../api/subscriptions"
+import { healthOf, sicknessOf } from "../cluster/health"
 import { bareMajority } from "../cluster/margin"
 import { formatBytes, formatCount, formatDuration, formatReasons, plural, sentence } from "../lib/format"
 import type { View } from "../lib/route"
@@ -33,7 +34,7 @@ export function diagnose(
   const ofCluster = [
     ...recoveryFindings(cluster),
     ...quorumFindings(cluster),
-    ...cluster.nodes.flatMap((node) => [...nodeFindings(cluster, node)]),
+    ...cluster.nodes.flatMap((node) => [...healthFindings(cluster, node), ...nodeFindings(cluster, node)]),
     ...cluster.problems.map(replicaFinding),
     ...marginFindings(cluster, groups),
   ]
@@ -42,6 +43,7 @@ export function diagnose(
       ...finding,
       view: "cluster" as const,
     })),
+    ...leadershipFindings(cluster),
     ...tierFindings(cluster),
     ...(metrics ? metricFindings(metrics) : []),
     ...quotaFindings(policies, metrics),
@@ -97,7 +99,7 @@ function* marginFindings(cluster: Cluster, groups: Group[]): Iterable<Finding> {
   }
 }
 
-function* nodeFindings(cluster: Cluster, { id, state, answers, trouble, in_the_way }: ClusterNode): Iterable<Finding> {
+function* nodeFindings(cluster: Cluster, { id, state, answers, in_the_way }: ClusterNode): Iterable<Finding> {
   if (state !== "active") {
     yield {
       tone: answers ? "info" : "warning",
@@ -120,12 +122,55 @@ function* nodeFindings(cluster: Cluster, { id, state, answers, trouble, in_the_w
       advice: "It may be starting or being rebuilt. If this lasts, check the node’s log.",
     }
   }
-  if (trouble) {
+}
+
+const DISK_ADVICE = "Check its volume, and what else uses it."
+const LINK_ADVICE = "Check the network between the nodes’ peer ports, in both directions."
+const ADVICE_BY_CAUSE: Record<string, string> = {
+  "disk-stalled": DISK_ADVICE,
+  "disk-slow": DISK_ADVICE,
+  "apply-stalled": DISK_ADVICE,
+  "disk-full": "Enlarge the disk, or trim or delete streams.",
+  "cpu-starved": "Check its CPU limit, swapping, and what else runs on its machine.",
+  "network-slow": LINK_ADVICE,
+  "link-broken": LINK_ADVICE,
+  "port-blocked": LINK_ADVICE,
+  "leader-unreachable": LINK_ADVICE,
+  "no-majority": "Start the nodes that are down, or check the network to them.",
+  "clock-wrong": "Correct its clock.",
+}
+
+function* healthFindings(cluster: Cluster, { id, trouble }: ClusterNode): Iterable<Finding> {
+  const health = healthOf(cluster, id)
+  const sickness = sicknessOf(health)
+  // A sick node that may lead has an unhealthy replica, which is a finding of its own.
+  if (trouble || (sickness && !health?.may_lead)) {
+    const reason = health?.detail || trouble
     yield {
       tone: cluster.unfit_leaders.includes(id) ? "bad" : "warning",
-      title: `node ${id} is unfit to lead`,
-      detail: sentence(trouble),
-      advice: "Free disk space or correct the clock. The node recovers without a restart.",
+      title: `node ${id} is ${sickness?.toLowerCase() ?? "unfit to lead"}`,
+      detail: reason && sentence(reason),
+      advice: ADVICE_BY_CAUSE[health?.cause ?? ""] ?? "Check the node’s log, disk and network.",
+    }
+  }
+}
+
+/** Nodes that lead nothing, although they work. That does not unsettle the cluster. */
+function* leadershipFindings({ node_health, cordoned_nodes }: Cluster): Iterable<Finding> {
+  for (const { node } of node_health.filter(({ status }) => status === "probation")) {
+    yield {
+      tone: "info",
+      title: `node ${node} is on probation`,
+      advice: "It has failed recently, and leads again once it has stayed healthy for a while.",
+      view: "cluster",
+    }
+  }
+  for (const node of cordoned_nodes) {
+    yield {
+      tone: "info",
+      title: `node ${node} is cordoned`,
+      advice: `Other nodes lead its groups until you run \`weir cluster uncordon ${node}\`.`,
+      view: "cluster",
     }
   }
 }
@@ -185,7 +230,9 @@ function* layoutFindings(cluster: Cluster, explained: boolean): Iterable<Finding
     }
   }
   const isShown = (warning: string) =>
-    cluster.tier_warnings.includes(warning) || differing.some(([, values]) => warning.endsWith(values))
+    cluster.tier_warnings.includes(warning) ||
+    cluster.node_health.some((health) => sicknessOf(health) && health.detail && warning.includes(health.detail)) ||
+    differing.some(([, values]) => warning.endsWith(values))
   for (const warning of cluster.warnings.filter((warning) => !isShown(warning))) {
     yield {
       tone: "info",
