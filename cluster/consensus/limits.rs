@@ -44,16 +44,21 @@ pub(crate) const PERMIT_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Estimated size of a response, beyond its payload and an eighth of that. A larger response requests more memory.
 pub const RESPONSE_OVERHEAD_BYTES: u64 = 4096;
 
-/// Timeout for connecting to a node.
+/// Timeout for connecting to a node, once its name is resolved.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause before a broken link reconnects.
 pub const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Interval of keep-alive probes on an idle connection between nodes.
+/// Interval of keep-alive pings on an idle connection between nodes.
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// Timeout for the response to a keep-alive probe.
+/// An idle connection is closed if not a byte arrives for this long.
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Timeout of the ping itself, which may wait behind a whole flow-control window of data.
+pub(crate) const KEEP_ALIVE_PING_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// Bytes of chunks that all snapshots from one node may have in flight, beyond one chunk each.
+pub(crate) const MAX_SNAPSHOT_WINDOW_BYTES: usize = 7 * 1024 * 1024;
 
 /// How often a caller that waits for a leader's response checks whether another replica leads meanwhile.
 pub const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -220,7 +220,9 @@ async fn discover(names: &[String], peers: &Peers) -> Discovered {
     for name in names {
         match lookup_host(name.as_str()).await {
             Ok(resolved) => addresses.extend(resolved.map(|address| address.to_string())),
-            Err(error) => discovered.missing.push(format!("{name}: {error}")),
+            Err(error) => discovered
+                .missing
+                .push(format!("{name}: DNS has not resolved it: {error}")),
         }
     }
     let responses = join_all(addresses.iter().map(|address| hello(address, peers))).await;

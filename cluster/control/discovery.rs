@@ -84,6 +84,7 @@ impl Discovery {
         // address, and perhaps newer ones of this node and the leader. The second round calls those.
         for _ in 0..2 {
             next.retain(|address| !responses.contains_key(address));
+            self.wait_for_dns(&next, &mut responses).await;
             let calls = std::mem::take(&mut next).into_iter().map(|address| async {
                 let response = self.call(&address).await;
                 (address, response)
@@ -101,10 +102,23 @@ impl Discovery {
         responses
     }
 
+    /// The checks take a node that does not respond for absent, which slow DNS must not cause.
+    async fn wait_for_dns(&self, addresses: &BTreeSet<String>, responses: &mut BTreeMap<String, HelloResult>) {
+        let before_ms = self.process.running_ms();
+        let look_ups = addresses.iter().map(|address| self.peers.until_looked_up(address));
+        futures_util::future::join_all(look_ups).await;
+        // The processes that have responded must not seem younger than this one because of the wait.
+        let waited_ms = self.process.running_ms() - before_ms;
+        for hello in responses.values_mut().flatten() {
+            hello.running_ms = hello.running_ms.saturating_add(waited_ms);
+        }
+    }
+
     async fn call(&self, address: &str) -> HelloResult {
         let request = pb::HelloRequest {
             wants_settings: false,
             caller_address: self.standing.address(),
+            is_stopping: false,
         };
         let body = request.encode_to_vec().into();
         let response = self.peers.call_at(address, Method::Hello, body, CALL_TIMEOUT);

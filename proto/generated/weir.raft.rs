@@ -204,6 +204,9 @@ pub struct SnapshotReply {
     pub received: u64,
     #[prost(bool, tag = "3")]
     pub installed: bool,
+    /// Whether several parts may be in flight. Older programs drop one that overtakes another.
+    #[prost(bool, tag = "4")]
+    pub orders_chunks: bool,
 }
 /// From cluster version 7 on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -3,6 +3,7 @@
 //! A running cluster can migrate to it: during the intermediate steps, its nodes accept both kinds of connections.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -85,6 +86,10 @@ impl Connect for Dialer {
                 }
             }
         })
+    }
+
+    fn look_up(&self, address: &str) -> Option<BoxFuture<'static, io::Result<Vec<SocketAddr>>>> {
+        Network::Tcp.look_up(address)
     }
 
     fn fails_on_tls(&self, address: &str) -> BoxFuture<'static, bool> {

@@ -68,7 +68,7 @@ impl Addresses {
 }
 
 /// Whether the meta group has recorded only that a node's address is unknown. No name below `invalid` resolves (RFC 6761).
-fn is_placeholder(address: &str) -> bool {
+pub(super) fn is_placeholder(address: &str) -> bool {
     address
         .rsplit_once(':')
         .is_some_and(|(host, _)| host.ends_with(".invalid"))

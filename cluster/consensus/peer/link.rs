@@ -1,7 +1,6 @@
 //! One stream to one node: packing frames, matching responses to requests, reconnecting.
 
 use std::collections::HashMap;
-use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,12 +15,13 @@ use tonic::transport::Endpoint;
 use weir_proto::peer::peer_client::PeerClient;
 use weir_proto::peer::{Frame, Frames};
 
-use super::custom_connection::Connector;
+use super::connection::{Connector, ReceiptDue, WatchedConnection};
 use super::method::{CallError, Method, Status, TrafficClass};
+use super::names::Names;
 use super::pieces::{self, Joiner, Packed};
 use super::screen::{self, Screen};
 use crate::limits::{
-    CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_FRAMES_IN_FLIGHT,
+    CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_PING_TIMEOUT, MAX_FRAMES_BYTES, MAX_FRAMES_IN_FLIGHT,
     MAX_MESSAGE_BYTES, RECONNECT_PAUSE,
 };
 use crate::peer::Network;
@@ -36,6 +36,9 @@ pub(super) const TRAFFIC_CLASS_HEADER: &str = "weir-lane";
 pub(super) const RUNNING_HEADER: &str = "weir-rules";
 pub(super) const VERSIONS_HEADER: &str = "weir-versions";
 
+/// Why a connection to a last known address is given up.
+const OUTDATED: &str = "DNS has a new address for its name";
+
 /// The identity that a node sends when it connects, and the means to connect.
 #[derive(Clone)]
 pub(super) struct Introduction {
@@ -45,18 +48,23 @@ pub(super) struct Introduction {
     pub(super) versions: Arc<Compatibility>,
     /// How this node opens connections.
     pub(super) network: Network,
+    pub(super) names: Arc<Names>,
     /// Notified when a connection breaks.
     pub(super) broken: Arc<Notify>,
     pub(super) screen: Arc<dyn Screen>,
 }
 
-/// A request in the queue, with its share of the queue's bytes.
+/// Receives the response to a request. Fails if the stream breaks.
+pub(super) type PendingResponse = oneshot::Receiver<Result<Bytes, CallError>>;
+
+/// A request in the queue.
 struct Outgoing {
     frame: Frame,
     /// Follows the frame's body.
     tail: Bytes,
     response: oneshot::Sender<Result<Bytes, CallError>>,
-    permit: OwnedSemaphorePermit,
+    /// Its share of the queue's bytes. A probe has none.
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 /// A stream to one node, which reconnects whenever it breaks. Its task ends when the last handle is dropped.
@@ -70,8 +78,7 @@ impl Link {
     /// Opens a link for up to `max_bytes` of unanswered requests. Must be called within a runtime.
     pub(super) fn open(location: &str, class: TrafficClass, introduction: Introduction, max_bytes: usize) -> Self {
         let (queue, outgoing) = mpsc::channel(class.slots());
-        let uri = format!("http://{location}");
-        tokio::spawn(run(uri, class, introduction, outgoing));
+        tokio::spawn(run(location.to_owned(), class, introduction, outgoing));
         Self {
             queue,
             permit: Arc::new(Semaphore::new(max_bytes)),
@@ -79,17 +86,8 @@ impl Link {
         }
     }
 
-    /// Queues a request. Returns the receiver of its response.
-    pub(super) fn start(&self, frame: Frame) -> Result<oneshot::Receiver<Result<Bytes, CallError>>, CallError> {
-        self.start_with_tail(frame, Bytes::new())
-    }
-
-    /// As [`Self::start`], for a body that ends with `tail`. That must be [large](pieces::is_large), and is not copied.
-    pub(super) fn start_with_tail(
-        &self,
-        frame: Frame,
-        tail: Bytes,
-    ) -> Result<oneshot::Receiver<Result<Bytes, CallError>>, CallError> {
+    /// Queues a request whose body ends with `tail`. That is empty or [large](pieces::is_large), and is not copied.
+    pub(super) fn start(&self, frame: Frame, tail: Bytes) -> Result<PendingResponse, CallError> {
         // A request of any size fits, and leaves room for small ones.
         let most = self.max_bytes - self.max_bytes / 4;
         let bytes = u32::try_from((frame.body.len() + tail.len()).clamp(1, most)).unwrap_or(u32::MAX);
@@ -100,18 +98,43 @@ impl Link {
             frame,
             tail,
             response,
-            permit,
+            permit: Some(permit),
         };
         self.queue.try_send(outgoing).map_err(|_| CallError::Overloaded)?;
         Ok(receiver)
     }
+
+    /// Waits until all earlier requests have arrived, and all responses that were ready by then, or until the stream breaks.
+    ///
+    /// A probe is a request without a method, which every release refuses at once. Both directions keep their order.
+    pub(super) fn probe(&self) -> impl Future<Output = ()> + use<> {
+        let queue = self.queue.clone();
+        async move {
+            let (response, refusal) = oneshot::channel();
+            let probe = Outgoing {
+                frame: Frame::default(),
+                tail: Bytes::new(),
+                response,
+                permit: None,
+            };
+            let _ = queue.send(probe).await;
+            // A sender would keep the link's task running.
+            drop(queue);
+            let _ = refusal.await;
+        }
+    }
 }
 
 /// Runs a link until its last handle is dropped.
-async fn run(uri: String, class: TrafficClass, introduction: Introduction, mut outgoing: mpsc::Receiver<Outgoing>) {
+async fn run(
+    location: String,
+    class: TrafficClass,
+    introduction: Introduction,
+    mut outgoing: mpsc::Receiver<Outgoing>,
+) {
     while let Some(first) = outgoing.recv().await {
-        if let Err(error) = exchange(&uri, class, &introduction, first, &mut outgoing).await {
-            tracing::debug!(uri, class = class.name(), %error, "connection to a peer lost");
+        if let Err(error) = exchange(&location, class, &introduction, first, &mut outgoing).await {
+            tracing::debug!(location, class = class.name(), %error, "connection to a peer lost");
             // During the pause, requests fail at once instead of waiting for their deadlines.
             let pause = tokio::time::sleep(RECONNECT_PAUSE);
             tokio::pin!(pause);
@@ -134,39 +157,54 @@ fn refuse(outgoing: Outgoing, error: CallError) {
 
 /// Why there is no connection. If only the process has ended, its machine refuses the connection. If the machine is down or
 /// cut off, there is no response at all.
-fn connect_error(error: &(dyn Error + 'static)) -> CallError {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
-        if let Some(io_error) = error.downcast_ref::<io::Error>()
-            && io_error.kind() == io::ErrorKind::ConnectionRefused
-        {
-            return CallError::Absent(error.to_string());
-        }
-        cause = error.source();
+fn connect_error(error: io::Error) -> CallError {
+    match error.kind() {
+        io::ErrorKind::ConnectionRefused => CallError::Absent(error.to_string()),
+        _ => unreachable(error),
     }
-    CallError::Unreachable(error.to_string())
+}
+
+fn unreachable(reason: impl ToString) -> CallError {
+    CallError::Unreachable(reason.to_string())
 }
 
 /// Connects and exchanges frames, starting with `first`, until the stream breaks.
 async fn exchange(
-    uri: &str,
+    location: &str,
     class: TrafficClass,
     introduction: &Introduction,
     first: Outgoing,
     outgoing: &mut mpsc::Receiver<Outgoing>,
 ) -> Result<(), CallError> {
+    let Introduction { names, network, .. } = introduction;
     let (frames, sent) = mpsc::channel::<Packed>(4);
-    let opened = tokio::time::timeout(CONNECT_TIMEOUT, open(uri, class, introduction, sent)).await;
-    let opened = opened.unwrap_or_else(|_| Err(CallError::Unreachable("connecting timed out".to_owned())));
-    let (responses, node) = match opened {
+    let opening = async {
+        let resolved = names.resolve(network, location).await.map_err(unreachable)?;
+        let connecting = async {
+            let connection = network.connect_any(&resolved.addresses).await.map_err(connect_error)?;
+            open(WatchedConnection::new(connection), location, class, introduction, sent).await
+        };
+        let opened = tokio::select! {
+            biased;
+            opened = tokio::time::timeout(CONNECT_TIMEOUT, connecting) => opened,
+            () = names.until_outdated(network, location, &resolved) => return Err(unreachable(OUTDATED)),
+        };
+        let stream = opened.map_err(|_| unreachable("connecting timed out"))??;
+        Ok((stream, resolved))
+    };
+    let (stream, resolved) = match opening.await {
         Ok(opened) => opened,
         Err(error) => {
             refuse(first, error.clone());
             return Err(error);
         }
     };
-    let waiting = PendingCalls::new(Arc::clone(&introduction.screen), node);
-    let ended = exchange_frames(frames, responses, waiting, first, outgoing).await;
+    let waiting = PendingCalls::new(Arc::clone(&introduction.screen), stream.node);
+    let ended = tokio::select! {
+        biased;
+        () = names.until_outdated(network, location, &resolved) => Err(OUTDATED.to_owned()),
+        ended = exchange_frames(frames, stream, waiting, first, outgoing) => ended,
+    };
     if ended.is_err() {
         introduction.broken.notify_one();
     }
@@ -176,11 +214,13 @@ async fn exchange(
 /// Exchanges frames on an open stream.
 async fn exchange_frames(
     frames: mpsc::Sender<Packed>,
-    mut responses: Responses,
+    stream: OpenStream,
     mut waiting: PendingCalls,
     first: Outgoing,
     outgoing: &mut mpsc::Receiver<Outgoing>,
 ) -> Result<(), String> {
+    let mut responses = stream.responses;
+    let mut receipt_due = std::pin::pin!(stream.receipt_due.notified());
     let mut next = Some(first);
     let mut was_shared = false;
     loop {
@@ -206,33 +246,44 @@ async fn exchange_frames(
                 None => return Ok(()),
             },
             response = responses.message() => waiting.complete_calls(response)?,
+            () = &mut receipt_due => {
+                receipt_due.set(stream.receipt_due.notified());
+                // If the queue is full, its messages serve as well.
+                let _ = frames.try_send(waiting.receipt());
+            }
         }
     }
 }
 
 type Responses = tonic::Streaming<Frames>;
 
-/// Opens a stream. Also returns the id of the node at its other end, or 0 if that has not named itself.
+/// A stream that the other node has accepted.
+struct OpenStream {
+    responses: Responses,
+    /// The node at the other end, or 0 if that has not named itself.
+    node: u64,
+    receipt_due: ReceiptDue,
+}
+
+/// Opens a stream on a new connection.
 async fn open(
-    uri: &str,
+    connection: WatchedConnection,
+    location: &str,
     class: TrafficClass,
     introduction: &Introduction,
     sent: mpsc::Receiver<Packed>,
-) -> Result<(Responses, u64), CallError> {
-    let endpoint = Endpoint::from_shared(uri.to_owned()).map_err(|error| connect_error(&error))?;
+) -> Result<OpenStream, CallError> {
+    let uri = format!("http://{location}");
+    let endpoint = Endpoint::from_shared(uri.clone()).map_err(unreachable)?;
     let endpoint = endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_timeout(KEEP_ALIVE_PING_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(8 << 20)
-        .initial_connection_window_size(16 << 20)
-        .tcp_nodelay(true);
-    let channel = match &introduction.network {
-        Network::Tcp => endpoint.connect().await,
-        Network::Other(network) => endpoint.connect_with_connector(Connector(Arc::clone(network))).await,
-    };
-    let channel = channel.map_err(|error| connect_error(&error))?;
+        .initial_connection_window_size(16 << 20);
+    let receipt_due = connection.receipt_due();
+    let channel = endpoint.connect_with_connector(Connector(Some(connection))).await;
+    let channel = channel.map_err(unreachable)?;
     let mut client = PeerClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -270,7 +321,11 @@ async fn open(
     // The first request must not leave a node that this one has seen further on.
     let sender = screen::read_header(response.metadata());
     introduction.screen.admits(sender.as_ref());
-    Ok((response.into_inner(), sender.map_or(0, |sender| sender.node)))
+    Ok(OpenStream {
+        responses: response.into_inner(),
+        node: sender.map_or(0, |sender| sender.node),
+        receipt_due,
+    })
 }
 
 /// Requests that were sent and have no response yet. Dropping this fails all of them as broken.
@@ -288,7 +343,7 @@ struct PendingCalls {
 struct PendingCall {
     response: oneshot::Sender<Result<Bytes, CallError>>,
     passes_screens: bool,
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl PendingCalls {
@@ -300,6 +355,18 @@ impl PendingCalls {
             joiner: Joiner::default(),
             screen,
             node,
+        }
+    }
+
+    /// A message without frames, which shows the other node that its bytes arrive.
+    fn receipt(&self) -> Packed {
+        let message = Frames {
+            sender: self.screen.describe(self.node),
+            ..Frames::default()
+        };
+        Packed {
+            message,
+            tail: Bytes::new(),
         }
     }
 

@@ -215,6 +215,12 @@ impl TrafficClass {
         }
     }
 
+    /// Whether the time that requests and responses travel is exempt from their timeouts. The other classes have small
+    /// messages, or the deadline of a client's write.
+    pub(super) fn is_for_transfers(self) -> bool {
+        matches!(self, Self::Bulk | Self::Read | Self::Snapshot)
+    }
+
     /// Most requests of one stream that may be queued by the sender, and most that may be in flight on the receiver.
     pub(super) fn slots(self) -> usize {
         match self {

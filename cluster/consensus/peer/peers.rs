@@ -6,15 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use weir_proto::peer::Frame;
 
 use super::addresses::Addresses;
+use super::call::Call;
 use super::link::{Introduction, Link};
 use super::method::{CallError, Method, TrafficClass};
 use super::reachability::Reachability;
 use super::screen::{Screen, no_screen};
-use crate::limits::MAX_WAITING_FRAME_BYTES;
+use crate::limits::{MAX_SNAPSHOT_WINDOW_BYTES, MAX_WAITING_FRAME_BYTES};
 use crate::peer::Network;
 use crate::version::Compatibility;
 
@@ -49,6 +52,7 @@ pub struct Peers {
     addresses: Arc<Addresses>,
     links: Mutex<HashMap<(String, TrafficClass), Arc<Link>>>,
     link_bytes: usize,
+    snapshot_budget: Semaphore,
     reachability: Reachability,
 }
 
@@ -68,12 +72,14 @@ impl Peers {
                 node,
                 versions,
                 network,
+                names: Arc::default(),
                 broken: reachability.broken(),
                 screen: no_screen(),
             },
             addresses,
             links: Mutex::default(),
             link_bytes: MAX_WAITING_FRAME_BYTES,
+            snapshot_budget: Semaphore::new(MAX_SNAPSHOT_WINDOW_BYTES),
             reachability,
         }
     }
@@ -85,14 +91,27 @@ impl Peers {
             node,
             network,
             versions,
+            names,
             ..
         } = self.introduction.clone();
-        Self::new(cluster, node, Arc::clone(&self.addresses), network, versions)
+        let mut peers = Self::new(cluster, node, Arc::clone(&self.addresses), network, versions);
+        peers.introduction.names = names;
+        peers
     }
 
     /// Limits the bytes of unanswered requests on each link.
     pub fn with_link_bytes(self, link_bytes: usize) -> Self {
-        Self { link_bytes, ..self }
+        let snapshot_budget = Semaphore::new(MAX_SNAPSHOT_WINDOW_BYTES.min(link_bytes / 4));
+        Self {
+            link_bytes,
+            snapshot_budget,
+            ..self
+        }
+    }
+
+    /// See [`MAX_SNAPSHOT_WINDOW_BYTES`]. A node with little memory has less.
+    pub(crate) fn snapshot_budget(&self) -> &Semaphore {
+        &self.snapshot_budget
     }
 
     /// See [`Self::with_link_bytes`].
@@ -117,6 +136,9 @@ impl Peers {
     }
 
     /// Sends a request, and waits for the response.
+    ///
+    /// For log entries, reads and snapshots, `timeout` leaves out the time that the request and the response travel. Such a
+    /// call fails when the other node is late with its work, or when the connection has been silent for a few seconds.
     pub async fn call(
         &self,
         address: Address,
@@ -160,13 +182,13 @@ impl Peers {
             body,
         };
         let started = match self.addresses.get(address.node) {
-            Some(location) => self.link(&location, class).start_with_tail(frame, tail),
+            Some(location) => self.start_at(&location, class, frame, tail),
             None => Err(CallError::Unreachable(format!(
                 "the address of node {} is not known",
                 address.node
             ))),
         };
-        finish(started, timeout)
+        async move { started?.finish(timeout).await }
     }
 
     /// Calls a node of which only the address is known.
@@ -182,7 +204,15 @@ impl Peers {
             body,
             ..Frame::default()
         };
-        finish(self.link(location, TrafficClass::Control).start(frame), timeout).await
+        let call = self.start_at(location, TrafficClass::Control, frame, Bytes::new())?;
+        call.finish(timeout).await
+    }
+
+    /// Waits until DNS has responded at least once for `location`. Until then, a call that fails says nothing about the node
+    /// there.
+    pub async fn until_looked_up(&self, location: &str) {
+        let Introduction { names, network, .. } = &self.introduction;
+        names.until_looked_up(network, location).await;
     }
 
     /// Where this node reaches another one.
@@ -194,7 +224,20 @@ impl Peers {
     /// Whether a process at this address responds, but with a TLS error.
     #[doc(hidden)]
     pub async fn fails_on_tls(&self, location: &str) -> bool {
-        self.introduction.network.fails_on_tls(location).await
+        let Introduction { names, network, .. } = &self.introduction;
+        let Ok(resolved) = names.resolve(network, location).await else {
+            return false;
+        };
+        let failures = join_all(resolved.addresses.iter().map(|address| network.fails_on_tls(address)));
+        failures.await.contains(&true)
+    }
+
+    fn start_at(&self, location: &str, class: TrafficClass, frame: Frame, tail: Bytes) -> Result<Call, CallError> {
+        let link = self.link(location, class);
+        Ok(Call {
+            response: link.start(frame, tail)?,
+            transfer_link: class.is_for_transfers().then(|| Arc::downgrade(&link)),
+        })
     }
 
     /// Links are keyed by address, so a node that moved gets new ones.
@@ -204,15 +247,5 @@ impl Peers {
             .entry((location.to_owned(), class))
             .or_insert_with(|| Arc::new(Link::open(location, class, self.introduction.clone(), self.link_bytes)));
         Arc::clone(link)
-    }
-}
-
-type Started = Result<tokio::sync::oneshot::Receiver<Result<Bytes, CallError>>, CallError>;
-
-async fn finish(started: Started, timeout: Duration) -> Result<Bytes, CallError> {
-    match tokio::time::timeout(timeout, started?).await {
-        Ok(Ok(response)) => response,
-        Ok(Err(_)) => Err(CallError::Broken),
-        Err(_) => Err(CallError::Timeout),
     }
 }

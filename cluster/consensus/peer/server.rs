@@ -16,17 +16,17 @@ use weir_budget::Room;
 use weir_proto::peer::peer_server::{Peer, PeerServer};
 use weir_proto::peer::{Frame, Frames, Sender};
 
-use super::custom_connection::CustomConnection;
+use super::connection::{ReceiptDue, WatchedConnection};
 use super::link::{CLUSTER_HEADER, NODE_HEADER, RUNNING_HEADER, TRAFFIC_CLASS_HEADER, VERSIONS_HEADER};
 use super::memory_permit::{Budgets, MemoryPermit};
 use super::method::{Method, Status, TrafficClass};
 use super::pieces::{self, Joiner, Packed};
 use super::screen::{self, Screen, no_screen};
 use crate::limits::{
-    COPIES_OF_WRITE, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES,
-    MAX_WAITING_REFUSALS,
+    COPIES_OF_WRITE, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_PING_TIMEOUT, MAX_FRAMES_BYTES, MAX_MESSAGE_BYTES,
+    MAX_RESPONSE_BYTES, MAX_WAITING_REFUSALS,
 };
-use crate::peer::PeerListener;
+use crate::peer::{Connection, PeerListener};
 use crate::version::{Compatibility, PeerVersions};
 
 /// Handles the requests of all streams.
@@ -139,25 +139,26 @@ pub async fn serve<D: Dispatch>(
     .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let server = Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_PING_TIMEOUT))
         .initial_stream_window_size(8 << 20)
         .initial_connection_window_size(16 << 20)
         .add_service(service);
     let stop = async move {
         let _ = stop.wait_for(|stopped| *stopped).await;
     };
-    match listener {
+    let incoming = match listener {
         PeerListener::Tcp(listener) => {
             // The server's own setting applies only to listeners that it opens itself. Without TCP_NODELAY, responses
             // wait up to 40 ms for the acknowledgement of earlier ones.
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-            server.serve_with_incoming_shutdown(incoming, stop).await
+            incoming
+                .map_ok(|stream| Box::new(stream) as Box<dyn Connection>)
+                .boxed()
         }
-        PeerListener::Other(incoming) => {
-            let incoming = incoming.map_ok(CustomConnection);
-            server.serve_with_incoming_shutdown(incoming, stop).await
-        }
-    }
+        PeerListener::Other(incoming) => incoming,
+    };
+    let incoming = incoming.map_ok(WatchedConnection::new);
+    server.serve_with_incoming_shutdown(incoming, stop).await
 }
 
 fn header<'a>(headers: &'a MetadataMap, name: &str) -> &'a str {
@@ -211,7 +212,11 @@ impl<D: Dispatch> Peer for Service<D> {
         };
         let introduction = caller.describe();
         let in_pieces = pieces::is_announced(request.metadata());
-        let receiver = caller.clone();
+        let outbox = Outbox {
+            ready,
+            receiver: caller.clone(),
+            receipt_due: request.extensions().get::<ReceiptDue>().cloned().unwrap_or_default(),
+        };
         let mut stopped = self.stopped.clone();
         tokio::spawn(async move {
             tokio::select! {
@@ -221,18 +226,7 @@ impl<D: Dispatch> Peer for Service<D> {
             }
         });
         // The transport takes messages here, one at a time, as fast as it can send them.
-        let messages = stream::unfold((ready, receiver), |(mut ready, receiver)| async {
-            let frames = pack(&mut ready).await?;
-            // Described last, so that the journal's position covers the entries that these responses acknowledge.
-            let sender = receiver.describe();
-            let message = Frames {
-                frames,
-                sender,
-                piece: None,
-            };
-            let tail = Bytes::new();
-            Some((Packed { message, tail }, (ready, receiver)))
-        });
+        let messages = stream::unfold(outbox, |mut outbox| async move { Some((outbox.next().await?, outbox)) });
         let messages = messages.flat_map(move |packed| stream::iter(packed.cut(in_pieces)));
         let mut response = Response::new(messages.map(Ok).fuse().boxed());
         pieces::announce(response.metadata_mut());
@@ -240,6 +234,33 @@ impl<D: Dispatch> Peer for Service<D> {
             screen::write_header(response.metadata_mut(), &sender);
         }
         Ok(response)
+    }
+}
+
+/// What a stream has to send.
+struct Outbox {
+    ready: mpsc::Receiver<QueuedReply>,
+    receiver: Caller,
+    receipt_due: ReceiptDue,
+}
+
+impl Outbox {
+    /// The next message: responses, or a receipt.
+    async fn next(&mut self) -> Option<Packed> {
+        let frames = tokio::select! {
+            biased;
+            first = self.ready.recv() => pack(first?, &mut self.ready).await,
+            () = self.receipt_due.notified() => Vec::new(),
+        };
+        // Described last, so that the journal's position covers the entries that these responses acknowledge.
+        let sender = self.receiver.describe();
+        let message = Frames {
+            frames,
+            sender,
+            piece: None,
+        };
+        let tail = Bytes::new();
+        Some(Packed { message, tail })
     }
 }
 
@@ -351,6 +372,7 @@ async fn receive(
                 }
                 Some(method) if is_member || method.is_for_non_members() => incoming.take(method, frame, reply),
                 Some(_) => reply.send(Status::Unavailable, Bytes::new()).await,
+                // Probes rely on this response.
                 None => reply.send(Status::Malformed, Bytes::new()).await,
             }
         }
@@ -358,8 +380,7 @@ async fn receive(
 }
 
 /// Packs responses that are ready at the same time into one message, and releases their slots and memory permits.
-async fn pack(ready: &mut mpsc::Receiver<QueuedReply>) -> Option<Vec<Frame>> {
-    let first = ready.recv().await?;
+async fn pack(first: QueuedReply, ready: &mut mpsc::Receiver<QueuedReply>) -> Vec<Frame> {
     // Each unanswered request holds a sender, as does `Admission`. Yielding lets those that are nearly done join in.
     if ready.sender_strong_count() > 1 {
         tokio::task::yield_now().await;
@@ -372,5 +393,5 @@ async fn pack(ready: &mut mpsc::Receiver<QueuedReply>) -> Option<Vec<Frame>> {
         bytes += next.frame.body.len();
         frames.push(next.frame);
     }
-    Some(frames)
+    frames
 }

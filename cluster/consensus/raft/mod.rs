@@ -20,7 +20,8 @@
 //! | `network` | messages to other replicas |
 //! | `pipeline` | append requests in flight to one replica, and the order of their responses |
 //! | `serve` | messages from other replicas |
-//! | `snapshot` | sending and receiving snapshots in chunks |
+//! | `snapshot` | taking snapshots, and receiving them in chunks |
+//! | `snapshot_sender` | sending one, with several chunks in flight |
 //! | `gate` | cuts a replica off from callers and from the network before its shutdown |
 //! | `mark` | a marker file for a state that came from a snapshot |
 //! | `encode` | encoding of messages and records |
@@ -56,6 +57,7 @@ mod runtime;
 mod serve;
 mod settings;
 mod snapshot;
+mod snapshot_sender;
 mod state_machine;
 #[doc(hidden)]
 pub mod testing;
@@ -69,7 +71,7 @@ pub use mark::SnapshotMark;
 pub use members::ExpectedMembership;
 pub use recover::RECOVERY_LEADER;
 pub use replica::{
-    ADVICE, LeaderHint, OpenReplicaError, Replica, ReplicaOptions, ReplicaStatus, ReplicaView, WriteError, WriteOutcome,
+    ADVICE, LeaderHint, LogProgress, OpenReplicaError, Replica, ReplicaOptions, ReplicaStatus, ReplicaView, WriteError, WriteOutcome,
 };
 pub use replicated_state::{
     ApplyResult, LogEntry, PendingCheckpoint, PendingHash, Position, ReplicatedState, SnapshotSink, SnapshotSource,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either};
 use futures_util::stream::BoxStream;
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
@@ -17,7 +17,6 @@ use openraft::raft::{
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use prost::Message;
-use tokio::time::Instant;
 use weir_mutant::Mutant;
 use weir_proto::raft as pb;
 
@@ -25,19 +24,18 @@ use super::encode::{self, Malformed};
 use super::gate::Gate;
 use super::log_store::LogStore;
 use super::pipeline::{Responses, Sent};
-use super::snapshot;
+use super::snapshot_sender::{SendError, SnapshotSender};
 use super::state_machine::SnapshotData;
 use super::types::{LogId, Member, TypeConfig, Vote};
 use crate::limits::FULL_RETRY_PAUSE;
 use crate::peer::{Address, CallError, Method, Peers, Status, TrafficClass};
 
-/// Timeout of an append request. It gets another second for so many bytes, as a retry would only add to the load.
+/// How long a follower may take to store the entries of a request that has arrived. It gets another second for so many bytes,
+/// as a retry would only add to the load.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 const APPEND_BYTES_PER_SECOND: usize = 4 * 1024 * 1024;
 
-/// Pause before a snapshot's chunk is sent again, and the time after which sending fails.
-const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
-const SNAPSHOT_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a follower may take to store a chunk of a snapshot.
 const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates connections from one replica to the others of its group.
@@ -113,7 +111,7 @@ fn rpc_error(peers: &Peers, node: u64, error: &CallError) -> RPCError<TypeConfig
 }
 
 impl Connection {
-    /// Sends a request at once, unless the replica has diverged. The returned future waits for the response.
+    /// Sends a request at once, unless the replica has diverged or is muted. The returned future waits for the response.
     fn start(
         &self,
         method: Method,
@@ -121,8 +119,8 @@ impl Connection {
         body: (Bytes, Bytes),
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
-        if self.log.history().has_diverged() {
-            let error = CallError::Unreachable("this replica has diverged".to_owned());
+        if self.log.history().has_diverged() || self.gate.is_muted() {
+            let error = CallError::Unreachable("this replica has diverged or is muted".to_owned());
             return Either::Left(std::future::ready(Err(error)));
         }
         Either::Right(self.peers.start_with_tail(self.address, class, method, body, timeout))
@@ -309,20 +307,15 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             let error = std::io::Error::other("a received snapshot cannot be sent on");
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         };
-        let term_bounds = self.log.history().term_bounds();
-        let mut sender = snapshot::SnapshotSender::new(&vote, &snapshot.meta, term_bounds, source);
-        let send = async {
-            loop {
-                let chunk = sender.chunk().await.map_err(|error| unreachable(&error))?;
-                let reply: pb::SnapshotReply = self.send_chunk(&chunk).await?;
-                let their_vote = encode::vote_from_pb(reply.vote.as_ref()).map_err(|error| unreachable(&error))?;
-                if reply.installed || their_vote > vote {
-                    return Ok(SnapshotResponse::new(their_vote));
-                }
-                sender.acknowledge(&reply).map_err(|error| unreachable(&error))?;
-            }
+        let head = pb::SnapshotChunk {
+            vote: Some(encode::vote_to_pb(&vote)),
+            last_log_id: snapshot.meta.last_log_id.as_ref().map(encode::log_id_to_pb),
+            membership: Some(encode::stored_to_pb(&snapshot.meta.last_membership)),
+            term_bounds: self.log.history().term_bounds(),
+            ..pb::SnapshotChunk::default()
         };
-        let send = std::pin::pin!(send);
+        let sender = SnapshotSender::new(head, source, self.peers.snapshot_budget());
+        let send = std::pin::pin!(self.send_snapshot(sender));
         let cancel = std::pin::pin!(cancel);
         match futures_util::future::select(send, cancel).await {
             Either::Left((Ok(response), _)) => Ok(response),
@@ -372,24 +365,25 @@ fn transfer_reply(
 }
 
 impl Connection {
-    /// Sends a chunk of a snapshot. Retries when the connection breaks, as the receiver keeps what it has.
-    async fn send_chunk(&self, chunk: &pb::SnapshotChunk) -> Rpc<pb::SnapshotReply> {
-        let began = Instant::now();
-        loop {
-            let sent = self
-                .call(Method::Snapshot, TrafficClass::Snapshot, chunk, SNAPSHOT_CHUNK_TIMEOUT)
-                .await;
-            match sent {
-                // The receiver has dropped its part, and a later snapshot may be smaller.
-                Err(error) if self.peers.reachability().is_full(self.address.node) => {
-                    tokio::time::sleep(FULL_RETRY_PAUSE).await;
-                    return Err(error);
-                }
-                Err(RPCError::Unreachable(_) | RPCError::Network(_)) if began.elapsed() < SNAPSHOT_RETRY_TIMEOUT => {
-                    tokio::time::sleep(SNAPSHOT_RETRY_PAUSE).await;
-                }
-                result => return result,
+    async fn send_snapshot(&self, sender: SnapshotSender<'_>) -> Rpc<SnapshotResponse<TypeConfig>> {
+        let send_chunk = |chunk: Bytes| {
+            let body = (chunk, Bytes::new());
+            let response = self.start(Method::Snapshot, TrafficClass::Snapshot, body, SNAPSHOT_CHUNK_TIMEOUT);
+            response.boxed()
+        };
+        match sender.run(send_chunk).await {
+            Ok(reply) => {
+                let their_vote = encode::vote_from_pb(reply.vote.as_ref()).map_err(|error| unreachable(&error))?;
+                Ok(SnapshotResponse::new(their_vote))
             }
+            Err(SendError::Call(error)) => {
+                let error = rpc_error(&self.peers, self.address.node, &error);
+                if self.peers.reachability().is_full(self.address.node) {
+                    tokio::time::sleep(FULL_RETRY_PAUSE).await;
+                }
+                Err(error)
+            }
+            Err(error) => Err(unreachable(&error)),
         }
     }
 }

@@ -20,10 +20,9 @@ use super::acks::Acks;
 use super::encode::{self, Malformed};
 use super::gate::Gate;
 use super::replica::{Replica, WeirRaft};
-use super::snapshot::Received;
+use super::snapshot::{Received, receive_in_order};
 use super::state_machine::{SnapshotData, is_full};
 use super::types::{LogId, SnapshotMeta, TypeConfig, Vote};
-use crate::blocking::blocking;
 use crate::peer::{Method, Reply, Status, TrafficClass};
 
 type Response = (Status, Bytes);
@@ -363,19 +362,14 @@ impl Replica {
             last_log_id: encode::maybe_log_id(chunk.last_log_id.as_ref())?,
             last_membership: encode::stored_from_pb(&chunk.membership.clone().unwrap_or_default())?,
         };
-        let receiving = self.receiving();
-        let machine = self.machine();
-        let taken = blocking(move || {
-            let mut receiving = receiving.lock();
-            receiving.take(&*machine, chunk)
-        });
         let mut reply = pb::SnapshotReply {
             vote: Some(encode::vote_to_pb(&vote)),
+            orders_chunks: true,
             ..pb::SnapshotReply::default()
         };
-        match taken.await {
-            Ok(Ok(Received::More(received))) => reply.received = received,
-            Ok(Ok(Received::Complete(staged))) => {
+        match receive_in_order(self.receiving(), self.machine(), chunk).await {
+            Ok(Received::More(received)) => reply.received = received,
+            Ok(Received::Complete(staged)) => {
                 let snapshot = openraft::storage::Snapshot {
                     meta,
                     snapshot: SnapshotData::Incoming(staged),
@@ -396,8 +390,7 @@ impl Replica {
                     Err(fatal) => return Ok(failed(&fatal)),
                 }
             }
-            Ok(Err(error)) if is_full(&error) => return Ok((Status::StorageFull, Bytes::new())),
-            Ok(Err(error)) => return Ok(failed(&error)),
+            Err(error) if is_full(&error) => return Ok((Status::StorageFull, Bytes::new())),
             Err(error) => return Ok(failed(&error)),
         }
         Ok((Status::Done, reply.encode_to_vec().into()))

@@ -1,22 +1,21 @@
-//! Sending and receiving snapshots in chunks.
+//! Taking snapshots, and receiving them in chunks.
 //!
 //! Each chunk has its offset. The receiver takes the chunk that continues what it has, and responds with the number of
-//! bytes received. So a broken connection costs one chunk. A replica receives one snapshot at a time. Another one has
-//! to wait until that is complete or given up, unless a later leader sends it.
+//! bytes received. So a broken connection costs only the chunks in flight. A replica receives one snapshot at a time.
+//! Another one has to wait until that is complete or given up, unless a later leader sends it.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::time::Instant;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 use weir_proto::raft as pb;
 
-use super::encode;
 use super::replica::Replica;
 use super::replicated_state::{ReplicatedState, SnapshotSink, SnapshotSource, Staged};
 use super::state_machine::SnapshotData;
-use super::types::{SnapshotMeta, Vote};
 use crate::blocking::blocking;
 
 /// Approximate size of a chunk.
@@ -49,76 +48,24 @@ impl Replica {
     }
 }
 
-/// A snapshot that is being sent.
-pub(super) struct SnapshotSender {
-    source: Arc<dyn SnapshotSource>,
-    head: pb::SnapshotChunk,
-    current: Option<(Bytes, Option<Bytes>)>,
-    cursor: Bytes,
-    offset: u64,
-    started: Instant,
-}
-
-impl SnapshotSender {
-    pub(super) fn new(
-        vote: &Vote,
-        meta: &SnapshotMeta,
-        term_bounds: Vec<pb::LogId>,
-        source: Arc<dyn SnapshotSource>,
-    ) -> Self {
-        Self {
-            source,
-            head: pb::SnapshotChunk {
-                vote: Some(encode::vote_to_pb(vote)),
-                last_log_id: meta.last_log_id.as_ref().map(encode::log_id_to_pb),
-                membership: Some(encode::stored_to_pb(&meta.last_membership)),
-                term_bounds,
-                ..pb::SnapshotChunk::default()
-            },
-            current: None,
-            cursor: Bytes::new(),
-            offset: 0,
-            started: Instant::now(),
+/// Receives a chunk after those before it. Each has a task of its own, so it may have overtaken them.
+pub(super) async fn receive_in_order(
+    receiver: Arc<Mutex<SnapshotReceiver>>,
+    machine: Arc<dyn ReplicatedState>,
+    chunk: pb::SnapshotChunk,
+) -> io::Result<Received> {
+    let watched = Arc::clone(&receiver);
+    let last_log_id = chunk.last_log_id;
+    // The lock is held while a chunk is written.
+    let progress = blocking(move || watched.lock().progress_of(last_log_id)).await?;
+    if let Some(mut progress) = progress {
+        while *progress.borrow_and_update() < chunk.offset {
+            let Ok(Ok(())) = timeout(RECEIVE_TIMEOUT, progress.changed()).await else {
+                break;
+            };
         }
     }
-
-    /// The next chunk to send. Waits as long as the rate limit requires.
-    pub(super) async fn chunk(&mut self) -> io::Result<pb::SnapshotChunk> {
-        let due = Duration::from_millis(self.offset.saturating_mul(1000) / BYTES_PER_SECOND);
-        tokio::time::sleep(due.saturating_sub(self.started.elapsed())).await;
-        if self.current.is_none() {
-            let source = Arc::clone(&self.source);
-            let cursor = self.cursor.clone();
-            let chunk = blocking(move || source.chunk(&cursor, CHUNK_BYTES)).await;
-            self.current = Some(chunk??);
-        }
-        let (data, next) = self.current.clone().unwrap_or_default();
-        Ok(pb::SnapshotChunk {
-            offset: self.offset,
-            crc32c: crc32c::crc32c(&data),
-            last: next.is_none(),
-            data,
-            ..self.head.clone()
-        })
-    }
-
-    /// Advances past the current chunk, if the receiver has it.
-    pub(super) fn acknowledge(&mut self, reply: &pb::SnapshotReply) -> io::Result<()> {
-        let Some((data, next)) = &self.current else {
-            return Ok(());
-        };
-        let end = self.offset + data.len() as u64;
-        match next {
-            Some(next) if reply.received == end => {
-                self.cursor = next.clone();
-                self.offset = end;
-                self.current = None;
-                Ok(())
-            }
-            _ if reply.received == self.offset => Ok(()),
-            _ => Err(io::Error::other("the receiver restarted the snapshot")),
-        }
-    }
+    blocking(move || receiver.lock().take(&*machine, chunk)).await?
 }
 
 /// Receives snapshots for a replica, one at a time.
@@ -132,7 +79,7 @@ struct PartialSnapshot {
     /// Term of the leader that sends it, and the time of its last chunk.
     term: u64,
     seen_at: Instant,
-    received: u64,
+    received: watch::Sender<u64>,
     sink: Box<dyn SnapshotSink>,
 }
 
@@ -155,6 +102,12 @@ impl SnapshotReceiver {
             .is_none_or(|partial| term > partial.term || partial.seen_at.elapsed() >= RECEIVE_TIMEOUT)
     }
 
+    /// Watches how many bytes of this snapshot have arrived, if it is being received.
+    fn progress_of(&self, last_log_id: Option<pb::LogId>) -> Option<watch::Receiver<u64>> {
+        let partial = self.partial.as_ref()?;
+        (partial.last_log_id == last_log_id).then(|| partial.received.subscribe())
+    }
+
     /// Receives a chunk. Blocks.
     pub(super) fn take(&mut self, machine: &dyn ReplicatedState, chunk: pb::SnapshotChunk) -> io::Result<Received> {
         if crc32c::crc32c(&chunk.data) != chunk.crc32c {
@@ -172,7 +125,7 @@ impl SnapshotReceiver {
                 last_log_id: chunk.last_log_id,
                 term,
                 seen_at: Instant::now(),
-                received: 0,
+                received: watch::Sender::new(0),
                 sink: machine.receive()?,
             });
         }
@@ -189,12 +142,13 @@ impl SnapshotReceiver {
                 _ => Ok(Received::More(0)),
             };
         };
-        if partial.received != chunk.offset {
-            return Ok(Received::More(partial.received));
+        let expected = *partial.received.borrow();
+        if expected != chunk.offset {
+            return Ok(Received::More(expected));
         }
-        partial.received += chunk.data.len() as u64;
+        let received = expected + chunk.data.len() as u64;
+        partial.received.send_replace(received);
         partial.seen_at = Instant::now();
-        let received = partial.received;
         let is_last = chunk.last;
         if let Err(error) = partial.sink.put(chunk.data) {
             self.partial = None;

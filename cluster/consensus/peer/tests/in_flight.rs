@@ -66,6 +66,7 @@ impl World {
             node: 2,
             versions: Arc::default(),
             network: Network::Tcp,
+            names: Arc::default(),
             broken: Arc::default(),
         };
         Self {
@@ -80,7 +81,7 @@ impl World {
             method: method as u32,
             ..Frame::default()
         };
-        self.link.start(frame).unwrap()
+        self.link.start(frame, Bytes::new()).unwrap()
     }
 
     /// Sends requests that stay in flight.

@@ -45,6 +45,7 @@ async fn server_refuses_other_clusters_and_versions() {
             node: 2,
             versions: Arc::new(Compatibility::new(versions)),
             network: Network::Tcp,
+            names: Arc::default(),
             broken: Arc::default(),
         };
         let link = Link::open(
@@ -57,7 +58,7 @@ async fn server_refuses_other_clusters_and_versions() {
             method: method as u32,
             ..Frame::default()
         };
-        link.start(frame).unwrap().await.unwrap()
+        link.start(frame, Bytes::new()).unwrap().await.unwrap()
     };
     let yes = Ok(Bytes::from_static(b"yes"));
     assert_eq!(ask("ours", Versions::KNOWN, Method::Read).await, yes);

@@ -10,6 +10,7 @@ mod read_index;
 mod recover;
 mod rounds;
 mod skipped_snapshot;
+mod snapshot_window;
 mod stalled_disk;
 mod trio;
 mod two_snapshots;

@@ -18,9 +18,8 @@ use weir_proto::raft as pb;
 use super::confirmation::{CLUSTER, KEY, PATIENCE};
 use super::full_disk::Counter;
 use crate::peer::{Method, Network, Peers, Status};
-use crate::raft::snapshot::SnapshotSender;
 use crate::raft::testing::write_unless;
-use crate::raft::types::{SnapshotMeta, Vote};
+use crate::raft::types::Vote;
 use crate::raft::{RaftSettings, Replica, ReplicaOptions, SnapshotSource, encode};
 
 /// The last entry that is appended, committed, and in the snapshot.
@@ -110,23 +109,20 @@ async fn skipped_snapshot_is_acknowledged_only_when_durable() {
     };
     timeout(PATIENCE, committed).await.unwrap();
 
-    let meta = SnapshotMeta {
-        last_log_id: encode::maybe_log_id(log_id(LAST).as_ref()).unwrap(),
-        last_membership: encode::stored_from_pb(&pb::StoredMembership::default()).unwrap(),
+    let (data, _) = OneChunk.chunk(&Bytes::new(), usize::MAX).unwrap();
+    let chunk = pb::SnapshotChunk {
+        vote: Some(leader),
+        last_log_id: log_id(LAST),
+        crc32c: crc32c::crc32c(&data),
+        data,
+        last: true,
+        ..pb::SnapshotChunk::default()
     };
     let receiver = Arc::clone(&replica);
     let mut sent = tokio::spawn(async move {
-        let mut sending = SnapshotSender::new(&vote, &meta, Vec::new(), Arc::new(OneChunk));
-        loop {
-            let chunk = sending.chunk().await.unwrap();
-            let (status, reply) = receiver.handle(Method::Snapshot, chunk.encode_to_vec().into()).await;
-            assert_eq!(status, Status::Done, "{reply:?}");
-            let reply = pb::SnapshotReply::decode(reply).unwrap();
-            if reply.installed {
-                return;
-            }
-            sending.acknowledge(&reply).unwrap();
-        }
+        let (status, reply) = receiver.handle(Method::Snapshot, chunk.encode_to_vec().into()).await;
+        assert_eq!(status, Status::Done, "{reply:?}");
+        assert!(pb::SnapshotReply::decode(reply).unwrap().installed);
     });
     let early = timeout(Duration::from_secs(1), &mut sent).await;
     assert!(
