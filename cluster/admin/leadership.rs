@@ -45,7 +45,11 @@ impl Admin {
             // A failed transfer must not expose the previous one to the balancer.
             self.pin_leader(group, leader_node, leader_node).await;
         }
-        result.map_err(|error| AdminError::Unavailable(error.to_string()))
+        result.map_err(|error| {
+            AdminError::Unavailable(format!(
+                "group {group} could not be handed to node {node}, which may be down, sick or behind: {error}"
+            ))
+        })
     }
 
     /// The node to which an operator has transferred `group` in the last ten minutes, as far as this node knows.
