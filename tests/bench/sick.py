@@ -94,6 +94,8 @@ def measure(name: str, scene: Scene) -> list[str]:
         describe_statuses(statuses.first_seen(began, healed)),
     )
     problems = [problem for backend in backends for problem in backend.problems()]
+    if not all(backend.was_flowing(began - 1, began) for backend in backends):
+        problems.append("replies paused even before the fault, so the times do not count: is the machine busy?")
     if max(reply_pauses) > WRITER_TIMEOUT_S:
         problems.append(f"a reply paused for over {WRITER_TIMEOUT_S} s")
     if append_pause > PROMISED_PAUSE_S:

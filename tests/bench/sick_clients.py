@@ -121,6 +121,12 @@ class Chats:
         starts = ([reply["began"], *follower["times"][:1]] for reply in self.replies for follower in reply["followers"])
         return max(longest_pause(start, since) for start in starts)
 
+    def was_flowing(self, since: float, until: float) -> bool:
+        """Whether every follower of a long reply got a word in this time."""
+        names = set(itertools.chain(*self.names))
+        followers = (follower for reply in self.replies if reply["name"] in names for follower in reply["followers"])
+        return all(any(since < at < until for at in follower["times"]) for follower in followers)
+
     def problems(self) -> list[str]:
         found = {f"{self.package}, {reply['name']}: {text}" for reply in self.replies for text in problems_of(reply)}
         return sorted(found)
