@@ -136,8 +136,10 @@ fn recovery_repeats_byte_for_byte() {
 /// Nine consecutive seeds have every kind of sickness, some on five nodes, and some of the meta group's leader.
 #[test]
 fn sick_node_costs_seconds() {
-    let count = (seeds() / 30 * 9).to_string();
-    let text = must_hold(&["many", "--sick=any", "--from", "1", "--count", &count]);
+    let mut text = must_hold(&["twice", "--sick=any", "--from", "9", "--count", "1"]);
+    assert!(text.contains("1 seeds twice, 0 differ"), "{text}");
+    let count = (seeds() / 30 * 8).to_string();
+    text += &must_hold(&["many", "--sick=any", "--from", "1", "--count", &count]);
     assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
     for kind in [
         "hung-disk",
@@ -152,12 +154,6 @@ fn sick_node_costs_seconds() {
     ] {
         assert!(text.contains(&format!("sick-{kind} ")), "{kind}: {text}");
     }
-}
-
-#[test]
-fn sickness_repeats_byte_for_byte() {
-    let text = must_hold(&["twice", "--sick=hung-disk", "--from", "1", "--count", "1"]);
-    assert!(text.contains("1 seeds twice, 0 differ"), "{text}");
 }
 
 #[cfg_attr(feature = "mutants", test)]
