@@ -15,11 +15,41 @@ const execute = promisify(execFile)
 const [runtime, ...flags] = process.argv.slice(2)
 const { CERTIFICATES } = process.env
 
+/** Replaces the clock and the timers of a program. Returns a function that lets time pass. */
+function useVirtualTime() {
+  const timers = new Set()
+  let now = 0
+  function add(callback, ms, repeats) {
+    const timer = { callback, ms, repeats, at: now + ms, unref() {} }
+    timers.add(timer)
+    return timer
+  }
+  const { setTimeout, setImmediate = setTimeout } = globalThis
+  performance.now = () => now
+  globalThis.setImmediate = (callback) => queueMicrotask(callback)
+  globalThis.setTimeout = (callback, ms) => add(callback, ms, false)
+  globalThis.setInterval = (callback, ms) => add(callback, ms, true)
+  globalThis.clearTimeout = globalThis.clearInterval = (timer) => timers.delete(timer)
+  return async (ms) => {
+    for (const end = now + ms; ; ) {
+      await new Promise((resolve) => setImmediate(resolve))
+      if (now === end) return
+      now = Math.min(end, ...[...timers].map(({ at }) => at))
+      for (const timer of timers) {
+        if (timer.at > now) continue
+        if (timer.repeats) timer.at += timer.ms
+        else timers.delete(timer)
+        timer.callback()
+      }
+    }
+  }
+}
+
 /** Runs a function in a process of its own, which must exit by itself. */
 async function run(program, values) {
   const file = `${randomUUID()}.mjs`
   const imports = `import assert from "node:assert/strict"; import { Weir } from "weir-client"`
-  writeFileSync(file, `${imports}; await (${program})({ Weir, token: process.env.TOKEN, ...${JSON.stringify(values)} })`)
+  writeFileSync(file, `${imports}; await (${program})({ Weir, useVirtualTime: ${useVirtualTime}, token: process.env.TOKEN, ...${JSON.stringify(values)} })`)
   const authority = `${CERTIFICATES}/ca.crt`
   await execute(runtime, [...flags, file], { timeout: 120_000, env: { ...process.env, NODE_EXTRA_CA_CERTS: authority, DENO_CERT: authority } })
 }
@@ -89,6 +119,63 @@ describe("the runtime", { concurrency: true }, () => {
     const name = newName()
     await run(program, { nodes, name })
     assert.deepEqual(await stored(name), [1, 2])
+  })
+
+  test("the checks of idle writers delay neither a message nor a keep-alive", async () => {
+    async function program({ Weir, useVirtualTime, nodes }) {
+      const pass = useVirtualTime()
+      for (const shareRequests of [false, true]) {
+        const sent = { checks: 0, writes: 0 }
+        async function fetch(url, { method }) {
+          if (url.endsWith("/bulk")) throw new TypeError("Failed to fetch")
+          sent.checks += method === "HEAD"
+          sent.writes += method === "POST"
+          const timeout = url.endsWith("/kept") ? "3" : "3600"
+          const headers = { "content-type": "application/json", "stream-next-offset": "1", "weir-writer-timeout": timeout }
+          return new Response(null, { status: 201, headers })
+        }
+        const weir = new Weir({ nodes: nodes[0], fetch, shareRequests })
+        const writers = await Promise.all([...Array(400).keys(), "kept"].map((name) => weir.writer(`${name}`, { create: {} })))
+        for (const { signal } of writers) signal.throwIfAborted()
+        // The checks begin after 400 ms, and the keep-alive is due after 600 ms.
+        await pass(600)
+        writers[399].append(1)
+        await pass(1)
+        assert.ok(sent.checks < 300)
+        assert.equal(sent.writes, 2)
+        await pass(300)
+        assert.ok(sent.checks >= 399)
+        await Promise.all(writers.map((writer) => writer.release()))
+      }
+    }
+    await run(program, { nodes })
+  })
+
+  test("a large message gets past a frozen node, and its writer keeps the stream", async () => {
+    async function program({ Weir, useVirtualTime, nodes }) {
+      const pass = useVirtualTime()
+      const headers = { "content-type": "application/json", "stream-next-offset": "1", "weir-writer-timeout": "20" }
+      const renewals = []
+      async function fetch(url, { method }) {
+        if (method === "POST" && (url.startsWith(nodes[0]) || url.endsWith("/down"))) await new Promise(() => {})
+        if (url.endsWith("/reply")) renewals.push(performance.now())
+        return new Response(null, { status: 201, headers })
+      }
+      const weir = new Weir({ nodes, fetch })
+      const message = "x".repeat(3_000_000)
+      const writer = await weir.writer("reply", { create: {} })
+      writer.append(message)
+      const append = (name) => weir.append(name, [message], { incarnation: "1", contentType: "application/json" })
+      const outcomes = []
+      for (const work of [writer.close(), append("other"), append("down")]) {
+        work.then(() => outcomes.push("stored"), ({ type }) => outcomes.push(type))
+      }
+      await pass(300_000)
+      assert.deepEqual(outcomes, ["stored", "stored", "outcome-unknown"])
+      assert.ok(renewals.slice(1).every((time, index) => time - renewals[index] < 20_000))
+      assert.ok(renewals.at(-1) < 70_000, "the keep-alives end with the writer")
+    }
+    await run(program, { nodes })
   })
 
   test("a streamed body is stored where a Request would take its name, as in Firefox", async () => {

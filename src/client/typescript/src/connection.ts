@@ -81,7 +81,9 @@ export class Connection {
   readonly hasToken: boolean
   readonly sendIntervalMs: number
   readonly shareRequests: boolean
-  readonly pacer = new Pacer()
+  readonly writePacer = new Pacer()
+  /** Checks have their own, so that no number of idle writers takes a turn from a batch or a keep-alive. */
+  readonly checkPacer = new Pacer()
   readonly throttle = new Throttle()
   readonly #timeoutMs: number
   readonly #retryForMs: number
@@ -184,7 +186,7 @@ export class Connection {
     else this.#noteFailure(target, progress)
     const hasTriedAll = isLimited || progress.failures >= this.nodes.count
     const pauseMs = hasTriedAll ? Math.max(retryAfterMs(error.headers), backoffMs(progress.failures)) : 0
-    const isTooLate = now + pauseMs >= progress.beganAt + this.#retryForMs
+    const isTooLate = now + pauseMs >= progress.beganAt + progress.uploadMs + this.#retryForMs
     if (isTooLate || (progress.isOutcomeUnknown && !mayRepeat)) {
       // If it has failed at every node, none is better.
       if (!hasTriedAll) this.nodes.followIfFailing(progress.detour)
@@ -197,6 +199,12 @@ export class Connection {
   #noteFailure({ node, sentAt }: Target, { detour }: Progress): void {
     this.nodes.noteFailure(node, detour, sentAt)
     this.#failedNodes.add(node)
+  }
+
+  /** A silent node looks like a slow upload, whose time must not use up that for the other nodes. */
+  #noteTimeout(call: Call, progress: Progress): void {
+    progress.timeouts++
+    if (progress.timeouts <= this.nodes.count) progress.uploadMs += uploadMs(call)
   }
 
   reportRetry(node: string, error: WeirError): void {
@@ -236,7 +244,7 @@ export class Connection {
     } catch (cause) {
       watchdog.end()
       call.signal?.throwIfAborted()
-      if (watchdog.hasFired) progress.timeouts++
+      if (watchdog.hasFired) this.#noteTimeout(call, progress)
       progress.isOutcomeUnknown ||= !isRead(call.method) && !wasNotSent(cause)
       return { error: unanswered(what, cause, progress) }
     }
@@ -296,8 +304,12 @@ function isSuccess({ ok, status }: Response): boolean {
   return ok || status === 304
 }
 
-function extraTimeMs({ path, body }: Call): number {
-  return /[?&]live=long-poll\b/.test(path) ? LONG_POLL_MS : (body?.length ?? 0) / UPLOAD_BYTES_PER_MS
+function extraTimeMs(call: Call): number {
+  return /[?&]live=long-poll\b/.test(call.path) ? LONG_POLL_MS : uploadMs(call)
+}
+
+function uploadMs({ body }: Call): number {
+  return (body?.length ?? 0) / UPLOAD_BYTES_PER_MS
 }
 
 async function buffered(response: Response): Promise<Response> {

@@ -15,6 +15,8 @@ export interface Source {
   detour: Detour
   /** Whether the process may exit instead of repeating the job. */
   isBackground: boolean
+  /** Whether it only asks if the stream is still open. */
+  isCheck: boolean
   /** Called for each attempt, when its request is built. Without an item, the job is dropped. */
   item(): Item | undefined
   onSuccess(result: Result): void

@@ -1,4 +1,4 @@
-// Keeps the stream of an idle writer open, and notices when somebody else closes it.
+// Keeps the stream of a writer open while that stores nothing, and notices when somebody else closes it.
 import { Template, type Result } from "./bulk.ts"
 import { closedError, isTransient } from "./errors.ts"
 import type { Detour } from "./nodes.ts"
@@ -14,6 +14,8 @@ interface WatchedWriter {
   detour: Detour
   /** Whether it has no batch to send, and has neither ended nor failed. */
   isIdle(): boolean
+  /** Whether it has a batch that has not left yet. */
+  isAboutToSend(): boolean
   /** Sends its batch at once, which counts as a keep-alive. */
   hurry(): void
   fail(error: unknown): void
@@ -67,7 +69,9 @@ export class IdleWatch {
   }
 
   #isNeeded(template: Template, now: number): boolean {
-    return this.#writer.isIdle() && (template === this.#closeCheck || this.#isKeepAliveDue(now))
+    if (template === this.#closeCheck) return this.#writer.isIdle()
+    // A batch that has left is no substitute, as its upload may take longer than the writer timeout.
+    return !this.#isStopped && !this.#writer.isAboutToSend() && this.#isKeepAliveDue(now)
   }
 
   #onSuccess(template: Template, sentAt: number, { headers = {} }: Result): void {
@@ -78,7 +82,7 @@ export class IdleWatch {
 
   #onFailure(template: Template, error: unknown): void {
     this.#underWay.delete(template)
-    // A batch that has begun meanwhile finds out for itself, and the close may be this writer's own.
+    // A batch that is under way finds out for itself, and the close may be this writer's own.
     if (!isTransient(error) && this.#writer.isIdle()) this.#writer.fail(error)
   }
 
@@ -97,13 +101,14 @@ export class IdleWatch {
   }
 
   #addJob(template: Template): void {
-    if (this.#underWay.has(template) || !this.#writer.isIdle()) return
+    if (this.#underWay.has(template) || !this.#isNeeded(template, performance.now())) return
     this.#underWay.add(template)
     let sentAt = -Infinity
     const job = this.#sender.add({
       timeoutMs: this.timeoutMs,
       detour: this.#writer.detour,
       isBackground: true,
+      isCheck: template === this.#closeCheck,
       item: () => {
         sentAt = performance.now()
         if (this.#isNeeded(template, sentAt)) return { template }

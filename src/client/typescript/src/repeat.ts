@@ -14,6 +14,8 @@ export class Progress {
   readonly detour: Detour
   failures = 0
   timeouts = 0
+  /** The time for uploads that does not count against `retryForMs`. */
+  uploadMs = 0
   isOutcomeUnknown = false
   /** Whether the last failure has led to a new token. */
   wasRenewed = false

@@ -2,6 +2,9 @@
 
 export type Timer = ReturnType<typeof setTimeout>
 
+/** Timers may fire this much too early. */
+export const TIMER_ERROR_MS = 1
+
 /** The connection pool of undici, which is the `fetch` of Node.js. */
 interface Dispatcher {
   dispatch(options: object, handler: unknown): boolean

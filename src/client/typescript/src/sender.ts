@@ -3,7 +3,8 @@ import { encodeItem } from "./bulk.ts"
 import type { Connection } from "./connection.ts"
 import { Bulk, Delivery, Job, type Source } from "./delivery.ts"
 import type { Routes } from "./routes.ts"
-import { afterThisTurn, unref, type Timer } from "./runtime.ts"
+import { afterThisTurn, TIMER_ERROR_MS, unref, type Timer } from "./runtime.ts"
+import { Singles } from "./singles.ts"
 
 /** A request waits for the one before it, so that a busy node gets fewer and larger ones, but for no longer than this. */
 const MAX_WAIT_MS = 25
@@ -11,8 +12,6 @@ const MAX_WAIT_MS = 25
 const MAX_ITEM_SIZE = 32 * 1024
 /** Pauses end at multiples of this, so that repeated jobs share requests. */
 const REPEAT_SLOT_MS = 50
-/** Timers may fire this much too early. */
-const TIMER_ERROR_MS = 1
 /** How often idle writers get a turn. */
 export const TICK_MS = 200
 
@@ -29,17 +28,18 @@ export class Sender {
   #round = { beganAt: -Infinity, isFinished: true }
   #roundTimer: Timer | undefined
   #isAboutToSend = false
-  /** Jobs that wait for a single request. */
-  #singles: Job[] = []
-  /** The turn that is reserved for the first of them. */
-  #singleAt: number | undefined
-  #singleTimer: Timer | undefined
+  readonly #singleWrites: Singles
+  readonly #singleChecks: Singles
   readonly #watchers = new Set<OnTick>()
   #tickTimer: Timer | undefined
 
   constructor(connection: Connection, routes: Routes) {
     this.#connection = connection
     this.#delivery = new Delivery(connection, routes, (job, pauseMs) => this.#repeat(job, pauseMs))
+    // The bulk route may be back by then.
+    const onTurn = () => void this.#send([])
+    this.#singleWrites = new Singles(connection.writePacer, this.#delivery, onTurn)
+    this.#singleChecks = new Singles(connection.checkPacer, this.#delivery, onTurn)
   }
 
   /** Queues a job for the next round. */
@@ -130,10 +130,11 @@ export class Sender {
   /** Resolves when the bulk requests have ended. */
   #send(jobs: Job[]): Promise<unknown> {
     const bulks: Bulk[] = []
-    const all = this.#singles.concat(jobs)
-    this.#singles = this.#connection.shareRequests ? this.#pack(all, bulks) : all
+    const all = this.#singleWrites.waiting.concat(this.#singleChecks.waiting, jobs)
+    const singles = this.#connection.shareRequests ? this.#pack(all, bulks) : all
     const sent = bulks.map((bulk) => this.#delivery.sendBulk(bulk))
-    this.#sendSingles()
+    this.#singleWrites.send(singles.filter((job) => !job.source.isCheck))
+    this.#singleChecks.send(singles.filter((job) => job.source.isCheck))
     return Promise.all(sent)
   }
 
@@ -164,23 +165,5 @@ export class Sender {
       bulk.add(job, item.template, encoded)
     }
     return singles
-  }
-
-  /** Limits their rate, and not how many are in flight, as an unavailable group would take all places. */
-  #sendSingles(): void {
-    clearTimeout(this.#singleTimer)
-    const now = performance.now()
-    for (let job; (job = this.#singles[0]); ) {
-      this.#singleAt ??= this.#connection.pacer.reserve(now)
-      if (this.#singleAt > now + TIMER_ERROR_MS) return this.#scheduleSingles(this.#singleAt - now)
-      this.#singleAt = undefined
-      this.#singles.shift()
-      void this.#delivery.sendSingle(job)
-    }
-  }
-
-  #scheduleSingles(ms: number): void {
-    this.#singleTimer = setTimeout(() => this.#send([]), Math.ceil(ms))
-    if (this.#singles.every((job) => job.source.isBackground)) unref(this.#singleTimer)
   }
 }

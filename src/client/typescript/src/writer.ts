@@ -107,6 +107,7 @@ export class Writer<T = unknown> {
     this.#idle = new IdleWatch(sender, name, stream, {
       detour,
       isIdle: () => !this.#job && !this.#end && !this.#failure.signal.aborted,
+      isAboutToSend: () => this.#job !== undefined && !this.#batch,
       hurry: () => this.#job && sender.hurry(this.#job),
       fail: (error) => this.#fail(error),
     })
@@ -114,6 +115,7 @@ export class Writer<T = unknown> {
       timeoutMs: this.#idle.timeoutMs,
       detour,
       isBackground: false,
+      isCheck: false,
       item: () => (this.#failure.signal.aborted ? undefined : (this.#batch ??= this.#cutBatch())),
       onSuccess: (result) => this.#batch && this.#acknowledge(this.#batch, result),
       onFailure: (error) => this.#fail(error),
@@ -156,16 +158,16 @@ export class Writer<T = unknown> {
     this.#enqueue(this.#encoder.finish())
     if (!this.#end) this.#steps++
     this.#end = "close"
-    this.#idle.stop()
     await this.flush()
+    this.#idle.stop()
   }
 
   /** Flushes, and leaves the stream open. Its writer timeout then runs out, unless another writer takes over. */
   async release(): Promise<void> {
     this.#enqueue(this.#encoder.finish())
     this.#end ??= "release"
-    this.#idle.stop()
     await this.flush()
+    this.#idle.stop()
   }
 
   #enqueue(encoded: Encoded): void {
