@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import socket
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -308,6 +309,23 @@ class Sender(UnhurriedCase):
         self.finish(other.close())
         self.gate.set()
         self.finish(large.flush())
+        self.assertEqual(self.gateway.singles, [name])
+
+    def test_large_message_leaves_a_node_that_reads_nothing(self):
+        def is_frozen(request):
+            return request.url.port == port
+
+        def refuse_appends(exchange):
+            if exchange.is_single:
+                exchange.refuse(503, "unavailable")
+
+        port = self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        first = self.enterContext(Gateway(NODES[0], refuse_appends))
+        with (
+            timing_out(is_frozen),
+            Weir([first.url, f"http://127.0.0.1:{port}", self.gateway.url], **UNHURRIED) as client,
+        ):
+            client.writer(name := new_name(), create={}).append("x" * 3_000_000)
         self.assertEqual(self.gateway.singles, [name])
 
     def test_ready_waits_until_the_queue_drains_or_the_writer_fails(self):

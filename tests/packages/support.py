@@ -48,7 +48,7 @@ def timing_out(is_unanswered):
 
     async def shortening(client, request, **options):
         if is_unanswered(request):
-            request.extensions["timeout"]["read"] = 0.5
+            request.extensions["timeout"].update(read=0.5, write=0.5)
         return await send(client, request, **options)
 
     return mock.patch.object(httpx.AsyncClient, "send", shortening)

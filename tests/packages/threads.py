@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import contextvars
+import itertools
 import sys
 import threading
 from unittest import mock
@@ -38,6 +39,31 @@ if child := os.fork():
     assert os.waitpid(child, 0)[1] == 0
 weir.writer(name + "/exit", create={}).__enter__().append("parent" if child else "child")
 """
+
+
+class Interrupt(BaseException):
+    pass
+
+
+@contextlib.contextmanager
+def interrupting(point, reached):
+    """Raises at one of the points where Python runs signal handlers: when a function begins, and after a built-in one."""
+    points = itertools.count()
+    task = asyncio.current_task()
+
+    def profile(frame, event, _):
+        # asyncio drops a callback that is interrupted outside a task, even that of its own `sleep`.
+        is_in_call = asyncio.current_task() is task and frame.f_globals.get("__package__") == "weir_client"
+        if is_in_call and event in ("call", "c_return") and next(points) == point:
+            reached.append(point)
+            raise Interrupt
+
+    with contextlib.suppress(Interrupt):
+        sys.setprofile(profile)
+        try:
+            yield
+        finally:
+            sys.setprofile(None)
 
 
 class Threads(UnhurriedCase):
@@ -162,6 +188,29 @@ class Threads(UnhurriedCase):
                 work()
                 self.assertEqual(users, ["owner", "owner"])
 
+    def test_token_is_renewed_on_the_loop_that_opened_the_writer(self):
+        def expire(exchange):
+            if exchange.items and len(loops) == 1:
+                exchange.refuse(401, "login-needed")
+
+        async def token():
+            loops.append(asyncio.get_running_loop())
+            if len(loops) == 2:
+                # The end of a loop does this, and it must cost only one attempt.
+                raise asyncio.CancelledError
+            return TOKEN
+
+        async def write():
+            client = AsyncWeir(gateway.url, token=token, timeout=300)
+            async with client, await client.writer(new_name(), create={}) as writer:
+                await asyncio.to_thread(asyncio.run, client.writer(new_name(), create={}))
+                writer.append(1)
+            self.assertEqual(loops, [asyncio.get_running_loop()] * 3)
+
+        loops = []
+        with Gateway(NODES[0], expire) as gateway:
+            asyncio.run(write())
+
     def test_block_fails_if_a_disconnect_has_left_its_stream_open(self):
         async def write():
             client = AsyncWeir(NODES, token=TOKEN)
@@ -209,6 +258,59 @@ with contextlib.suppress(ValueError):
 """
         ended = run_program(name := new_name(), code)
         self.assertEqual((ended.returncode, weir.read(name).messages), (0, [1]), ended.stderr)
+
+    def test_exception_of_a_signal_handler_leaves_a_writer_intact(self):
+        async def append(writer, name, interruption):
+            with interruption:
+                writer.append(1)
+            writer.append(2)
+            until(lambda: weir.read(name).messages in ([1, 2], [2]))
+            await writer.close()
+
+        async def close(writer, name, interruption):
+            writer.append(1)
+            with interruption:
+                await writer.close()
+            await writer.close()
+            self.assertEqual(weir.read(name).messages, [1])
+
+        async def watch(writer, name, interruption):
+            with interruption:
+                self.assertFalse(writer.aborted.is_set())
+            aborted = writer.aborted
+            weir.close(name)
+            writer.append(1)
+            await aborted.wait()
+            self.assert_fails("stream-closed", lambda: writer.append(2))
+
+        async def interrupt_everywhere(work):
+            reached = []
+            async with asyncio.timeout(120), AsyncWeir(NODES, **UNHURRIED) as client:
+                for point in itertools.count():
+                    writer = await client.writer(name := new_name(), create={})
+                    # The task that watches for the loop's end begins.
+                    await asyncio.sleep(0)
+                    await work(writer, name, interrupting(point, reached))
+                    self.assertTrue(weir.head(name).closed)
+                    if point not in reached:
+                        return reached
+
+        for work in [append, close, watch]:
+            with self.subTest(work.__name__):
+                self.assertTrue(asyncio.run(interrupt_everywhere(work)))
+
+    def test_messages_that_are_unsent_at_the_exit_are_logged(self):
+        code = """
+import asyncio
+weir = weir_client.AsyncWeir(url, token=os.environ["TOKEN"])
+loop = asyncio.new_event_loop()
+idle, busy = (loop.run_until_complete(weir.writer(name + end, create={})) for end in ["/idle", "/busy"])
+busy.append(1)
+"""
+        with Gateway(NODES[0], lambda exchange: exchange.command == "POST" and exchange.stay_silent()) as gateway:
+            ended = run_program(new_name(), code, f"url = {gateway.url!r}")
+        self.assertIn("/busy has unsent messages", ended.stderr)
+        self.assertNotIn("/idle", ended.stderr)
 
     def test_blocked_token_functions_spare_other_clients(self):
         # Python's default executor has at most 32 threads.

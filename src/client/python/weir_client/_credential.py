@@ -16,6 +16,27 @@ Secret = str | Callable[[], str | None | Awaitable[str | None]] | None
 # A call that has timed out keeps its thread, so a function that hangs would take ever more of them.
 MAX_CALLS = 8
 
+# Within the requests of a writer, which run in the background: the loop that has opened it.
+writer_loop: contextvars.ContextVar[asyncio.AbstractEventLoop] = contextvars.ContextVar("writer_loop")
+
+
+def calling_loop() -> asyncio.AbstractEventLoop:
+    """The loop that a request is made for. An async function must run there, as it may use that loop's connections."""
+    loop = asyncio.get_running_loop()
+    opener = writer_loop.get(loop)
+    return opener if is_background(loop) and not opener.is_closed() else loop
+
+
+async def await_on(loop: asyncio.AbstractEventLoop, value: Awaitable[T]) -> T:
+    """The end of that loop fails only this attempt, whose request may carry the items of other loops' writers."""
+    try:
+        return await run_on(loop, lambda: value)
+    except asyncio.CancelledError as cause:
+        task = asyncio.current_task()
+        if task and task.cancelling():
+            raise
+        raise RuntimeError("the function was cancelled") from cause
+
 
 class Credential:
     """The application's loop and the sender share it. It is renewed in the background, where nothing blocks."""
@@ -27,21 +48,15 @@ class Credential:
         # A forked process has another loop, and may have inherited a lock that is held.
         self._renewing: dict[asyncio.AbstractEventLoop, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._calls: dict[asyncio.AbstractEventLoop, asyncio.Semaphore] = {}
-        self._application: asyncio.AbstractEventLoop | None = None
-
-    def bind(self) -> None:
-        """Remembers the application's loop. An async function must run there, as it may use that loop's connections."""
-        if not is_background(loop := asyncio.get_running_loop()):
-            self._application = loop
 
     async def get(self, timeout: float | None = None) -> str | None:
         if not self._is_current and callable(self._secret):
-            self.bind()
+            caller = calling_loop()
             async with asyncio.timeout(timeout):
-                await run_on(background_loop(), self._renew)
+                await run_on(background_loop(), lambda: self._renew(caller))
         return self._value.strip() if self._value else None
 
-    async def _renew(self) -> None:
+    async def _renew(self, caller: asyncio.AbstractEventLoop) -> None:
         loop = asyncio.get_running_loop()
         async with self._renewing[loop]:
             if self._is_current or not callable(self._secret):
@@ -49,7 +64,7 @@ class Credential:
             # A plain function may block.
             value = await self._call_in_thread(self._secret)
             if inspect.isawaitable(value):
-                self._value = await run_on(self._application or loop, lambda: value)
+                self._value = await await_on(caller, value)
             else:
                 self._value = value
             self._is_current = True

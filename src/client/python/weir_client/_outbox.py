@@ -1,12 +1,14 @@
 """A writer's queue, which the application fills in its thread, and the sender empties in another."""
 
-import _thread
 import asyncio
+import atexit
 import contextvars
 import math
 import os
+import weakref
 from collections import deque
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
@@ -15,6 +17,7 @@ from ._errors import WeirError, closed_error, is_transient
 from ._items import Item, Producer
 from ._messages import encode, join
 from ._nodes import Detour
+from ._runner import is_background
 from ._streams import tail_of
 from ._threads import call_soon
 
@@ -26,6 +29,30 @@ BATCH_BYTES = 256 * 1024
 # `ready` waits while so much is queued.
 READY_BYTES = 4 * BATCH_BYTES
 
+# Those of the application's loops, which may stop without cancelling their tasks. A `Weir` flushes its own at the exit.
+# The callbacks of a `WeakSet` run Python code, where the exception of a signal handler would be ignored.
+_checked_at_exit: set[weakref.ref["Outbox"]] = set()
+
+
+@atexit.register
+def _log_losses() -> None:
+    for reference in _checked_at_exit.copy():
+        if outbox := reference():
+            outbox._log_loss()
+
+
+@dataclass(slots=True)
+class Entry:
+    """A message, or the close."""
+
+    body: bytes = b""
+    # A running total of bytes, so that the queue's size follows from its first and last entries.
+    end: int = 0
+    is_stored: bool = False
+
+
+NO_ENTRY = Entry(is_stored=True)
+
 
 def resolve(future: asyncio.Future[None]) -> None:
     if not future.done():
@@ -33,7 +60,13 @@ def resolve(future: asyncio.Future[None]) -> None:
 
 
 class Outbox:
-    """The sender refers only to this, so that a writer that is dropped can be collected. It has one item in flight."""
+    """
+    The sender refers only to this, so that a writer that is dropped can be collected. It has one item in flight.
+
+    A signal handler may raise anywhere on the application's side. So each call there takes effect in one operation: it adds
+    an entry to the queue, or sets the end. What remains to be stored follows from these two. There is no lock,
+    which such an exception could leave held.
+    """
 
     def __init__(self, sender: "Sender", producer: Producer) -> None:
         self.producer = producer
@@ -44,14 +77,11 @@ class Outbox:
         self.context = contextvars.copy_context()
         self._sender = sender
         self._process = os.getpid()
-        # Unlike the locks of `threading`, gevent leaves this one as it is.
-        self._lock = _thread.RLock()
-        self._queue: deque[bytes] = deque()
-        self._queued_bytes = 0
-        # Steps are messages, and the close.
-        self._steps = 0
-        self._steps_done = 0
-        self._steps_awaited = 0
+        # A message stays here until it is stored.
+        self._queue: deque[Entry] = deque()
+        self._close = Entry()
+        # Until this is stored, batches do not wait for the interval.
+        self._awaited = NO_ENTRY
         self._end: Literal["close", "release"] | None = None
         self._in_flight: Item | None = None
         # An idle check does not make it busy: any other item replaces that, as it may be slow or repeated.
@@ -72,37 +102,38 @@ class Outbox:
     def append(self, message: object) -> None:
         self._check()
         encoded = encode(self.producer.format, message)
-        with self._lock:
-            if self._end:
-                raise ValueError(f"the writer of {self.producer.name} has ended")
-            if not encoded:
-                return
-            was_idle = not self._queue and not self._is_busy
-            self._queue.append(encoded)
-            self._queued_bytes += len(encoded)
-            self._steps += 1
-        if was_idle:
+        if self._end:
+            raise ValueError(f"the writer of {self.producer.name} has ended")
+        if not encoded:
+            return
+        self._queue.append(Entry(encoded, self._newest().end + len(encoded)))
+        if len(self._queue) == 1:
             self._sender.enlist(self)
 
     def is_ready(self) -> bool:
         self._check()
-        return self._queued_bytes < READY_BYTES
+        return self._queued_bytes() < READY_BYTES
 
     async def ready(self) -> None:
         if not self.is_ready():
             self._sender.hurry(self)
-            await self._until(lambda: self._queued_bytes < READY_BYTES)
+            await self._until(lambda: self._queued_bytes() < READY_BYTES)
             self._check()
 
     async def flush(self) -> None:
         self._check()
-        steps = self._steps
-        self._steps_awaited = steps
-        if self._steps_done < steps:
-            self._sender.hurry(self)
-            await self._until(lambda: self._steps_done >= steps)
-        if self._steps_done < steps:
+        if not await self._store_queued():
             self._check()
+
+    async def _store_queued(self) -> bool:
+        """Returns false if the writer fails before the last entry so far is stored."""
+        last = self._close if self._end == "close" else self._newest()
+        if last.is_stored:
+            return True
+        self._awaited = last
+        self._sender.hurry(self)
+        await self._until(lambda: last.is_stored)
+        return last.is_stored
 
     async def close(self) -> None:
         if self._end == "release":
@@ -120,7 +151,7 @@ class Outbox:
         await self.flush()
 
     def release_soon(self) -> None:
-        """Neither waits nor locks, so the garbage collector can call it in any thread."""
+        """Does not wait, so the garbage collector can call it in any thread."""
         self._is_dropped = True
         if self._process != os.getpid():
             return
@@ -129,7 +160,7 @@ class Outbox:
 
     async def end_block(self, error: BaseException | None) -> None:
         if error is None:
-            await (self.flush() if self._is_released_by_user else self.close())
+            await (self.release() if self._is_released_by_user else self.close())
         elif not self.is_settled():
             try:
                 await self.release()
@@ -149,9 +180,9 @@ class Outbox:
                 await self._until(self.has_ended)
             except asyncio.CancelledError:
                 if self._process == os.getpid():
-                    self._steps_awaited = self._steps
-                    self._sender.hurry(self)
-                    await self._until(lambda: self._steps_done == self._steps)
+                    # Other tasks may still append while they are cancelled.
+                    while self._has_work() and not self.failure:
+                        await self._store_queued()
                     self._log_loss()
                 raise
 
@@ -160,23 +191,40 @@ class Outbox:
                 self._log_loss()
                 self.fail(WeirError(f"the writer of {self.producer.name} was cancelled", is_outcome_unknown=True))
 
+        if not is_background(asyncio.get_running_loop()):
+            _checked_at_exit.add(weakref.ref(self, _checked_at_exit.discard))
         asyncio.create_task(flush_when_cancelled()).add_done_callback(on_done)
 
     def watch(self, on_failure: Callable[[], object]) -> None:
         """Turns on the checks while the writer is idle. `on_failure` may be called in any thread."""
-        with self._lock:
-            self._watchers.append(on_failure)
-            if self.failure:
-                on_failure()
+        self._watchers.append(on_failure)
+        if self.failure:
+            on_failure()
 
     def has_ended(self) -> bool:
-        return self.failure is not None or (self._end is not None and self._steps_done == self._steps)
+        return self.failure is not None or (self._end is not None and not self._has_work())
 
     def is_settled(self) -> bool:
         """Whether it has ended, and nothing is lost that its user does not know of."""
         if self._process != os.getpid():
             return True
-        return self.has_ended() and (self._has_raised or self._steps_done == self._steps)
+        return self.has_ended() and (self._has_raised or not self._has_work())
+
+    def _has_work(self) -> bool:
+        return bool(self._queue) or (self._end == "close" and not self._close.is_stored)
+
+    def _newest(self) -> Entry:
+        try:
+            return self._queue[-1]
+        except IndexError:
+            return NO_ENTRY
+
+    def _queued_bytes(self) -> int:
+        try:
+            first = self._queue[0]
+            return self._queue[-1].end - first.end + len(first.body)
+        except IndexError:
+            return 0
 
     def _check(self) -> None:
         self._check_process()
@@ -190,39 +238,37 @@ class Outbox:
 
     def _set_end(self, end: Literal["close", "release"]) -> None:
         self._check_process()
-        with self._lock:
-            if not self._end:
-                self._steps += end == "close"
-                self._end = end
-                self._wake_waiters()
+        self._end = self._end or end
+        self._wake_waiters()
 
     async def _until(self, condition: Callable[[], bool]) -> None:
         """Also returns when the writer fails."""
         future = asyncio.get_running_loop().create_future()
-        with self._lock:
-            if self.failure or condition():
-                return
-            self._waiters[future] = condition
         try:
-            await future
+            # In this order, either the sender sees the waiter, or the waiter sees the change.
+            self._waiters[future] = condition
+            if not self.failure and not condition():
+                await future
         finally:
-            with self._lock:
-                self._waiters.pop(future, None)
+            self._waiters.pop(future, None)
 
     def _wake_waiters(self) -> None:
-        for future, condition in list(self._waiters.items()):
+        for future, condition in self._waiters.copy().items():
             if self.failure or condition():
-                del self._waiters[future]
                 call_soon(future.get_loop(), partial(resolve, future))
+                self._waiters.pop(future, None)
 
     def _log_loss(self) -> None:
         """For when no call is left that could raise."""
-        if self._steps_done < self._steps and not self._has_raised and not self._has_logged:
+        if self._process == os.getpid() and self._has_work() and not self._has_raised and not self._has_logged:
             self._has_logged = True
             reason = self.failure or "flush or close it first"
             log.error("the writer of %s has unsent messages: %s", self.producer.name, reason)
 
     # The sender's side.
+
+    def needs_turn(self) -> bool:
+        return not self._is_busy and self._has_work()
 
     def plan_keep_alive(self, due_by: float) -> bool:
         """Returns whether it has become due."""
@@ -240,20 +286,19 @@ class Outbox:
 
     def take(self, now: float) -> Item | None:
         """The next item, if there is one. It is in flight until `accept` or `reject`, or until it is replaced."""
-        with self._lock:
-            if self._is_busy or self.has_ended():
-                return None
-            if self._steps_done < self._steps:
-                item = self._cut_batch(now)
-            elif self._idle_item:
-                item = Item(self, self._idle_item, now)
-            else:
-                return None
-            self._in_flight = item
-            self._is_busy = item.kind != "check"
-            self._idle_item = None
-            self._sent_at = now
-            return item
+        if self._is_busy or self.has_ended():
+            return None
+        if self._has_work():
+            item = self._cut_batch(now)
+        elif self._idle_item:
+            item = Item(self, self._idle_item, now)
+        else:
+            return None
+        self._in_flight = item
+        self._is_busy = item.kind != "check"
+        self._idle_item = None
+        self._sent_at = now
+        return item
 
     def awaits(self, item: Item) -> bool:
         return item is self._in_flight and not self.has_ended()
@@ -261,14 +306,12 @@ class Outbox:
     def _cut_batch(self, now: float) -> Item:
         batch: list[bytes] = []
         size = 0
-        while self._queue and (not batch or size + len(self._queue[0]) <= BATCH_BYTES):
-            batch.append(self._queue.popleft())
-            size += len(batch[-1])
-        was_full = self._queued_bytes >= READY_BYTES
-        self._queued_bytes -= size
-        if was_full:
-            self._wake_waiters()
-        closes = self._end == "close" and not self._queue
+        for entry in self._queue.copy():
+            size += len(entry.body)
+            if batch and size > BATCH_BYTES:
+                break
+            batch.append(entry.body)
+        closes = self._end == "close" and len(batch) == len(self._queue)
         return Item(self, "batch", now, join(self.producer.format, batch), len(batch), closes)
 
     def accept(self, item: Item, status: int, headers: Mapping[str, str]) -> None:
@@ -285,7 +328,7 @@ class Outbox:
             return
         if item.kind != "check":
             self._keep_alive_at = item.began + self.producer.keep_alive_seconds
-        self._go_on(item.messages + item.closes)
+        self._go_on(item)
 
     def _require_open(self, headers: Mapping[str, str]) -> None:
         if "stream-closed" in headers:
@@ -300,30 +343,34 @@ class Outbox:
         if error.abandoned:
             self.fail(closed_error(self.producer.name, True, error))
         elif item.kind != "batch" and is_transient(error):
-            self._go_on(0)
+            self._go_on(item)
         else:
             self.fail(error)
 
-    def _go_on(self, steps_done: int) -> None:
-        with self._lock:
-            self._in_flight = None
-            self._is_busy = False
-            self._steps_done += steps_done
-            self._wake_waiters()
-            has_work = self._steps_done < self._steps
-        if self._steps_done < self._steps_awaited or self._queued_bytes >= BATCH_BYTES:
+    def _go_on(self, item: Item) -> None:
+        """Ends the item in flight, whose entries are stored if it has any."""
+        self._in_flight = None
+        self._is_busy = False
+        for _ in range(item.messages):
+            entry = self._queue.popleft()
+            entry.is_stored = True
+            entry.body = b""
+        self._close.is_stored |= item.closes
+        self._wake_waiters()
+        if not self._awaited.is_stored or self._queued_bytes() >= BATCH_BYTES:
             self._sender.hurry(self)
-        elif has_work:
+        elif self._has_work():
             self._sender.enlist(self)
 
     def fail(self, error: Exception) -> None:
-        with self._lock:
-            if self.has_ended():
-                return
-            self.failure = error
-            self._queue.clear()
-            for on_failure in self._watchers:
-                on_failure()
-            self._wake_waiters()
+        if self.has_ended():
+            return
+        self.failure = error
+        # The entries stay, as they show that something is lost.
+        for entry in self._queue.copy():
+            entry.body = b""
+        for on_failure in self._watchers:
+            on_failure()
+        self._wake_waiters()
         if self._is_dropped:
             self._log_loss()

@@ -103,7 +103,11 @@ class Sender:
     def _tick(self, number: int) -> None:
         now = time.monotonic()
         self._outboxes = [outbox for outbox in self._outboxes if not outbox.has_ended()]
+        enlisted = {entry for entry in self._fresh + self._urgent if isinstance(entry, Outbox)}
         for outbox in self._outboxes:
+            # A call may have been interrupted before it could enlist the outbox.
+            if outbox.needs_turn() and outbox not in enlisted:
+                self._fresh.append(outbox)
             if outbox.plan_keep_alive(due_by=now + TICK_SECONDS):
                 self._urgent.append(outbox)
             elif number % TICKS_PER_CHECK == 0 and outbox.plan_check(idle_since=now - TICK_SECONDS):

@@ -67,8 +67,9 @@ class Writer:
         """Set when the writer fails, as when somebody else closes or deletes the stream."""
         if self._aborted is None:
             self._runner.check()
-            self._aborted = self._runner.threads.new_event()
-            self._outbox.watch(self._aborted.set)
+            aborted = self._runner.threads.new_event()
+            self._outbox.watch(aborted.set)
+            self._aborted = aborted
         return self._aborted
 
     @property
@@ -84,7 +85,6 @@ class Writer:
             if not self._is_in_block:
                 await self._writer.flush()
 
-        # The calling thread must not hold the queue's lock, as a signal handler may interrupt it and flush.
         self._runner.run(append)
 
     def ready(self) -> None:

@@ -9,6 +9,7 @@ from typing import Self
 import httpx
 
 from ._connection import Connection, check_options
+from ._credential import writer_loop
 from ._errors import closed_error
 from ._items import Producer
 from ._outbox import Outbox
@@ -43,6 +44,7 @@ async def open_writer(connection: Connection, sender: Sender, name: str, options
 
     # The writer timeout runs from the create on, and the application's loop may be blocked when the response arrives.
     async def open_in_background() -> AsyncWriter:
+        writer_loop.set(loop)
         async with paced():
             stream = await open_stream(connection, name, options)
         outbox = Outbox(sender, Producer(name, stream, options.get("expected_offset")))
@@ -50,7 +52,6 @@ async def open_writer(connection: Connection, sender: Sender, name: str, options
         # If the caller is cancelled meanwhile, the writer is dropped, which releases it.
         return AsyncWriter(outbox, loop)
 
-    connection.token.bind()
     writer = await run_on(sender.loop, open_in_background)
     writer._outbox.end_with_loop()
     return writer
@@ -76,8 +77,9 @@ class AsyncWriter:
     def aborted(self) -> asyncio.Event:
         """Set when the writer fails, as when somebody else closes or deletes the stream."""
         if self._aborted is None:
-            self._aborted = asyncio.Event()
-            self._outbox.watch(partial(call_soon, self._loop, self._aborted.set))
+            aborted = asyncio.Event()
+            self._outbox.watch(partial(call_soon, self._loop, aborted.set))
+            self._aborted = aborted
         # The loop may have had no turn since the failure.
         if self._outbox.failure and running_loop() is self._loop:
             self._aborted.set()
