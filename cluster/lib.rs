@@ -21,6 +21,7 @@
 //! | 4 | `replicas` | opens this node's replicas, and finds a stream's group |
 //! | 4 | `lease` | keeps splits, moves, backups, erasures and recalls of a group apart |
 //! | 3 | `group` | one group: batching writes, read barrier, TTL renewals, watches, the replicated state machine |
+//! | 2 | `health` | whether the node may lead and serve |
 //! | 2 | `history` | whether the node belongs to the cluster's history, and may take part |
 //! | 1 | `background` | runs background work: tasks, long jobs, and duties of leaders; restarts it after a panic |
 //! | 1 | `codec` | encoding of commands, outcomes and reads |
@@ -51,6 +52,7 @@ mod disk;
 mod erasure;
 mod fork;
 mod group;
+mod health;
 mod history;
 mod lease;
 mod limits;
@@ -69,8 +71,8 @@ mod time;
 
 pub use admin::{
     Admin, AdminError, ClusterStatus, CurrentSplit, DroppedGroup, ErasureProgress, GroupStatus, Health, LeaseWait,
-    LostPage, NodeErasure, NodeScrub, NodeStatus, NotReady, RecoveryStatus, RepairReport, ReplicaHash, ReplicaLine,
-    ReplicaProblem, ReplicaReport, Report, SplitStatus, SurveyedNode, TierCheck, TierStatus,
+    LostPage, NodeErasure, NodeHealth, NodeScrub, NodeStatus, NotReady, ProgressReport, RecoveryStatus, RepairReport,
+    ReplicaHash, ReplicaLine, ReplicaProblem, ReplicaReport, Report, SplitStatus, SurveyedNode, TierCheck, TierStatus,
 };
 pub use background::Supervisor;
 pub use backup::{

@@ -6,7 +6,7 @@ use serde::Serialize;
 use weir_meta::MetaState;
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
-use super::{Admin, RecoveryStatus};
+use super::{Admin, NodeHealth, RecoveryStatus};
 use crate::control::in_use;
 
 /// A replica that is not healthy.
@@ -83,7 +83,9 @@ fn waits_of(node: u64, waits: Vec<pb::LeaseWait>) -> Vec<LeaseWait> {
 pub struct Health {
     /// The replicas that are not healthy.
     pub problems: Vec<ReplicaProblem>,
-    /// Risks, and problems with the cold tier. Neither stops writes now.
+    /// The status of each node that has reported one.
+    pub node_health: Vec<NodeHealth>,
+    /// Sick nodes, risks, and problems with the cold tier.
     pub warnings: Vec<String>,
     /// The subset of the warnings that concerns the cold tier.
     pub tier_warnings: Vec<String>,
@@ -129,7 +131,7 @@ impl Admin {
         waits.sort_by_key(|wait| (wait.group, wait.node));
 
         let state = self.state();
-        let mut warnings = Vec::new();
+        let (node_health, mut warnings) = self.health_of_nodes();
         for node in self.repairs.dead_nodes(&state) {
             warnings.push(format!(
                 "node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any"
@@ -153,6 +155,7 @@ impl Admin {
         warnings.extend(tier_warnings.clone());
         Health {
             problems,
+            node_health,
             warnings,
             tier_warnings,
             waits,

@@ -12,17 +12,20 @@
 //! | `recovery` | continuing with the surviving nodes |
 //! | `backups`, `survivors` | backing up the cluster, and the surviving nodes without a majority |
 //! | `settings` | the settings that differ between nodes; whether they need authentication |
+//! | `leadership` | transferring a group's leadership; cordoning a node |
 //! | `split` | splitting groups |
 //! | `retention` | policies and usage |
 //! | `tier` | the cold tier's status; recalling its payload |
 //! | `tier_repair` | data that the bucket has lost, and objects that are not in the cluster's index |
-//! | `readiness` | whether this node is ready |
+//! | `node_health`, `readiness` | the status of each node; whether this one is ready |
 //! | `shutdown` | transferring leadership before this node shuts down |
 
 mod backups;
 mod erase;
 mod health;
 mod job;
+mod leadership;
+mod node_health;
 mod readiness;
 mod recovery;
 mod report;
@@ -45,23 +48,25 @@ use thiserror::Error;
 use tokio::sync::watch;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::ReplicatedState;
-use weir_meta::{GroupId, MetaCommand, MetaOutcome, MetaState, NodeId};
+use weir_meta::{MetaCommand, MetaOutcome, MetaState, NodeId};
 use weir_protocol::Feature;
 use weir_subscription::{Code, Subscriptions};
 
 use crate::backup;
-use crate::control::{CommandError, Commands, FailureDetector, MetaGroupState, OwnSettings, UpgradeError, Upgrader};
+use crate::control::{
+    CommandError, Commands, FailureDetector, MetaGroupState, Monitor, OwnSettings, UpgradeError, Upgrader,
+};
 use crate::erasure::Eraser;
 use crate::group::{Group, HealthIssue};
 use crate::recovery::Recoverer;
 use crate::repair::Repairs;
 use crate::replicas::ReplicaManager;
-use crate::replicas::calls::transfer_leadership;
 use crate::subscription::{NextKey, Service};
 use crate::tier::Tier;
 
 pub use erase::{ErasureProgress, NodeErasure};
 pub use health::{Health, LeaseWait, RepairReport, ReplicaProblem};
+pub use node_health::{NodeHealth, ProgressReport};
 pub use readiness::NotReady;
 pub use recovery::{DroppedGroup, RecoveryStatus};
 pub use report::{ReplicaReport, Report};
@@ -167,17 +172,19 @@ impl Admin {
         } = reconciler.clone();
         let node = NodeId(manager.context().node);
         let tier = Arc::clone(&repairs.tier);
-        let failure_detector = FailureDetector {
+        let context = manager.context();
+        let monitor = Monitor {
             commands: Arc::downgrade(&commands),
             machine: Arc::downgrade(&machine),
             manager: Arc::downgrade(&manager),
-            peers: Arc::clone(&peers),
-            time: Arc::clone(&manager.context().time),
-            fitness: Arc::clone(&reconciler.fitness),
-            node: node.0,
+            detector: FailureDetector {
+                peers: Arc::clone(&peers),
+                time: Arc::clone(&context.time),
+                health: Arc::clone(&context.health),
+                node: node.0,
+            },
         };
-        let supervisor = &manager.context().supervisor;
-        supervisor.spawn("failure-detector", failure_detector, FailureDetector::run);
+        context.supervisor.spawn("failure-detector", monitor, Monitor::run);
         Self {
             commands,
             machine,
@@ -295,24 +302,6 @@ impl Admin {
     #[must_use]
     pub fn subscriptions(&self) -> Arc<dyn Subscriptions> {
         Arc::clone(&self.subscriptions) as Arc<dyn Subscriptions>
-    }
-
-    /// Transfers the leadership of `group` to its replica on `node`. [`Admin::groups`] shows soon after whether that
-    /// succeeded.
-    pub async fn transfer(&self, group: u64, node: u64) -> Result<(), AdminError> {
-        let state = self.state();
-        let info = state.group(GroupId(group));
-        let info = info.ok_or_else(|| AdminError::Unknown(format!("there is no group {group}")))?;
-        let to = info.replica_on(NodeId(node));
-        let to = to.ok_or_else(|| AdminError::Unknown(format!("group {group} has no replica on node {node}")))?;
-        let status = self.group(GroupId(group), info).await;
-        let (Some(leader), Some(leader_node)) = (status.leader, status.leader_node) else {
-            return Err(AdminError::Unavailable(format!(
-                "group {group} currently has no leader"
-            )));
-        };
-        let result = transfer_leadership(&self.peers, group, leader, leader_node, to.id.0).await;
-        result.map_err(|error| AdminError::Unavailable(error.to_string()))
     }
 
     /// Hashes the state of this node's replica of `group`. Reads the whole state. Writes go on meanwhile.

@@ -3,18 +3,24 @@
 use std::sync::Arc;
 
 use super::Admin;
-use crate::control::{ENDING, in_use, transfer_target};
+use crate::control::{choose_successor, in_use};
+use crate::health::Fitness;
 use crate::limits::SHUTDOWN_WRITE_TIMEOUT;
 
 impl Admin {
     /// Refuses leadership from now on, and bounds how long writes wait for another leader.
     pub(crate) fn begin_shutdown(&self) {
-        self.upgrader.fitness.end();
+        self.manager.context().health.stop();
         self.peers.reachability().end();
         let deadline = tokio::time::Instant::now() + SHUTDOWN_WRITE_TIMEOUT;
         for group in &self.manager.groups() {
             group.end_by(deadline);
         }
+    }
+
+    /// Tells the other nodes that this one leaves on purpose, so that rolling restarts do not count as flapping.
+    pub(crate) async fn announce_shutdown(&self) {
+        self.upgrader.survey.round(in_use(&self.state())).await;
     }
 
     /// Transfers the leadership of this node's groups to other nodes. Returns when it leads none, or no other node can lead.
@@ -30,19 +36,16 @@ impl Admin {
                 return;
             }
             let responses = self.upgrader.survey.round(in_use(&self.state())).await;
-            let keeps_running = |node: u64| {
-                responses
-                    .get(&node)
-                    .is_some_and(|response| response.unfit_reason != ENDING)
+            let fitness_of = |node: u64| {
+                let fitness = responses.get(&node)?.fitness;
+                (fitness < Fitness::Unable).then_some(fitness)
             };
-            let mut has_target = false;
-            for replica in led {
-                if let Some(target) = transfer_target(&replica, &keeps_running) {
-                    has_target = true;
-                    let _ = replica.transfer_leadership(target).await;
-                }
-            }
-            if !has_target {
+            let transfers = led.iter().filter_map(|replica| {
+                let successor = choose_successor(replica, &fitness_of)?;
+                Some(replica.transfer_leadership(successor))
+            });
+            let transfers = Vec::from_iter(transfers);
+            if futures_util::future::join_all(transfers).await.is_empty() {
                 return;
             }
             tokio::time::sleep(crate::limits::LEADER_PAUSE * 2).await;

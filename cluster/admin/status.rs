@@ -8,8 +8,9 @@ use weir_consensus::version::Versions;
 use weir_meta::plan::{meta_voters, next_moves, rebalance_moves};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
-use super::Admin;
-use crate::control::{NodeHealth as _, in_use};
+use super::{Admin, NodeHealth};
+use crate::control::{ReplicaHealth as _, in_use};
+use crate::health::Status;
 use crate::replicas::calls::group_status;
 
 /// Status of the whole cluster.
@@ -31,8 +32,7 @@ pub struct ClusterStatus {
     pub groups_without_leader: Vec<u64>,
     /// Nodes with a replica that does not respond.
     pub silent_nodes: BTreeSet<u64>,
-    /// Nodes that lead groups, the meta group among them, but should not: their disk is too full for writes, or their
-    /// clock is wrong.
+    /// Nodes that lead groups, the meta group among them, but should not: see [`SurveyedNode::trouble`].
     pub unfit_leaders: BTreeSet<u64>,
     /// Number of replica moves in progress.
     pub moves: usize,
@@ -151,8 +151,12 @@ impl Admin {
         let unfit_leaders: BTreeSet<u64> = leaders.filter(|node| is_unfit(*node)).collect();
         let replicas = groups.iter().flat_map(|group| &group.replicas);
         let silent_nodes: BTreeSet<u64> = replicas.filter(|line| !line.answers).map(|line| line.node).collect();
+        let health = self.health();
+        let is_out_of_service =
+            |node: &NodeHealth| [Status::Stalled.name(), Status::CutOff.name()].contains(&&*node.status);
         let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state))
-            && self.health().problems.is_empty()
+            && health.problems.is_empty()
+            && !health.node_health.iter().any(is_out_of_service)
             && has_all_voters
             && state.recovery_step().is_none()
             && !self.has_node_without_auth();
@@ -236,13 +240,13 @@ impl Admin {
                     program: response.program.clone(),
                     cluster_versions: response.versions,
                     clock_ahead_ms: response.ahead_ms.map(|ahead_ms| ahead_ms.saturating_add(own_error_ms)),
-                    trouble: response.unfit_reason.clone(),
+                    trouble: response.trouble.clone(),
                 }),
                 _ if node.id == self.node.0 => Some(SurveyedNode {
                     program: env!("CARGO_PKG_VERSION").to_owned(),
                     cluster_versions: self.upgrader.versions.known(),
                     clock_ahead_ms: Some(own_error_ms),
-                    trouble: self.upgrader.fitness.unfit_reason().unwrap_or_default().to_owned(),
+                    trouble: self.assess().trouble().unwrap_or_default().to_owned(),
                 }),
                 _ => None,
             };

@@ -5,23 +5,20 @@
 //! So a leader counts only while it responds, along with a majority.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::Instant;
-use weir_consensus::limits::RECONNECT_PAUSE;
 use weir_consensus::peer::{CallError, Health, Method, Peers};
-use weir_consensus::raft::{Replica, next_round};
-use weir_meta::MetaState;
+use weir_consensus::raft::Replica;
+use weir_meta::{MetaState, NodeInfo};
 use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
-use super::fitness::{Fitness, is_majority};
-use super::succession::elect_successor;
-use super::{Commands, MetaGroupState};
-use crate::limits::{PING_INTERVAL, SURVEY_TIMEOUT};
-use crate::replicas::ReplicaManager;
+use super::handover::is_majority;
+use crate::health::{HealthState, PeerReport, Ping, Status};
+use crate::limits::SURVEY_TIMEOUT;
 use crate::time::ClusterTime;
 
 /// The node that leads a replica's group. `None` if it does not respond, or a majority does not.
@@ -39,7 +36,7 @@ pub(crate) fn leading_node(replica: &Replica, peers: &Peers) -> Option<u64> {
 
 /// The state that was logged last.
 #[derive(Debug, Default)]
-struct Logged {
+pub(super) struct Logged {
     silent: BTreeSet<u64>,
     /// By group: the leader's node, or the number of rounds without a leader.
     groups: BTreeMap<u64, Result<u64, u32>>,
@@ -59,6 +56,19 @@ struct Changes {
 const LEADERLESS_ROUNDS: u32 = 2;
 
 impl Logged {
+    pub(super) fn log_changes(&mut self, peers: &Peers, state: &MetaState, replicas: &[Arc<Replica>]) {
+        // A group's new replica knows no leader until it is a member.
+        let members = replicas
+            .iter()
+            .filter(|replica| replica.group() == 0 || replica.is_voter());
+        let leaders = members.map(|replica| (replica.group(), leading_node(replica, peers)));
+        let in_use = state.nodes().iter().filter(|(_, info)| info.state.in_use());
+        let silent = in_use
+            .map(|(id, _)| id.0)
+            .filter(|id| peers.reachability().is_silent(*id));
+        self.update(silent.collect(), leaders.collect()).log();
+    }
+
     /// Records which nodes are silent and which nodes lead, and returns the changes.
     fn update(&mut self, silent: BTreeSet<u64>, leaders: BTreeMap<u64, Option<u64>>) -> Changes {
         let mut changes = Changes {
@@ -106,120 +116,88 @@ impl Changes {
     }
 }
 
-/// Pings the other nodes. Returns the nodes whose process has ended since the last ping, even if a new one is running.
-async fn ping(peers: &Peers, time: &ClusterTime, fitness: &Fitness, node: u64, state: &MetaState) -> BTreeSet<u64> {
-    let others = state
-        .nodes()
-        .iter()
-        .filter(|(id, info)| id.0 != node && info.state.in_use());
-    let pings = others.map(|(id, info)| async move {
-        let began = Instant::now();
-        let address = info.addresses.peer.to_string();
-        let call = peers.call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
-        let mut cannot_connect = None;
-        let (health, has_ended) = match call.await.map(pb::HelloReply::decode) {
-            Ok(Ok(hello)) if hello.is_isolated || hello.history.is_some_and(|history| history != state.history()) => {
-                (Health::Down, true)
-            }
-            // The address may belong to another node by now, so its identity must match.
-            Ok(Ok(hello)) if hello.uuid == info.uuid.to_string() => {
-                // A restarted node's steady clock is behind. The later it steps forward, the more leases that cuts short.
-                if hello.steady != 0 {
-                    time.advance_steady(Timestamp::from_millis(hello.steady));
-                }
-                cannot_connect = Some(hello.asker_is_silent);
-                (Health::Up, peers.reachability().is_restarted(id.0, hello.process))
-            }
-            Err(CallError::Absent(_)) => (Health::Down, true),
-            _ => (Health::Unknown, false),
-        };
-        peers.reachability().note(id.0, began, health);
-        (has_ended.then_some(id.0), cannot_connect)
-    });
-    let results = futures_util::future::join_all(pings).await;
-    let (ended, cannot_connect): (Vec<_>, Vec<_>) = results.into_iter().unzip();
-    let is_blocked = cannot_connect.contains(&Some(true)) && !cannot_connect.contains(&Some(false));
-    fitness.note_blocked(is_blocked);
-    ended.into_iter().flatten().collect()
-}
-
-/// Pings the other nodes periodically. Holds only weak references, so that it does not keep a closed node alive.
+/// Pings the other nodes.
 #[derive(Clone)]
 pub(crate) struct FailureDetector {
-    pub(crate) commands: Weak<Commands>,
-    pub(crate) machine: Weak<MetaGroupState>,
-    pub(crate) manager: Weak<ReplicaManager>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) time: Arc<ClusterTime>,
-    pub(crate) fitness: Arc<Fitness>,
+    pub(crate) health: Arc<HealthState>,
     pub(crate) node: u64,
 }
 
+/// The result of a round of pings.
+#[derive(Default)]
+pub(super) struct Responses {
+    pub(super) by_node: BTreeMap<u64, pb::HelloReply>,
+    /// The nodes whose leaders need successors: they have stalled, or their process has ended, even if a new one is running.
+    pub(super) gone: BTreeSet<u64>,
+}
+
 impl FailureDetector {
-    /// Runs until the node is closed.
-    pub(crate) async fn run(self) {
-        let mut logged = Logged::default();
-        let mut due = next_round(PING_INTERVAL);
-        let broken = self.peers.reachability().broken();
-        loop {
-            let is_round = tokio::select! {
-                () = tokio::time::sleep_until(due) => true,
-                // The process at the other end may have ended. The link reports this only after its reconnect pause.
-                () = broken.notified() => {
-                    tokio::time::sleep(RECONNECT_PAUSE * 3 / 2).await;
-                    false
-                }
-            };
-            let Some(state) = self.state() else {
-                return;
-            };
-            let ended = ping(&self.peers, &self.time, &self.fitness, self.node, &state).await;
-            let Some(replicas) = self.replicas() else {
-                return;
-            };
-            self.replace_leaders(&replicas, &ended);
-            if !is_round {
-                continue;
+    pub(super) async fn ping_all(&self, state: &MetaState) -> Responses {
+        let delays = self.health.typical_delays();
+        let others = state
+            .nodes()
+            .iter()
+            .filter(|(id, info)| id.0 != self.node && info.state.in_use());
+        let calls = others.map(|(id, info)| self.ping(id.0, info, state.history()));
+        let mut responses = Responses::default();
+        let mut pings = Vec::new();
+        for (ping, hello) in futures_util::future::join_all(calls).await {
+            if ping.has_ended || hello.as_ref().is_some_and(is_stalled) {
+                responses.gone.insert(ping.node);
             }
-            due = next_round(PING_INTERVAL);
-            let leader = |replica: &Arc<Replica>| (replica.group(), leading_node(replica, &self.peers));
-            let leaders = replicas.iter().map(leader).collect();
-            drop(replicas);
-            let in_use = state.nodes().iter().filter(|(_, info)| info.state.in_use());
-            let silent = in_use
-                .map(|(id, _)| id.0)
-                .filter(|id| self.peers.reachability().is_silent(*id));
-            logged.update(silent.collect(), leaders).log();
-        }
-    }
-
-    /// The meta group's state. `None` once the node is closed.
-    fn state(&self) -> Option<Arc<MetaState>> {
-        let machine = self.machine.upgrade()?;
-        Some(Arc::clone(&machine.states().borrow()))
-    }
-
-    /// The local replicas, including the meta group's.
-    fn replicas(&self) -> Option<Vec<Arc<Replica>>> {
-        let commands = self.commands.upgrade()?;
-        let manager = self.manager.upgrade()?;
-        let local = manager.groups().into_iter().filter_map(|group| group.serving());
-        let replicas = local.map(|local| Arc::clone(&local.replica));
-        Some(replicas.chain([Arc::clone(commands.replica())]).collect())
-    }
-
-    /// Starts elections in groups whose leader was on one of these nodes.
-    fn replace_leaders(&self, replicas: &[Arc<Replica>], ended: &BTreeSet<u64>) {
-        if self.peers.reachability().is_ending() {
-            return;
-        }
-        for replica in replicas {
-            let leader = replica.leader().leader;
-            if leader.is_some_and(|(_, node)| ended.contains(&node)) {
-                tokio::spawn(elect_successor(Arc::downgrade(replica), Arc::clone(&self.peers)));
+            if let Some(hello) = hello {
+                responses.by_node.insert(ping.node, hello);
             }
+            pings.push(ping);
         }
+        self.health.note_round(delays, pings);
+        responses
     }
+
+    async fn ping(&self, node: u64, info: &NodeInfo, history: u64) -> (Ping, Option<pb::HelloReply>) {
+        let sent_at = Instant::now();
+        let address = info.addresses.peer.to_string();
+        let call = self
+            .peers
+            .call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
+        let (health, hello) = match call.await.map(pb::HelloReply::decode) {
+            Ok(Ok(hello)) if hello.is_isolated || hello.history.is_some_and(|theirs| theirs != history) => {
+                (Health::Down, None)
+            }
+            // The address may belong to another node by now, so its identity must match.
+            Ok(Ok(hello)) if hello.uuid == info.uuid.to_string() => (Health::Up, Some(hello)),
+            Err(CallError::Absent(_)) => (Health::Down, None),
+            _ => (Health::Unknown, None),
+        };
+        let reachability = self.peers.reachability();
+        reachability.note(node, sent_at, health);
+        let mut ping = Ping {
+            node,
+            sent_at,
+            response: None,
+            has_ended: health == Health::Down,
+        };
+        if let Some(hello) = &hello {
+            // A restarted node's steady clock is behind. The later it steps forward, the more leases that cuts short.
+            if hello.steady != 0 {
+                self.time.advance_steady(Timestamp::from_millis(hello.steady));
+            }
+            reachability.note_stalled(node, is_stalled(hello));
+            ping.has_ended = reachability.is_restarted(node, hello.process);
+            ping.response = Some((sent_at.elapsed(), PeerReport::new(hello, self.node)));
+        }
+        self.health.note_ping(&ping);
+        (ping, hello)
+    }
+}
+
+fn is_stalled(hello: &pb::HelloReply) -> bool {
+    hello
+        .health
+        .as_ref()
+        .is_some_and(|health| health.status == Status::Stalled.name())
 }
 
 #[cfg(test)]

@@ -170,7 +170,7 @@ impl Reconciler {
                 ));
             }
         }
-        let own_report = self.health.tier();
+        let own_report = self.replicas.tier();
         let reports = responses.values().filter_map(|response| response.tier.as_ref());
         let tier = tier_obstacle(group, &Vec::from_iter(reports.chain(&own_report))).and_then(lasting);
         let nodes = in_use(state).filter_map(|(node, _)| self.node_obstacle(state, node, responses.get(&node)));
@@ -178,15 +178,15 @@ impl Reconciler {
     }
 
     fn node_obstacle(&self, state: &MetaState, node: u64, response: Option<&Surveyed>) -> Option<Obstacle> {
-        let (is_fit, is_healthy, newest) = match response {
+        let (is_starting, is_healthy, newest) = match response {
             _ if node == self.survey.node() => (
-                self.fitness.is_fit_to_lead(),
-                self.fitness.unfit_reason().is_none() && self.health.problems().is_empty(),
+                self.health.is_starting(),
+                self.health.verdict().trouble().is_none() && self.replicas.problems().is_empty(),
                 self.versions.known().newest,
             ),
             Some(other) => (
-                other.is_fit_to_lead(),
-                other.unfit_reason.is_empty() && other.problems.is_empty(),
+                other.is_starting || other.is_isolated,
+                other.trouble.is_empty() && other.problems.is_empty(),
                 other.versions.newest,
             ),
             None => {
@@ -204,7 +204,7 @@ impl Reconciler {
             lasting(format!("node {node} is not healthy: see `weir cluster status`"))
         } else {
             let text = format!("node {node} is starting");
-            (!is_fit).then_some(Obstacle { text, is_brief: true })
+            is_starting.then_some(Obstacle { text, is_brief: true })
         }
     }
 }

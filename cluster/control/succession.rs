@@ -1,7 +1,7 @@
-//! Elects a new leader early when the leader's process has ended.
+//! Elects a new leader early when the leader's process has ended, or its node has stalled.
 //!
 //! Followers normally wait for a silent leader, which may only be slow, and grant no votes meanwhile. If no process listens
-//! at the leader's address any more, there is no reason to wait.
+//! at the leader's address any more, or the node says that it cannot write, there is no reason to wait.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub(crate) async fn elect_successor(replica: Weak<Replica>, peers: Arc<Peers>) {
             && let Some(replica) = replica.upgrade()
         {
             match replica.succeed().await {
-                Ok(true) => tracing::debug!(group, leader, "starting an election: the leader's process has exited"),
+                Ok(true) => tracing::debug!(group, leader, "starting an election: the leader is gone"),
                 Ok(false) => {}
                 Err(error) => tracing::debug!(group, %error, "no succession"),
             }

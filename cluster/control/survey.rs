@@ -15,6 +15,7 @@ use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
 use super::meta_group_state::MetaGroupState;
+use crate::health::Fitness;
 use crate::limits::{CLOCK_PAUSE, SURVEY_INTERVAL, SURVEY_TIMEOUT};
 use crate::time::{ClusterTime, MAX_CLOCK_ERROR_MS, OtherClocks};
 
@@ -29,8 +30,11 @@ pub(crate) struct Surveyed {
     pub(crate) ahead_ms: Option<i64>,
     /// How far its agreed time of day is ahead of this node's clock. `None` if it has not agreed on one with others.
     agreed_ahead_ms: Option<i64>,
-    /// Why it should not lead groups. Empty if it may.
-    pub(crate) unfit_reason: String,
+    /// Why groups suffer if it leads them. Empty if they do not.
+    pub(crate) trouble: String,
+    pub(crate) fitness: Fitness,
+    /// `None` from an older release.
+    pub(crate) health: Option<pb::HealthReport>,
     /// Its replicas that are not healthy.
     pub(crate) problems: Vec<pb::ReplicaProblem>,
     /// Its part of the cold tier.
@@ -62,6 +66,7 @@ impl Surveyed {
             (theirs != 0).then(|| theirs - ours)
         };
         Self {
+            fitness: Fitness::of(&hello),
             uuid: hello.uuid,
             versions: if versions.newest == 0 {
                 DEFAULT_VERSIONS
@@ -71,7 +76,8 @@ impl Surveyed {
             program: hello.program,
             ahead_ms: ahead(hello.wall),
             agreed_ahead_ms: ahead(hello.agreed_wall),
-            unfit_reason: hello.trouble,
+            trouble: hello.trouble,
+            health: hello.health,
             problems: hello.problems,
             tier: hello.tier,
             erasure: hello.erasure.unwrap_or_default(),
@@ -97,8 +103,8 @@ impl Surveyed {
     }
 
     /// Whether groups may be handed over to it now.
-    pub(crate) fn is_fit_to_lead(&self) -> bool {
-        self.unfit_reason.is_empty() && !self.is_starting && !self.is_isolated
+    pub(crate) fn may_lead(&self) -> bool {
+        self.fitness == Fitness::Fit
     }
 }
 
@@ -134,6 +140,7 @@ impl Survey {
             let began = Instant::now();
             let request = pb::HelloRequest {
                 wants_settings: true,
+                is_stopping: self.peers.reachability().is_ending(),
                 ..pb::HelloRequest::default()
             };
             let body = Bytes::from(request.encode_to_vec());
@@ -155,6 +162,11 @@ impl Survey {
         self.time.update_from_clocks(own_ms, &clocks, node_count);
         *self.latest.lock() = responses.clone();
         responses
+    }
+
+    /// The time of day on which the nodes have agreed.
+    pub(crate) fn wall(&self) -> Timestamp {
+        self.time.wall()
     }
 
     /// This node's id.

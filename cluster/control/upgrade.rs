@@ -9,7 +9,6 @@ use weir_consensus::version::Compatibility;
 use weir_meta::{MetaCommand, MetaState};
 
 use super::commands::{CommandError, Commands};
-use super::fitness::Fitness;
 use super::meta_group_state::MetaGroupState;
 use super::survey::{Survey, in_use};
 use crate::limits::{LEADER_PAUSE, SURVEY_INTERVAL};
@@ -39,7 +38,6 @@ pub(crate) struct Upgrader {
     pub(crate) machine: Arc<MetaGroupState>,
     pub(crate) survey: Arc<Survey>,
     pub(crate) versions: Arc<Compatibility>,
-    pub(crate) fitness: Arc<Fitness>,
     /// How long all nodes must have supported a newer version before it is raised automatically. Zero: never.
     pub(crate) after: Duration,
 }

@@ -32,7 +32,7 @@ pub(super) enum Attempt {
     /// The batch is in the log of the local replica.
     Local(BoxFuture<'static, Result<ApplyResult, WriteError>>),
     /// The batch was sent to this replica, on another node.
-    Remote(u64, BoxFuture<'static, Result<Bytes, CallError>>),
+    Remote(Address, BoxFuture<'static, Result<Bytes, CallError>>),
     /// The attempt failed at once.
     Ended(AttemptError),
 }
@@ -80,7 +80,7 @@ impl Group {
                     TrafficClass::Client
                 };
                 let call = peers.start(address, class, Method::Propose, spans.inject(body), time_left);
-                Attempt::Remote(replica, spans.during(Box::pin(call)))
+                Attempt::Remote(address, spans.during(Box::pin(call)))
             }
             _ => Attempt::Ended(AttemptError::NotLeader(LeaderHint::default())),
         }
@@ -141,7 +141,9 @@ impl Group {
                 AttemptError::Unknown => is_unknown = true,
                 AttemptError::NotDone | AttemptError::StorageFull => {}
             }
-            if Instant::now() >= batch.deadline || self.should_give_up() {
+            // A batch that nobody waits for would only hold up the others.
+            let is_abandoned = batch.responses.iter().all(|response| response.is_closed());
+            if is_abandoned || Instant::now() >= batch.deadline || self.should_give_up() {
                 break Err(if is_unknown { Fault::OutcomeUnknown } else { NO_LEADER });
             }
             // Boxed, so that retries do not enlarge the future of every write.
@@ -191,16 +193,23 @@ impl Group {
     /// leader may be partitioned, and would only time out long after the new one could have responded.
     pub(super) async fn response_of(
         &self,
-        asked: u64,
+        asked: Address,
         call: impl Future<Output = Result<Bytes, CallError>>,
     ) -> Result<Bytes, CallError> {
         let mut call = std::pin::pin!(call);
         loop {
             match tokio::time::timeout(LEADER_CHECK_INTERVAL, &mut call).await {
                 Ok(response) => return response,
-                Err(_) if self.leader().is_some_and(|(leader, _)| leader != asked) => return Err(CallError::Timeout),
+                Err(_) if self.is_replaced(asked) => return Err(CallError::Timeout),
                 Err(_) => {}
             }
+        }
+    }
+
+    fn is_replaced(&self, asked: Address) -> bool {
+        match self.leader() {
+            Some((leader, _)) => leader != asked.to,
+            None => self.avoids(asked.node),
         }
     }
 
@@ -222,7 +231,8 @@ impl Group {
             return;
         }
         let table = self.context.routing.now();
-        let replicas = table.replicas(self.id);
+        let mut replicas = table.replicas(self.id).to_vec();
+        replicas.retain(|(_, node)| !self.avoids(*node));
         if replicas.is_empty() {
             return;
         }

@@ -20,6 +20,8 @@
 //! | `time`, `clock` | stamping commands with the time; the group's steady clock |
 //! | `renew` | TTL renewals caused by reads |
 //! | `watch` | waking subscribers when a stream changes |
+//! | `confirm` | confirming that those subscribers miss nothing |
+//! | `outage` | when requests fail at once |
 //! | `remote` | reads and watches of a group without a local replica |
 //! | `failover` | which replica serves a read |
 //! | `lag`, `health` | a follower that is behind or out of space; the health of the local replica |
@@ -42,6 +44,7 @@ mod batch;
 mod cascades;
 mod clock;
 mod cold_read;
+mod confirm;
 mod copy;
 mod dedup_table;
 mod failover;
@@ -55,6 +58,7 @@ mod list_updated;
 mod memory;
 #[cfg(any(test, feature = "mutants"))]
 mod mutant;
+mod outage;
 mod ownership;
 mod propose;
 mod read;
@@ -77,6 +81,7 @@ mod watch;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
@@ -90,6 +95,7 @@ use weir_protocol::{Fault, Feature, StreamName, TailWatch};
 use weir_storage::RulesVersion;
 
 use self::clock::GroupClock;
+use self::confirm::Confirmations;
 use self::copy::CopySessions;
 use self::failover::ForwardedReads;
 use self::lag::Lag;
@@ -99,6 +105,7 @@ use self::renew::Renewals;
 use self::streams_state::Triggers;
 use crate::background::{Leadership, Supervisor, Trigger};
 use crate::disk::DiskSpace;
+use crate::health::HealthState;
 use crate::history::Standing;
 use crate::limits::{HOUSEKEEPING_INTERVAL, LEADER_PAUSE, MIN_REUSABLE_BYTES};
 use crate::recent::{self, Recent};
@@ -125,6 +132,7 @@ pub(crate) struct NodeContext {
     pub(crate) versions: Arc<Compatibility>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) standing: Arc<Standing>,
+    pub(crate) health: Arc<HealthState>,
     pub(crate) routing: Routing,
     pub(crate) rounds: Rounds,
     pub(crate) recent: Recent,
@@ -198,6 +206,7 @@ pub(crate) struct Group {
     /// Whether the last batch was refused for lack of disk space.
     was_refused_for_space: AtomicBool,
     watchers: Arc<Watchers>,
+    confirmations: Confirmations,
     /// Limits concurrent reads that are sent to other nodes.
     remote_reads: Arc<Budget>,
     /// Held while the group switches to a new version.
@@ -239,6 +248,11 @@ impl LocalReplica {
             clock: GroupClock::default(),
             availability: housekeeping::Availability::default(),
         }
+    }
+
+    /// For how long the replica has been behind, if it is.
+    pub(crate) fn lag(&self) -> Option<Duration> {
+        self.lag.duration()
     }
 
     /// Whether the store has free pages that it has not returned to the disk.
@@ -296,6 +310,7 @@ impl Group {
             renewals: Renewals::default(),
             was_refused_for_space: AtomicBool::new(false),
             watchers: Arc::default(),
+            confirmations: Confirmations::new(),
             remote_reads: Budget::new(MAX_GROUP_REMOTE_READS as u64, 0),
             upgrading: tokio::sync::Mutex::default(),
             remote_offset_ms: Mutex::default(),
@@ -307,6 +322,7 @@ impl Group {
         supervisor.spawn_critical("read-barrier", read_barrier::run(this(), reads));
         supervisor.spawn_critical("checkpoint", housekeeping::make_checkpoints(this()));
         supervisor.spawn("renew", this(), renew::run);
+        supervisor.spawn("confirm", this(), confirm::run);
         supervisor.spawn("clock", this(), time::follow_leader);
         supervisor.spawn("maintain", this(), housekeeping::maintain_store);
         group
@@ -441,7 +457,11 @@ impl Group {
     /// leader.
     fn leader(&self) -> Option<(u64, u64)> {
         let known_to_replica = self.voting().and_then(|local| local.replica.leader().leader);
-        known_to_replica.or_else(|| self.hint.read().leader)
+        known_to_replica.or_else(|| {
+            // A node that is silent or stalled never says that it has been replaced.
+            let hinted = self.hint.read().leader;
+            hinted.filter(|(_, node)| !self.avoids(*node))
+        })
     }
 
     /// Records the leader. A hint without a leader makes the next attempt ask another replica.

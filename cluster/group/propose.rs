@@ -18,7 +18,6 @@ use weir_storage::{ExtendedOp, Outcome, RulesVersion, split};
 use super::Group;
 use super::batch::{Batches, Limits, Proposal, RequestIds, batch_bytes, encoded_bytes, gather};
 use super::late_waker::LateWaker;
-use super::read_barrier::NO_MAJORITY;
 use super::trace::Spans;
 use crate::codec::proposal_to_pb;
 use crate::limits::{BATCH_OVERHEAD_BYTES, MAX_BATCH_BYTES, MAX_WAITING_PROPOSALS, WRITE_TIMEOUT};
@@ -95,7 +94,7 @@ impl Group {
     /// Whether to stop retrying writes that no leader has taken.
     pub(super) fn should_give_up(&self) -> bool {
         let is_past_shutdown_deadline = self.proposer.end_by.get().is_some_and(|at| Instant::now() >= *at);
-        is_past_shutdown_deadline || self.lacks_majority()
+        is_past_shutdown_deadline || self.outage().is_some()
     }
 
     /// Waits until [`Group::should_give_up`] returns true, or until `deadline`.
@@ -138,8 +137,8 @@ impl Proposer {
             return Err(Fault::TooLarge);
         }
         let queue = self.queue.lock().clone().ok_or(CLOSED)?;
-        if group.lacks_majority() {
-            return Err(NO_MAJORITY);
+        if let Some(fault) = group.outage() {
+            return Err(fault);
         }
         let place = self.places.try_reserve(1).map_err(|_| Fault::Overloaded)?;
         let rules = RulesVersion::new(group.context.versions.running()).unwrap_or_default();

@@ -34,32 +34,6 @@ impl ReadBarrier {
 
 const NO_LEADER: Fault = Fault::Unavailable("no leader is available to confirm that the read is up to date");
 
-/// Reads and writes fail until some of the nodes are back.
-pub(super) const NO_MAJORITY: Fault =
-    Fault::Unavailable("a majority of this stream's replicas is unreachable, so an up-to-date read is not possible");
-
-impl Group {
-    /// Whether no replica can lead: the nodes of a majority have been silent for a while.
-    pub(crate) fn lacks_majority(&self) -> bool {
-        let table = self.context.routing.now();
-        let nodes = || table.replicas(self.id).iter().map(|(_, node)| *node);
-        let reachability = self.context.peers.reachability();
-        if reachability.is_majority_gone(nodes()) {
-            return true;
-        }
-        let is_confirmed_leader =
-            |local: Arc<LocalReplica>| local.replica.is_leader() && local.replica.is_acknowledged();
-        reachability.is_majority_silent(nodes()) && !self.local().is_some_and(is_confirmed_leader)
-    }
-
-    /// Waits until [`Group::lacks_majority`] returns true.
-    pub(super) async fn majority_lost(&self) {
-        while !self.lacks_majority() {
-            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
-        }
-    }
-}
-
 impl Group {
     /// Waits until the local replica has applied everything that was acknowledged before this call. Returns that
     /// replica, as another may have replaced it meanwhile.
@@ -97,7 +71,7 @@ pub(super) async fn run(group: Weak<Group>, mut waiting: mpsc::Receiver<Waiter>)
             Some(local) => tokio::select! {
                 biased;
                 result = group.barrier_round(&local) => result.map(|()| local),
-                () = group.majority_lost() => Err(NO_MAJORITY),
+                fault = group.until_outage() => Err(fault),
             },
             None => Err(NO_LEADER),
         };
@@ -112,7 +86,7 @@ pub(super) async fn run(group: Weak<Group>, mut waiting: mpsc::Receiver<Waiter>)
 }
 
 /// Runs `work` to its end, or returns `None` once `has_changed` returns true.
-async fn until_changed<T>(work: impl Future<Output = T>, has_changed: impl Fn() -> bool) -> Option<T> {
+pub(super) async fn until_changed<T>(work: impl Future<Output = T>, has_changed: impl Fn() -> bool) -> Option<T> {
     let mut work = std::pin::pin!(work);
     loop {
         match tokio::time::timeout(LEADER_CHECK_INTERVAL, &mut work).await {
@@ -188,27 +162,34 @@ impl Group {
                 _ => None,
             };
         }
-        let (replica, node) = self.leader().filter(|(_, node)| *node != self.context.node)?;
+        let asked_ms = self.context.time.monotonic_ms();
+        let reply = self.ask_read_index(local.replica.current_vote()).await?;
+        self.sync_time(local, &reply, asked_ms);
+        Some(reply.index)
+    }
+
+    /// Asks the leader on another node for a read index. `vote` is that of the local replica, if there is one.
+    pub(super) async fn ask_read_index(&self, vote: pb::CurrentVote) -> Option<pb::ReadIndex> {
+        let (replica, node) = self.leader()?;
+        if node == self.context.node {
+            self.forget_leader(replica);
+            return None;
+        }
         let address = Address {
             node,
             group: self.id,
             from: 0,
             to: replica,
         };
-        let asked_ms = self.context.time.monotonic_ms();
         let call = self.context.peers.call(
             address,
             TrafficClass::Control,
             Method::ReadIndex,
-            local.replica.current_vote().encode_to_vec().into(),
+            vote.encode_to_vec().into(),
             READ_TIMEOUT / 4,
         );
-        match self.response_of(replica, call).await {
-            Ok(body) => {
-                let reply = pb::ReadIndex::decode(body).ok()?;
-                self.sync_time(local, &reply, asked_ms);
-                Some(reply.index)
-            }
+        match self.response_of(address, call).await {
+            Ok(body) => pb::ReadIndex::decode(body).ok(),
             Err(CallError::Refused {
                 status: Status::NotLeader,
                 body,

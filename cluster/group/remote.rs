@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use prost::Message;
 use tokio::time::Instant;
 use weir_consensus::limits::LEADER_CHECK_INTERVAL;
@@ -16,6 +17,7 @@ use weir_protocol::{
 };
 
 use super::Group;
+use super::confirm::{Contact, ContactWatch};
 use super::trace::Spans;
 use crate::codec::{
     fault_from_pb, head_response_from_pb, list_response_from_pb, list_to_pb, read_response_from_pb, read_to_pb,
@@ -75,6 +77,9 @@ impl Group {
         let mut damaged = Vec::new();
         let mut failure = UNREACHABLE;
         while Instant::now() < deadline && !self.has_no_usable_replica(&damaged) {
+            if let Some(fault) = self.node_outage() {
+                return Err(fault);
+            }
             if self.has_only_replica() {
                 // The only replica has moved to this node meanwhile. The router retries, and finds it.
                 return Err(weir_storage::split::WRONG_GROUP);
@@ -93,7 +98,7 @@ impl Group {
                     biased;
                     response = call => response,
                     // The node may be paused, or its connection cut.
-                    () = self.until_silent(node) => Err(CallError::Timeout),
+                    () = self.until_avoided(node) => Err(CallError::Timeout),
                 };
                 if let Err(error) = &response {
                     spans.fail(error);
@@ -126,30 +131,27 @@ impl Group {
         Err(failure)
     }
 
-    fn has_only_replica(&self) -> bool {
+    pub(super) fn has_only_replica(&self) -> bool {
         self.serving().is_some() && self.other_replicas().is_empty()
     }
 
-    /// Whether all other nodes with a replica have been silent for a while, or are among the `damaged` ones.
+    /// Whether all other nodes with a replica are silent or stalled, or are among the `damaged` ones.
     fn has_no_usable_replica(&self, damaged: &[u64]) -> bool {
         let others = self.other_replicas();
-        let reachability = self.context.peers.reachability();
-        let is_unusable = |(_, node): &(u64, u64)| reachability.is_silent(*node) || damaged.contains(node);
+        let is_unusable = |(_, node): &(u64, u64)| self.avoids(*node) || damaged.contains(node);
         !others.is_empty() && others.iter().all(is_unusable)
     }
 
-    async fn until_silent(&self, node: u64) {
-        while !self.context.peers.reachability().is_silent(node) {
+    async fn until_avoided(&self, node: u64) {
+        while !self.avoids(node) {
             tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
         }
     }
 
     /// The remote replica to ask next: on even attempts the leader, on odd ones the others in turn.
     fn next_reader(&self, attempt: usize, damaged: &[u64]) -> Option<(u64, u64)> {
-        let reachability = self.context.peers.reachability();
-        let is_candidate = |(_, node): &(u64, u64)| {
-            *node != self.context.node && !reachability.is_silent(*node) && !damaged.contains(node)
-        };
+        let is_candidate =
+            |(_, node): &(u64, u64)| *node != self.context.node && !self.avoids(*node) && !damaged.contains(node);
         let leader = self.leader().filter(is_candidate);
         let table = self.context.routing.now();
         let mut others = table.replicas(self.id).iter().copied().filter(is_candidate);
@@ -171,15 +173,20 @@ pub(super) struct RemoteWatch {
     name: StreamName,
     seen: Option<(Offset, bool)>,
     gone: bool,
+    contact: ContactWatch,
+    /// Outlives a cancelled wait, as for a heartbeat. The other node would keep each abandoned call until its timeout.
+    call: Option<BoxFuture<'static, Result<pb::WaitReply, Fault>>>,
 }
 
 impl RemoteWatch {
     pub(super) fn new(group: Arc<Group>, name: StreamName) -> Self {
         Self {
+            contact: group.confirmations.subscribe(),
             group,
             name,
             seen: None,
             gone: false,
+            call: None,
         }
     }
 }
@@ -195,10 +202,17 @@ impl TailWatch for RemoteWatch {
                 was_closed,
                 timeout_ms: u64::try_from(WAIT_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             };
-            let call = self
-                .group
-                .ask::<pb::WaitReply>(Method::Wait, &request, WAIT_TIMEOUT * 2);
-            match call.await {
+            let call = self.call.get_or_insert_with(|| {
+                let group = Arc::clone(&self.group);
+                Box::pin(async move { group.ask(Method::Wait, &request, WAIT_TIMEOUT * 2).await })
+            });
+            let response = tokio::select! {
+                biased;
+                () = self.contact.until(Contact::Lost) => break,
+                response = call => response,
+            };
+            self.call = None;
+            match response {
                 Ok(reply) if reply.gone => self.gone = true,
                 Ok(reply) => {
                     let Some(next_offset) = Offset::new(reply.next_offset) else {

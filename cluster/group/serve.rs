@@ -12,6 +12,7 @@ use weir_proto::{entry as pb, raft};
 use weir_protocol::{HeadError, StreamName, TailEvent, TailWatch as _};
 
 use super::attempt::AttemptError;
+use super::confirm::Contact;
 use super::copy::serve_copy;
 use super::failover::read_reply;
 use super::leader_hint::encode_hint;
@@ -129,7 +130,14 @@ impl Group {
         reply.changed = reply.next_offset > request.after || reply.closed != request.was_closed;
         if !reply.changed && !reply.gone {
             let timeout = Duration::from_millis(request.timeout_ms).min(WAIT_TIMEOUT);
-            match tokio::time::timeout(timeout, watch.changed()).await {
+            let mut contact = self.confirmations.subscribe();
+            let event = tokio::select! {
+                biased;
+                // The caller tries another replica.
+                () = contact.until(Contact::Stale) => return Ok((Status::Unavailable, Bytes::new())),
+                event = tokio::time::timeout(timeout, watch.changed()) => event,
+            };
+            match event {
                 Ok(TailEvent::Gone) => reply.gone = true,
                 Ok(TailEvent::Tail { next_offset, closed }) => {
                     reply.changed = true;

@@ -51,6 +51,10 @@ impl Watchers {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.shards.iter().all(|shard| shard.0.lock().is_empty())
+    }
+
     /// Ends all subscriptions, so that subscribers read the streams again.
     pub(crate) fn end_all(&self) {
         self.end_unless(&|_| false);

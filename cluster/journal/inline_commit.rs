@@ -19,11 +19,11 @@ use crate::{
     context::{Context, is_small},
     error::Failure,
     journal::Journal,
-    limits::{INLINE_COMMIT_AFTER, QUICK_SYNC_US},
+    limits::{HUNG_INLINE_COMMIT, INLINE_COMMIT_AFTER, QUICK_SYNC_US},
     queue::WrittenBy,
     writer::{Step, Writer},
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Statistics of recent frames, which decide whether to commit inline.
 #[derive(Default)]
@@ -74,10 +74,19 @@ impl Context {
     }
 }
 
-/// Runs one step of the writer, on its own thread or another.
-pub(crate) fn step(writer: &Mutex<Writer>) -> Step {
-    let mut writer = writer.lock();
-    guarded_step(&mut writer)
+/// Locks the writer for its own thread. While an inline commit hangs in the disk, this keeps calling the waker.
+pub(crate) fn lock<'a>(writer: &'a Mutex<Writer>, context: &Context) -> MutexGuard<'a, Writer> {
+    loop {
+        if let Some(writer) = writer.try_lock_for(HUNG_INLINE_COMMIT) {
+            return writer;
+        }
+        context.wake_inline(WrittenBy::Inline);
+    }
+}
+
+/// Runs one step of the writer on its own thread.
+pub(crate) fn step(writer: &Mutex<Writer>, context: &Context) -> Step {
+    guarded_step(&mut lock(writer, context))
 }
 
 fn guarded_step(writer: &mut Writer) -> Step {
@@ -89,6 +98,8 @@ impl Journal {
     /// Registers `wake`, which the journal calls for each uncontended submission instead of waking the writer's thread.
     /// `wake` must neither block nor submit, and must have some thread call [`Journal::commit_inline`]. If none does,
     /// the writer's thread writes the submission within a second. Only the first registration counts.
+    ///
+    /// `wake` is also called repeatedly while an inline commit hangs, so that others can take over its thread's work.
     pub fn on_uncontended(&self, wake: impl Fn() + Send + Sync + 'static) {
         // A waker that is registered already does the same job.
         let _ = self.context.inline_waker.set(Box::new(wake));

@@ -282,7 +282,7 @@ fn resume(context: &Arc<Context>, loaded: Loaded, watermark: Option<Watermark>) 
 fn run_writer(writer: &Mutex<Writer>) {
     let context = writer.lock().context.clone();
     loop {
-        match inline_commit::step(writer) {
+        match inline_commit::step(writer, &context) {
             Step::Worked => {}
             Step::Stopped => return,
             Step::Idle => {
@@ -294,7 +294,7 @@ fn run_writer(writer: &Mutex<Writer>) {
                 // writer's is taken.
                 drop(queue);
                 if woken.timed_out() {
-                    writer.lock().tidy();
+                    inline_commit::lock(writer, &context).tidy();
                 }
             }
             Step::Starved => {

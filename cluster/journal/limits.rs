@@ -45,6 +45,8 @@ pub(crate) const INLINE_COMMIT_AFTER: u32 = 16;
 /// Inline commit requires that writing and syncing a frame takes at most this long, in microseconds on average. The
 /// thread that runs it may be one that others need.
 pub(crate) const QUICK_SYNC_US: u32 = 500;
+/// An inline commit that takes this long counts as hung.
+pub(crate) const HUNG_INLINE_COMMIT: Duration = Duration::from_millis(100);
 /// Larger submissions go to the writer's thread: they are batches of many requests, or large enough that a thread
 /// switch does not matter.
 pub(crate) const INLINE_COMMIT_BYTES: u64 = 4096;

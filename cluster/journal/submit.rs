@@ -194,6 +194,22 @@ impl Journal {
         self.control(key, done, |_| Ok((Change::Append(Vec::new()), Box::new(|_| 0))))
     }
 
+    /// Like [`Journal::barrier`], but also writes a frame if all is durable already, to show whether the disk works. The
+    /// frame repeats the replica's state.
+    ///
+    /// # Errors
+    /// A refused submission has no effect, and its `done` is not called.
+    pub fn trial_sync(&self, key: ReplicaKey, done: Callback) -> Result<(), SubmitError> {
+        self.control(key, done, |inner| {
+            Ok((Change::State(inner.submitted.meta.clone()), Box::new(|_| 0)))
+        })
+    }
+
+    /// Whether any submission is not durable yet.
+    pub fn has_unsynced(&self) -> bool {
+        self.context.queue().queued_bytes() > 0
+    }
+
     /// Queues a change other than entries. `change` runs under the replica's lock. It returns the change to queue, and
     /// a function that then applies it to the submitted log and returns the bytes that left the cache.
     fn control(

@@ -16,8 +16,9 @@ use weir_proto::control as pb;
 use weir_proto::peer::Frame;
 use weir_protocol::Timestamp;
 
-use crate::control::{CommandError, Commands, Fitness, MetaGroupState, OwnSettings, Process};
+use crate::control::{CommandError, Commands, MetaGroupState, OwnSettings, Process};
 use crate::erasure::{self, Eraser};
+use crate::health::HealthState;
 use crate::history::Standing;
 use crate::lease::Leases;
 use crate::limits::READ_TIMEOUT;
@@ -53,7 +54,7 @@ pub(super) struct Dispatcher {
     pub(super) response_bytes: u32,
     pub(super) versions: Arc<Compatibility>,
     pub(super) time: Arc<ClusterTime>,
-    pub(super) fitness: Arc<Fitness>,
+    pub(super) health: Arc<HealthState>,
     pub(super) standing: Arc<Standing>,
     pub(super) settings: OwnSettings,
     pub(super) member: OnceLock<MemberParts>,
@@ -161,6 +162,9 @@ impl Incoming for Stream {
                     let request = pb::HelloRequest::decode(frame.body).unwrap_or_default();
                     if node != 0 {
                         dispatcher.standing.note_caller(&request.caller_address);
+                    }
+                    if request.is_stopping {
+                        dispatcher.health.note_stopping(node);
                     }
                     let hello = dispatcher.hello(node, request.wants_settings);
                     (Status::Done, hello.encode_to_vec().into())
@@ -392,9 +396,9 @@ impl Dispatcher {
             .map(|parts| Arc::clone(&parts.machine.states().borrow()));
         let peers = self.member.get().map(|parts| &parts.manager.context().peers);
         let asker_is_silent = peers.is_some_and(|peers| peers.reachability().is_silent(asker));
-        let asker = state.as_ref().and_then(|state| state.node(NodeId(asker)));
+        let asker_info = state.as_ref().and_then(|state| state.node(NodeId(asker)));
         // Only members of the cluster get the reports.
-        let reporter = if asker.is_some() { self.member.get() } else { None };
+        let reporter = if asker_info.is_some() { self.member.get() } else { None };
         let hello = self.hello.clone();
         let versions = self.versions.known();
         let surveyed = if wants_settings { reporter } else { None };
@@ -412,8 +416,9 @@ impl Dispatcher {
             wall: self.time.system_time().as_millis(),
             agreed_wall: self.time.agreed().map_or(0, Timestamp::as_millis),
             steady: self.time.known_steady().map_or(0, Timestamp::as_millis),
-            trouble: self.fitness.unfit_reason().unwrap_or_default().to_owned(),
-            starting: self.fitness.is_starting(),
+            trouble: self.health.verdict().trouble().unwrap_or_default().to_owned(),
+            starting: self.health.is_starting(),
+            health: reporter.map(|_| self.health.report(asker)),
             node: self.node.load(Ordering::Relaxed),
             process: self.process.id,
             running_ms: self.process.running_ms(),
@@ -427,8 +432,8 @@ impl Dispatcher {
             is_isolated: self.standing.verdict().is_some(),
             asker_is_silent,
             leader_address: reporter.and_then(leader_address).unwrap_or_default(),
-            removed: asker.is_some_and(|asker| asker.state == NodeState::Removed),
-            asker_address: asker.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),
+            removed: asker_info.is_some_and(|asker| asker.state == NodeState::Removed),
+            asker_address: asker_info.map_or_else(String::new, |asker| asker.addresses.peer.to_string()),
         }
     }
 

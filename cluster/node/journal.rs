@@ -114,10 +114,18 @@ fn has_segments(disk: &dyn Disk, path: &Path) -> bool {
 /// that are ready there, and the task that it completes runs there next. A callback within the submission itself would find
 /// that task still running, and the runtime wakes another thread for a task that is woken while it runs.
 fn commit_inline(journal: &Arc<Journal>, supervisor: &Supervisor) {
+    let runtime = tokio::runtime::Handle::current();
+    // A hung disk must leave a thread that reports it.
+    if runtime.metrics().num_workers() < 2 {
+        return;
+    }
     let (wake, mut woken) = mpsc::channel(1);
     journal.on_uncontended(move || {
-        // If the channel is full, the task is about to be woken anyway.
-        let _ = wake.try_send(());
+        // The task is about to run anyway, unless it hangs. Its thread may have been the one that polled sockets and timers.
+        // Any new task wakes another one, which then does that.
+        if wake.try_send(()).is_err() {
+            runtime.spawn(async {});
+        }
     });
     let journal = Arc::downgrade(journal);
     supervisor.spawn_critical("journal-commit", async move {

@@ -184,7 +184,7 @@ impl Node {
         // Flush the renewals while other nodes are still up: if all nodes shut down together, soon no group accepts writes.
         let groups = self.manager.groups();
         let flushed = futures_util::future::join_all(groups.iter().map(|group| group.flush_renewals()));
-        let _ = tokio::join!(flushed, transfer_leadership());
+        let _ = tokio::join!(flushed, self.admin.announce_shutdown(), transfer_leadership());
         self.manager.end().await;
         let groups = self.manager.groups();
         futures_util::future::join_all(groups.iter().map(|group| group.close())).await;

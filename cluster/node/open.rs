@@ -347,6 +347,7 @@ impl Opening {
             versions: Arc::clone(versions),
             peers: Arc::clone(&peers.peers),
             standing: Arc::clone(&self.node_state.standing),
+            health: Arc::clone(&self.node_state.health),
             routing: routing.clone(),
             journal: Arc::clone(journal),
             disk: Arc::clone(&self.space),

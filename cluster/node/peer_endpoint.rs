@@ -12,7 +12,8 @@ use super::dispatch::{Dispatcher, Hello, MemberParts, SharedDispatcher};
 use super::memory::MemoryBudget;
 use super::options::NodeOptions;
 use crate::background::Supervisor;
-use crate::control::{Fitness, Identity, Member, OwnSettings, Process};
+use crate::control::{Identity, Member, OwnSettings, Process};
+use crate::health::HealthState;
 use crate::history::Standing;
 use crate::time::ClusterTime;
 
@@ -32,7 +33,7 @@ pub(super) fn hello(options: &NodeOptions, identity: &Identity) -> Hello {
 pub(super) struct NodeState {
     pub(super) versions: Arc<Compatibility>,
     pub(super) time: Arc<ClusterTime>,
-    pub(super) fitness: Arc<Fitness>,
+    pub(super) health: Arc<HealthState>,
     pub(super) process: Process,
     pub(super) standing: Arc<Standing>,
     pub(super) settings: OwnSettings,
@@ -43,7 +44,7 @@ impl NodeState {
         Self {
             versions: Arc::new(Compatibility::new(options.versions)),
             time: Arc::new(ClusterTime::new(Arc::clone(&options.clock))),
-            fitness: Arc::default(),
+            health: Arc::default(),
             process: Process::default(),
             standing: Arc::new(Standing::at(options.peer_address.clone())),
             settings,
@@ -68,7 +69,7 @@ impl PeerEndpoint {
                 process: state.process,
                 versions: state.versions,
                 time: state.time,
-                fitness: state.fitness,
+                health: state.health,
                 standing: state.standing,
                 settings: state.settings,
                 response_bytes: memory.peer_response_bytes(),
@@ -124,7 +125,7 @@ mod tests {
         let state = NodeState {
             versions: Arc::default(),
             time: Arc::new(ClusterTime::new(Arc::new(crate::time::SystemClock))),
-            fitness: Arc::default(),
+            health: Arc::default(),
             process: Process::default(),
             standing: Arc::default(),
             settings: OwnSettings::default(),

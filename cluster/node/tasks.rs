@@ -8,15 +8,14 @@ use weir_consensus::blocking::has_threads;
 use weir_consensus::peer::{Addresses, Peers};
 use weir_consensus::raft::{Replica, rest};
 use weir_consensus::version::Compatibility;
-use weir_journal::Journal;
+use weir_journal::{Journal, ReplicaKey};
 use weir_meta::{ClusterId, MetaState, NewNode, NodeId};
 
 use super::announce::Announcer;
 use crate::admin::{Admin, AdminParts};
 use crate::background::{Duty, Supervisor};
 use crate::control::{
-    self, AuthRecorder, Commands, Fitness, MetaGroupState, NodeHealth, Reconciler, Survey, Upgrader, reconcile,
-    watch_fitness,
+    self, AuthRecorder, Commands, MetaGroupState, Reconciler, ReplicaHealth, Sampler, Survey, Upgrader, reconcile,
 };
 use crate::erasure::Eraser;
 use crate::fork;
@@ -80,12 +79,12 @@ impl Tasks {
             failed: supervisor.failed().clone(),
         };
         let reconciler = Reconciler {
-            health: Arc::clone(&self.repairs) as Arc<dyn NodeHealth>,
+            replicas: Arc::clone(&self.repairs) as Arc<dyn ReplicaHealth>,
             commands: Arc::clone(&self.commands),
             machine: Arc::clone(&self.machine),
             peers: Arc::clone(&self.peers),
             survey: Arc::clone(&self.survey),
-            fitness: Arc::clone(&self.node_state.fitness),
+            health: Arc::clone(&self.node_state.health),
             versions: Arc::clone(&self.node_state.versions),
             leases: Arc::clone(&self.leases),
             splits: self.splitter.options,
@@ -95,17 +94,16 @@ impl Tasks {
             machine: Arc::clone(&self.machine),
             survey: Arc::clone(&self.survey),
             versions: self.node_state.versions,
-            fitness: Arc::clone(&self.node_state.fitness),
             after: self.upgrade_after,
         });
-        let fitness = (
-            Arc::clone(&self.node_state.fitness),
-            self.node_state.time,
-            Arc::clone(&self.manager),
-            Arc::clone(&self.meta),
-            Arc::clone(&self.machine),
-            Arc::clone(&self.survey),
-        );
+        let sampler = Sampler {
+            health: self.node_state.health,
+            journal: Arc::clone(&self.journal),
+            key: ReplicaKey {
+                group: self.meta.group(),
+                replica: self.meta.id(),
+            },
+        };
         let announcer = Announcer {
             commands: Arc::clone(&self.commands),
             machine: Arc::clone(&self.machine),
@@ -121,9 +119,7 @@ impl Tasks {
         supervisor.spawn("reconcile", reconciler.clone(), reconcile);
         supervisor.spawn("upgrade", Arc::clone(&upgrader), Upgrader::run);
         supervisor.spawn("announce", announcer, Announcer::run);
-        supervisor.spawn("fitness", fitness, |(fitness, time, manager, meta, machine, survey)| {
-            watch_fitness(fitness, time, manager, meta, machine, survey)
-        });
+        supervisor.spawn("fitness", sampler, Sampler::run);
         let survey = (Arc::clone(&self.survey), Arc::clone(&self.machine));
         supervisor.spawn("survey", survey, |(survey, machine)| control::survey(survey, machine));
         // Repairs work on the operating system's files, which simulations do not have.
@@ -180,8 +176,7 @@ impl Tasks {
             recoverer: self.recoverer,
             settings: self.node_state.settings,
         });
-        let start = (admin.clone(), self.node_state.fitness);
-        supervisor.spawn("readiness", start, |(admin, fitness)| watch_start(admin, fitness));
+        supervisor.spawn("readiness", admin.clone(), watch_start);
         admin
     }
 }
@@ -227,12 +222,11 @@ impl Follower {
     }
 }
 
-/// Reports readiness to the other nodes once the replicas have caught up.
-pub(super) async fn watch_start(admin: Admin, fitness: Arc<Fitness>) {
+/// Has the node judged more often than usual while it starts, so that the others learn soon that it is ready.
+pub(super) async fn watch_start(admin: Admin) {
     while admin.is_ready().is_err() {
         tokio::time::sleep(WATCH_PAUSE).await;
     }
-    fitness.started();
 }
 
 /// Waits until the journal or the meta group's replica fails, and returns the reason.

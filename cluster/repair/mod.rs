@@ -44,7 +44,7 @@ use weir_proto::control::{self as pb, replica_problem::Kind};
 use weir_storage::StorageError;
 
 use crate::background::{Requests, Supervisor};
-use crate::control::{MetaGroupState, NodeHealth, StillNeeded, Survey, check_majorities};
+use crate::control::{MetaGroupState, ReplicaHealth, StillNeeded, Survey, check_majorities};
 use crate::group::HealthIssue;
 use crate::history::{Isolation, RECOVER};
 use crate::replicas::{ReplicaManager, StorageKind, store_file};
@@ -276,7 +276,7 @@ impl Repairs {
     }
 }
 
-impl NodeHealth for Repairs {
+impl ReplicaHealth for Repairs {
     fn problems(&self) -> Vec<pb::ReplicaProblem> {
         Self::problems(self)
     }

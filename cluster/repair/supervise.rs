@@ -11,7 +11,7 @@ use weir_consensus::raft::{ReplicatedState as _, rest};
 use super::source::Source;
 use super::{RepairError, Repairs};
 use crate::background::Backoff;
-use crate::control::{in_use, transfer_target};
+use crate::control::{choose_successor, in_use};
 use crate::group::{Group, HealthIssue};
 use crate::replicas::store_file;
 
@@ -109,8 +109,10 @@ impl Repairs {
             return;
         };
         let healthy = self.healthy_sources(group).await;
-        let is_healthy = |node: u64| healthy.iter().any(|source| source.node() == node);
-        let Some(target) = transfer_target(&local.replica, &is_healthy) else {
+        let mut responses = self.survey.latest();
+        responses.retain(|node, _| healthy.iter().any(|source| source.node() == *node));
+        let fitness_of = |node: u64| Some(responses.get(&node)?.fitness);
+        let Some(target) = choose_successor(&local.replica, &fitness_of) else {
             return;
         };
         if local.replica.transfer_leadership(target).await.is_ok() {

@@ -246,7 +246,7 @@ impl StreamService for ClusterStreams {
     }
 
     fn is_cut_off(&self, name: &StreamName) -> bool {
-        self.router.group(name).is_ok_and(|group| group.lacks_majority())
+        self.router.group(name).is_ok_and(|group| group.is_cut_off())
     }
 
     async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {

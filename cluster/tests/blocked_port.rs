@@ -3,19 +3,25 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use weir_cluster::Node;
+use weir_cluster::{Node, NodeOptions};
 
 use crate::partition::Partition;
 use crate::support::{Place, append, create_text, name, places, replicas_are_equal, until};
 
 /// Three nodes with one group, and the id of the first, which leads it.
-async fn three(partition: &Partition) -> (Vec<Place>, Vec<Node>, u64) {
+pub(crate) async fn three(partition: &Partition) -> (Vec<Place>, Vec<Node>, u64) {
+    three_with(|_, options| options.platform.network = partition.network_of(&options.peer_address)).await
+}
+
+/// As [`three`], with options for the node of each index.
+pub(crate) async fn three_with(wish: impl Fn(usize, &mut NodeOptions)) -> (Vec<Place>, Vec<Node>, u64) {
     let (mut places, addresses) = places(3).await;
-    let opened = places.iter_mut().map(|place| {
-        place.open(|options| {
-            options.nodes.clone_from(&addresses);
+    let (addresses, wish) = (&addresses, &wish);
+    let opened = places.iter_mut().enumerate().map(|(index, place)| {
+        place.open(move |options| {
+            options.nodes.clone_from(addresses);
             options.groups = 1;
-            options.platform.network = partition.network_of(&options.peer_address);
+            wish(index, options);
         })
     });
     let nodes: Vec<Node> = join_all(opened).await.into_iter().map(Result::unwrap).collect();
@@ -31,7 +37,7 @@ async fn three(partition: &Partition) -> (Vec<Place>, Vec<Node>, u64) {
     (places, nodes, id)
 }
 
-async fn until_handed_over(node: &Node, from: u64) {
+pub(crate) async fn until_handed_over(node: &Node, from: u64) {
     until("another node leads", || async {
         node.admin().groups().await[0]
             .leader_node

@@ -23,9 +23,13 @@ mod forks;
 #[cfg(test)]
 mod forming;
 #[cfg(test)]
+mod hanging_disk;
+#[cfg(test)]
 mod held_up;
 #[cfg(test)]
 mod late_renewals;
+#[cfg(test)]
+mod leadership;
 #[cfg(test)]
 mod many_links;
 #[cfg(test)]
@@ -45,7 +49,11 @@ mod preconditions;
 mod recovery;
 mod serving;
 #[cfg(test)]
+mod sick;
+#[cfg(test)]
 mod signing_keys;
+#[cfg(test)]
+mod slow_dns;
 #[cfg(test)]
 mod snapshots;
 #[cfg(test)]

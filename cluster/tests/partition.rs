@@ -1,4 +1,4 @@
-//! A network in which one node can be cut off from the others.
+//! A network in which connections between nodes can be cut.
 
 use std::io;
 use std::sync::Arc;
@@ -8,11 +8,8 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use weir_cluster::{Connect, Connection, Network};
 
-/// The node that is cut off.
-struct Cut {
-    address: String,
-    is_inbound_only: bool,
-}
+/// Whether connections from one address to another fail.
+type Cut = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;
 
 #[derive(Clone, Default)]
 pub(crate) struct Partition(watch::Sender<Option<Cut>>);
@@ -24,20 +21,25 @@ impl Partition {
     }
 
     pub(crate) fn isolate(&self, address: &str) {
-        self.cut(address, false);
+        let address = address.to_owned();
+        self.cut(Box::new(move |from, to| from == address || to == address));
     }
 
     /// The connections that the node opens itself still work.
     pub(crate) fn block_port(&self, address: &str) {
-        self.cut(address, true);
+        let address = address.to_owned();
+        self.cut(Box::new(move |_, to| to == address));
     }
 
-    fn cut(&self, address: &str, is_inbound_only: bool) {
-        let address = address.to_owned();
-        self.0.send_replace(Some(Cut {
-            address,
-            is_inbound_only,
+    pub(crate) fn break_link(&self, one: &str, other: &str) {
+        let (one, other) = (one.to_owned(), other.to_owned());
+        self.cut(Box::new(move |from, to| {
+            (from == one && to == other) || (from == other && to == one)
         }));
+    }
+
+    fn cut(&self, cut: Cut) {
+        self.0.send_replace(Some(cut));
     }
 
     pub(crate) fn heal(&self) {
@@ -51,10 +53,7 @@ impl Connect for Endpoint {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
         let (to, mut isolated) = (address.to_owned(), self.1.0.subscribe());
         let (source, target) = (self.0.clone(), to.clone());
-        let is_cut = move |cut: &Option<Cut>| {
-            cut.as_ref()
-                .is_some_and(|cut| cut.address == target || (cut.address == source && !cut.is_inbound_only))
-        };
+        let is_cut = move |cut: &Option<Cut>| cut.as_ref().is_some_and(|cut| cut(&source, &target));
         Box::pin(async move {
             if is_cut(&isolated.borrow()) {
                 return Err(io::ErrorKind::TimedOut.into());

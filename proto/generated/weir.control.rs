@@ -28,6 +28,9 @@ pub struct HelloRequest {
     /// The peer address of a node that searches for the others. Without a leader, it cannot announce a new one.
     #[prost(string, tag = "2")]
     pub caller_address: ::prost::alloc::string::String,
+    /// Whether the caller is shutting down. Its absence then does not count as a failure.
+    #[prost(bool, tag = "3")]
+    pub is_stopping: bool,
 }
 /// A node's identity and state.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -109,6 +112,61 @@ pub struct HelloReply {
     /// Where this node reaches the meta group's leader. The asking node may have missed that it has moved.
     #[prost(string, tag = "29")]
     pub leader_address: ::prost::alloc::string::String,
+    /// Only members of the cluster are told.
+    #[prost(message, optional, tag = "30")]
+    pub health: ::core::option::Option<HealthReport>,
+}
+/// A node's judgement of itself.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthReport {
+    #[prost(string, tag = "1")]
+    pub status: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "2")]
+    pub cause: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub detail: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "4")]
+    pub is_ready: bool,
+    #[prost(bool, tag = "5")]
+    pub may_lead: bool,
+    /// How well it is suited to lead, from 0 (fit) to 4 (unable).
+    #[prost(uint32, tag = "6")]
+    pub fitness: u32,
+    /// Absent until it has pinged the other nodes.
+    #[prost(message, optional, tag = "7")]
+    pub progress: ::core::option::Option<Progress>,
+}
+/// What the asking node needs to judge itself.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Progress {
+    #[prost(message, optional, tag = "1")]
+    pub delays: ::core::option::Option<Delays>,
+    /// The nodes that this one cannot reach, and those that it does not reach steadily.
+    #[prost(uint64, repeated, tag = "2")]
+    pub silent: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub unsteady: ::prost::alloc::vec::Vec<u64>,
+    /// The recent outages of the asking node, and the time since the last one ended.
+    #[prost(uint32, tag = "4")]
+    pub asker_outages: u32,
+    #[prost(uint64, tag = "5")]
+    pub asker_recovered_ms: u64,
+}
+/// The worst recent delays in the stages of a node's work.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Delays {
+    #[prost(uint64, tag = "1")]
+    pub scheduling_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub sync_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub round_trip_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub apply_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub commit_ms: u64,
+    #[prost(uint64, tag = "6")]
+    pub lag_ms: u64,
 }
 /// A node's values of the settings that all nodes should have in common.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -91,10 +91,14 @@ pub enum Mutant {
     IgnoreMarker,
     /// A backup point leaves out the first byte that was appended to a stream since the point before.
     SkipRangeInPoint,
+    /// A node counts as healthy as long as it responds, whether or not its work makes progress.
+    IgnoreProgress,
+    /// A node sends heartbeats to live readers without confirming that they have missed nothing.
+    HeartbeatWithoutConfirming,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 32] = [
+pub const MUTANTS: [(Mutant, &str); 34] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -127,6 +131,8 @@ pub const MUTANTS: [(Mutant, &str); 32] = [
     (Mutant::IgnoreRollback, "ignore-rollback"),
     (Mutant::IgnoreMarker, "ignore-marker"),
     (Mutant::SkipRangeInPoint, "skip-range-in-point"),
+    (Mutant::IgnoreProgress, "ignore-progress"),
+    (Mutant::HeartbeatWithoutConfirming, "heartbeat-without-confirming"),
 ];
 
 impl Mutant {

@@ -143,7 +143,7 @@ pub trait Streams: Send + Sync + 'static {
         Err(Fault::Unsupported("this server does not report usage"))
     }
 
-    /// Whether this server would not learn of changes to a stream now, as it cannot reach most of its replicas.
+    /// Whether this server may be missing changes to a stream, as it has lost contact with its leader.
     fn is_cut_off(&self, _name: &StreamName) -> bool {
         false
     }

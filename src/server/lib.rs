@@ -11,7 +11,7 @@
 //! | `logins` | the authentication policy |
 //! | `secret_files` | the operator's token and the secret that signs JWTs |
 //! | `key_set` | the public keys that sign JWTs |
-//! | `telemetry`, `process_metrics` | logs and metrics |
+//! | `telemetry`, `log_writer`, `process_metrics` | logs and metrics |
 //! | `traces/` | exporting spans by OTLP |
 //! | `http_client` | requests to configured services |
 //! | `text` | cleaning up values that people and programs wrote |
@@ -33,6 +33,7 @@ mod exposure;
 mod failure_log;
 mod http_client;
 mod key_set;
+mod log_writer;
 mod logins;
 mod object_storage;
 pub mod open_files;

@@ -2,12 +2,15 @@
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _, Write};
+use std::sync::Arc;
 
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::MakeWriter;
 use weir_auth::secret::redact;
 
 use crate::config::{self, Config, LogFormat, Switch};
+use crate::log_writer::{DROPPED_LINES, LogWriter};
 use crate::process_metrics;
 
 /// Histogram buckets for durations, in seconds: from a read of cached bytes to a long-poll that timed out.
@@ -42,9 +45,13 @@ pub(crate) fn start_logs(config: &Config) {
     let directives = format!("{directives},{}=info", crate::admin::audit::TARGET);
     // The configuration was checked already, so this filter can be parsed.
     let filter = EnvFilter::try_new(directives).unwrap_or_default();
+    let stderr = RedactingStderr {
+        writer: LogWriter::start(io::stderr()).ok(),
+        waits: true,
+    };
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(|| RedactingStderr)
+        .with_writer(stderr)
         // It would report failed writes on stderr, and panic if that is closed. The process outlives the reader of its log.
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal() && wants_colour(std::env::var_os("NO_COLOR")));
@@ -69,16 +76,40 @@ pub(crate) fn start_logs(config: &Config) {
 }
 
 /// Hides the secrets in log lines, whichever crate wrote them. The subscriber writes each line with one call.
-struct RedactingStderr;
+#[derive(Clone)]
+struct RedactingStderr {
+    /// `None` if its thread could not be started.
+    writer: Option<Arc<LogWriter>>,
+    waits: bool,
+}
+
+impl MakeWriter<'_> for RedactingStderr {
+    type Writer = Self;
+
+    fn make_writer(&self) -> Self {
+        self.clone()
+    }
+
+    fn make_writer_for(&self, event: &tracing::Metadata<'_>) -> Self {
+        // Waiting takes two thread switches, which is too much for every request.
+        let waits = event.target() != weir_http::ACCESS_LOG_TARGET;
+        Self { waits, ..self.clone() }
+    }
+}
 
 impl Write for RedactingStderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(redact(&String::from_utf8_lossy(line)).as_bytes())?;
+        let text = String::from_utf8_lossy(line);
+        let redacted = redact(&text);
+        match &self.writer {
+            Some(writer) => writer.write_line(redacted.as_bytes(), self.waits),
+            None => io::stderr().write_all(redacted.as_bytes())?,
+        }
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Ok(())
     }
 }
 
@@ -110,6 +141,8 @@ impl Metrics {
             .install_recorder()?;
         metrics::describe_gauge!("weir_build_info", "always 1; the labels describe this build");
         metrics::gauge!("weir_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+        metrics::describe_counter!(DROPPED_LINES, "lines that were dropped because the log had stalled");
+        metrics::counter!(DROPPED_LINES).increment(0);
         Ok(Self { recorder })
     }
 

@@ -38,8 +38,11 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
 /// As rsync does it.
 fn replace_by_copy(path: &Path) {
     let copy = path.with_extension("tmp");
-    fs::copy(path, &copy).unwrap();
-    fs::rename(copy, path).unwrap();
+    match fs::copy(path, &copy) {
+        // The node has found an earlier segment replaced, and has rewritten its whole journal.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        copied => copied.and_then(|_| fs::rename(copy, path)).unwrap(),
+    }
 }
 
 /// The node may be writing there, so the folder is moved away first.

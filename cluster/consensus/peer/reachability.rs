@@ -1,6 +1,6 @@
 //! Which nodes respond, according to recent calls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -32,6 +32,8 @@ struct Silence {
 #[derive(Debug, Default)]
 pub struct Reachability {
     silent: Mutex<BTreeMap<u64, Silence>>,
+    /// The nodes that respond, but say that they cannot write.
+    stalled: Mutex<BTreeSet<u64>>,
     /// For each node, the process that responded last.
     processes: Mutex<BTreeMap<u64, u64>>,
     /// Notified when a connection to another node breaks.
@@ -101,6 +103,21 @@ impl Reachability {
     /// Whether the node has been silent for too long to be merely slow.
     pub fn is_silent(&self, node: u64) -> bool {
         self.is_silent_for(node, SILENCE_TIMEOUT)
+    }
+
+    /// Records whether a node says that it cannot write.
+    pub fn note_stalled(&self, node: u64, is_stalled: bool) {
+        let mut stalled = self.stalled.lock();
+        if is_stalled {
+            stalled.insert(node);
+        } else {
+            stalled.remove(&node);
+        }
+    }
+
+    /// Whether the node has said in its last response that it cannot write.
+    pub fn is_stalled(&self, node: u64) -> bool {
+        self.stalled.lock().contains(&node)
     }
 
     /// Records that a node refused replication for lack of disk space.

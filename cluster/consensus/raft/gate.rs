@@ -29,6 +29,8 @@ pub(super) struct Gate(Arc<Shared>);
 #[derive(Default)]
 struct Shared {
     is_closed: AtomicBool,
+    /// See [`super::Replica::set_muted`].
+    is_muted: AtomicBool,
     /// Held for reading during each poll.
     polls: RwLock<()>,
     guards: Arc<Guards>,
@@ -47,6 +49,7 @@ impl Gate {
     pub(super) fn new(guards: Arc<Guards>) -> Self {
         Self(Arc::new(Shared {
             is_closed: AtomicBool::new(false),
+            is_muted: AtomicBool::new(false),
             polls: RwLock::default(),
             guards,
         }))
@@ -59,6 +62,14 @@ impl Gate {
 
     pub(super) fn is_closed(&self) -> bool {
         self.0.is_closed.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn is_muted(&self) -> bool {
+        self.0.is_muted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_muted(&self, is_muted: bool) {
+        self.0.is_muted.store(is_muted, Ordering::Relaxed);
     }
 
     pub(super) fn begin_close(&self) {

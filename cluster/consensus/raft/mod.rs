@@ -71,7 +71,8 @@ pub use mark::SnapshotMark;
 pub use members::ExpectedMembership;
 pub use recover::RECOVERY_LEADER;
 pub use replica::{
-    ADVICE, LeaderHint, LogProgress, OpenReplicaError, Replica, ReplicaOptions, ReplicaStatus, ReplicaView, WriteError, WriteOutcome,
+    ADVICE, LeaderHint, LogProgress, OpenReplicaError, Replica, ReplicaOptions, ReplicaStatus, ReplicaView, WriteError,
+    WriteOutcome,
 };
 pub use replicated_state::{
     ApplyResult, LogEntry, PendingCheckpoint, PendingHash, Position, ReplicatedState, SnapshotSink, SnapshotSource,

@@ -257,10 +257,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        // openraft allows one heartbeat interval, which a busy disk may need for entries. A heartbeat must not wait longer, as
-        // the next one is sent only after it has ended.
+        // openraft allows one heartbeat interval, which a busy disk may need for entries. A heartbeat gets two, so that a slow
+        // network deposes no idle leader. The next one is sent only after it has ended, and an election timeout may be three.
         let timeout = match self.class {
-            TrafficClass::Control => option.hard_ttl(),
+            TrafficClass::Control => option.hard_ttl() * 2,
             _ => option.hard_ttl().max(APPEND_TIMEOUT),
         };
         let connection = &*self;

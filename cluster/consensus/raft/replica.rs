@@ -38,8 +38,8 @@ use crate::limits::CAUGHT_UP_ENTRIES;
 use crate::peer::Peers;
 
 /// How often, and how far apart, a leader checks whether the target of a transfer is ready.
-const TRANSFER_ATTEMPTS: u32 = 10;
-const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
+const TRANSFER_ATTEMPTS: u32 = 50;
+const TRANSFER_PAUSE: Duration = Duration::from_millis(20);
 
 /// Advice for an operator whose state and log do not fit together.
 pub const ADVICE: &str = "If this directory was copied while its node was running, it cannot be used: use `weir cluster \
@@ -137,6 +137,17 @@ pub struct ReplicaStatus {
     pub members: BTreeMap<u64, u64>,
     /// On a leader: the last log index that each member has.
     pub matched: BTreeMap<u64, u64>,
+}
+
+/// How far a replica is, as indexes of its log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LogProgress {
+    /// Its last entry.
+    pub last_log: u64,
+    /// The last entry that it knows to be committed.
+    pub committed: u64,
+    /// The last entry that it has applied.
+    pub applied: u64,
 }
 
 /// Raft's view of one replica on a node.
@@ -500,11 +511,13 @@ impl Replica {
             return Ok(());
         }
         // From the transfer on, the leader takes no proposals until the successor leads, or until others notice that
-        // there is no leader. So it waits until the successor is ready.
+        // there is no leader. So it waits until the successor is ready. Even one missing entry may be seconds away.
+        let last_log = self.progress().last_log;
         let mut attempts_left = TRANSFER_ATTEMPTS;
         let mut transferred_in = loop {
             if let Ok(transferred_in) = self.transferred_in.try_lock()
                 && self.can_take_over(to)
+                && self.status().matched.get(&to) >= Some(&last_log)
             {
                 break transferred_in;
             }
@@ -521,7 +534,7 @@ impl Replica {
         triggered.map_err(|fatal| WriteError::Stopped(fatal.to_string()))
     }
 
-    /// Whether another voter responds to this leader and has nearly all of its log.
+    /// Whether another voter responds to this leader, can write, and has nearly all of its log.
     pub fn can_take_over(&self, to: u64) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -535,7 +548,10 @@ impl Replica {
         let is_other_voter = to != self.id && sets.any(|voters| voters.contains(&to));
         let responds = responded_at.is_some_and(|at| at.elapsed() < self.settings.election_timeout);
         let is_caught_up = matched.is_some_and(|matched| last_index.saturating_sub(matched) <= CAUGHT_UP_ENTRIES);
-        is_other_voter && responds && is_caught_up
+        // An idle replica responds to heartbeats without its disk.
+        let member = metrics.membership_config.get_node(&to);
+        let can_write = member.is_some_and(|member| !self.peers.reachability().is_stalled(member.node));
+        is_other_voter && responds && can_write && is_caught_up
     }
 
     /// The current status.
@@ -559,6 +575,22 @@ impl Replica {
                 .map(|(id, log_id)| (id, log_id.map_or(0, |log_id| log_id.index)))
                 .collect(),
         }
+    }
+
+    /// How far the replica is.
+    pub fn progress(&self) -> LogProgress {
+        let metrics = self.data_metrics.borrow_watched();
+        LogProgress {
+            last_log: metrics.last_log.map_or(0, |id| id.index),
+            committed: metrics.local_committed.map_or(0, |id| id.index),
+            applied: metrics.last_applied.map_or(0, |id| id.index),
+        }
+    }
+
+    /// A muted replica sends no requests, so it can neither stay nor become the leader. It still responds. Unlike a transfer,
+    /// this works while the replica's task waits for the disk.
+    pub fn set_muted(&self, is_muted: bool) {
+        self.gate.set_muted(is_muted);
     }
 
     /// About how many bytes of its log the replica has yet to apply.

@@ -115,6 +115,7 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
     let (rounds, group_commit) = Rounds::new();
     tokio::spawn(group_commit);
     NodeContext {
+        health: Arc::default(),
         recent: Default::default(),
         rounds,
         cold_tier: Tier::new(None, String::new(), 0, Duration::ZERO),

@@ -16,7 +16,7 @@ use crate::backlog::ResponsePermit;
 use crate::caching::Caching;
 use crate::live::read_cache::{ReadMiss, SharedRead};
 use crate::live::ttl_keep_alive::TtlKeepAlive;
-use crate::live::{SubscriberGauge, changed, half_closed, resume};
+use crate::live::{SubscriberGauge, changed, consistency_after_watch, half_closed, resume};
 use crate::problem::Problem;
 use crate::read::{FirstRead, ReadRequest, may_be_stale};
 use crate::{catch_up, response};
@@ -155,7 +155,7 @@ async fn read_again(
     let mut read = Read {
         from: ReadFrom::At(waiter.position),
         max_bytes: permit.bytes().min(request.max_bytes),
-        consistency: request.consistency,
+        consistency: consistency_after_watch(app, &request.name, request.consistency),
         renews: false,
     };
     let mut result = app.streams.read_described(&request.name, read).await;

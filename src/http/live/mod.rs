@@ -33,8 +33,9 @@ pub(crate) async fn resume(
     if !app.has_ended() {
         *watch = app.streams.watch(name).await.ok();
     }
+    let consistency = consistency_after_watch(app, name, Consistency::Eventual);
     if watch.is_some()
-        && let Ok(head) = app.streams.head(name, Consistency::Eventual).await
+        && let Ok(head) = app.streams.head(name, consistency).await
         && head.incarnation == incarnation
     {
         tokio::time::sleep(RESUME_PAUSE).await;
@@ -43,6 +44,16 @@ pub(crate) async fn resume(
         return TailEvent::Tail { next_offset, closed };
     }
     TailEvent::Gone
+}
+
+/// The consistency of the read that follows the end of a watch. A node that may be missing messages must show that it is up to
+/// date, or else send the client away.
+fn consistency_after_watch(app: &App, name: &StreamName, usual: Consistency) -> Consistency {
+    if app.streams.is_cut_off(name) {
+        Consistency::Linearizable
+    } else {
+        usual
+    }
 }
 
 /// The next event of a watch that [`resume`] may have left empty.

@@ -41,6 +41,9 @@ const KEEP_ALIVE: Bytes = Bytes::from_static(b": keep-alive\n\n");
 /// What a client with `heartbeat=N` gets instead. A browser's `EventSource` shows no comments, and no events without data.
 const HEARTBEAT: Bytes = Bytes::from_static(b"event: heartbeat\ndata: {}\n\n");
 
+/// A heartbeat that was withheld is tried again this soon, so that an election does not cost a client two intervals.
+const HEARTBEAT_RETRY: Duration = Duration::from_millis(250);
+
 pub(crate) async fn handle(app: Shared, request: ReadRequest, extensions: Extensions) -> Result<Response, Problem> {
     let watch = app.streams.watch(&request.name).await?;
     let max_bytes = LIVE_READ_BYTES.min(app.settings.max_read_bytes);
@@ -431,9 +434,11 @@ impl Subscriber {
         }
         if now >= self.sent_at + self.keep_alive_interval {
             // A heartbeat says that nothing was missed. Without one, the client tries another node.
-            if self.keep_alive_event != HEARTBEAT || !self.app.streams.is_cut_off(&self.name) {
-                self.outbox.push_back(self.keep_alive_event.clone());
+            if self.keep_alive_event == HEARTBEAT && self.app.streams.is_cut_off(&self.name) {
+                self.timer.as_mut().reset((now + HEARTBEAT_RETRY).min(self.deadline));
+                return;
             }
+            self.outbox.push_back(self.keep_alive_event.clone());
             self.sent_at = now;
         }
         let next = (self.sent_at + self.keep_alive_interval).min(self.deadline);

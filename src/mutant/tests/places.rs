@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 38] = [
+const PLACES: [(&str, &str, usize); 40] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/consensus/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -46,6 +46,8 @@ const PLACES: [(&str, &str, usize); 38] = [
     ("IgnoreRollback", "cluster/history/screen.rs", 1),
     ("IgnoreMarker", "cluster/tier/plan/owner.rs", 1),
     ("SkipRangeInPoint", "cluster/backup/points/copy.rs", 1),
+    ("IgnoreProgress", "cluster/health/judge.rs", 1),
+    ("HeartbeatWithoutConfirming", "cluster/group/confirm.rs", 2),
     // The CLI names no mutant.
     ("", "src/cli/main.rs", 0),
 ];

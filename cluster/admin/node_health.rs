@@ -1,0 +1,108 @@
+//! The status of each node, and the measurements behind this node's.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+use weir_proto::control as pb;
+
+use super::Admin;
+use crate::control::assess;
+use crate::health::{Delays, STALLED_SYNC, Verdict};
+
+/// A node's judgement of itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct NodeHealth {
+    /// Its id.
+    pub node: u64,
+    /// `starting`, `healthy`, `probation`, `cordoned`, `impaired`, `cut-off`, `stalled`, `isolated` or `stopping`.
+    pub status: String,
+    /// A short name for the cause, such as `disk-stalled`. Absent if the node is healthy.
+    pub cause: Option<String>,
+    /// The cause, as a sentence.
+    pub detail: Option<String>,
+    /// Whether groups may be given to it.
+    pub may_lead: bool,
+    /// Whether clients should come to it.
+    pub is_ready: bool,
+}
+
+impl NodeHealth {
+    fn new(node: u64, report: pb::HealthReport) -> Self {
+        Self {
+            node,
+            status: report.status,
+            cause: report.cause,
+            detail: report.detail,
+            may_lead: report.may_lead,
+            is_ready: report.is_ready,
+        }
+    }
+}
+
+/// How a node's work progresses, for its metrics.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProgressReport {
+    /// How long the journal has waited for the sync in progress.
+    pub unfinished_sync: Duration,
+    /// How late timers have fired in the last seconds, on average.
+    pub scheduling_delay: Duration,
+    /// The round trip of the last ping, for each node that responds.
+    pub round_trips: BTreeMap<u64, Duration>,
+}
+
+impl Admin {
+    pub(super) fn assess(&self) -> Verdict {
+        assess(&self.state(), &self.manager)
+    }
+
+    /// This node's status. Sends no requests.
+    #[must_use]
+    pub fn node_health(&self) -> NodeHealth {
+        self.assess();
+        NodeHealth::new(self.node.0, self.manager.context().health.report(self.node.0))
+    }
+
+    /// This node's progress. Sends no requests.
+    #[must_use]
+    pub fn progress(&self) -> ProgressReport {
+        let health = &self.manager.context().health;
+        ProgressReport {
+            unfinished_sync: health.with_meters(|meters| meters.unfinished_sync),
+            scheduling_delay: health.typical_delays().scheduling,
+            round_trips: health.round_trips(),
+        }
+    }
+
+    /// The status of this node and of those in the last survey, and a warning for each one that has trouble.
+    pub(super) fn health_of_nodes(&self) -> (Vec<NodeHealth>, Vec<String>) {
+        let own_trouble = self.assess().trouble().unwrap_or_default().to_owned();
+        let own_report = self.manager.context().health.report(self.node.0);
+        let mut reports = BTreeMap::from([(self.node.0, (own_trouble, own_report))]);
+        for (node, response) in self.upgrader.survey.latest() {
+            if let Some(report) = response.health {
+                reports.insert(node, (response.trouble, report));
+            }
+        }
+        let mut nodes = Vec::new();
+        let mut warnings = Vec::new();
+        for (node, (trouble, report)) in reports {
+            if let Some(warning) = warning(node, &trouble, &report) {
+                warnings.push(warning);
+            }
+            nodes.push(NodeHealth::new(node, report));
+        }
+        (nodes, warnings)
+    }
+}
+
+fn warning(node: u64, trouble: &str, report: &pb::HealthReport) -> Option<String> {
+    if !trouble.is_empty() {
+        return Some(format!("node {node} is {}: {trouble}", report.status));
+    }
+    // A node that no majority can replace carries on, but its operator must know.
+    let sync = Delays::from_pb(report.progress.as_ref()?.delays.as_ref()?).sync;
+    (sync >= STALLED_SYNC).then(|| format!("a sync on the disk of node {node} has taken {} s", sync.as_secs()))
+}

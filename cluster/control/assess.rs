@@ -1,0 +1,80 @@
+//! Collects the facts about this node that need no request, and has it judged.
+
+use weir_meta::{MetaState, NodeId, NodeState};
+
+use crate::group::{Group, HealthIssue};
+use crate::health::{LocalFacts, ReplicaState, Verdict};
+use crate::replicas::ReplicaManager;
+
+/// Brings the node's status up to date.
+pub(crate) fn assess(state: &MetaState, manager: &ReplicaManager) -> Verdict {
+    let context = manager.context();
+    let node = NodeId(context.node);
+    let groups = manager.groups();
+    let locals = Vec::from_iter(groups.iter().filter_map(|group| group.local()));
+    let lag = locals.iter().filter_map(|local| local.lag()).max();
+    context
+        .health
+        .with_meters(|meters| meters.lag = lag.unwrap_or_default());
+    let leads_all = locals
+        .iter()
+        .all(|local| local.replica.is_leader() && local.replica.is_acknowledged());
+    let without_leader_for = groups.iter().map(|group| group.unconfirmed_for()).max();
+    context.health.update(LocalFacts {
+        node: node.0,
+        refusal: context.standing.refusal(),
+        lacks_auth: context.standing.lacks_auth(),
+        is_removed: !state.node(node).is_some_and(|info| info.state.in_use()),
+        is_cordoned: state.is_cordoned(node),
+        is_version_refused: context.versions.is_refused(),
+        is_clock_wrong: context.time.is_wrong(),
+        is_disk_full: !manager.has_space(),
+        replicas: worst_replica(state, manager, node),
+        has_followers: !leads_all,
+        lacks_a_majority: groups.iter().any(|group| group.lacks_majority()),
+        without_leader_for: without_leader_for.unwrap_or_default(),
+    })
+}
+
+fn worst_replica(state: &MetaState, manager: &ReplicaManager, node: NodeId) -> ReplicaState {
+    let assigned = state.groups().iter().filter_map(|(id, info)| {
+        let replica = info.replica_on(node)?;
+        let group = manager.group(id.0);
+        Some(group.map_or(ReplicaState::Missing, |group| replica_state(&group, replica.id.0)))
+    });
+    let worst = assigned.max();
+    if expects_replica(state, node, worst.is_some()) {
+        return ReplicaState::Missing;
+    }
+    worst.unwrap_or(ReplicaState::Current)
+}
+
+fn replica_state(group: &Group, replica: u64) -> ReplicaState {
+    let issue = group.health_issue().map(|(_, issue)| issue);
+    let local = group.local().filter(|local| local.replica.id() == replica);
+    match (issue, local) {
+        (Some(HealthIssue::DiskFull), _) => ReplicaState::OutOfSpace,
+        (Some(HealthIssue::Diverged(_)), _) => ReplicaState::Diverged,
+        (Some(HealthIssue::Damaged(_)), None) => ReplicaState::Rebuilding,
+        (_, None) => ReplicaState::Missing,
+        (_, Some(local)) if !local.is_caught_up() => ReplicaState::CatchingUp,
+        (Some(HealthIssue::Lagging), Some(local)) => local.lag().map_or(ReplicaState::Current, ReplicaState::Lagging),
+        // A damaged replica that is open still votes, and serves what is intact. It may be the only one.
+        (Some(HealthIssue::Damaged(_)) | None, Some(_)) => ReplicaState::Current,
+    }
+}
+
+/// Whether a group that lacks a replica is about to get it on this node. A node without replicas gets one as soon as any group
+/// lacks one.
+fn expects_replica(state: &MetaState, node: NodeId, has_replicas: bool) -> bool {
+    if state.node(node).is_none_or(|info| info.state != NodeState::Active) {
+        return false;
+    }
+    let is_lost = |replica: &weir_meta::Replica| state.node(replica.node).is_none_or(|info| !info.state.in_use());
+    let wanted = state.wanted_replicas();
+    let mut under_replicated = state
+        .groups()
+        .values()
+        .filter(|info| info.replicas.len() < wanted || info.replicas.iter().any(is_lost));
+    under_replicated.any(|info| !has_replicas || info.incoming().is_some_and(|replica| replica.node == node))
+}

@@ -1,0 +1,208 @@
+//! Whether this node may lead and serve, judged by the progress of its work. `../README.md` explains the design.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `judge` | the pure function from facts to a verdict |
+//! | `facts` | its input |
+//! | `verdict` | its output: the node's status, and the causes |
+//! | `delays` | how long the stages of the node's work take |
+//! | `links` | what pings show about the other nodes |
+//! | `failures` | recent failures, and the probation that they cost |
+//! | `overload` | a sickness that follows the leadership |
+//! | `tests` | the table of cases |
+//!
+//! `control/monitor` collects the facts, and `control/handover` acts on the verdict.
+//!
+//! Invariants:
+//! - A node is slow only if a majority is much faster. So no delay makes a sole node sick, or all nodes at once.
+//! - A verdict never stops a replica from voting or following, and safety never depends on one.
+
+mod delays;
+mod facts;
+mod failures;
+mod judge;
+mod links;
+mod overload;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use weir_proto::control as pb;
+
+pub(crate) use self::delays::{Delays, Meters};
+use self::facts::Facts;
+pub(crate) use self::facts::{LocalFacts, PeerReport, ReplicaState};
+use self::failures::Failures;
+pub(crate) use self::judge::{ENDING, STALLED_SYNC};
+use self::links::Links;
+pub(crate) use self::links::Ping;
+use self::overload::Overload;
+pub(crate) use self::verdict::{Cause, Fitness, Status, Verdict};
+
+/// A node's measurements, and the latest verdict on them.
+#[derive(Default)]
+pub(crate) struct HealthState {
+    inner: Mutex<Inner>,
+    /// Read for every request.
+    is_stalled: AtomicBool,
+    is_cut_off: AtomicBool,
+}
+
+#[derive(Default)]
+struct Inner {
+    meters: Meters,
+    links: Links,
+    sicknesses: Failures,
+    overload: Overload,
+    facts: Facts,
+    verdict: Verdict,
+    has_started: bool,
+    /// Until its first round of pings, the node knows nothing about its links.
+    has_pinged: bool,
+}
+
+impl Inner {
+    fn note_sickness(&mut self) {
+        let is_new = !self.verdict.is_sick() && !self.sicknesses.has_just_ended();
+        self.overload.note(self.facts.delays, is_new);
+        if is_new {
+            self.sicknesses.add();
+        } else {
+            self.sicknesses.prolong();
+        }
+    }
+}
+
+impl HealthState {
+    /// Judges the node by these facts and by the last round of pings.
+    pub(crate) fn update(&self, local: LocalFacts) -> Verdict {
+        self.rejudge(|facts| facts.local = local)
+    }
+
+    /// Records that the node is shutting down.
+    pub(crate) fn stop(&self) {
+        self.rejudge(|facts| facts.is_stopping = true);
+    }
+
+    /// The only place where the status changes.
+    fn rejudge(&self, change: impl FnOnce(&mut Facts)) -> Verdict {
+        let mut inner = self.inner.lock();
+        change(&mut inner.facts);
+        inner.facts.sicknesses = inner.sicknesses.recent();
+        inner.facts.previous = Some(inner.verdict.clone());
+        let verdict = judge::judge(&inner.facts);
+        if inner.has_started && verdict.is_sick() {
+            inner.note_sickness();
+        }
+        inner.has_started |= verdict.why_not_ready().is_none();
+        let status = verdict.status();
+        self.is_stalled.store(status == Status::Stalled, Ordering::Relaxed);
+        self.is_cut_off.store(status == Status::CutOff, Ordering::Relaxed);
+        let previous = std::mem::replace(&mut inner.verdict, verdict.clone());
+        drop(inner);
+        verdict.log_transition(&previous);
+        verdict
+    }
+
+    pub(crate) fn note_ping(&self, ping: &Ping) {
+        self.inner.lock().links.note_ping(ping);
+    }
+
+    /// Ends a round of pings to all other nodes. `delays` are this node's own from when it began, as the others' are from then.
+    pub(crate) fn note_round(&self, delays: Delays, pings: Vec<Ping>) {
+        let mut inner = self.inner.lock();
+        inner.facts.delays = delays;
+        inner.facts.peers = inner.links.note_round(pings);
+        inner.has_pinged = true;
+    }
+
+    /// Records that another node has announced its shutdown, which then does not count as a failure.
+    pub(crate) fn note_stopping(&self, node: u64) {
+        self.inner.lock().links.note_stopping(node);
+    }
+
+    pub(crate) fn with_meters<T>(&self, access: impl FnOnce(&mut Meters) -> T) -> T {
+        access(&mut self.inner.lock().meters)
+    }
+
+    /// The delays by which this node is judged.
+    pub(crate) fn typical_delays(&self) -> Delays {
+        let inner = self.inner.lock();
+        inner.meters.typical(&inner.links)
+    }
+
+    /// The latest round trip to each node that responds.
+    pub(crate) fn round_trips(&self) -> BTreeMap<u64, Duration> {
+        let inner = self.inner.lock();
+        let windows = inner.links.round_trips();
+        windows.map(|(node, window)| (node, window.last())).collect()
+    }
+
+    pub(crate) fn verdict(&self) -> Verdict {
+        self.inner.lock().verdict.clone()
+    }
+
+    /// Whether the node has not been ready since it was started.
+    pub(crate) fn is_starting(&self) -> bool {
+        !self.inner.lock().has_started
+    }
+
+    /// Whether the balancer may give groups to this node.
+    pub(crate) fn may_lead(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.has_started && inner.verdict.may_lead()
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.is_stalled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
+    }
+
+    /// Whether pings between this node and another one fail, in either direction.
+    pub(crate) fn has_failing_link(&self) -> bool {
+        let inner = self.inner.lock();
+        let own = inner.facts.local.node;
+        let mut reports = inner.facts.peers.iter().map(|peer| peer.report.as_ref());
+        reports.any(|report| report.is_none_or(|report| report.silent.contains(&own)))
+    }
+
+    /// Whether any node's syncs are slow. Idle nodes then try their own disks, so that there is something to compare with.
+    pub(crate) fn wants_trial_sync(&self) -> bool {
+        let inner = self.inner.lock();
+        let mut others = inner.facts.peer_delays();
+        inner.meters.has_slow_sync() || others.any(|delays| delays.sync >= judge::SLOW_SYNC)
+    }
+
+    /// What this node tells the node `asker`.
+    pub(crate) fn report(&self, asker: u64) -> pb::HealthReport {
+        let inner = self.inner.lock();
+        let verdict = &inner.verdict;
+        let finding = verdict.main_finding();
+        let outages = inner.links.outages_of(asker);
+        let delays = inner.overload.reported(inner.meters.worst(&inner.links));
+        let progress = || pb::Progress {
+            delays: Some(delays.to_pb()),
+            silent: inner.links.silent(),
+            unsteady: inner.links.unsteady(),
+            asker_outages: outages.count,
+            asker_recovered_ms: delays::millis(outages.since_last),
+        };
+        pb::HealthReport {
+            status: verdict.status().name().to_owned(),
+            cause: finding.map(|finding| finding.cause.name().to_owned()),
+            detail: finding.map(|finding| finding.detail.clone()),
+            is_ready: verdict.why_not_ready().is_none(),
+            may_lead: inner.has_started && verdict.may_lead(),
+            fitness: verdict.fitness() as u32,
+            progress: inner.has_pinged.then(progress),
+        }
+    }
+}

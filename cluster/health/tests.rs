@@ -1,0 +1,278 @@
+//! The table of cases. Node 1 is judged.
+
+use std::time::Duration;
+
+use super::facts::{Facts, PeerFacts};
+use super::failures::RecentFailures;
+use super::judge::judge;
+use super::{Delays, HealthState, LocalFacts, PeerReport, Ping, ReplicaState, Status};
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+fn healthy(nodes: u64) -> Facts {
+    let peer = |node| PeerFacts {
+        node,
+        is_steady: true,
+        report: Some(PeerReport {
+            unsteady: Some([].into()),
+            ..PeerReport::default()
+        }),
+        ..PeerFacts::default()
+    };
+    Facts {
+        local: LocalFacts {
+            node: 1,
+            replicas: ReplicaState::Current,
+            has_followers: true,
+            ..LocalFacts::default()
+        },
+        peers: (2..=nodes).map(peer).collect(),
+        ..Facts::default()
+    }
+}
+
+impl Facts {
+    fn peer(&mut self, node: u64) -> &mut PeerFacts {
+        self.peers.iter_mut().find(|peer| peer.node == node).unwrap()
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
+        change(&mut self);
+        self
+    }
+
+    fn slow(mut self, nodes: &[u64], change: impl Fn(&mut Delays)) -> Self {
+        for node in nodes {
+            match node {
+                1 => change(&mut self.delays),
+                _ => change(&mut self.peer(*node).report.as_mut().unwrap().delays),
+            }
+        }
+        if !self.delays.lag.is_zero() {
+            self.local.replicas = ReplicaState::Lagging(self.delays.lag);
+        }
+        self
+    }
+
+    /// The calls from one node to another fail.
+    fn one_way(mut self, from: u64, to: u64) -> Self {
+        if from == 1 {
+            *self.peer(to) = PeerFacts {
+                node: to,
+                is_silent: true,
+                ..PeerFacts::default()
+            };
+        } else if let Some(report) = &mut self.peer(from).report {
+            report.silent.insert(to);
+            report.unsteady.as_mut().unwrap().insert(to);
+        }
+        self
+    }
+
+    fn cut(self, node: u64, others: &[u64]) -> Self {
+        let cut = |facts: Self, other: &u64| facts.one_way(node, *other).one_way(*other, node);
+        others.iter().fold(self, cut)
+    }
+
+    fn after(self, earlier: Self) -> Self {
+        self.with(|facts| facts.previous = Some(judge(&earlier)))
+    }
+
+    /// All nodes have just been paused.
+    fn unsteady(mut self) -> Self {
+        for peer in &mut self.peers {
+            peer.is_steady = false;
+            if let Some(report) = &mut peer.report {
+                report.unsteady = Some((1..=5).collect());
+            }
+        }
+        self
+    }
+
+    fn without_leader(self) -> Self {
+        self.with(|facts| facts.local.without_leader_for = ms(5000))
+    }
+
+    fn seen_failing(mut self, by: &[u64], count: u32, since_last: Duration) -> Self {
+        for node in by {
+            self.peer(*node).report.as_mut().unwrap().outages = RecentFailures { count, since_last };
+        }
+        self
+    }
+}
+
+/// The cause, and what the node may do.
+#[track_caller]
+fn assert_verdict(facts: Facts, expected: &str) {
+    let verdict = judge(&facts);
+    let cause = verdict.cause().map_or("healthy", |cause| cause.name());
+    let leads = if verdict.may_lead() { " leads" } else { "" };
+    let serves = if verdict.why_not_ready().is_none() {
+        " serves"
+    } else {
+        ""
+    };
+    assert_eq!(format!("{cause}{leads}{serves}"), expected, "{facts:#?}");
+}
+
+const HEALTHY: &str = "healthy leads serves";
+
+type Slowness = fn(&mut Delays);
+
+const SLOWNESS: [(Slowness, &str); 7] = [
+    (|delays| delays.scheduling = ms(300), "cpu-starved"),
+    (|delays| delays.sync = ms(3000), "disk-stalled"),
+    (|delays| delays.sync = ms(400), "disk-slow serves"),
+    (|delays| delays.round_trip = ms(500), "network-slow serves"),
+    (|delays| delays.apply = ms(4000), "apply-stalled serves"),
+    (|delays| delays.commit = ms(2000), "commits-slow serves"),
+    (|delays| delays.lag = ms(10_000), "lagging leads"),
+];
+
+#[test]
+fn slow_minority_steps_back() {
+    for (slowness, expected) in SLOWNESS {
+        assert_verdict(healthy(3).slow(&[1], slowness), expected);
+        assert_verdict(healthy(5).slow(&[1, 2], slowness), expected);
+        assert_verdict(healthy(4).cut(4, &[1, 2, 3]).slow(&[1], slowness), expected);
+        assert_verdict(healthy(3).slow(&[2], slowness), HEALTHY);
+    }
+}
+
+#[test]
+fn slow_node_stays_without_a_faster_majority() {
+    for (slowness, _) in SLOWNESS {
+        assert_verdict(healthy(1).slow(&[1], slowness), HEALTHY);
+        assert_verdict(healthy(2).slow(&[1], slowness), HEALTHY);
+        assert_verdict(healthy(3).slow(&[1, 2], slowness), HEALTHY);
+        assert_verdict(healthy(3).slow(&[1, 2, 3], slowness), HEALTHY);
+        assert_verdict(healthy(3).cut(3, &[1, 2]).slow(&[1], slowness), HEALTHY);
+    }
+}
+
+#[test]
+fn small_or_explained_delays_do_not_count() {
+    assert_verdict(healthy(3).slow(&[1], |delays| delays.sync = ms(200)), HEALTHY);
+    let slow_disks = || healthy(3).slow(&[2, 3], |delays| delays.sync = ms(1000));
+    assert_verdict(slow_disks().slow(&[1], |delays| delays.sync = ms(3000)), HEALTHY);
+    assert_verdict(slow_disks().slow(&[1], |delays| delays.commit = ms(2000)), HEALTHY);
+    assert_verdict(slow_disks().slow(&[1], |delays| delays.sync = ms(4000)), "disk-stalled");
+}
+
+#[test]
+fn stall_ends_only_once_syncs_are_much_shorter() {
+    let stalled = || healthy(3).after(healthy(3).slow(&[1], |delays| delays.sync = ms(3000)));
+    assert_verdict(stalled().slow(&[1], |delays| delays.sync = ms(2000)), "disk-stalled");
+    assert_verdict(stalled().slow(&[1], |delays| delays.sync = ms(900)), "disk-slow serves");
+}
+
+#[test]
+fn both_ends_of_a_broken_link_step_back() {
+    for nodes in [3, 5] {
+        assert_verdict(healthy(nodes).cut(1, &[2]), "link-broken serves");
+        assert_verdict(healthy(nodes).one_way(1, 2), "link-broken serves");
+        assert_verdict(healthy(nodes).one_way(2, 1), "link-broken serves");
+        assert_verdict(healthy(nodes).cut(2, &[3]), HEALTHY);
+        assert_verdict(healthy(nodes).cut(1, &[2]).without_leader(), "leader-unreachable");
+    }
+}
+
+#[test]
+fn node_with_more_broken_links_steps_back_alone() {
+    assert_verdict(healthy(5).cut(1, &[2, 3]), "link-broken serves");
+    assert_verdict(healthy(5).cut(2, &[1, 3]), HEALTHY);
+    assert_verdict(healthy(3).one_way(2, 1).one_way(2, 3), HEALTHY);
+    assert_verdict(healthy(3).one_way(1, 2).one_way(3, 2), HEALTHY);
+    let blocked = || healthy(3).one_way(2, 1).one_way(3, 1);
+    assert_verdict(blocked(), "port-blocked");
+    let leading = blocked().with(|facts| facts.local.has_followers = false);
+    assert_verdict(leading, "port-blocked serves");
+}
+
+#[test]
+fn dead_or_returning_peer_is_no_broken_link() {
+    assert_verdict(healthy(3).cut(2, &[1, 3]).without_leader(), HEALTHY);
+    let returning = healthy(3).one_way(2, 1).with(|facts| facts.peer(2).is_steady = false);
+    assert_verdict(returning, HEALTHY);
+}
+
+#[test]
+fn minority_is_not_ready() {
+    let alone = || healthy(3).cut(1, &[2, 3]);
+    // Overloaded nodes miss pings, and still reach their leaders.
+    assert_verdict(alone(), HEALTHY);
+    assert_verdict(alone().without_leader(), "no-majority");
+    assert_verdict(healthy(2).cut(1, &[2]).without_leader(), HEALTHY);
+    let pair = healthy(5).cut(1, &[3, 4, 5]).cut(2, &[3, 4, 5]);
+    assert_verdict(pair.without_leader(), "no-majority");
+}
+
+#[test]
+fn link_finding_lasts_until_it_is_disproved() {
+    let broken = || healthy(3).cut(1, &[2]);
+    assert_verdict(broken().unsteady(), HEALTHY);
+    assert_verdict(broken().unsteady().after(broken()), "link-broken serves");
+    assert_verdict(broken().cut(2, &[3]).after(broken()), HEALTHY);
+    assert_verdict(healthy(3).unsteady().after(broken()), HEALTHY);
+    let blocked = || healthy(3).one_way(2, 1).one_way(3, 1);
+    assert_verdict(blocked().unsteady().after(blocked()), "port-blocked");
+    let returning = || healthy(3).unsteady().after(healthy(3).cut(1, &[2, 3]).without_leader());
+    assert_verdict(returning().without_leader(), "no-majority");
+    assert_verdict(returning(), HEALTHY);
+}
+
+#[test]
+fn repeated_outages_cost_a_probation() {
+    let on_probation = "recent-failures serves";
+    assert_verdict(healthy(3).seen_failing(&[2, 3], 1, ms(0)), HEALTHY);
+    assert_verdict(healthy(3).seen_failing(&[2, 3], 2, ms(29_000)), on_probation);
+    assert_verdict(healthy(3).seen_failing(&[2, 3], 2, ms(30_000)), HEALTHY);
+    assert_verdict(healthy(3).seen_failing(&[2, 3], 3, ms(30_000)), on_probation);
+    assert_verdict(healthy(3).seen_failing(&[2], 9, ms(0)), HEALTHY);
+    assert_verdict(healthy(5).seen_failing(&[2, 3], 9, ms(0)), HEALTHY);
+}
+
+#[test]
+fn local_causes_need_no_comparison() {
+    let sole = |change: fn(&mut LocalFacts)| healthy(1).with(|facts| change(&mut facts.local));
+    assert_verdict(sole(|local| local.is_cordoned = true), "cordoned serves");
+    assert_verdict(sole(|local| local.is_clock_wrong = true), "clock-wrong serves");
+    assert_verdict(sole(|local| local.is_disk_full = true), "disk-full serves");
+    assert_verdict(sole(|local| local.replicas = ReplicaState::OutOfSpace), "disk-full");
+    assert_verdict(
+        sole(|local| local.replicas = ReplicaState::Rebuilding),
+        "rebuilding leads",
+    );
+    assert_verdict(sole(|local| local.refusal = Some("rolled back")), "isolated");
+    assert_verdict(sole(|local| local.is_removed = true), "removed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_passes_through_named_transitions() {
+    let health = HealthState::default();
+    let mut status = health.verdict().status();
+    for (seconds, sync_ms, transition, expected) in [
+        (0, 0, "catch-up", Status::Healthy),
+        (1, 3000, "fail", Status::Stalled),
+        (1, 0, "recover", Status::Probation),
+        (10, 0, "prove", Status::Healthy),
+        (1, 400, "fail", Status::Impaired),
+        (29, 0, "recover", Status::Probation),
+        (1, 0, "prove", Status::Healthy),
+    ] {
+        tokio::time::advance(Duration::from_secs(seconds)).await;
+        let facts = healthy(3).slow(&[1], |delays| delays.sync = ms(sync_ms));
+        let pings = facts.peers.into_iter().map(|peer| Ping {
+            node: peer.node,
+            sent_at: tokio::time::Instant::now(),
+            response: peer.report.map(|report| (ms(1), report)),
+            has_ended: false,
+        });
+        health.note_round(facts.delays, pings.collect());
+        let next = health.update(facts.local).status();
+        assert_eq!((status.transition_to(next), next), (transition, expected));
+        status = next;
+    }
+}

@@ -1,0 +1,119 @@
+//! Nodes that respond to pings, but cannot do their work. The simulation checks how soon service resumes.
+
+use std::sync::Arc;
+
+use weir_cluster::Node;
+use weir_protocol::{Consistency, TailEvent};
+
+use crate::blocked_port::{three, three_with, until_handed_over};
+use crate::hanging_disk::HangingDisk;
+use crate::partition::Partition;
+use crate::support::{PATIENCE, append, append_text, name, read_all, replicas_are_equal, until};
+
+async fn until_status(node: &Node, status: &str) {
+    until(status, || async { node.admin().node_health().status == status }).await;
+}
+
+async fn until_warned(node: &Node, text: &str) {
+    until(text, || async {
+        node.admin().status().await;
+        node.admin()
+            .health()
+            .warnings
+            .iter()
+            .any(|warning| warning.contains(text))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn leader_with_hung_disk_is_replaced_and_says_so() {
+    let disk = HangingDisk::default();
+    let (_places, nodes, id) = three_with(|index, options| {
+        if index == 0 {
+            options.platform.disk = Arc::new(disk.clone());
+        }
+    })
+    .await;
+    let hang = disk.hang();
+    append(&nodes[1], "a", "first ").await;
+    until_status(&nodes[0], "stalled").await;
+    until_handed_over(&nodes[1], id).await;
+    until_warned(&nodes[1], &format!("node {id} is stalled: its disk")).await;
+    assert!(!nodes[1].admin().status().await.settled);
+    assert!(nodes[0].admin().is_ready().is_err());
+    assert!(nodes[0].streams().is_cut_off(&name("a")));
+    let refused = nodes[0].streams().append(&name("a"), append_text("lost")).await;
+    assert!(format!("{refused:?}").contains("disk has stalled"), "{refused:?}");
+
+    drop(hang);
+    until_status(&nodes[0], "probation").await;
+    assert_eq!(
+        read_all(&nodes[0], "a", Consistency::Linearizable).await,
+        "first served"
+    );
+    replicas_are_equal(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 6)]
+async fn nodes_stay_ready_when_all_disks_hang() {
+    let disk = HangingDisk::default();
+    let (_places, nodes, id) = three_with(|_, options| options.platform.disk = Arc::new(disk.clone())).await;
+    let hang = disk.hang();
+    let streams = nodes[0].streams();
+    let waiting = tokio::spawn(async move { streams.append(&name("a"), append_text("late")).await });
+    until("the sync has hung for longer than a stall takes", || async {
+        assert!(nodes.iter().all(|node| node.admin().is_ready().is_ok()));
+        nodes[0].admin().progress().unfinished_sync.as_secs() >= 5
+    })
+    .await;
+    until_warned(&nodes[1], &format!("a sync on the disk of node {id}")).await;
+    drop(hang);
+    waiting.await.unwrap().unwrap();
+    replicas_are_equal(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn third_node_leads_when_a_link_breaks() {
+    let partition = Partition::default();
+    let (places, nodes, id) = three(&partition).await;
+    partition.break_link(&places[0].address, &places[1].address);
+    until_warned(&nodes[2], &format!("its link to node {id} is broken")).await;
+    let third = Some(nodes[2].admin().node_health().node);
+    until("the third node leads all groups", || async {
+        let admin = nodes[2].admin();
+        admin.groups().await[0].leader_node == third && admin.status().await.meta_leader == third
+    })
+    .await;
+    for node in &nodes {
+        until("the node is ready", || async { node.admin().is_ready().is_ok() }).await;
+        append(node, "a", "x").await;
+    }
+    assert_eq!(read_all(&nodes[1], "a", Consistency::Linearizable).await, "xxx");
+    partition.heal();
+    replicas_are_equal(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn isolated_node_ends_its_watches_and_is_not_ready() {
+    let partition = Partition::default();
+    let (places, nodes, _) = three(&partition).await;
+    read_all(&nodes[1], "a", Consistency::Linearizable).await;
+    let mut watch = nodes[1].streams().watch(&name("a")).await.unwrap();
+    partition.isolate(&places[1].address);
+    assert_eq!(
+        tokio::time::timeout(PATIENCE, watch.changed()).await,
+        Ok(TailEvent::Gone)
+    );
+    assert!(nodes[1].streams().is_cut_off(&name("a")));
+    until_status(&nodes[1], "cut-off").await;
+    assert!(nodes[1].admin().is_ready().is_err() && nodes[0].admin().is_ready().is_ok());
+
+    partition.heal();
+    until_status(&nodes[1], "healthy").await;
+    until("heartbeats resume", || async {
+        !nodes[1].streams().is_cut_off(&name("a"))
+    })
+    .await;
+    replicas_are_equal(&nodes).await;
+}
