@@ -8,7 +8,7 @@ use weir_proto::control as pb;
 
 use super::Admin;
 use crate::control::assess;
-use crate::health::{Delays, STALLED_SYNC, Verdict};
+use crate::health::{Delays, STALLED_SYNC, Status, Verdict};
 
 /// A node's judgement of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -29,6 +29,12 @@ pub struct NodeHealth {
 }
 
 impl NodeHealth {
+    /// Whether it is stalled or cut off, so that requests should not wait for it to catch up.
+    #[must_use]
+    pub fn is_out_of_contact(&self) -> bool {
+        self.status == Status::Stalled.name() || self.status == Status::CutOff.name()
+    }
+
     fn new(node: u64, report: pb::HealthReport) -> Self {
         Self {
             node,

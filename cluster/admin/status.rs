@@ -10,7 +10,7 @@ use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
 use super::{Admin, NodeHealth};
 use crate::control::{ReplicaHealth as _, in_use};
-use crate::health::Status;
+use crate::health::Cause;
 use crate::replicas::calls::group_status;
 
 /// Status of the whole cluster.
@@ -152,11 +152,12 @@ impl Admin {
         let replicas = groups.iter().flat_map(|group| &group.replicas);
         let silent_nodes: BTreeSet<u64> = replicas.filter(|line| !line.answers).map(|line| line.node).collect();
         let health = self.health();
-        let is_out_of_service =
-            |node: &NodeHealth| [Status::Stalled.name(), Status::CutOff.name()].contains(&&*node.status);
+        // With a broken link, all groups may be served, but they would not survive the restart of a third node.
+        let is_broken =
+            |node: &NodeHealth| node.is_out_of_contact() || node.cause.as_deref() == Some(Cause::LinkBroken.name());
         let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state))
             && health.problems.is_empty()
-            && !health.node_health.iter().any(is_out_of_service)
+            && !health.node_health.iter().any(is_broken)
             && has_all_voters
             && state.recovery_step().is_none()
             && !self.has_node_without_auth();

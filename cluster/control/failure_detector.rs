@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -17,7 +18,7 @@ use weir_proto::control as pb;
 use weir_protocol::Timestamp;
 
 use super::handover::is_majority;
-use crate::health::{HealthState, PeerReport, Ping, Status};
+use crate::health::{Cause, HealthState, PeerReport, Ping, Status};
 use crate::limits::SURVEY_TIMEOUT;
 use crate::time::ClusterTime;
 
@@ -116,6 +117,9 @@ impl Changes {
     }
 }
 
+/// About so many tasks of this node must run, one after the other, to send a ping and to receive its response.
+const TASKS_PER_PING: u32 = 6;
+
 /// Pings the other nodes.
 #[derive(Clone)]
 pub(crate) struct FailureDetector {
@@ -129,22 +133,24 @@ pub(crate) struct FailureDetector {
 #[derive(Default)]
 pub(super) struct Responses {
     pub(super) by_node: BTreeMap<u64, pb::HelloReply>,
-    /// The nodes whose leaders need successors: they have stalled, or their process has ended, even if a new one is running.
+    /// The nodes whose leaders need successors: they mute them, or their process has ended, even if a new one is running.
     pub(super) gone: BTreeSet<u64>,
 }
 
 impl FailureDetector {
     pub(super) async fn ping_all(&self, state: &MetaState) -> Responses {
         let delays = self.health.typical_delays();
+        // A node that is short of CPU time must not blame the others for its own delays.
+        let timeout = SURVEY_TIMEOUT + delays.scheduling * TASKS_PER_PING;
         let others = state
             .nodes()
             .iter()
             .filter(|(id, info)| id.0 != self.node && info.state.in_use());
-        let calls = others.map(|(id, info)| self.ping(id.0, info, state.history()));
+        let calls = others.map(|(id, info)| self.ping(id.0, info, state.history(), timeout));
         let mut responses = Responses::default();
         let mut pings = Vec::new();
         for (ping, hello) in futures_util::future::join_all(calls).await {
-            if ping.has_ended || hello.as_ref().is_some_and(is_stalled) {
+            if ping.has_ended || hello.as_ref().is_some_and(mutes_leaders) {
                 responses.gone.insert(ping.node);
             }
             if let Some(hello) = hello {
@@ -156,12 +162,16 @@ impl FailureDetector {
         responses
     }
 
-    async fn ping(&self, node: u64, info: &NodeInfo, history: u64) -> (Ping, Option<pb::HelloReply>) {
+    async fn ping(
+        &self,
+        node: u64,
+        info: &NodeInfo,
+        history: u64,
+        timeout: Duration,
+    ) -> (Ping, Option<pb::HelloReply>) {
         let sent_at = Instant::now();
         let address = info.addresses.peer.to_string();
-        let call = self
-            .peers
-            .call_at(&address, Method::Hello, Bytes::new(), SURVEY_TIMEOUT);
+        let call = self.peers.call_at(&address, Method::Hello, Bytes::new(), timeout);
         let (health, hello) = match call.await.map(pb::HelloReply::decode) {
             Ok(Ok(hello)) if hello.is_isolated || hello.history.is_some_and(|theirs| theirs != history) => {
                 (Health::Down, None)
@@ -191,6 +201,11 @@ impl FailureDetector {
         self.health.note_ping(&ping);
         (ping, hello)
     }
+}
+
+fn mutes_leaders(hello: &pb::HelloReply) -> bool {
+    let cause = hello.health.as_ref().and_then(|health| health.cause.as_deref());
+    is_stalled(hello) || cause == Some(Cause::CommitsSlow.name())
 }
 
 fn is_stalled(hello: &pb::HelloReply) -> bool {

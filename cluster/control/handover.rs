@@ -88,7 +88,8 @@ impl Handover {
                 if round.verdict.is_sick() && is_majority(replica, &|node| as_successor(node).is_some()) {
                     let rounds = before.get(&replica.group()).copied().unwrap_or_default();
                     self.0.insert(replica.group(), rounds.saturating_add(1));
-                    is_muted = rounds >= TRANSFER_ROUNDS;
+                    // With slow commits, no successor has the whole log.
+                    is_muted = rounds >= TRANSFER_ROUNDS || round.verdict.has(Cause::CommitsSlow);
                 }
                 if let Some(successor) = choose_successor(replica, &as_successor) {
                     tokio::spawn(transfer(Arc::clone(replica), successor));

@@ -99,6 +99,8 @@ impl Sampler {
 struct ReplicaMeter {
     last: LogProgress,
     apply_delay: Duration,
+    /// Whether it has led during that delay. A handover does not end the stall.
+    has_led: bool,
     /// The ends of a leader's log in the latest rounds, as far as they are not committed.
     uncommitted: VecDeque<u64>,
 }
@@ -111,6 +113,7 @@ impl ReplicaMeter {
         } else {
             Duration::ZERO
         };
+        self.has_led = leads || (self.has_led && is_stuck);
         self.last = now;
         if self.uncommitted.len() < MAX_COMMIT_ROUNDS {
             self.uncommitted.push_back(now.last_log);
@@ -140,9 +143,9 @@ impl ReplicaMeters {
             let mut meter = before.remove(&replica.id()).unwrap_or_default();
             meter.note(replica.progress(), leads);
             apply = apply.max(meter.apply_delay);
-            if leads {
+            commit = commit.max(meter.commit_delay());
+            if meter.has_led {
                 leader_apply = leader_apply.max(meter.apply_delay);
-                commit = commit.max(meter.commit_delay());
             }
             self.0.insert(replica.id(), meter);
         }

@@ -143,7 +143,7 @@ impl Group {
             }
             // A batch that nobody waits for would only hold up the others.
             let is_abandoned = batch.responses.iter().all(|response| response.is_closed());
-            if is_abandoned || Instant::now() >= batch.deadline || self.should_give_up() {
+            if is_abandoned || self.should_give_up(batch.deadline) {
                 break Err(if is_unknown { Fault::OutcomeUnknown } else { NO_LEADER });
             }
             // Boxed, so that retries do not enlarge the future of every write.

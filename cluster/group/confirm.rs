@@ -61,7 +61,12 @@ impl Confirmations {
         ContactWatch(self.contact.subscribe())
     }
 
-    pub(super) fn is_stale(&self) -> bool {
+    /// Whether the next confirmation is a whole interval late.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.confirmed_at.lock().elapsed() >= CONFIRM_INTERVAL * 2
+    }
+
+    fn is_stale(&self) -> bool {
         self.confirmed_at.lock().elapsed() >= VALID_FOR
     }
 
@@ -111,7 +116,7 @@ impl Group {
         if weir_mutant::is(Mutant::HeartbeatWithoutConfirming) {
             return false;
         }
-        self.outage().is_some() || (self.confirmations.is_stale() && !self.has_only_replica())
+        self.outage(Duration::ZERO).is_some() || (self.confirmations.is_stale() && !self.has_only_replica())
     }
 
     /// For how long attempts to confirm have failed.

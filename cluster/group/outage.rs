@@ -1,7 +1,9 @@
 //! When a group's requests fail at once, as waiting would only keep clients from a node that can serve them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use tokio::time::Instant;
 use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_protocol::Fault;
 
@@ -12,20 +14,24 @@ const NO_MAJORITY: Fault =
 const STALLED: Fault = Fault::Unavailable("this node's disk has stalled; try another node");
 const CUT_OFF: Fault = Fault::Unavailable("this node cannot reach the stream's leader; try another node");
 
+/// How long a request tries on a node that is cut off. The verdict may be outdated, as a leader may just have been elected.
+const CUT_OFF_GRACE: Duration = Duration::from_secs(1);
+
 impl Group {
-    /// Why writes and linearizable reads cannot succeed on this node now.
-    pub(super) fn outage(&self) -> Option<Fault> {
+    /// Why a write or a linearizable read that has waited for this long should give up.
+    pub(super) fn outage(&self, waited: Duration) -> Option<Fault> {
         if self.lacks_majority() {
             return Some(NO_MAJORITY);
         }
         self.node_outage()
+            .filter(|fault| *fault != CUT_OFF || waited >= CUT_OFF_GRACE)
     }
 
     /// An outage for which this node is to blame.
     pub(super) fn node_outage(&self) -> Option<Fault> {
         if self.avoids(self.context.node) {
             Some(STALLED)
-        } else if self.context.health.is_cut_off() && self.confirmations.is_stale() {
+        } else if self.context.health.is_cut_off() && self.confirmations.is_overdue() {
             Some(CUT_OFF)
         } else {
             None
@@ -56,8 +62,9 @@ impl Group {
     }
 
     pub(super) async fn until_outage(&self) -> Fault {
+        let began = Instant::now();
         loop {
-            if let Some(fault) = self.outage() {
+            if let Some(fault) = self.outage(began.elapsed()) {
                 return fault;
             }
             tokio::time::sleep(LEADER_CHECK_INTERVAL).await;

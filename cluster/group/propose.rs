@@ -5,6 +5,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch as signal};
@@ -92,16 +93,18 @@ impl Group {
     }
 
     /// Whether to stop retrying writes that no leader has taken.
-    pub(super) fn should_give_up(&self) -> bool {
+    pub(super) fn should_give_up(&self, deadline: Instant) -> bool {
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        let waited = WRITE_TIMEOUT.saturating_sub(time_left);
         let is_past_shutdown_deadline = self.proposer.end_by.get().is_some_and(|at| Instant::now() >= *at);
-        is_past_shutdown_deadline || self.outage().is_some()
+        time_left.is_zero() || is_past_shutdown_deadline || self.outage(waited).is_some()
     }
 
-    /// Waits until [`Group::should_give_up`] returns true, or until `deadline`.
+    /// Waits until [`Group::should_give_up`] returns true.
     pub(super) async fn until_giving_up(&self, deadline: Instant) {
         loop {
             tokio::time::sleep_until(deadline.min(Instant::now() + LEADER_CHECK_INTERVAL)).await;
-            if Instant::now() >= deadline || self.should_give_up() {
+            if self.should_give_up(deadline) {
                 return;
             }
         }
@@ -137,7 +140,7 @@ impl Proposer {
             return Err(Fault::TooLarge);
         }
         let queue = self.queue.lock().clone().ok_or(CLOSED)?;
-        if let Some(fault) = group.outage() {
+        if let Some(fault) = group.outage(Duration::ZERO) {
             return Err(fault);
         }
         let place = self.places.try_reserve(1).map_err(|_| Fault::Overloaded)?;

@@ -136,8 +136,8 @@ pub(crate) struct Meters {
     /// count against the node.
     pub(crate) apply: Duration,
     pub(crate) leader_apply: Duration,
-    /// One sample per second, and so many that one large entry on a narrow link does not fill them.
-    commits: Window<7>,
+    /// One sample per second, and so many that a large entry has 7 s to cross a narrow link.
+    commits: Window<6>,
     pub(crate) lag: Duration,
 }
 

@@ -87,6 +87,8 @@ pub(super) struct PeerFacts {
     pub(super) is_silent: bool,
     /// Whether it has responded for so long that all other connections to it had the time to return as well.
     pub(super) is_steady: bool,
+    /// Whether it has responded to several pings in a row.
+    pub(super) is_back: bool,
     /// Its response in this round.
     pub(super) report: Option<PeerReport>,
 }

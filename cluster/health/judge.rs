@@ -161,7 +161,7 @@ fn judge_progress(facts: &Facts, findings: &mut Findings) {
     }
     if is_slow(Stage::Apply, own.apply, STALLED_APPLY) {
         let detail = format!("one of its stores has applied nothing for {} s", own.apply.as_secs());
-        findings.still_ready(Cause::ApplyStalled, detail);
+        findings.not_ready(Cause::ApplyStalled, detail);
     }
     if is_slow(Stage::Commit, own.commit, SLOW_COMMIT) {
         let detail = format!("its entries take over {} s to reach a majority", own.commit.as_secs());
@@ -184,15 +184,20 @@ fn judge_links(facts: &Facts, broken: &[&PeerFacts], findings: &mut Findings) {
         let nodes = Vec::from_iter(broken.iter().map(|node| format!("node {node}"))).join(" and ");
         let detail = format!("its link to {nodes} is broken");
         if has_lost_a_leader || local.lacks_a_majority {
-            let detail = format!("it cannot reach the leaders of all groups: {detail}");
+            let detail = format!("it cannot reach the leader of some group: {detail}");
             findings.not_ready(Cause::LeaderUnreachable, detail);
         }
         findings.still_ready(Cause::LinkBroken, detail);
     }
     // They may be serving, even if connections to them are refused: firewalls do that too.
-    let is_unreachable = |peer: &&PeerFacts| peer.is_silent || (facts.had(Cause::NoMajority) && !peer.is_steady);
-    let unreachable = facts.peers.iter().filter(is_unreachable);
-    if has_lost_a_leader && unreachable.count() * 2 > facts.peers.len() + 1 {
+    let is_unreachable = |peer: &&PeerFacts| {
+        if facts.had(Cause::NoMajority) {
+            !peer.is_back
+        } else {
+            peer.is_silent && has_lost_a_leader
+        }
+    };
+    if facts.peers.iter().filter(is_unreachable).count() * 2 > facts.peers.len() + 1 {
         findings.not_ready(Cause::NoMajority, "it cannot reach a majority of the nodes");
     }
 }

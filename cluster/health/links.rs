@@ -25,6 +25,9 @@ const MAX_GAP: Duration = Duration::from_millis(2500);
 /// So many missed pings in a row are an outage.
 const OUTAGE_PINGS: u32 = 2;
 
+/// So many responses in a row are more than a flicker.
+const BACK_PINGS: u32 = 4;
+
 /// The result of a ping.
 pub(crate) struct Ping {
     pub(crate) node: u64,
@@ -43,6 +46,8 @@ struct Link {
     /// The same for the pings that it has missed since then.
     missed: Option<(Instant, Instant)>,
     missed_pings: u32,
+    /// The responses since the last missed ping.
+    responses: u32,
     is_stopping: bool,
     outages: Failures,
 }
@@ -53,6 +58,7 @@ impl Link {
             let first = self.missed.map_or(ping.sent_at, |(first, _)| first);
             self.missed = Some((first, ping.sent_at));
             self.missed_pings = self.missed_pings.saturating_add(1);
+            self.responses = 0;
             return;
         };
         let was_out = ping.has_ended || self.missed_pings >= OUTAGE_PINGS;
@@ -70,6 +76,7 @@ impl Link {
         self.responded = Some((first, ping.sent_at));
         self.missed = None;
         self.missed_pings = 0;
+        self.responses = self.responses.saturating_add(1);
         self.round_trips.push(*round_trip);
     }
 
@@ -102,6 +109,7 @@ impl Links {
             PeerFacts {
                 node: ping.node,
                 is_silent: link.is_silent(),
+                is_back: link.responses >= BACK_PINGS,
                 is_steady: link.is_steady(),
                 report: ping.response.map(|(_, report)| report),
             }

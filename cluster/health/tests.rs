@@ -15,6 +15,7 @@ fn healthy(nodes: u64) -> Facts {
     let peer = |node| PeerFacts {
         node,
         is_steady: true,
+        is_back: true,
         report: Some(PeerReport {
             unsteady: Some([].into()),
             ..PeerReport::default()
@@ -84,6 +85,7 @@ impl Facts {
     fn unsteady(mut self) -> Self {
         for peer in &mut self.peers {
             peer.is_steady = false;
+            peer.is_back = false;
             if let Some(report) = &mut peer.report {
                 report.unsteady = Some((1..=5).collect());
             }
@@ -126,7 +128,7 @@ const SLOWNESS: [(Slowness, &str); 7] = [
     (|delays| delays.sync = ms(3000), "disk-stalled"),
     (|delays| delays.sync = ms(400), "disk-slow serves"),
     (|delays| delays.round_trip = ms(500), "network-slow serves"),
-    (|delays| delays.apply = ms(4000), "apply-stalled serves"),
+    (|delays| delays.apply = ms(4000), "apply-stalled"),
     (|delays| delays.commit = ms(2000), "commits-slow serves"),
     (|delays| delays.lag = ms(10_000), "lagging leads"),
 ];
@@ -219,8 +221,8 @@ fn link_finding_lasts_until_it_is_disproved() {
     let blocked = || healthy(3).one_way(2, 1).one_way(3, 1);
     assert_verdict(blocked().unsteady().after(blocked()), "port-blocked");
     let returning = || healthy(3).unsteady().after(healthy(3).cut(1, &[2, 3]).without_leader());
-    assert_verdict(returning().without_leader(), "no-majority");
-    assert_verdict(returning(), HEALTHY);
+    assert_verdict(returning(), "no-majority");
+    assert_verdict(returning().with(|facts| facts.peer(2).is_back = true), HEALTHY);
 }
 
 #[test]

@@ -85,6 +85,7 @@ async fn third_node_leads_when_a_link_breaks() {
         admin.groups().await[0].leader_node == third && admin.status().await.meta_leader == third
     })
     .await;
+    assert!(!nodes[2].admin().status().await.settled);
     for node in &nodes {
         until("the node is ready", || async { node.admin().is_ready().is_ok() }).await;
         append(node, "a", "x").await;

@@ -16,23 +16,48 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time in which this node may rely on its simple tokens. Clones share it.
 #[derive(Debug, Clone)]
-pub struct TokenLease(watch::Sender<Range<Instant>>);
+pub struct TokenLease(watch::Sender<State>);
+
+#[derive(Debug)]
+struct State {
+    period: Range<Instant>,
+    expects_renewal: bool,
+}
+
+impl State {
+    fn holds(&self) -> bool {
+        Instant::now() < self.period.end
+    }
+}
 
 impl TokenLease {
     /// A lease that waits for its first renewal.
     #[must_use]
     pub fn lapsed() -> Self {
         let now = Instant::now();
-        Self(watch::Sender::new(now..now))
+        Self(watch::Sender::new(State {
+            period: now..now,
+            expects_renewal: true,
+        }))
     }
 
     /// Extends the lease. The policy must have the confirmed tokens already.
     pub fn renew(&self, until: Instant) {
-        self.0.send_modify(|period| {
-            let now = Instant::now();
-            let start = if now < period.end { period.start } else { now };
-            *period = start..until;
+        self.0.send_modify(|state| {
+            let start = if state.holds() {
+                state.period.start
+            } else {
+                Instant::now()
+            };
+            state.period = start..until;
+            state.expects_renewal = true;
         });
+    }
+
+    /// Says whether the next renewal is worth waiting for. If not, requests fail as soon as the lease has lapsed, so that their
+    /// clients try another node.
+    pub fn expect_renewal(&self, is_expected: bool) {
+        self.0.send_modify(|state| state.expects_renewal = is_expected);
     }
 
     /// Waits until the lease holds, if the login rests on a simple token. Check the login against the policy afterwards.
@@ -40,15 +65,15 @@ impl TokenLease {
     /// # Errors
     /// When no renewal comes in time.
     pub async fn covers(&self, login: &Login) -> Result<(), Fault> {
-        let holds = |period: &Range<Instant>| Instant::now() < period.end;
-        if !matches!(login.principal, Principal::Token(..)) || holds(&self.0.borrow()) {
+        if !matches!(login.principal, Principal::Token(..)) || self.0.borrow().holds() {
             return Ok(());
         }
-        let mut periods = self.0.subscribe();
+        let mut states = self.0.subscribe();
+        let decided = states.wait_for(|state| state.holds() || !state.expects_renewal);
         // Boxed, so that the rare wait does not enlarge the future of every request.
-        let renewed = Box::pin(timeout(RENEWAL_TIMEOUT, periods.wait_for(holds))).await;
-        let reason = "this node cannot reach a majority, so it cannot tell whether the token was revoked";
-        if renewed.is_err() {
+        let renewed = Box::pin(timeout(RENEWAL_TIMEOUT, decided)).await;
+        let reason = "this node cannot keep up with a majority, so it cannot tell whether the token was revoked";
+        if !matches!(renewed, Ok(Ok(state)) if state.holds()) {
             return Err(Fault::Unavailable(reason));
         }
         Ok(())
@@ -56,7 +81,7 @@ impl TokenLease {
 
     /// Whether the lease has held without a gap since `start`.
     pub(crate) fn has_held_since(&self, start: Instant) -> bool {
-        let period = self.0.borrow();
-        period.start <= start && Instant::now() < period.end
+        let state = self.0.borrow();
+        state.period.start <= start && state.holds()
     }
 }

@@ -216,6 +216,8 @@ impl Logins {
             if node.confirm_state().await {
                 self.update_tokens(node);
                 lease.renew(requested_at + *term);
+            } else {
+                lease.expect_renewal(!node.node_health().is_out_of_contact());
             }
             sleep_until(requested_at + MAX_RENEWAL_PAUSE.min(*term / RENEWALS_PER_LEASE)).await;
         }

@@ -106,7 +106,7 @@ async fn until_handed_over(client: &Client, node: u64) -> Result<Remaining, Clie
 
 pub(super) async fn uncordon(client: &Client, node: u64, json: bool) -> Result<(), ClientError> {
     let response = post_for_node(client, node, "uncordon", &json!({})).await?;
-    report(json, &response, &format!("node {node} is not cordoned"))
+    report(json, &response, &format!("node {node} has no cordon now"))
 }
 
 #[cfg(test)]

@@ -60,6 +60,31 @@ async fn requests_and_long_polls_wait_for_lease() {
     assert_eq!(valid.text(), "new");
 }
 
+#[tokio::test(start_paused = true)]
+async fn requests_stop_waiting_when_no_renewal_is_expected() {
+    let lease = TokenLease::lapsed();
+    let (_front, front_end, _policy) = leased(&lease).await;
+    let guarded = Front {
+        front_end,
+        ..Front::new()
+    };
+    let seconds_until_refusal = async || {
+        let began = Instant::now();
+        let headers = [("authorization", &*bearer(0))];
+        let response = guarded.send("GET", "/v1/stream/s", &headers, "").await;
+        response.is_problem(503, "unavailable");
+        began.elapsed().as_secs()
+    };
+    let give_up = async {
+        sleep(Duration::from_secs(1)).await;
+        lease.expect_renewal(false);
+    };
+    assert_eq!(tokio::join!(seconds_until_refusal(), give_up), (1, ()));
+    assert_eq!(seconds_until_refusal().await, 0);
+    lease.renew(Instant::now());
+    assert_eq!(seconds_until_refusal().await, 5);
+}
+
 /// One client waits alone, and several share a broadcast.
 #[tokio::test]
 async fn events_wait_for_lease() {
