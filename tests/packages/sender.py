@@ -10,7 +10,7 @@ from unittest import mock
 
 from gateway import NDJSON, Gateway, problem
 from support import NODES, TEXT, UNHURRIED, UnhurriedCase, new_name, timing_out, until, weir
-from weir_client import AsyncWeir, Weir
+from weir_client import AsyncWeir, Weir, WeirError
 
 # What an older node or a proxy may do with a bulk request.
 WITHOUT_ROUTE = {
@@ -246,6 +246,26 @@ class Sender(UnhurriedCase):
         self.on_bulk(lambda exchange: exchange.drop())
         other.append(3)
         self.assertIn(second.url, client.link(name, 60))
+
+    def test_closing_batch_is_not_sent_if_its_writer_fails_while_it_is_cut(self):
+        def fail_and_cut(now):
+            outbox.fail(WeirError("cancelled in another thread"))
+            return cut_batch(now)
+
+        async def close_together():
+            with stalled_sender(failing):
+                failing.append(1)
+                closes = asyncio.gather(failing.close(), other.close(), return_exceptions=True)
+                await asyncio.sleep(0)
+            self.assertEqual(await closes, [outbox.failure, None])
+
+        # The batch would share a request with the other writer's, so the gateway would have it by the end of that close.
+        (name, _), (failing, other) = self.open_async(2)
+        outbox = failing._outbox
+        cut_batch = outbox._cut_batch
+        with mock.patch.object(outbox, "_cut_batch", fail_and_cut):
+            self.finish(close_together())
+        self.assertEqual(self.gateway.items_of(name), [])
 
     def test_repeated_check_delays_neither_a_keep_alive_nor_a_message(self):
         def limit_checks(exchange):

@@ -299,6 +299,38 @@ with contextlib.suppress(ValueError):
             with self.subTest(work.__name__):
                 self.assertTrue(asyncio.run(interrupt_everywhere(work)))
 
+    def test_append_that_races_with_a_close_is_stored_or_refused(self):
+        """A profile function stands for the closing thread, as it runs at the points where Python switches threads."""
+
+        def append_with_close_at(point, writer):
+            """Returns the messages that the writer has accepted."""
+            points = itertools.count()
+
+            def profile(frame, event, _):
+                is_in_outbox = frame.f_globals.get("__name__") == "weir_client._outbox"
+                if is_in_outbox and event in ("call", "c_return") and next(points) == point:
+                    run(writer.close())
+
+            sys.setprofile(profile)
+            try:
+                writer.append(1)
+            except ValueError:
+                return []
+            finally:
+                sys.setprofile(None)
+            return [1]
+
+        run = self.enterContext(asyncio.Runner()).run
+        client = AsyncWeir(NODES, **UNHURRIED)
+        self.addCleanup(lambda: run(client.disconnect()))
+        for point in itertools.count():
+            writer = run(client.writer(name := new_name(), create={}))
+            accepted = append_with_close_at(point, writer)
+            if not weir.head(name).closed:
+                break
+            self.assertEqual(weir.read(name).messages, accepted, point)
+        self.assertGreater(point, 0)
+
     def test_messages_that_are_unsent_at_the_exit_are_logged(self):
         code = """
 import asyncio

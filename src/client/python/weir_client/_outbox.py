@@ -102,11 +102,13 @@ class Outbox:
     def append(self, message: object) -> None:
         self._check()
         encoded = encode(self.producer.format, message)
+        entry = Entry(encoded, self._newest().end + len(encoded))
+        # No call may come between this check and the append: threads switch at calls, and a close could miss the entry.
         if self._end:
             raise ValueError(f"the writer of {self.producer.name} has ended")
         if not encoded:
             return
-        self._queue.append(Entry(encoded, self._newest().end + len(encoded)))
+        self._queue.append(entry)
         if len(self._queue) == 1:
             self._sender.enlist(self)
 
@@ -293,6 +295,9 @@ class Outbox:
         elif self._idle_item:
             item = Item(self, self._idle_item, now)
         else:
+            return None
+        # A failure in another thread empties the entries, so the batch may lack messages.
+        if self.failure:
             return None
         self._in_flight = item
         self._is_busy = item.kind != "check"
