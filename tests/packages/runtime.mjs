@@ -178,6 +178,29 @@ describe("the runtime", { concurrency: true }, () => {
     await run(program, { nodes })
   })
 
+  test("a large bulk request of keep-alives leaves a frozen node within the writer timeout", async () => {
+    async function program({ Weir, useVirtualTime, nodes }) {
+      const pass = useVirtualTime()
+      const headers = { "content-type": "application/json", "stream-next-offset": "1", "weir-writer-timeout": "3" }
+      const renewed = new Set()
+      async function fetch(url, { method, body }) {
+        if (method !== "POST") return new Response(null, { status: 201, headers })
+        if (url.startsWith(nodes[0])) await new Promise(() => {})
+        const items = JSON.parse(body)
+        for (const { stream } of items) renewed.add(stream)
+        const lines = items.map((_, item) => `${JSON.stringify({ item, status: 204 })}\n`)
+        return new Response(lines.join(""), { headers: { "content-type": "application/x-ndjson" } })
+      }
+      const weir = new Weir({ nodes, fetch, shareRequests: true })
+      // Their keep-alives take over 100 kB, for whose upload another request would get over 2 s.
+      const names = Array.from({ length: 400 }, (_, index) => `${index}`.padEnd(200, "x"))
+      const writers = await Promise.all(names.map((name) => weir.writer(name, { create: {} })))
+      await pass(2999)
+      assert.equal(renewed.size, writers.length)
+    }
+    await run(program, { nodes })
+  })
+
   test("a streamed body is stored where a Request would take its name, as in Firefox", async () => {
     async function program({ Weir, token, nodes, name }) {
       const weir = new Weir({ nodes, token })

@@ -56,6 +56,8 @@ export interface Call {
   link?: Credential
   /** Returns the body of a success as it arrives. Otherwise it arrives first, so that a broken one is repeated. */
   isStreamed?: boolean
+  /** Adds no time for the upload of the body to the timeout. */
+  hasStrictTimeout?: boolean
   /** Reads the body of a success as part of the attempt, within one timeout. */
   receive?: (response: Response, reader: ReadableStreamDefaultReader<Uint8Array>) => Promise<void>
   /** How a write refuses a redirect. With "error", that looks like a failure of the network. */
@@ -308,8 +310,8 @@ function extraTimeMs(call: Call): number {
   return /[?&]live=long-poll\b/.test(call.path) ? LONG_POLL_MS : uploadMs(call)
 }
 
-function uploadMs({ body }: Call): number {
-  return (body?.length ?? 0) / UPLOAD_BYTES_PER_MS
+function uploadMs({ body, hasStrictTimeout }: Call): number {
+  return hasStrictTimeout ? 0 : (body?.length ?? 0) / UPLOAD_BYTES_PER_MS
 }
 
 async function buffered(response: Response): Promise<Response> {

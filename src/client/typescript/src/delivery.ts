@@ -72,6 +72,10 @@ export class Bulk {
   unanswered(): Entry[] {
     return this.entries.filter((entry) => entry !== undefined)
   }
+
+  hasKeepAlive(): boolean {
+    return this.unanswered().some(({ job }) => job.source.isBackground && !job.source.isCheck)
+  }
 }
 
 /** Its methods never reject: each job succeeds, fails or is handed to `repeat`. */
@@ -116,6 +120,8 @@ export class Delivery {
       route.confirm()
     }
     const call = bulkCall(bulk.items, onRoute, (line) => this.#handleLine(bulk, target, line))
+    // At a silent node, the time for the upload could outlast a writer timeout. A repetition gets it, as the network may be slow.
+    call.hasStrictTimeout = !bulk.isRepeated && bulk.hasKeepAlive()
     try {
       const outcome = await this.#connection.attempt(target, call, bulk.progress, bulk.timeoutMs)
       if (isRefusal(outcome)) this.#handleRefusal(bulk, target, outcome.error)
