@@ -96,6 +96,13 @@ impl Driver<'_> {
     /// Takes one step. Returns the pause before the next one.
     async fn step(&mut self, state: &MetaState, split: &Split) -> Result<Duration, DriveError> {
         let ownership = self.group.ownership(Consistency::Linearizable).await?;
+        // The meta group has ended all earlier splits. But a recovery can overtake a command that then begins one of them again.
+        if ownership.last_split < self.id
+            && let Some(step) = ownership.ending_step(PER_COMMAND)
+        {
+            propose(&self.group, ownership.last_split, step).await?;
+            return Ok(MAINTENANCE_PAUSE);
+        }
         let stored_split = if ownership.last_split == self.id {
             ownership.split
         } else {
