@@ -35,12 +35,14 @@ impl Addresses {
     }
 
     /// Updates the addresses from the meta group. An address that a node reported itself stays until the meta group has
-    /// a new one.
+    /// a different one.
     pub fn update(&self, addresses: impl IntoIterator<Item = (u64, String)>) {
         let mut table = self.0.write();
         for (node, address) in addresses {
             if table.recorded.get(&node) != Some(&address) {
-                if !is_placeholder(&address) {
+                // A late placeholder may still overwrite this address. The node must then be reached, to report it again.
+                let is_confirmed = table.reported.get(&node) == Some(&address);
+                if !is_confirmed && !is_placeholder(&address) {
                     table.reported.remove(&node);
                 }
                 table.recorded.insert(node, address);
@@ -93,5 +95,16 @@ mod tests {
         assert_eq!(get(), "new:1");
         addresses.update([(2, "newest:1".to_owned())]);
         assert_eq!(get(), "newest:1");
+    }
+
+    #[test]
+    fn late_placeholder_does_not_erase_reported_address() {
+        let addresses = Addresses::default();
+        addresses.update([(2, "old:1".to_owned())]);
+        addresses.find(2, "new:1");
+        addresses.update([(2, "new:1".to_owned())]);
+        assert!(!addresses.has_unrecorded());
+        addresses.update([(2, "node-2.moved.invalid:1".to_owned())]);
+        assert_eq!(addresses.get(2).unwrap(), "new:1");
     }
 }
