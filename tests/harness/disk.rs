@@ -1,7 +1,7 @@
 //! A small separate file system, for tests that fill a disk.
 
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -74,19 +74,19 @@ impl Disk {
         rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes).unwrap();
     }
 
-    /// Writes a file until the disk is full.
+    /// Extends a file until the disk is full.
     pub(crate) fn take_all(&self, name: &str) {
-        write_until_full(&mut File::create(self.mount.join(name)).unwrap());
+        extend_until_full(&mut File::create(self.mount.join(name)).unwrap());
     }
 
-    /// Goes on writing a file whenever the disk has space, until the result is dropped.
+    /// Goes on extending a file whenever the disk has space, until the result is dropped.
     pub(crate) fn keep_full(&self, name: &str) -> Filler {
         let mut file = File::create(self.mount.join(name)).unwrap();
         let is_over = Arc::new(AtomicBool::new(false));
         let ended = Arc::clone(&is_over);
         let thread = thread::spawn(move || {
             while !ended.load(Ordering::Relaxed) {
-                write_until_full(&mut file);
+                extend_until_full(&mut file);
                 thread::sleep(Duration::from_millis(10));
             }
         });
@@ -101,7 +101,18 @@ impl Disk {
     }
 }
 
-fn write_until_full(file: &mut File) {
+/// Allocates most of the space without writing to it. Gigabytes of dirty pages would also stall the disk for seconds, which is
+/// another fault.
+fn extend_until_full(file: &mut File) {
+    const STEP: u64 = 4 << 20;
+    loop {
+        let end = file.seek(SeekFrom::End(0)).unwrap();
+        if rustix::fs::fallocate(&*file, FallocateFlags::empty(), end, STEP).is_err() {
+            break;
+        }
+    }
+    // An allocation that fails may have been made in part.
+    file.seek(SeekFrom::End(0)).unwrap();
     let mut piece = vec![b'b'; 1 << 20];
     while !piece.is_empty() {
         // A full disk accepts only part of a chunk. A smaller chunk may still fit.
