@@ -2,7 +2,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `replica` | one replica: open, propose, leadership transfer, close |
+//! | `replica` | one replica: open, propose, close |
+//! | `transfer` | leadership transfers |
 //! | `checkpoint` | making its state durable, and purging its log |
 //! | `rounds` | group commit: gathering the commands of busy leaders |
 //! | `backlog`, `acks` | piggybacking commit indexes on the next entries, and their acknowledgements on the next response |
@@ -63,6 +64,7 @@ mod state_machine;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod types;
 
 pub use encode::command_of;
