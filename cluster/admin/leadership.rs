@@ -6,6 +6,7 @@ use tokio::time::timeout;
 use weir_meta::{GroupId, LeadershipCommand, MetaError, NodeId};
 use weir_protocol::Feature;
 
+use super::status::NodeStatus;
 use super::{Admin, AdminError};
 use crate::control::CommandError;
 use crate::replicas::calls::transfer_leadership;
@@ -25,12 +26,17 @@ impl Admin {
         let info = info.ok_or_else(|| AdminError::Unknown(format!("there is no group {group}")))?;
         let to = info.replica_on(NodeId(node));
         let to = to.ok_or_else(|| AdminError::Unknown(format!("group {group} has no replica on node {node}")))?;
-        let status = self.group(GroupId(group), info).await;
+        let (status, nodes) = tokio::join!(self.group(GroupId(group), info), self.surveyed_nodes(&state));
         let (Some(leader), Some(leader_node)) = (status.leader, status.leader_node) else {
             return Err(AdminError::Unavailable(format!(
                 "group {group} currently has no leader"
             )));
         };
+        if let (Some(trouble), None) = (trouble_of(&nodes, node), trouble_of(&nodes, leader_node)) {
+            return Err(AdminError::Unavailable(format!(
+                "node {node} would hand group {group} back at once: {trouble}"
+            )));
+        }
         let was_pinned = self.pinned_leader(group) == Some(leader_node);
         // The pin comes first, or the group could be handed back before it is recorded. It also brings this node's state up to
         // date for the check of the cordon.
@@ -111,4 +117,10 @@ impl Admin {
         let _ = timeout(APPLY_TIMEOUT, states.wait_for(|state| state.version() >= version)).await;
         Ok(version)
     }
+}
+
+/// Why groups suffer if `node` leads them.
+fn trouble_of(nodes: &[NodeStatus], node: u64) -> Option<&str> {
+    let surveyed = nodes.iter().find(|status| status.id == node)?.surveyed.as_ref()?;
+    Some(surveyed.trouble.as_str()).filter(|trouble| !trouble.is_empty())
 }

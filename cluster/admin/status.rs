@@ -231,7 +231,7 @@ impl Admin {
     }
 
     /// The nodes, with what they report about themselves now.
-    async fn surveyed_nodes(&self, state: &MetaState) -> Vec<NodeStatus> {
+    pub(super) async fn surveyed_nodes(&self, state: &MetaState) -> Vec<NodeStatus> {
         let mut nodes = self.nodes();
         let responses = self.upgrader.survey.round(in_use(state)).await;
         let own_error_ms = self.manager.context().time.error_ms();

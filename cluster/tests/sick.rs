@@ -86,6 +86,8 @@ async fn third_node_leads_when_a_link_breaks() {
     })
     .await;
     assert!(!nodes[2].admin().status().await.settled);
+    let refusal = nodes[2].admin().transfer(1, id).await.unwrap_err().to_string();
+    assert!(refusal.contains("back at once: its link to node"), "{refusal}");
     for node in &nodes {
         until("the node is ready", || async { node.admin().is_ready().is_ok() }).await;
         append(node, "a", "x").await;
