@@ -3,10 +3,11 @@
 import contextlib
 import json
 import random
+import socket
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 
 from tenant import ROOT, Session, Tenant
@@ -36,7 +37,7 @@ def large_body(kind: int) -> tuple[bytes, dict[str, str]]:
 
 
 class Greedy:
-    """One thread of a tenant. Each method without arguments is a kind of load."""
+    """One thread of a tenant. `LOADS` lists the methods that are kinds of load."""
 
     def __init__(self, tenant: Tenant, seed: int) -> None:
         self.tenant = tenant
@@ -50,14 +51,22 @@ class Greedy:
         self.statuses[response.status] += 1
         return response.body if 200 <= response.status < 300 else b""
 
-    def hold(self, requests: Sequence[bytes]) -> None:
-        """Sends each request on a connection of its own, and reads no response."""
-        with contextlib.ExitStack() as sessions:
-            for request in requests:
-                session = Session(self.tenant, self.session.port)
-                sessions.callback(session.close)
+    @contextlib.contextmanager
+    def sent(self, requests: Sequence[bytes]) -> Iterator[list[socket.socket]]:
+        """Sends each request on a connection of its own."""
+        sessions = [Session(self.tenant, self.session.port) for _ in requests]
+        try:
+            for session, request in zip(sessions, requests, strict=True):
                 with contextlib.suppress(OSError):
                     session.send(request)
+            yield [session.socket for session in sessions if session.socket]
+        finally:
+            for session in sessions:
+                session.close()
+
+    def hold(self, requests: Sequence[bytes]) -> None:
+        """Sends the requests at once, and reads no response."""
+        with self.sent(requests):
             time.sleep(HOLD_S)
 
     def long_name(self, number: int) -> str:
@@ -95,8 +104,8 @@ class Greedy:
         encoding = self.random.choice(["identity", "gzip", "zstd"])
         self.ask("GET", self.large_read().replace("&live=sse", ""), headers={"Accept-Encoding": encoding})
 
-    def read_large_at_once(self) -> None:
-        self.hold([self.tenant.head("GET", self.large_read(), {}) for _ in range(64)])
+    def read_large_at_once(self, count: int = 64) -> None:
+        self.hold([self.tenant.head("GET", self.large_read(), {}) for _ in range(count)])
 
     def wait_in_crowds(self) -> None:
         path = f"medium/{self.random.randrange(20)}?offset=now&live={self.random.choice(['sse', 'long-poll'])}"
@@ -142,9 +151,9 @@ class Greedy:
         }
         self.hold([self.tenant.head("PUT", f"forks/far-{number}", headers) for number in range(100)])
 
-    def trim_inside_large_at_once(self) -> None:
+    def trim_inside_large_at_once(self, count: int = 100) -> None:
         headers = {"Weir-Trim-Before": f"{0:016}_{MAX_BODY - 1:016}", "Content-Length": 0}
-        self.hold([self.tenant.head("POST", "large/0", headers)] * 100)
+        self.hold([self.tenant.head("POST", "large/0", headers)] * count)
 
     def subscribe(self) -> None:
         name, subscription = self.tenant.name, self.subscription()

@@ -2,7 +2,9 @@
 
 import http.client
 import json
+import resource
 import socket
+import threading
 import time
 from collections import Counter
 from collections.abc import Mapping
@@ -12,10 +14,25 @@ from typing import NamedTuple
 ROOT = "/v1/stream"
 TIMEOUT_S = 60
 QUIET_PAUSE_S = 0.02
+# The status of a request whose connection broke.
+CUT = 0
+
+
+def allow_many_connections() -> None:
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
+def receive(connection: socket.socket, length: int) -> bytes:
+    data = b""
+    while len(data) < length:
+        if not (piece := connection.recv(length - len(data))):
+            raise ConnectionError
+        data += piece
+    return data
 
 
 class Response(NamedTuple):
-    # 0 if the connection broke.
     status: int
     # No more than the first piece.
     body: bytes
@@ -30,11 +47,13 @@ class Tenant:
     token: str
     ports: list[int]
 
+    def target(self, path: str) -> str:
+        """A path without a leading slash is one of the tenant's streams."""
+        return path if path.startswith("/") else f"{ROOT}/{self.name}/{path}"
+
     def head(self, method: str, path: str, headers: Mapping[str, object]) -> bytes:
-        """A request's head. A path without a leading slash is one of the tenant's streams."""
-        target = path if path.startswith("/") else f"{ROOT}/{self.name}/{path}"
         fields = {"Host": "127.0.0.1", "Authorization": f"Bearer {self.token}", "Content-Type": "text/plain", **headers}
-        lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items())]
+        lines = [f"{method} {self.target(path)} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items())]
         return "\r\n".join([*lines, "", ""]).encode()
 
 
@@ -70,7 +89,7 @@ class Session:
             return Response(response.status, first, response.getheader("Stream-Next-Offset", ""))
         except (OSError, http.client.HTTPException) as error:
             self.close()
-            return Response(0, repr(error).encode())
+            return Response(CUT, repr(error).encode())
 
     def ask_json(self, method: str, path: str, value: object, headers: Mapping[str, object] | None = None) -> Response:
         fields = {"Content-Type": "application/json", **(headers or {})}
@@ -89,10 +108,17 @@ class QuietRun:
 
 
 def be_quiet(tenant: Tenant, seconds: float) -> QuietRun:
+    done = threading.Event()
+    timer = threading.Timer(seconds, done.set)
+    timer.daemon = True
+    timer.start()
+    return be_quiet_until(tenant, done, QUIET_PAUSE_S)
+
+
+def be_quiet_until(tenant: Tenant, done: threading.Event, pause_s: float) -> QuietRun:
     """Creates streams, appends small messages and reads them back, one request at a time, at all nodes in turn."""
     sessions = [Session(tenant, port) for port in tenant.ports]
     run = QuietRun()
-    end = time.monotonic() + seconds
     prefix = f"{time.time_ns()}"
 
     def check(what: str, response: Response) -> None:
@@ -100,7 +126,7 @@ def be_quiet(tenant: Tenant, seconds: float) -> QuietRun:
             run.errors[f"{what}: {response.status} {response.body[:200].decode(errors='replace')}"] += 1
 
     for number in range(1 << 62):
-        if time.monotonic() > end:
+        if done.is_set():
             break
         session = sessions[number % len(sessions)]
         stream = f"{prefix}/{number // 20}"
@@ -111,7 +137,7 @@ def be_quiet(tenant: Tenant, seconds: float) -> QuietRun:
         check("append", session.ask("POST", stream, b"x" * 256))
         run.append_seconds.append(time.monotonic() - began)
         check("read", session.ask("GET", f"{stream}?offset=-1"))
-        time.sleep(QUIET_PAUSE_S)
+        time.sleep(pause_s)
     for session in sessions:
         session.close()
     return run

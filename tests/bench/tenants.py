@@ -3,91 +3,54 @@
 
 import argparse
 import contextlib
-import json
-import os
-import re
-import secrets
 import statistics
-import subprocess
 import sys
-import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 
 import greedy
-from cgroup import Cgroup
+import impatient
+from cgroup import Cgroup, CpuCgroup, NodeCgroup
 from figures import say
 from launcher import Failure
 from options import parse, positive, program
-from processes import Home, cpu_seconds
+from processes import Home
 from side_by_side import turns
-from tenant import Session, Tenant, be_quiet
+from tenant import Session, Tenant, allow_many_connections, be_quiet
+from tenant_cluster import Cluster, Peak
 from usage import measure, wait_until_idle
-from weir_serve import WeirServe
 
 NODES = 3
 GREEDY_TENANTS = 3
 LIMIT_MIB = 512
 # After this time, a client has used up the burst that its limit allows.
 BURST_S = 2
-
-
-class Cluster(WeirServe):
-    """Three nodes with authentication, each in a cgroup."""
-
-    cgroups: list[Cgroup]
-
-    def tenant(self, name: str, *flags: str) -> Tenant:
-        admin_url = self.url(self.ports[0] + 1)
-        command = [str(self.weir), "token", "create", name, "--allow", "all:/", "--json", "--admin-url", admin_url]
-        done = subprocess.run([*command, *flags], check=False, capture_output=True, text=True)
-        if done.returncode:
-            raise Failure(f"weir token create: {done.stderr}")
-        return Tenant(name, json.loads(done.stdout)["token"], list(self.ports))
-
-    def cpu_seconds(self) -> float:
-        return float(sum(map(cpu_seconds, self.pids())))
+OVERLOAD_WRITERS = 4000
+OVERLOAD_WARM_UP_S = 9
 
 
 @contextlib.contextmanager
-def running(options: argparse.Namespace, limit_mib: int = LIMIT_MIB, weir: Path | None = None) -> Iterator[Cluster]:
+def running(
+    options: argparse.Namespace,
+    new_cgroup: Callable[[], NodeCgroup] = lambda: Cgroup(LIMIT_MIB << 20),
+    weir: Path | None = None,
+) -> Iterator[Cluster]:
+    """Three nodes, each in a cgroup."""
     with contextlib.ExitStack() as stack:
-        home = stack.enter_context(Home(options.directory))
-        token_file = home / "token"
-        token_file.touch(0o600)
-        token_file.write_text(secrets.token_hex(32))
-        os.environ["WEIR_TOKEN_FILE"] = str(token_file)
-        cluster = Cluster(weir or options.weir, home, NODES, ["--auth", "on", "--auth-token-file", str(token_file)])
-        cluster.cgroups = []
+        cluster = Cluster(weir or options.weir, stack.enter_context(Home(options.directory)), NODES)
+        cgroups = []
         for _ in range(NODES):
-            cluster.cgroups.append(Cgroup(limit_mib << 20))
-            stack.callback(cluster.cgroups[-1].remove)
+            cgroups.append(new_cgroup())
+            stack.callback(cgroups[-1].remove)
         stack.callback(cluster.kill)
-        cluster.start(cluster.cgroups)
+        cluster.start(cgroups)
         cluster.settle()
         yield cluster
-
-
-class Peak(threading.Thread):
-    """The most memory of any node that the system could not have reclaimed."""
-
-    def __init__(self, pids: list[int]) -> None:
-        super().__init__(daemon=True)
-        self.pids = pids
-        self.mib = 0
-        self.done = threading.Event()
-
-    def run(self) -> None:
-        while not self.done.wait(0.05):
-            for pid in self.pids:
-                with contextlib.suppress(OSError):
-                    found = re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
-                    self.mib = max(self.mib, int(found[1]) >> 10 if found else 0)
 
 
 def row(line: str, what: str, value: str, is_met: bool) -> bool:
@@ -97,7 +60,7 @@ def row(line: str, what: str, value: str, is_met: bool) -> bool:
 
 def mix_within(options: argparse.Namespace, limit_mib: int) -> bool:
     seconds = options.mix_seconds or (20 if options.quick else 600)
-    with running(options, limit_mib) as cluster, ProcessPoolExecutor(GREEDY_TENANTS) as pool:
+    with running(options, lambda: Cgroup(limit_mib << 20)) as cluster, ProcessPoolExecutor(GREEDY_TENANTS) as pool:
         quiet = cluster.tenant("quiet")
         tenants = [cluster.tenant(f"greedy{number}") for number in range(GREEDY_TENANTS)]
         loads = options.load or list(greedy.LOADS)
@@ -105,7 +68,7 @@ def mix_within(options: argparse.Namespace, limit_mib: int) -> bool:
             pool.submit(greedy.mix, tenant, options.seed * GREEDY_TENANTS + number, loads, seconds)
             for number, tenant in enumerate(tenants)
         ]
-        peak = Peak(cluster.pids())
+        peak = Peak(cluster, limit_mib)
         peak.start()
         run = be_quiet(quiet, seconds)
         statuses = sum((each.result() for each in mixes), Counter())
@@ -216,7 +179,43 @@ def sole(options: argparse.Namespace) -> bool:
     )
 
 
-LINES = {"mix": mix, "neighbour": neighbour, "links": links, "sole": sole}
+def handled_appends(cluster: Cluster) -> Counter[str]:
+    """The buckets of the nodes' latency histogram, by their upper bounds."""
+    return cluster.metric('weir_http_request_duration_seconds_bucket{operation="append",le=')
+
+
+def overload(options: argparse.Namespace) -> bool:
+    """4,000 writers that give up after 3 s and reconnect, at nodes with too little CPU time"""
+    with running(options, lambda: CpuCgroup(options.cores)) as cluster, ProcessPoolExecutor(1) as pool:
+        tenant = cluster.tenant("writers")
+        write_all(tenant, "PUT", impatient.STREAMS)
+        start = time.monotonic() + OVERLOAD_WARM_UP_S
+        end = start + options.seconds
+        writing = pool.submit(impatient.write, tenant, OVERLOAD_WRITERS, options.body_bytes, start, end)
+        time.sleep(OVERLOAD_WARM_UP_S)
+        before = handled_appends(cluster)
+        queued = [cluster.unaccepted_connections()]
+        while time.monotonic() < end:
+            time.sleep(1)
+            queued.append(cluster.unaccepted_connections())
+        handled = handled_appends(cluster) - before
+        durations = writing.result()
+        cluster.check()
+    say(f"  connections in the accept queues, each second: {queued}")
+    say(f"  appends by the seconds within which they left their handlers: {dict(handled)}")
+    for outcome, seconds in sorted(durations.items()):
+        say(f"  {outcome}: {len(seconds) / options.seconds:,.0f}/s, median {statistics.median(seconds):.2f} s")
+    if statistics.median(durations.get("timeout", [0])) > 1.2 * impatient.PATIENCE_S:
+        raise Failure("the writers gave up late, so they lacked CPU time themselves")
+    counts = Counter({outcome: len(seconds) for outcome, seconds in durations.items()})
+    successes, refusals, timeouts = (counts[outcome] / counts.total() for outcome in ["204", "429", "timeout"])
+    if successes == 1:
+        raise Failure("the cluster kept up: lower --cores, or raise --body-bytes")
+    figure = f"{successes:.0%} succeed, {refusals:.0%} get 429, {timeouts:.0%} time out"
+    return row("overload", "appends", figure, successes > 0 and successes + refusals >= 0.95)
+
+
+LINES = {"mix": mix, "neighbour": neighbour, "links": links, "sole": sole, "overload": overload}
 
 
 def main() -> int:
@@ -229,9 +228,14 @@ def main() -> int:
     parser.add_argument("--mix-seconds", type=positive, help="the length of a mix (default: 600)")
     parser.add_argument("--limit", type=positive, action="append", help="MiB per node in a mix (default: 256 and 512)")
     parser.add_argument("--load", choices=greedy.LOADS, action="append", help="mix only these loads")
+    parser.add_argument("--cores", type=float, default=0.1, help="per node in the line overload (default: %(default)s)")
+    parser.add_argument(
+        "--body-bytes", type=positive, default=16384, help="in the line overload (default: %(default)s)"
+    )
     options = parse(parser, LINES, "what to measure; all when absent, sole only with --beside")
     if "sole" in options.lines and not options.beside:
         parser.error("the line sole needs --beside")
+    allow_many_connections()
     print("| Line | What | Figure | Met |\n|---|---|---|---|", flush=True)
     is_met = True
     for name in options.lines or [name for name in LINES if name != "sole" or options.beside]:
