@@ -12,7 +12,10 @@
 //! | `deploy` | The Kubernetes manifests and the Dockerfile, checked against each other and against the program |
 //! | `package` | The archive and the Debian package: built, unpacked and run |
 //! | `cluster` | Three nodes that are killed, paused, damaged and filled up under load |
+//! | `proxies` | The manual's configurations of nginx and `HAProxy`, under load and with a frozen node |
+//! | `machine` | Memory and threads of a node that sees 96 cores and transparent huge pages |
 //! | `crash` | SIGKILL at random moments under load: no acknowledged write is lost, duplicated or reordered |
+//! | `memory` | A node of 256 MiB among greedy tenants: it stays within its memory, and a quiet tenant gets no error |
 //! | `upgrade` | Data and interfaces of a released version: both must keep working |
 //!
 //! `bench`, `checks`, `fuzz` and `runner` are separate programs and packages.
@@ -38,8 +41,14 @@ mod examples;
 #[cfg(test)]
 mod harness;
 #[cfg(test)]
+mod memory;
+#[cfg(test)]
+mod machine;
+#[cfg(test)]
 mod package;
 #[cfg(test)]
 mod packages;
+#[cfg(test)]
+mod proxies;
 #[cfg(test)]
 mod upgrade;
