@@ -13,6 +13,10 @@ const MIB: u64 = 1 << 20;
 /// For the copies of the largest entries, which do not shrink with the budget.
 const FIXED_BYTES: u64 = 128 * MIB;
 
+/// The threads for blocking calls that reads cannot take. No such call may wait for one that has not begun, so any number of
+/// groups can take turns on them.
+const RESERVED_THREADS: usize = 64;
+
 /// The memory of one node, whatever its number of groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryBudget {
@@ -58,6 +62,18 @@ impl MemoryBudget {
     #[must_use]
     pub fn response_bytes(self) -> u64 {
         self.share(16, 512 * MIB)
+    }
+
+    /// How many of the machine's cores get a worker thread. Each has its stack and its allocator's cache.
+    #[must_use]
+    pub fn worker_threads(self, cores: usize) -> usize {
+        (self.bytes / (32 * MIB)).max(1).min(cores as u64) as usize
+    }
+
+    /// The size of the runtime's pool for blocking calls. Reads never fill it, so entries are applied however slow reads are.
+    #[must_use]
+    pub fn blocking_threads(self) -> usize {
+        self.reads_in_flight() + RESERVED_THREADS
     }
 
     pub(super) fn memtable_bytes(self) -> u64 {
@@ -120,5 +136,14 @@ mod tests {
     fn room_beyond_threshold_grows_with_budget() {
         let room_mib = [256, 512, 1024, 4096].map(|mib| mib - MemoryBudget::new(mib * MIB).pressure_bytes() / MIB);
         assert_eq!(room_mib, [128, 256, 384, 1152]);
+    }
+
+    #[test]
+    fn threads_follow_budget_and_outnumber_reads() {
+        let budgets = [128, 256, 1024, 65_536].map(|mib| MemoryBudget::new(mib * MIB));
+        assert_eq!(budgets.map(|budget| budget.worker_threads(2)), [2; 4]);
+        assert_eq!(budgets.map(|budget| budget.worker_threads(96)), [4, 8, 32, 96]);
+        assert_eq!(budgets.map(MemoryBudget::reads_in_flight), [16, 16, 64, 128]);
+        assert_eq!(budgets.map(MemoryBudget::blocking_threads), [80, 80, 128, 192]);
     }
 }

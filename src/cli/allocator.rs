@@ -12,7 +12,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Adds to the options in `malloc_conf.c`.
 const OPTIONS_VARIABLE: &str = "_RJEM_MALLOC_CONF";
 
-/// On a busy machine, the runtime's pool grows to over a hundred threads. Their default caches would take 50 MiB and more.
+/// On a busy machine, the runtime's pool grows to about a hundred threads. Their default caches would take 50 MiB.
 const SMALL_CACHES: &str = ",tcache_max:1024,tcache_nslots_small_max:20,narenas:2";
 
 /// For how many milliseconds the allocator may keep freed memory under this limit. `None`: its default of 10 s, in which a few
@@ -27,6 +27,14 @@ fn options(limit_bytes: u64) -> Option<String> {
     let decay_ms = decay_ms(limit_bytes)?;
     let caches = if limit_bytes < 1 << 30 { SMALL_CACHES } else { "" };
     Some(format!("dirty_decay_ms:{decay_ms}{caches}"))
+}
+
+/// With transparent huge pages, each arena and each thread's stack takes megabytes as soon as it is touched. jemalloc's option
+/// `thp:never` covers neither the stacks nor its own metadata. Pages that are huge already stay so, which is why this comes first.
+pub(crate) fn disable_huge_pages() {
+    // A sandbox may refuse the call. The process then only takes more memory.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 /// In a small container, replaces this process by one whose allocator returns memory sooner. Its options are read only at the

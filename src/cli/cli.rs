@@ -91,12 +91,12 @@ impl Cli {
             Command::Dev(args) => {
                 allocator::fit_to_memory_limit();
                 let (config, _) = args.config.load()?;
-                block_on(Builder::new_multi_thread(), args.run(&config))?;
+                block_on(config.runtime_builder(), args.run(&config))?;
             }
             Command::Serve(args) => {
                 allocator::fit_to_memory_limit();
                 let (config, _) = args.config.load()?;
-                block_on(Builder::new_multi_thread(), args.run(&config))?;
+                block_on(config.runtime_builder(), args.run(&config))?;
             }
             Command::Cluster(args) => block_on(Builder::new_current_thread(), args.run())?,
             Command::Token(args) => block_on(Builder::new_current_thread(), args.run())?,

@@ -49,6 +49,7 @@ use std::process::ExitCode;
 use weir_server::exit::Exit;
 
 fn main() -> ExitCode {
+    allocator::disable_huge_pages();
     #[cfg(any(test, feature = "mutants"))]
     if let Err(name) = weir_mutant::chosen() {
         eprintln!("weir: {}: there is no planted bug {name}", weir_mutant::VARIABLE);

@@ -1,5 +1,8 @@
 //! The memory budget, and the defaults that follow it.
 
+use std::{env, thread};
+
+use tokio::runtime::Builder;
 use weir_cluster::MemoryBudget;
 
 use super::{Config, Settings, Source, memory_limit};
@@ -43,6 +46,21 @@ pub(super) fn apply_budget(settings: &mut Settings) {
 }
 
 impl Config {
+    /// A builder of the server's runtime, with as many threads as the memory budget allows.
+    pub fn runtime_builder(&self) -> Builder {
+        let budget = budget(self.memory_bytes);
+        let mut builder = Builder::new_multi_thread();
+        // Bounding the calls in flight does not bound the pool. A thread that waits for a core does not count as idle, even
+        // if another has taken its call, so on a busy machine tokio starts ever more of them.
+        builder.max_blocking_threads(budget.blocking_threads());
+        // tokio reads this variable itself.
+        if env::var_os("TOKIO_WORKER_THREADS").is_none() {
+            let cores = thread::available_parallelism().map_or(1, usize::from);
+            builder.worker_threads(budget.worker_threads(cores));
+        }
+        builder
+    }
+
     /// See [`MemoryBudget::pressure_bytes`].
     pub(crate) fn pressure_bytes(&self) -> u64 {
         budget(self.memory_bytes).pressure_bytes()

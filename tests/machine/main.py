@@ -1,0 +1,107 @@
+"""Runs a node on the machine of machine.c. Usage: main.py WEIR DIRECTORY idle|busy"""
+
+import contextlib
+import http.client
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor, wait
+from pathlib import Path
+
+from launcher import Process, wait_until
+
+WEIR, HOME, CASE = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
+LIBRARY = HOME / "machine.so"
+BUSY_FILE = HOME / "busy"
+
+# The numbers of src/docs/memory.md.
+OTHER_THREADS = 16
+POOL_THREADS_AT_256_MIB = 80
+WORKERS = {"256MiB": 8, "64GiB": 96}
+
+MAX_IDLE_MIB = 40
+READERS = 64
+READS = 40
+CONTENT = b"0123456789abcdef" * 4096
+
+
+class Node(Process):
+    def __init__(self, budget, groups):
+        ports = [f"--{port}=127.0.0.1:0" for port in ("listen", "admin-listen", "peer-listen")]
+        command = [WEIR, "serve", *ports, "--data-dir", HOME / budget, "--memory-bytes", budget, "--groups", groups]
+        super().__init__(command, HOME / f"{budget}.log", {"LD_PRELOAD": str(LIBRARY), "BUSY_FILE": str(BUSY_FILE)})
+
+    def status(self, field):
+        return int(re.search(rf"^{field}:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text(), re.MULTILINE)[1])
+
+
+@contextlib.contextmanager
+def running(budget, groups):
+    node = Node(budget, groups)
+    try:
+        url, admin_url = node.urls()
+        node.wait_until_ready(admin_url)
+        yield node, url.removeprefix("http://")
+    finally:
+        node.kill()
+        sys.stderr.write(node.log.read_text())
+
+
+def connect(address):
+    return contextlib.closing(http.client.HTTPConnection(address, timeout=120))
+
+
+def call(connection, method, stream, body=None):
+    """Repeats a request while the node is overloaded. Returns the response's body."""
+    content = None
+
+    def succeeds():
+        nonlocal content
+        connection.request(method, f"/v1/stream/{stream}", body, {"Content-Type": "text/plain"})
+        response = connection.getresponse()
+        content = response.read()
+        assert response.status in (200, 201, 204, 429, 503), (response.status, content)
+        return response.status < 300
+
+    wait_until(succeeds, f"{method} {stream}", poll_s=0.2)
+    return content
+
+
+def idle():
+    for budget, workers in WORKERS.items():
+        with running(budget, groups=2) as (node, _):
+            threads = node.status("Threads")
+            used_mib = node.status("RssAnon") >> 10
+            print(f"{budget}: {threads} threads, {used_mib} MiB")
+            assert used_mib <= MAX_IDLE_MIB
+            assert node.status("THP_enabled") == 0
+            assert workers < threads < workers + POOL_THREADS_AT_256_MIB
+
+
+def catch_up_and_write(address, reader):
+    with connect(address) as connection:
+        for read in range(READS):
+            page = call(connection, "GET", "history?offset=-1")
+            assert page and CONTENT.startswith(page)
+            if read == READS // 2:
+                call(connection, "PUT", f"written/{reader}", CONTENT)
+
+
+def busy():
+    # With more groups than the pool has threads, they have to take turns.
+    with running("256MiB", groups=100) as (node, address), ThreadPoolExecutor(READERS) as pool:
+        with connect(address) as connection:
+            call(connection, "PUT", "history", CONTENT)
+        BUSY_FILE.touch()
+        readers = [pool.submit(catch_up_and_write, address, reader) for reader in range(READERS)]
+        threads = 0
+        while wait(readers, timeout=0.05).not_done:
+            threads = max(threads, node.status("Threads"))
+        for reader in readers:
+            reader.result()
+        print(f"{threads} threads, {node.status('RssAnon') >> 10} MiB")
+        assert threads <= WORKERS["256MiB"] + POOL_THREADS_AT_256_MIB + OTHER_THREADS
+
+
+subprocess.run(["cc", "-shared", "-fPIC", "-o", LIBRARY, Path(__file__).with_name("machine.c"), "-ldl"], check=True)
+{"idle": idle, "busy": busy}[CASE]()
