@@ -8,7 +8,7 @@ use weir_proto::control as pb;
 
 use super::Admin;
 use crate::control::assess;
-use crate::health::{Delays, STALLED_SYNC, Status, Verdict};
+use crate::health::{Cause, Delays, STALLED_SYNC, Status, Verdict};
 
 /// A node's judgement of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -82,8 +82,8 @@ impl Admin {
         }
     }
 
-    /// The status of this node and of those in the last survey, and a warning for each one that has trouble.
-    pub(super) fn health_of_nodes(&self) -> (Vec<NodeHealth>, Vec<String>) {
+    /// The trouble and the report of this node and of those in the last survey.
+    fn reports(&self) -> BTreeMap<u64, (String, pb::HealthReport)> {
         let own_trouble = self.assess().trouble().unwrap_or_default().to_owned();
         let own_report = self.manager.context().health.report(self.node.0);
         let mut reports = BTreeMap::from([(self.node.0, (own_trouble, own_report))]);
@@ -92,9 +92,14 @@ impl Admin {
                 reports.insert(node, (response.trouble, report));
             }
         }
+        reports
+    }
+
+    /// The status of those nodes, and a warning for each one that has trouble.
+    pub(super) fn health_of_nodes(&self) -> (Vec<NodeHealth>, Vec<String>) {
         let mut nodes = Vec::new();
         let mut warnings = Vec::new();
-        for (node, (trouble, report)) in reports {
+        for (node, (trouble, report)) in self.reports() {
             if let Some(warning) = warning(node, &trouble, &report) {
                 warnings.push(warning);
             }
@@ -102,13 +107,26 @@ impl Admin {
         }
         (nodes, warnings)
     }
+
+    /// Whether a node lacks its disk or a link. All groups may be served then, but they would not survive another node's restart.
+    pub(super) fn has_broken_node(&self) -> bool {
+        self.reports().into_iter().any(|(node, (_, report))| {
+            let has_broken_link = report.cause.as_deref() == Some(Cause::LinkBroken.name());
+            has_broken_link || hung_sync(&report).is_some() || NodeHealth::new(node, report).is_out_of_contact()
+        })
+    }
 }
 
 fn warning(node: u64, trouble: &str, report: &pb::HealthReport) -> Option<String> {
     if !trouble.is_empty() {
         return Some(format!("node {node} is {}: {trouble}", report.status));
     }
-    // A node that no majority can replace carries on, but its operator must know.
+    let seconds = hung_sync(report)?.as_secs();
+    Some(format!("a sync on the disk of node {node} has taken {seconds} s"))
+}
+
+/// A node that no majority can replace keeps its status, so this goes by the measurement.
+fn hung_sync(report: &pb::HealthReport) -> Option<Duration> {
     let sync = Delays::from_pb(report.progress.as_ref()?.delays.as_ref()?).sync;
-    (sync >= STALLED_SYNC).then(|| format!("a sync on the disk of node {node} has taken {} s", sync.as_secs()))
+    (sync >= STALLED_SYNC).then_some(sync)
 }

@@ -8,9 +8,8 @@ use weir_consensus::version::Versions;
 use weir_meta::plan::{meta_voters, next_moves, rebalance_moves};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
-use super::{Admin, NodeHealth};
+use super::Admin;
 use crate::control::{ReplicaHealth as _, in_use};
-use crate::health::Cause;
 use crate::replicas::calls::group_status;
 
 /// Status of the whole cluster.
@@ -151,13 +150,9 @@ impl Admin {
         let unfit_leaders: BTreeSet<u64> = leaders.filter(|node| is_unfit(*node)).collect();
         let replicas = groups.iter().flat_map(|group| &group.replicas);
         let silent_nodes: BTreeSet<u64> = replicas.filter(|line| !line.answers).map(|line| line.node).collect();
-        let health = self.health();
-        // With a broken link, all groups may be served, but they would not survive the restart of a third node.
-        let is_broken =
-            |node: &NodeHealth| node.is_out_of_contact() || node.cause.as_deref() == Some(Cause::LinkBroken.name());
         let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state))
-            && health.problems.is_empty()
-            && !health.node_health.iter().any(is_broken)
+            && self.health().problems.is_empty()
+            && !self.has_broken_node()
             && has_all_voters
             && state.recovery_step().is_none()
             && !self.has_node_without_auth();

@@ -1,6 +1,6 @@
 //! Collects the facts about this node that need no request, and has it judged.
 
-use weir_meta::{MetaState, NodeId, NodeState};
+use weir_meta::{GroupInfo, MetaState, NodeId, NodeState};
 
 use crate::group::{Group, HealthIssue};
 use crate::health::{LocalFacts, ReplicaState, Verdict};
@@ -30,10 +30,15 @@ pub(crate) fn assess(state: &MetaState, manager: &ReplicaManager) -> Verdict {
         is_clock_wrong: context.time.is_wrong(),
         is_disk_full: !manager.has_space(),
         replicas: worst_replica(state, manager, node),
+        placements: state.groups().values().map(nodes_of).collect(),
         has_followers: !leads_all,
         lacks_a_majority: groups.iter().any(|group| group.lacks_majority()),
         without_leader_for: without_leader_for.unwrap_or_default(),
     })
+}
+
+fn nodes_of(group: &GroupInfo) -> Vec<u64> {
+    group.replicas.iter().map(|replica| replica.node.0).collect()
 }
 
 fn worst_replica(state: &MetaState, manager: &ReplicaManager, node: NodeId) -> ReplicaState {

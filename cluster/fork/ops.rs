@@ -26,7 +26,10 @@ pub(super) async fn fetch(
     let result = fetch_local(group, range, from, max_bytes, permit).await;
     let remote = |_| async {
         let request = fetch_to_pb(range, from, max_bytes);
-        let reply: pb::FetchReply = group.ask(Method::Fetch, &request, READ_TIMEOUT).await?;
+        // Inherited bytes never change.
+        let reply: pb::FetchReply = group
+            .ask_with(Consistency::Eventual, Method::Fetch, &request, READ_TIMEOUT)
+            .await?;
         let fetched = fetched_from_pb(reply).map_err(|_| UNREACHABLE)??;
         group.admit_received(fetched, max_bytes)
     };

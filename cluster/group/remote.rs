@@ -28,7 +28,10 @@ pub(crate) const UNREACHABLE: Fault = Fault::Unavailable("no node with a replica
 
 impl Group {
     pub(super) async fn read_remote(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
-        let reply: pb::ReadReply = self.ask(Method::Read, &read_to_pb(name, &read), READ_TIMEOUT).await?;
+        let request = read_to_pb(name, &read);
+        let reply: pb::ReadReply = self
+            .ask_with(read.consistency, Method::Read, &request, READ_TIMEOUT)
+            .await?;
         let result = read_response_from_pb(reply).map_err(|_| UNREACHABLE)??;
         self.admit_received(result, read.max_bytes)
     }
@@ -42,7 +45,7 @@ impl Group {
             name: name.to_string(),
             eventual: consistency == Consistency::Eventual,
         };
-        let reply: pb::HeadReply = self.ask(Method::Head, &request, READ_TIMEOUT).await?;
+        let reply: pb::HeadReply = self.ask_with(consistency, Method::Head, &request, READ_TIMEOUT).await?;
         head_response_from_pb(reply).map_err(|_| UNREACHABLE)?
     }
 
@@ -52,13 +55,24 @@ impl Group {
         consistency: Consistency,
     ) -> Result<ListPage, ListError> {
         let request = list_to_pb(request, consistency);
-        let reply: pb::ListReply = self.ask(Method::List, &request, READ_TIMEOUT).await?;
+        let reply: pb::ListReply = self.ask_with(consistency, Method::List, &request, READ_TIMEOUT).await?;
         list_response_from_pb(reply).map_err(|_| UNREACHABLE)?
     }
 
     /// Sends a request to one replica after the other, the leader first, until one responds with intact data.
     pub(crate) async fn ask<R: Message + Default>(
         &self,
+        method: Method,
+        request: &impl Message,
+        timeout: Duration,
+    ) -> Result<R, Fault> {
+        self.ask_with(Consistency::Linearizable, method, request, timeout).await
+    }
+
+    /// As [`Group::ask`]. Any replica that this node reaches can serve an eventual request, even if the node is cut off or stalled.
+    pub(crate) async fn ask_with<R: Message + Default>(
+        &self,
+        consistency: Consistency,
         method: Method,
         request: &impl Message,
         timeout: Duration,
@@ -77,7 +91,9 @@ impl Group {
         let mut damaged = Vec::new();
         let mut failure = UNREACHABLE;
         while Instant::now() < deadline && !self.has_no_usable_replica(&damaged) {
-            if let Some(fault) = self.node_outage() {
+            if consistency == Consistency::Linearizable
+                && let Some(fault) = self.node_outage()
+            {
                 return Err(fault);
             }
             if self.has_only_replica() {

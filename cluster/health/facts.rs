@@ -57,6 +57,8 @@ pub(crate) struct LocalFacts {
     pub(crate) is_disk_full: bool,
     /// The worst state among the replicas that it should have.
     pub(crate) replicas: ReplicaState,
+    /// For each group, the nodes of its replicas.
+    pub(crate) placements: Vec<Vec<u64>>,
     /// Whether it depends on another node's leader for one of these replicas.
     pub(crate) has_followers: bool,
     /// Whether it refuses the requests for some group, as most of that group's nodes are silent.

@@ -189,7 +189,17 @@ fn judge_links(facts: &Facts, broken: &[&PeerFacts], findings: &mut Findings) {
         }
         findings.still_ready(Cause::LinkBroken, detail);
     }
-    // They may be serving, even if connections to them are refused: firewalls do that too.
+    if is_in_minority(facts, has_lost_a_leader) {
+        findings.not_ready(
+            Cause::NoMajority,
+            "it cannot reach a majority of the replicas of most groups",
+        );
+    }
+}
+
+/// Whether the nodes that this one cannot reach could serve most groups. They may be doing so, even if connections to them are
+/// refused: firewalls do that too. Of the two sides of a partition, at most one is in the minority.
+fn is_in_minority(facts: &Facts, has_lost_a_leader: bool) -> bool {
     let is_unreachable = |peer: &&PeerFacts| {
         if facts.had(Cause::NoMajority) {
             !peer.is_back
@@ -197,9 +207,11 @@ fn judge_links(facts: &Facts, broken: &[&PeerFacts], findings: &mut Findings) {
             peer.is_silent && has_lost_a_leader
         }
     };
-    if facts.peers.iter().filter(is_unreachable).count() * 2 > facts.peers.len() + 1 {
-        findings.not_ready(Cause::NoMajority, "it cannot reach a majority of the nodes");
-    }
+    let unreachable = Vec::from_iter(facts.peers.iter().filter(is_unreachable).map(|peer| peer.node));
+    let is_theirs =
+        |nodes: &&Vec<u64>| nodes.iter().filter(|node| unreachable.contains(node)).count() * 2 > nodes.len();
+    let placements = &facts.local.placements;
+    placements.iter().filter(is_theirs).count() * 2 > placements.len()
 }
 
 /// Whether this node reaches `peer`, but not the other way round. Raft does not notice that, as a leader replicates over
@@ -240,6 +252,10 @@ fn own_broken_links(facts: &Facts, broken: &[&PeerFacts]) -> Vec<u64> {
 fn judge_past(facts: &Facts, findings: &mut Findings) {
     // A node that was cut off has seen all others fail, so most must agree. One crash is no pattern.
     let mut seen = Vec::from_iter(facts.reports().map(|report| report.outages));
+    if seen.len() < facts.peers.len() {
+        // Or else a single witness would count the failures of its own link.
+        seen.push(RecentFailures::default());
+    }
     seen.sort_by_key(|outages| outages.count);
     let outages = match seen.get(seen.len().saturating_sub(1) / 2) {
         Some(outages) if outages.count > 1 => *outages,

@@ -26,6 +26,7 @@ fn healthy(nodes: u64) -> Facts {
         local: LocalFacts {
             node: 1,
             replicas: ReplicaState::Current,
+            placements: vec![(1..=nodes).collect()],
             has_followers: true,
             ..LocalFacts::default()
         },
@@ -212,6 +213,26 @@ fn minority_is_not_ready() {
 }
 
 #[test]
+fn only_replicas_count_for_a_majority() {
+    let halves = |placements: &[[u64; 3]]| {
+        let facts = healthy(4).cut(1, &[3, 4]).cut(2, &[3, 4]).without_leader();
+        facts.with(|facts| facts.local.placements = placements.iter().map(Vec::from).collect())
+    };
+    assert_verdict(halves(&[[1, 3, 4]]), "no-majority");
+    assert_verdict(halves(&[[1, 2, 3], [2, 3, 4]]), HEALTHY);
+    assert_verdict(halves(&[[1, 2, 3], [2, 3, 4], [1, 3, 4]]), "no-majority");
+
+    let shrunk = || {
+        let drained = &[4, 5, 6, 7];
+        let facts = healthy(7).cut(1, drained).cut(2, drained).cut(3, drained);
+        facts.with(|facts| facts.local.placements = vec![vec![1, 2, 3]])
+    };
+    let alone = || shrunk().cut(1, &[2, 3]).without_leader();
+    assert_verdict(alone(), "no-majority");
+    assert_verdict(shrunk().after(alone()), HEALTHY);
+}
+
+#[test]
 fn link_finding_lasts_until_it_is_disproved() {
     let broken = || healthy(3).cut(1, &[2]);
     assert_verdict(broken().unsteady(), HEALTHY);
@@ -229,6 +250,7 @@ fn link_finding_lasts_until_it_is_disproved() {
 fn repeated_outages_cost_a_probation() {
     let on_probation = "recent-failures serves";
     assert_verdict(healthy(3).seen_failing(&[2, 3], 1, ms(0)), HEALTHY);
+    assert_verdict(healthy(3).cut(2, &[1, 3]).seen_failing(&[3], 2, ms(0)), HEALTHY);
     assert_verdict(healthy(3).seen_failing(&[2, 3], 2, ms(29_000)), on_probation);
     assert_verdict(healthy(3).seen_failing(&[2, 3], 2, ms(30_000)), HEALTHY);
     assert_verdict(healthy(3).seen_failing(&[2, 3], 3, ms(30_000)), on_probation);

@@ -68,6 +68,7 @@ async fn nodes_stay_ready_when_all_disks_hang() {
     })
     .await;
     until_warned(&nodes[1], &format!("a sync on the disk of node {id}")).await;
+    assert!(!nodes[1].admin().status().await.settled);
     drop(hang);
     waiting.await.unwrap().unwrap();
     replicas_are_equal(&nodes).await;
