@@ -108,11 +108,12 @@ impl Admin {
         (nodes, warnings)
     }
 
-    /// Whether a node lacks its disk or a link. All groups may be served then, but they would not survive another node's restart.
+    /// Whether a node is sick or stopping. All groups may be served then, but they would not survive another node's restart.
     pub(super) fn has_broken_node(&self) -> bool {
         self.reports().into_iter().any(|(node, (_, report))| {
-            let has_broken_link = report.cause.as_deref() == Some(Cause::LinkBroken.name());
-            has_broken_link || hung_sync(&report).is_some() || NodeHealth::new(node, report).is_out_of_contact()
+            let has = |cause: Cause| report.cause.as_deref() == Some(cause.name());
+            let is_failing = Cause::SICKNESSES.into_iter().any(has) || has(Cause::Stopping);
+            is_failing || hung_sync(&report).is_some() || NodeHealth::new(node, report).is_out_of_contact()
         })
     }
 }

@@ -157,19 +157,24 @@ impl Meters {
 
     pub(super) fn typical(&self, links: &Links) -> Delays {
         let round_trips = links.round_trips().map(|(_, window)| window.median());
-        // One unfinished sync is a spike until it counts as a stall.
-        let is_stalled = self.unfinished_sync >= super::judge::STALLED_SYNC;
         Delays {
             scheduling: self.lateness.means().min(),
-            sync: if is_stalled {
-                self.unfinished_sync
-            } else {
-                self.syncs.median()
-            },
+            sync: self.typical_sync(),
             round_trip: round_trips.min().unwrap_or_default(),
             apply: self.leader_apply,
             commit: self.commits.min(),
             lag: self.lag,
+        }
+    }
+
+    /// One slow sync is a spike until it counts as a stall. And a stall is over only once a sync has been quick.
+    fn typical_sync(&self) -> Duration {
+        if self.unfinished_sync >= super::judge::STALLED_SYNC {
+            self.unfinished_sync
+        } else if self.syncs.max() >= super::judge::STALLED_SYNC {
+            self.syncs.median().max(self.syncs.last())
+        } else {
+            self.syncs.median()
         }
     }
 
@@ -195,6 +200,15 @@ impl Meters {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stall_ends_with_the_first_quick_sync() {
+        let mut meters = Meters::default();
+        for seconds in [5, 2, 0] {
+            meters.note_sync(Duration::from_secs(seconds));
+            assert_eq!(meters.typical_sync().as_secs(), seconds);
+        }
+    }
 
     #[test]
     fn spike_is_reported_but_not_held_against_the_node() {

@@ -122,6 +122,18 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
+    /// A lack of progress, which may seem to end only because the node no longer leads.
+    pub(crate) const SICKNESSES: [Self; 8] = [
+        Self::DiskStalled,
+        Self::CpuStarved,
+        Self::PortBlocked,
+        Self::LinkBroken,
+        Self::DiskSlow,
+        Self::NetworkSlow,
+        Self::ApplyStalled,
+        Self::CommitsSlow,
+    ];
+
     /// A node with trouble in only some replicas stays fit, as the others may well lead.
     fn effects(self) -> (&'static str, Status, Fitness) {
         match self {
@@ -165,21 +177,6 @@ impl Cause {
     fn fitness(self) -> Fitness {
         let (_, _, fitness) = self.effects();
         fitness
-    }
-
-    /// Whether it is a lack of progress, which may seem to end only because the node no longer leads.
-    fn is_sickness(self) -> bool {
-        matches!(
-            self,
-            Self::DiskStalled
-                | Self::CpuStarved
-                | Self::PortBlocked
-                | Self::LinkBroken
-                | Self::DiskSlow
-                | Self::NetworkSlow
-                | Self::ApplyStalled
-                | Self::CommitsSlow
-        )
     }
 }
 
@@ -239,7 +236,7 @@ impl Verdict {
     }
 
     pub(crate) fn is_sick(&self) -> bool {
-        self.findings.iter().any(|finding| finding.cause.is_sickness())
+        Cause::SICKNESSES.into_iter().any(|cause| self.has(cause))
     }
 
     /// Why groups suffer if the node leads them.
