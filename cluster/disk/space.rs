@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use weir_consensus::blocking::on_its_own_thread;
 use weir_consensus::raft::rest;
 use weir_journal::{Disk, DiskFile};
 
@@ -236,11 +237,21 @@ impl DiskSpace {
         while self.dir.is_some() {
             let is_ample = self.room().is_some_and(|room| room.free_bytes >= AMPLE_BYTES);
             if !is_ample {
-                let space = Arc::clone(&self);
-                // Fails only during shutdown of the runtime.
-                let _ = tokio::task::spawn_blocking(move || space.update_reserve_file()).await;
+                Arc::clone(&self).update_on_a_thread().await;
             }
             rest(RESERVE_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// If no thread can be had, the next round tries again.
+    async fn update_on_a_thread(self: Arc<Self>) {
+        // Stores that wait for the reserve's space may occupy all threads of the runtime's pool.
+        let may_be_awaited = !self.has_room_for(0);
+        let update = move || self.update_reserve_file();
+        if !may_be_awaited {
+            let _ = tokio::task::spawn_blocking(update).await;
+        } else if let Ok(updated) = on_its_own_thread("weir-reserve", update) {
+            let _ = updated.await;
         }
     }
 }
