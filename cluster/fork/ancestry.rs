@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use weir_budget::{Budget, Reservation};
+use weir_budget::{Pool, Reservation};
 use weir_protocol::{Fault, Offset};
 use weir_storage::RemoteRange;
 
@@ -24,7 +24,7 @@ pub(super) struct Ancestry {
 }
 
 impl Ancestry {
-    pub(super) fn new(range: RemoteRange, limit: u64, budget: &Arc<Budget>) -> Self {
+    pub(super) fn new(range: RemoteRange, limit: u64, budget: &Arc<Pool>) -> Self {
         Self {
             current: range,
             later: Vec::new(),
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn only_ranges_within_the_response_take_memory() {
-        let budget = Budget::new(1 << 20, 0);
+        let budget = Pool::new(weir_budget::Kind::ForkChains, 1 << 20, 0);
         let mut ancestry = Ancestry::new(range(2000), 1000, &budget);
         for until in (1000..2000).rev().chain([999; 1000]) {
             ancestry.descend(range(until)).unwrap();
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn second_long_walk_is_refused_until_the_first_ends() {
-        let budget = Budget::new(1 << 20, 0);
+        let budget = Pool::new(weir_budget::Kind::ForkChains, 1 << 20, 0);
         let walk = || {
             let mut ancestry = Ancestry::new(range(2000), u64::MAX, &budget);
             let walked = (1..2000).rev().try_for_each(|until| ancestry.descend(range(until)));

@@ -37,7 +37,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use weir_budget::Budget;
+use weir_budget::{Kind, Pool};
 
 use self::outbox_relay::OutboxRelay;
 use crate::limits::BOUNDARY_PAGE_MEMORY_BYTES;
@@ -52,8 +52,8 @@ pub(crate) struct Forks {
     relay: OutboxRelay,
     /// A search for a boundary holds this while it walks an ancestry, and that holds its memory while it waits for working
     /// memory. With one budget, they could block each other.
-    boundary_pages: Arc<Budget>,
-    ancestries: Arc<Budget>,
+    boundary_pages: Arc<Pool>,
+    ancestries: Arc<Pool>,
 }
 
 impl Forks {
@@ -61,8 +61,8 @@ impl Forks {
         let share_bytes = router.context().working_memory.limit() / 4;
         Self {
             router,
-            boundary_pages: Budget::new(share_bytes, BOUNDARY_PAGE_MEMORY_BYTES),
-            ancestries: Budget::new(share_bytes, 0),
+            boundary_pages: Pool::new(Kind::ForkOffsets, share_bytes, BOUNDARY_PAGE_MEMORY_BYTES),
+            ancestries: Pool::new(Kind::ForkChains, share_bytes, 0),
             relay: OutboxRelay::default(),
         }
     }

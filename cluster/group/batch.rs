@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use weir_budget::{ADMITTED_FROM_BYTES, Pressure, Reservation};
+use weir_budget::{ADMITTED_FROM_BYTES, Governor, Reservation};
 use weir_proto::entry as pb;
 use weir_protocol::{Fault, Payload};
 use weir_storage::{ExtendedOp, Op, Outcome, tier};
@@ -108,7 +108,7 @@ impl Batch {
 
 /// The size at which a batch is full. Every replica copies it several times without admission, so a small node keeps it small.
 pub(super) fn batch_bytes() -> u64 {
-    let threshold_bytes = Pressure::of_process().map_or(u64::MAX, Pressure::threshold_bytes);
+    let threshold_bytes = Governor::of_process().threshold_bytes();
     MAX_BATCH_BYTES.min(threshold_bytes / BATCHES_PER_THRESHOLD)
 }
 

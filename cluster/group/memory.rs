@@ -23,7 +23,6 @@ pub(crate) struct Bounded<T> {
 impl NodeContext {
     /// Waits for working memory. Ends the reservation that the caller's scope keeps.
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<Reservation, Fault> {
-        weir_budget::release_kept();
         let reserved = async { self.working_memory.reserve(bytes).await.admitted(bytes).await };
         timeout(READ_TIMEOUT, reserved).await.map_err(|_| Fault::Overloaded)
     }

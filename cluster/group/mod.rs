@@ -85,7 +85,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
-use weir_budget::Budget;
+use weir_budget::{Kind, Pool};
 use weir_consensus::limits::MAX_GROUP_REMOTE_READS;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::{LeaderHint, Replica, Rounds};
@@ -149,11 +149,11 @@ pub(crate) struct NodeContext {
     /// Limits concurrent reads. A read holds a permit while it runs.
     pub(crate) reads: Arc<Semaphore>,
     /// For large messages, lists and subscriptions, while they are read.
-    pub(crate) working_memory: Arc<Budget>,
+    pub(crate) working_memory: Arc<Pool>,
     /// For the large writes that this node has proposed.
-    pub(crate) large_writes: Arc<Budget>,
+    pub(crate) large_writes: Arc<Pool>,
     /// For the bodies of webhooks in flight.
-    pub(crate) webhook_memory: Arc<Budget>,
+    pub(crate) webhook_memory: Arc<Pool>,
     /// Raised when deleted forks may have to be released in other groups.
     pub(crate) releases: Arc<Trigger>,
     /// Raised when a group has work for subscriptions.
@@ -208,7 +208,7 @@ pub(crate) struct Group {
     watchers: Arc<Watchers>,
     confirmations: Confirmations,
     /// Limits concurrent reads that are sent to other nodes.
-    remote_reads: Arc<Budget>,
+    remote_reads: Arc<Pool>,
     /// Held while the group switches to a new version.
     upgrading: tokio::sync::Mutex<()>,
     /// The steady clock in the last response from another node, minus this machine's monotonic clock.
@@ -311,7 +311,7 @@ impl Group {
             was_refused_for_space: AtomicBool::new(false),
             watchers: Arc::default(),
             confirmations: Confirmations::new(),
-            remote_reads: Budget::new(MAX_GROUP_REMOTE_READS as u64, 0),
+            remote_reads: Pool::new(Kind::GroupQueue, MAX_GROUP_REMOTE_READS as u64, 0),
             upgrading: tokio::sync::Mutex::default(),
             remote_offset_ms: Mutex::default(),
         });

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch as signal};
 use tokio::time::{Instant, timeout};
-use weir_budget::{Budget, Reservation};
+use weir_budget::{Kind, Pool, Reservation};
 use weir_consensus::limits::{COPIES_OF_WRITE, LEADER_CHECK_INTERVAL};
 use weir_consensus::peer::is_large;
 use weir_protocol::{Fault, Timestamp};
@@ -28,7 +28,7 @@ pub(super) struct Proposer {
     /// `None` once the group is closed.
     queue: Mutex<Option<mpsc::Sender<Box<Proposal>>>>,
     /// The places in the queue, which the clients share.
-    places: Arc<Budget>,
+    places: Arc<Pool>,
     /// Becomes true when the last batch has its response.
     ended: signal::Receiver<bool>,
     /// Deadline of all writes, set when the node shuts down.
@@ -118,7 +118,7 @@ impl Proposer {
         let (end, ended) = signal::channel(false);
         let proposer = Self {
             queue: Mutex::new(Some(sender)),
-            places: Budget::new(MAX_WAITING_PROPOSALS as u64, 0),
+            places: Pool::new(Kind::GroupQueue, MAX_WAITING_PROPOSALS as u64, 0),
             ended,
             end_by: OnceLock::new(),
         };

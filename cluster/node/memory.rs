@@ -1,7 +1,7 @@
 //! Divides a node's memory among its caches and queues.
 //!
-//! The shares add up to about two thirds of the budget. The rest is for copies in flight, connections, indexes and memory
-//! that the allocator has not returned yet. Each share has a ceiling, beyond which memory serves better as the operating
+//! In a small node the shares add up to more than the budget. They are rarely all full, and the governor holds new work back when
+//! the process nears its limit. Each share has a ceiling, beyond which memory serves better as the operating
 //! system's page cache.
 
 use weir_consensus::limits::{MAX_RESPONSE_BYTES, MAX_WAITING_FRAME_BYTES};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore, watch as signal};
-use weir_budget::Budget;
+use weir_budget::{Kind, Pool};
 use weir_consensus::blocking::{blocking, has_threads, stay_on_this_thread};
 use weir_consensus::raft::{RaftSettings, Rounds};
 use weir_journal::Journal;
@@ -357,9 +357,9 @@ impl Opening {
             client: uuid::Uuid::new_v4().as_u64_pair().0 | 1,
             blocking_reads: !self.data_dir.in_memory,
             reads: Arc::new(Semaphore::new(self.memory.reads_in_flight())),
-            working_memory: Budget::new(self.memory.working_bytes(), 0),
-            large_writes: Budget::new(self.memory.body_bytes(), 0),
-            webhook_memory: Budget::new(self.memory.webhook_bytes(), self.memory.webhook_bytes()),
+            working_memory: Pool::new(Kind::Working, self.memory.working_bytes(), 0),
+            large_writes: Pool::new(Kind::LargeWrites, self.memory.body_bytes(), 0),
+            webhook_memory: Pool::new(Kind::Webhooks, self.memory.webhook_bytes(), self.memory.webhook_bytes()),
             releases: Arc::default(),
             subscription_work: Arc::default(),
             supervisor: self.supervisor.clone(),

@@ -1,6 +1,7 @@
 //! Gives the wake of a pull subscription to a worker.
 
 use tokio::time::{sleep, timeout};
+use weir_budget::Held;
 use weir_protocol::Feature;
 use weir_storage::subscriptions::Selection;
 use weir_subscription::{
@@ -104,14 +105,13 @@ impl Service {
     /// A read has only a page of the unwatched links. So this waits until the leader has watched the others, or has found work.
     async fn load_with_all_unwatched(&self, id: &str) -> Result<Subscription, Refusal> {
         loop {
-            let stored = self.load(id, Selection::Active).await?;
-            let unwatched = stored.links.values().filter(|link| !link.watched);
+            let stored = Held::latest(self.load(id, Selection::Active).await?);
+            let unwatched = stored.value.links.values().filter(|link| !link.watched);
             let has_all = unwatched.count() < MIN_FULL_PAGE_LINKS || !self.has(Feature::IndexedLinks);
-            if has_all || stored.wake.is_some() {
-                return Ok(stored);
+            if has_all || stored.value.wake.is_some() {
+                return Ok(stored.keep());
             }
             drop(stored);
-            weir_budget::release_kept();
             sleep(SUBSCRIPTION_PAUSE).await;
         }
     }

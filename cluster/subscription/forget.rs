@@ -40,7 +40,7 @@ impl Service {
         let mut first_failure: Result<(), Refusal> = Ok(());
         let mut ids = ops::ids(group, None).await?;
         while let Some(last) = ids.last().cloned() {
-            let steps = stream::iter(ids).map(|id| Client::NODE.run(self.forget_all_streams(group, id, began)));
+            let steps = stream::iter(ids).map(|id| Client::node().run(self.forget_all_streams(group, id, began)));
             let results: Vec<_> = steps.buffer_unordered(SUBSCRIPTION_STEPS_IN_FLIGHT).collect().await;
             if first_failure.is_ok() {
                 first_failure = results.into_iter().collect();

@@ -26,7 +26,7 @@ pub(super) struct Lane {
 impl Lane {
     /// The tenant, as budgets know it.
     pub(super) fn client(&self) -> weir_budget::Client {
-        weir_budget::Client::named(&self.tenant)
+        weir_budget::Client::named(&format!("webhooks of {}", self.tenant))
     }
 
     pub(super) fn of(subscription: &Subscription) -> Self {

@@ -27,7 +27,7 @@ impl Service {
         let (due, later): (Vec<_>, Vec<_>) = queue.into_iter().partition(|(at, _)| *at <= now);
         let steps = due
             .iter()
-            .map(|entry| Client::NODE.run(self.run_upkeep(group, entry, now)));
+            .map(|entry| Client::node().run(self.run_upkeep(group, entry, now)));
         let mut delay = match later.first() {
             Some((at, _)) => until(*at, now),
             None if due.len() == UPKEEP_PER_ROUND => Duration::ZERO,
@@ -109,7 +109,7 @@ impl Service {
             return;
         }
         let service = Arc::clone(self);
-        tokio::spawn(Client::NODE.run(async move {
+        tokio::spawn(Client::node().run(async move {
             if let Err(refusal) = service.register(&pattern).await
                 && !is_gone(&refusal)
             {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
-use weir_budget::Reservation;
+use weir_budget::{Held, Reservation};
 use weir_protocol::{Consistency, Fault};
 use weir_storage::subscriptions::{Queue, QueueEntry, Selection};
 use weir_subscription::{
@@ -107,9 +107,9 @@ impl Service {
         let attempt = match self.webhook(&subscription, wake).await {
             Ok(webhook) => {
                 // The receiver may take minutes.
-                subscription.links.clear();
+                let links = Held::latest(std::mem::take(&mut subscription.links));
                 subscription.config.streams.clear();
-                weir_budget::release_kept();
+                drop(links);
                 let (webhook, _memory) = self.reserve_body(webhook).await?;
                 self.post(&subscription, wake, webhook, permit).await
             }

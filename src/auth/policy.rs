@@ -222,6 +222,12 @@ impl Login {
         }
     }
 
+    /// The stream that a link allows to read. `None` for other credentials.
+    #[must_use]
+    pub fn linked_stream(&self) -> Option<&str> {
+        self.link.as_deref()
+    }
+
     /// The name of the token, the subject of the JWT, or `operator`. `None` without credentials.
     #[must_use]
     pub fn name(&self) -> Option<&str> {

@@ -1,26 +1,44 @@
-//! Memory and queues that a node's clients share. Any layer reserves its part of a [`Budget`] before it takes it, and the
-//! reservation counts for the [`Client`] whose request the current task serves.
+//! The governor of a node's memory and queues.
 //!
-//! It is a part of `weir-http`, `weir-cluster` and `weir-server`, and has no stable interface of its own.
+//! Any layer takes a [`Reservation`] from a [`Pool`] before it uses memory for a request, and drops it afterwards. All reservations
+//! of a [`Client`] are entered in that client's one account, and one rule decides on them.
+//!
+//! This crate is a part of `weir-http`, `weir-cluster` and `weir-server`, and has no stable interface of its own.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `client` | whom a task works for, and the reservations that end with that work |
-//! | `shares` | how much one client may take beside the others |
-//! | `budget` | reservations, and the queue of those that wait |
-//! | `pressure` | whether the process as a whole is short of memory, and the large work that waits for that to end |
+//! | `rule` | the rule of fairness, as pure functions |
+//! | `kind` | the kinds of pools, and why each is separate |
+//! | `account` | the clients, and what each of them holds |
+//! | `pool` | applies the rule, and queues those that wait |
+//! | `reservation` | a client's part of a pool |
+//! | `scope` | whom a task works for, and the memory of that task's results |
+//! | `pressure` | measures the process, and lets large work wait for room |
+//! | `governor` | whether memory is short, and the pools that depend on that |
+//! | `shortage_log` | tells the operator when and why it is short |
 //!
 //! Invariants:
 //! - Whatever one client holds, another one can make the largest reservation, and the rest can make small ones.
 //! - Clients that wait take turns, however many requests each has.
+//! - A pool is locked before an account, and before the list of accounts.
 
-mod budget;
-mod client;
+mod account;
+mod governor;
+mod kind;
+mod pool;
 mod pressure;
-mod shares;
+mod reservation;
+mod rule;
+mod scope;
+mod shortage_log;
 #[cfg(test)]
 mod tests;
 
-pub use budget::{Budget, OverBudget, Reservation, hold};
-pub use client::{Client, release_kept};
-pub use pressure::{ADMITTED_FROM_BYTES, Pressure, Room, admission, room_for};
+pub use account::Client;
+pub use governor::{ADMITTED_FROM_BYTES, Governor, Memory};
+pub use kind::Kind;
+pub use pool::{OverBudget, Pool};
+pub use pressure::Room;
+pub use reservation::{Reservation, hold};
+pub use rule::fair_share;
+pub use scope::Held;

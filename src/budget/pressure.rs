@@ -1,12 +1,9 @@
-//! Whether the process as a whole is short of memory.
+//! Measures the process, and lets large work wait for room.
 //!
-//! Budgets cannot count what libraries allocate, such as the buffers of connections. Nor can they refuse what a node must do
-//! whoever has asked for it: a committed entry is applied and replicated, and may take several times its size meanwhile. Such
-//! steps wait for [`room_for`], so that they run one at a time while memory is short.
-//!
-//! Nor do the budgets fit into a small node if all are full. So large work that may be refused waits for [`admission`].
+//! This cannot be a pool. A committed entry must be applied and replicated whoever has asked for it, and may take several times its
+//! size meanwhile. Such steps are never refused, but run one at a time while memory is short. And the pools do not fit into a small
+//! node if all are full, so large work waits for admission here after it has got its reservation.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -23,17 +20,9 @@ const PATIENCE: Duration = Duration::from_millis(100);
 /// How long it then waits for its turn. The step before it may itself be waiting, as for disk space.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Less than this needs no admission. The budgets bound it well enough.
-pub const ADMITTED_FROM_BYTES: u64 = 4 << 20;
-
-/// More than the requests take that may still begin beyond the threshold.
-const MIN_CRITICAL_MARGIN_BYTES: u64 = 40 << 20;
-
-static OF_PROCESS: OnceLock<Pressure> = OnceLock::new();
-
-/// Compares the process's memory with a threshold. It is never high outside Linux.
+/// Compares the process's memory with a threshold.
 #[derive(Debug)]
-pub struct Pressure {
+pub(crate) struct Pressure {
     threshold_bytes: u64,
     measure: fn() -> Option<u64>,
     last: Mutex<Option<(Instant, u64)>>,
@@ -67,28 +56,8 @@ impl Drop for Room<'_> {
     }
 }
 
-/// Waits until the process has room for a step that takes `bytes`. Returns at once unless a [`Pressure`] is installed.
-pub async fn room_for(bytes: u64) -> Option<Room<'static>> {
-    Some(OF_PROCESS.get()?.room_for(bytes).await)
-}
-
-/// Waits until the process has room for new work that takes `bytes`, or until no other such work is in progress. The work
-/// must not wait for a client, or for admission at another node.
-pub async fn admission(bytes: u64) -> Option<Room<'static>> {
-    if bytes < ADMITTED_FROM_BYTES {
-        return None;
-    }
-    Some(Box::pin(OF_PROCESS.get()?.admit(bytes)).await)
-}
-
 impl Pressure {
-    /// Pressure that is high from `threshold_bytes` on.
-    #[must_use]
-    pub fn new(threshold_bytes: u64) -> Self {
-        Self::measured_by(threshold_bytes, anonymous_bytes)
-    }
-
-    fn measured_by(threshold_bytes: u64, measure: fn() -> Option<u64>) -> Self {
+    pub(crate) fn new(threshold_bytes: u64, measure: fn() -> Option<u64>) -> Self {
         Self {
             threshold_bytes,
             measure,
@@ -100,38 +69,11 @@ impl Pressure {
         }
     }
 
-    /// Makes this the pressure of the process, unless that has one already.
-    pub fn install(self) {
-        OF_PROCESS.get_or_init(|| self);
-    }
-
-    /// The pressure that was installed.
-    pub fn of_process() -> Option<&'static Self> {
-        OF_PROCESS.get()
-    }
-
-    /// The memory from which it is high.
-    pub fn threshold_bytes(&self) -> u64 {
+    pub(crate) fn threshold_bytes(&self) -> u64 {
         self.threshold_bytes
     }
 
-    /// Whether the memory that the system cannot reclaim has reached the threshold.
-    pub fn is_high(&self) -> bool {
-        self.is_high_with(0)
-    }
-
-    /// Whether it would reach the threshold with so many bytes more.
-    pub fn is_high_with(&self, bytes: u64) -> bool {
-        self.used_bytes().saturating_add(bytes) >= self.threshold_bytes
-    }
-
-    /// Whether it has gone on growing beyond the threshold. Refusing new work is then not enough.
-    pub fn is_critical(&self) -> bool {
-        let margin_bytes = MIN_CRITICAL_MARGIN_BYTES.max(self.threshold_bytes / 8);
-        self.used_bytes() >= self.threshold_bytes.saturating_add(margin_bytes)
-    }
-
-    fn used_bytes(&self) -> u64 {
+    pub(crate) fn used_bytes(&self) -> u64 {
         let mut last = self.last.lock();
         if let Some((at, bytes)) = *last
             && at.elapsed() < MAX_AGE
@@ -143,7 +85,7 @@ impl Pressure {
         bytes
     }
 
-    async fn room_for(&self, bytes: u64) -> Room<'_> {
+    pub(crate) async fn room_for(&self, bytes: u64) -> Room<'_> {
         let fitting = async {
             while !self.try_promise(bytes) {
                 sleep(MAX_AGE).await;
@@ -164,7 +106,7 @@ impl Pressure {
         self.room(bytes, overdraft)
     }
 
-    async fn admit(&self, bytes: u64) -> Room<'_> {
+    pub(crate) async fn admit(&self, bytes: u64) -> Room<'_> {
         let _first = self.admitting.acquire().await;
         let mut room = loop {
             if self.try_promise(bytes) {
@@ -201,10 +143,17 @@ impl Pressure {
     }
 }
 
-fn anonymous_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
-    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
+/// The memory that the system cannot reclaim. `None` outside Linux.
+pub(crate) fn anonymous_bytes() -> Option<u64> {
+    parse_status(&std::fs::read_to_string("/proc/self/status").ok()?)
+}
+
+fn parse_status(status: &str) -> Option<u64> {
+    // Sandboxes such as gVisor report only the sum with the mapped files.
+    let (_, rest) = status
+        .split_once("\nRssAnon:")
+        .or_else(|| status.split_once("\nVmRSS:"))?;
+    let kib: u64 = rest.split_whitespace().next()?.parse().ok()?;
     Some(kib * 1024)
 }
 
@@ -214,9 +163,19 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn resident_memory_stands_in_where_anonymous_memory_is_not_reported() {
+        assert_eq!(
+            parse_status("Name:\tweir\nVmRSS:\t 9 kB\nRssAnon:\t 2 kB\n"),
+            Some(2048)
+        );
+        assert_eq!(parse_status("Name:\tweir\nVmRSS:\t 1 kB\n"), Some(1024));
+        assert_eq!(parse_status("Name:\tweir\n"), None);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn steps_run_together_while_they_fit_and_then_one_at_a_time() {
-        let pressure = Pressure::measured_by(100, || Some(60));
+        let pressure = Pressure::new(100, || Some(60));
         let fitting = [20, 20].map(|bytes| pressure.room_for(bytes).now_or_never().unwrap());
         let began = Instant::now();
         let overdrawn = pressure.room_for(50).await;
@@ -232,7 +191,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn new_work_that_does_not_fit_waits_for_other_work_and_takes_turns_with_steps() {
-        let pressure = Pressure::measured_by(100, || Some(60));
+        let pressure = Pressure::new(100, || Some(60));
         let fitting = pressure.admit(20).now_or_never().unwrap();
         let step = pressure.room_for(50).await;
         let mut large = Box::pin(pressure.admit(50));
@@ -246,7 +205,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn step_that_never_ends_only_delays_others() {
-        let pressure = Pressure::measured_by(100, || Some(200));
+        let pressure = Pressure::new(100, || Some(200));
         let _stuck = pressure.room_for(1).await;
         let began = Instant::now();
         pressure.room_for(1).await;

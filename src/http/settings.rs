@@ -5,9 +5,9 @@ use std::time::Duration;
 use thiserror::Error;
 use weir_protocol::name::STREAM_ROOT;
 
-use crate::caching::CacheControl;
-use crate::cors::Cors;
-use crate::public_url::PublicUrl;
+use crate::request::public_url::PublicUrl;
+use crate::response::caching::CacheControl;
+use crate::response::cors::Cors;
 
 /// The front end's settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,6 +59,17 @@ impl Default for Settings {
             is_encrypted: false,
         }
     }
+}
+
+/// How long a catch-up response may be.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ResponseLimit {
+    /// At most [`crate::Settings::max_read_bytes`].
+    #[default]
+    Fixed,
+    /// Beyond that size, up to 64 MiB and 100,000 JSON messages. Unlimited with [`crate::Compat::Reference`].
+    Auto,
 }
 
 /// A setting with an invalid value.

@@ -14,7 +14,7 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::{ClientConfig, RootCertStore};
-use weir_budget::Pressure;
+use weir_budget::{Governor, Memory};
 use weir_subscription::{Code, Headers, MAX_RESPONSE_BYTES, Networks, Refusal, Target, Transport, Webhook};
 
 use crate::connect::Connector;
@@ -118,7 +118,7 @@ fn request(target: &Target, webhook: Webhook, headers: &Headers) -> http::Result
             .insert(HeaderName::from_bytes(name.as_bytes())?, value);
     }
     // The pool has no limit on the number of hosts.
-    if Pressure::of_process().is_some_and(Pressure::is_high) {
+    if Governor::of_process().memory() >= Memory::Short {
         request
             .headers_mut()
             .insert(CONNECTION, HeaderValue::from_static("close"));

@@ -1,4 +1,6 @@
 //! Limits on the memory that responses take on the node that sends them, however slow the receiver is.
+//!
+//! These are no pools of the governor, as a peer's request does not name its client.
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Streaming};
-use weir_budget::Room;
+use weir_budget::{Governor, Room};
 use weir_proto::peer::peer_server::{Peer, PeerServer};
 use weir_proto::peer::{Frame, Frames, Sender};
 
@@ -352,7 +352,10 @@ async fn receive(
             && let Some(bytes) = joiner.begun_by(&message)
         {
             // Flow control keeps the other pieces at the sender meanwhile.
-            room = weir_budget::admission(bytes * COPIES_OF_WRITE).await.map(Box::new);
+            room = Governor::of_process()
+                .admission(bytes * COPIES_OF_WRITE)
+                .await
+                .map(Box::new);
         }
         let message = match joiner.join(message) {
             Ok(Some(message)) => message,

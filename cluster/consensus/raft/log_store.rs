@@ -16,7 +16,7 @@ use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::oneshot;
-use weir_budget::{Room, room_for};
+use weir_budget::{Governor, Room};
 use weir_journal::{Callback, Journal, ReadError, ReplicaKey, SpaceStatus, SubmitError};
 use weir_mutant::Mutant;
 use weir_proto::raft as pb;
@@ -116,7 +116,7 @@ impl LogStore {
         if bytes <= MAX_READ_BYTES {
             return None;
         }
-        Box::pin(room_for(bytes * copies)).await
+        Box::pin(Governor::of_process().room_for(bytes * copies)).await
     }
 
     /// The entries of `range`, read a few MiB at a time. The room for a large one lasts until the next one is asked for.

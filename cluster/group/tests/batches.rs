@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
-use weir_budget::{ADMITTED_FROM_BYTES, Budget, Reservation};
+use weir_budget::{ADMITTED_FROM_BYTES, Kind, Pool, Reservation};
 
 use super::remote::PATIENCE;
 use crate::group::batch::{Batches, Limits, Proposal, gather};
@@ -40,7 +40,7 @@ async fn large_writes_are_alone_in_their_batches_and_take_no_places() {
             response,
             deadline: Instant::now() + PATIENCE,
             spans: Spans::default(),
-            _place: Reservation::new(&Budget::new(1, 0)),
+            _place: Reservation::new(&Pool::new(Kind::GroupQueue, 1, 0)),
         };
         assert!(sender.try_send(Box::new(proposal)).is_ok());
     }

@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
-use weir_budget::{Budget, Client, Reservation};
+use weir_budget::{Client, Kind, Pool, Reservation};
 use weir_consensus::peer::{Addresses, MemoryPermit, Method, Status};
 use weir_journal::{Journal, RealDisk};
 use weir_protocol::{
@@ -104,7 +104,7 @@ async fn large_message_is_loaded_within_working_memory() {
                 .0,
         );
         let local = Arc::new(open_replica(Arc::clone(&journal), store).await);
-        let budget = Budget::new(4 * LARGE, 0);
+        let budget = Pool::new(Kind::Working, 4 * LARGE, 0);
         let context = NodeContext {
             working_memory: Arc::clone(&budget),
             ..context(journal, Addresses::default())

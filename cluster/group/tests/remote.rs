@@ -21,6 +21,7 @@ use weir_storage::Op;
 use crate::background::Supervisor;
 use crate::disk::DiskSpace;
 use crate::group::{Group, NodeContext, Routing, RoutingTable};
+use crate::health::{Delays, LocalFacts, Ping};
 use crate::tier::Tier;
 use crate::time::{ClusterTime, SystemClock};
 
@@ -139,9 +140,9 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
         client: 7,
         blocking_reads: false,
         reads: Arc::new(Semaphore::new(1)),
-        working_memory: weir_budget::Budget::new(1 << 30, 0),
-        large_writes: weir_budget::Budget::new(1 << 30, 0),
-        webhook_memory: weir_budget::Budget::new(1 << 30, 0),
+        working_memory: weir_budget::Pool::new(weir_budget::Kind::Working, 1 << 30, 0),
+        large_writes: weir_budget::Pool::new(weir_budget::Kind::LargeWrites, 1 << 30, 0),
+        webhook_memory: weir_budget::Pool::new(weir_budget::Kind::Webhooks, 1 << 30, 0),
         releases: Arc::default(),
         subscription_work: Arc::default(),
         supervisor: Supervisor::default(),
@@ -222,4 +223,27 @@ async fn remote_reads_are_limited_per_group() {
     waiting.push(head(0));
     world.until_asked(Method::Head, MAX_GROUP_REMOTE_READS + 1).await;
     waiting.iter().for_each(tokio::task::JoinHandle::abort);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_in_an_outage_forwards_only_eventual_reads() {
+    let world = World::new().await;
+    let group = Arc::clone(&world.groups[0]);
+    let pings = [2, 3].map(|node| Ping {
+        node,
+        sent_at: tokio::time::Instant::now(),
+        response: Some(Default::default()),
+        has_ended: false,
+    });
+    let hung = weir_proto::control::Delays {
+        sync_ms: 10_000,
+        ..Default::default()
+    };
+    group.context().health.note_round(Delays::from_pb(&hung), pings.into());
+    group.context().health.update(LocalFacts::default());
+    assert!(group.head(&name(), Consistency::Linearizable).await.is_err());
+    assert_eq!(world.count(Method::Head), 0);
+    let reading = tokio::spawn(async move { group.head(&name(), Consistency::Eventual).await });
+    world.until_asked(Method::Head, 1).await;
+    reading.abort();
 }

@@ -1,4 +1,4 @@
-// Why a node refuses a client, by the names of src/http/refused.rs.
+// Why a node refuses a client, by the names of src/http/response/reason.rs.
 
 const REASONS = new Map([
   ["max_requests", "Over its limit of requests per second"],

@@ -5,12 +5,15 @@
 //! the kernel, and then accepts the connections that are left.
 
 use std::io;
+use std::time::Duration;
 use std::{net, thread};
 
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::limits::LAST_HANDSHAKES_TIME;
+/// At shutdown, the time for handshakes that the kernel is completing on another processor. It is short, because a client
+/// that connects meanwhile loses a second.
+const LAST_HANDSHAKES_TIME: Duration = Duration::from_micros(200);
 
 /// Makes the kernel ignore new connection attempts. These clients retry after a second, when the port is closed, and are
 /// then refused.

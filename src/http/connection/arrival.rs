@@ -7,15 +7,19 @@
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use hyper_util::server::graceful::GracefulConnection;
 use tokio::time::{Instant, timeout};
 
-use crate::connection::shutdown::ShutdownSignal;
-use crate::limits::{LAST_REQUEST_PAUSE, LAST_REQUEST_TIME};
-use crate::live::socket_writer::SocketWriter;
+use super::shutdown::ShutdownSignal;
+use super::socket_writer::SocketWriter;
+
+/// At shutdown, how long an idle connection waits for a request that is still arriving, and how often it checks.
+pub(crate) const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
+const LAST_REQUEST_PAUSE: Duration = Duration::from_millis(5);
 
 /// Whether a request is arriving on a connection.
 #[derive(Debug)]

@@ -1,16 +1,19 @@
 //! Paces the reads of an HTTP/2 connection while memory is short.
 //!
 //! Its task reads all that the windows allow, before the tasks of its requests can reserve or refuse their bodies. A hundred
-//! connections at once would so fill a small node.
+//! connections at once would so fill a small node. No pool can prevent that, as the bytes have no request yet.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::time::{Sleep, sleep};
-use weir_budget::Pressure;
+use weir_budget::{Governor, Memory};
 
-use crate::limits::{BURST_BYTES, BURST_PAUSE, CRITICAL_BURST_PAUSE};
+/// While memory is short, an HTTP/2 connection pauses after it has read so many bytes at once.
+const BURST_BYTES: u64 = 16 * 1024;
+const BURST_PAUSE: Duration = Duration::from_millis(1);
+const CRITICAL_BURST_PAUSE: Duration = Duration::from_millis(100);
 
 /// What a connection has read without having to wait.
 #[derive(Debug, Default)]
@@ -30,20 +33,21 @@ impl Burst {
     }
 
     /// Records a read. One without bytes ends the burst.
-    pub(super) fn record(&mut self, bytes: u64, pressure: Option<&Pressure>) {
+    pub(super) fn record(&mut self, bytes: u64, governor: &Governor) {
         self.bytes = if bytes == 0 { 0 } else { self.bytes + bytes };
         if self.bytes >= BURST_BYTES {
             self.bytes = 0;
-            self.pause = pressure.and_then(pause_under).map(|pause| Box::pin(sleep(pause)));
+            self.pause = pause_for(governor.memory()).map(|pause| Box::pin(sleep(pause)));
         }
     }
 }
 
-fn pause_under(pressure: &Pressure) -> Option<Duration> {
-    if pressure.is_critical() {
-        return Some(CRITICAL_BURST_PAUSE);
+fn pause_for(memory: Memory) -> Option<Duration> {
+    match memory {
+        Memory::Ample => None,
+        Memory::Short => Some(BURST_PAUSE),
+        Memory::Critical => Some(CRITICAL_BURST_PAUSE),
     }
-    pressure.is_high().then_some(BURST_PAUSE)
 }
 
 #[cfg(test)]
@@ -55,11 +59,11 @@ mod tests {
     use super::*;
 
     async fn pause_after(reads: &[u64], threshold_bytes: u64) -> Duration {
-        let pressure = Pressure::new(threshold_bytes);
+        let governor = Governor::new(threshold_bytes, || Some(1));
         let mut burst = Burst::default();
         let began = Instant::now();
         for bytes in reads {
-            burst.record(*bytes, Some(&pressure));
+            burst.record(*bytes, &governor);
             poll_fn(|cx| burst.poll_ready(cx)).await;
         }
         began.elapsed()

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use weir_budget::hold;
 
-use crate::connection::table::Busy;
+use super::table::Busy;
 
 pub(super) struct BusyBody {
     pub(super) body: Body,

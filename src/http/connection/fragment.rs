@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use http::{Request, Version};
 use parking_lot::Mutex;
 
-use crate::limits::MAX_HEAD_BYTES;
+/// The largest head of an HTTP/1.1 request, in bytes. It is also the size of hyper's read buffer.
+pub(crate) const MAX_HEAD_BYTES: usize = 64 * 1024;
 
 /// Marks a request whose target lost its fragment.
 #[derive(Debug, Clone, Copy)]

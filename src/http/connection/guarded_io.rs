@@ -12,16 +12,17 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
-use weir_budget::Pressure;
 
-use crate::connection::arrival::Arrival;
-use crate::connection::burst::Burst;
-use crate::connection::fragment::{Fragments, Scanner};
-use crate::connection::half_close::HalfClose;
-use crate::connection::socket::Socket;
-use crate::connection::table::Connection;
-use crate::limits::RECEIVED_STEP_BYTES;
-use crate::live::socket_writer::SocketWriter;
+use super::arrival::Arrival;
+use super::burst::Burst;
+use super::fragment::{Fragments, Scanner};
+use super::half_close::HalfClose;
+use super::socket::Socket;
+use super::socket_writer::SocketWriter;
+use super::table::Connection;
+
+/// A connection reports what it has received in steps of this size, in bytes.
+const RECEIVED_STEP_BYTES: u64 = 8 * 1024;
 
 const H2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -141,7 +142,7 @@ impl GuardedIo {
     fn count_received(&mut self, bytes: u64) -> io::Result<()> {
         if bytes > self.largest_read_bytes {
             self.largest_read_bytes = bytes;
-            if !self.connection.record_largest_read(bytes) {
+            if self.connection.grow_buffer(bytes).is_err() {
                 return Err(io::ErrorKind::OutOfMemory.into());
             }
         }
@@ -190,7 +191,7 @@ impl AsyncRead for GuardedIo {
         } else if let Some(burst) = &mut this.burst {
             ready!(burst.poll_ready(cx));
             let read = this.socket.poll_read(cx, buf);
-            burst.record((buf.filled().len() - before) as u64, Pressure::of_process());
+            burst.record((buf.filled().len() - before) as u64, this.connection.table.governor);
             ready!(read)?;
         } else if max_read_bytes < buf.remaining() {
             let mut part = ReadBuf::new(buf.initialize_unfilled_to(max_read_bytes));

@@ -2,7 +2,11 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `serve` | HTTP/1.1 and HTTP/2 on one port, and graceful shutdown |
+//! | `serve` | accepts the connections of one port, and shuts down gracefully |
+//! | `http` | HTTP/1.1 or HTTP/2 on one connection |
+//! | `peer`, `proxies` | where a request comes from, also through trusted proxies |
+//! | `backlog` | a connection's unsent responses, and whether its client reads them |
+//! | `socket_writer` | writes a broadcast to a connection, bypassing hyper |
 //! | `table`, `busy_body` | whose connections are open, and which to close when there are too many |
 //! | `socket` | a client's connection, with or without TLS |
 //! | `guarded_io` | the connection's deadlines that hyper lacks: the first bytes, and a stalled reader |
@@ -16,6 +20,7 @@
 
 mod accept_queue;
 mod arrival;
+pub(crate) mod backlog;
 mod burst;
 mod busy_body;
 pub(crate) mod drain;
@@ -23,7 +28,11 @@ pub(crate) mod fragment;
 mod guarded_io;
 pub(crate) mod half_close;
 mod head_timer;
+pub(crate) mod http;
+pub(crate) mod peer;
+pub(crate) mod proxies;
 pub(crate) mod serve;
 pub(crate) mod shutdown;
 mod socket;
+pub(crate) mod socket_writer;
 pub(crate) mod table;

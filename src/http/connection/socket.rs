@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
 use tokio_rustls::server::TlsStream;
 
-use crate::live::socket_writer::SocketWriter;
+use super::socket_writer::SocketWriter;
 
 /// How much is read ahead to find the end of an encrypted connection.
 const AHEAD_BYTES: usize = 64;

@@ -1,35 +1,57 @@
 //! The open connections of a port, and which of them to close when there are too many.
 //!
-//! A connection counts for the client of its latest request, and before its first one for its address. So one client may use
-//! the whole port, but gives way to others:
+//! A connection counts for the client of its latest request, and before its first one for its address. One client may use the whole
+//! port. But in these cases, those beyond their [`fair_share`] lose the connections that they have used least recently:
 //!
-//! - At the maximum, a client's new connection displaces one of the client that has the most.
-//! - While memory is short, the clients that keep the most connections waiting lose some. No budget covers their buffers.
-//!   A connection waits for its client if it has no request, or a response that the client does not take.
-//! - Thousands of requests in flight may get their bodies at once. So while memory is short, a connection is cut as its buffer
-//!   grows, if its client's have grown beyond their share.
-//! - Live reads may have taken memory that caches and writes claim later. So if memory becomes critical, the clients with the most
-//!   reads lose some, and resume them.
+//! - At the maximum, when another client connects. A write also takes the place of a reader.
+//! - While memory is short, among the connections that wait for their clients. A connection waits if it has no request, or a
+//!   response that the client does not take.
+//! - While memory is critical, among the readers. They may have taken memory that caches and writes claim later, and they can resume.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use weir_budget::{Client, Pressure};
+use weir_budget::{Client, Governor, Kind, Memory, OverBudget, Pool, Reservation, fair_share};
 
-use crate::backlog::Backlog;
-use crate::limits::{
-    BUFFER_PARTS, CONNECTION_BYTES, MAX_CONNECTION_BYTES, MAX_REFUSALS, MIN_BUFFER_BYTES_UNDER_PRESSURE, READER_PARTS,
-    SWEEP_INTERVAL, SWEEP_INTERVAL_PER_CONNECTION, UNTAKEN_RESPONSE_BYTES,
-};
+use super::backlog::Backlog;
+
+/// So many connections beyond the maximum stay open for a first request.
+const MAX_EXCESS: usize = 32;
+
+/// At the maximum, readers leave one part in so many of the connections to the writes of other clients.
+const WRITER_PARTS: usize = 8;
+
+/// The memory of a new connection, and of one whose buffers have grown to their limit, in bytes.
+const CONNECTION_BYTES: u64 = Kind::Connections.unit_bytes();
+const MAX_CONNECTION_BYTES: u64 = 128 * 1024;
+
+/// The memory of an HTTP/2 stream whose response waits for the client, without its body, in bytes.
+const UNTAKEN_RESPONSE_BYTES: u64 = 2 * 1024;
+
+/// While memory is short, the connections that wait for their clients may take one part in so many of the threshold. Uploads may
+/// add about as much to the buffers of all connections.
+const WAITING_PARTS: u64 = 16;
+const MIN_WAITING_BYTES: u64 = 24 * 1024 * 1024;
+
+/// While memory is critical, the connections with reads may take one part in so many of the threshold.
+const READER_PARTS: u64 = 4;
+
+/// The shortest interval between two sweeps. A sweep looks at every connection.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(10);
+const SWEEP_INTERVAL_PER_CONNECTION: Duration = Duration::from_micros(2);
 
 /// The connections of one listener.
 #[derive(Debug)]
 pub(super) struct ConnectionTable {
+    pub(super) governor: &'static Governor,
     max_connections: usize,
+    places: Arc<Pool>,
+    buffers: Arc<Pool>,
     /// Locked before any connection's state.
     state: Mutex<TableState>,
 }
@@ -38,11 +60,6 @@ pub(super) struct ConnectionTable {
 struct TableState {
     /// The connections within the maximum, by id.
     admitted: HashMap<u64, Arc<Connection>>,
-    /// How many of those each client has.
-    counts: HashMap<Client, usize>,
-    /// What the buffers of those have grown by, for each client that has any, and in all.
-    grown: HashMap<Client, u64>,
-    grown_bytes: u64,
     /// The connections beyond the maximum, oldest first. They stay open until a request shows whose they are.
     excess: VecDeque<Arc<Connection>>,
     /// Also counts those that are about to close.
@@ -51,11 +68,11 @@ struct TableState {
     next_sweep: Option<Instant>,
 }
 
-/// One connection. It is an extension of its requests.
+/// One connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
     id: u64,
-    table: Arc<ConnectionTable>,
+    pub(super) table: Arc<ConnectionTable>,
     pub(crate) backlog: Arc<Backlog>,
     state: Mutex<ConnectionState>,
     /// The memory of the pieces of responses that wait for the client.
@@ -63,18 +80,19 @@ pub(crate) struct Connection {
     closing: Notify,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct ConnectionState {
-    client: Client,
     standing: Standing,
+    /// Empty unless it is admitted.
+    place: Reservation,
+    /// What large reads from the socket have added to its buffer.
+    buffer: Reservation,
     requests: usize,
     /// The memory of those that are reads.
     read_bytes: u64,
     /// When it was opened, or a request last began or ended.
     active_at: Instant,
     received_bytes: u64,
-    /// What large reads have added to its buffer.
-    grown_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,10 +117,17 @@ pub(super) struct Busy {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TooManyConnections;
 
+fn max_waiting_bytes(governor: &Governor) -> u64 {
+    (governor.threshold_bytes() / WAITING_PARTS).max(MIN_WAITING_BYTES)
+}
+
 impl ConnectionTable {
-    pub(super) fn new(max_connections: usize) -> Arc<Self> {
+    pub(super) fn new(max_connections: usize, governor: &'static Governor) -> Arc<Self> {
         Arc::new(Self {
+            governor,
             max_connections,
+            places: Pool::new(Kind::Connections, max_connections as u64, 0),
+            buffers: governor.pool(Kind::Buffers, max_waiting_bytes(governor) / 2, 0),
             state: Mutex::default(),
         })
     }
@@ -111,7 +136,7 @@ impl ConnectionTable {
     pub(super) fn open(self: &Arc<Self>, client: Client) -> Option<Open> {
         let mut table = self.state.lock();
         // A displaced connection keeps its file until its task runs.
-        if table.open >= self.max_connections.saturating_add(2 * MAX_REFUSALS) {
+        if table.open >= self.max_connections.saturating_add(2 * MAX_EXCESS) {
             return None;
         }
         table.open += 1;
@@ -121,41 +146,39 @@ impl ConnectionTable {
             table: Arc::clone(self),
             backlog: Arc::default(),
             state: Mutex::new(ConnectionState {
-                client,
                 standing: Standing::Excess,
+                place: Reservation::of(client.clone(), &self.places),
+                buffer: Reservation::of(client, &self.buffers),
                 requests: 0,
                 read_bytes: 0,
                 active_at: Instant::now(),
                 received_bytes: 0,
-                grown_bytes: 0,
             }),
             untaken_bytes: AtomicU64::new(0),
             closing: Notify::new(),
         });
         if table.admitted.len() < self.max_connections {
-            table.admit(&connection, client);
+            table.admit(&connection);
         } else {
             table.add_excess(&connection);
         }
         drop(table);
-        self.sweep_under_pressure();
+        self.sweep_if_short();
         Some(Open(connection))
     }
 
     pub(super) fn shed_readers_if_critical(&self) {
-        let Some(pressure) = Pressure::of_process().filter(|pressure| pressure.is_critical()) else {
+        if self.governor.memory() < Memory::Critical {
             return;
-        };
-        let closed = self
-            .state
-            .lock()
-            .shed_readers(pressure.threshold_bytes() / READER_PARTS);
+        }
+        let max_bytes = self.governor.threshold_bytes() / READER_PARTS;
+        let closed = self.state.lock().shed_readers(max_bytes);
         if closed > 0 {
             tracing::warn!(closed, "closed connections of readers, as the node is short of memory");
         }
     }
 
-    pub(super) fn sweep_under_pressure(&self) {
+    pub(super) fn sweep_if_short(&self) {
         let mut table = self.state.lock();
         let now = Instant::now();
         if table.next_sweep.is_some_and(|at| now < at) {
@@ -163,175 +186,192 @@ impl ConnectionTable {
         }
         let open = u32::try_from(table.open).unwrap_or(u32::MAX);
         table.next_sweep = Some(now + SWEEP_INTERVAL + SWEEP_INTERVAL_PER_CONNECTION * open);
-        if let Some(pressure) = Pressure::of_process().filter(|pressure| pressure.is_high()) {
-            table.sweep(max_buffer_bytes(pressure));
+        if self.governor.memory() >= Memory::Short {
+            table.sweep(max_waiting_bytes(self.governor));
         }
     }
-}
 
-fn max_buffer_bytes(pressure: &Pressure) -> u64 {
-    (pressure.threshold_bytes() / BUFFER_PARTS).max(MIN_BUFFER_BYTES_UNDER_PRESSURE)
+    /// Admits a connection that was beyond the maximum, in the place of another one if it must.
+    fn admit_excess(&self, connection: &Arc<Connection>, is_write: bool) -> Result<(), TooManyConnections> {
+        let mut table = self.state.lock();
+        match connection.standing() {
+            Standing::Admitted => return Ok(()),
+            Standing::Displaced => return Err(TooManyConnections),
+            Standing::Excess => {}
+        }
+        if table.admitted.len() >= self.max_connections {
+            let client = connection.client();
+            let mut displaced = self.beyond_fair_share(&table, &client);
+            if displaced.is_none() && is_write {
+                displaced = self.reader_to_displace(&table, &client);
+            }
+            let displaced = displaced.ok_or(TooManyConnections)?;
+            table.displace(&displaced);
+        }
+        table.admit(connection);
+        Ok(())
+    }
+
+    /// A connection of a client that has more than its share, unless `newcomer` would have too.
+    fn beyond_fair_share(&self, table: &TableState, newcomer: &Client) -> Option<Arc<Connection>> {
+        let share = self.places.fair_share_with(newcomer, 1);
+        if self.places.held_by(newcomer) >= share {
+            return None;
+        }
+        let all = table.admitted.values();
+        least_used(all.filter(|other| other.state.lock().place.held_by_client() > share))
+    }
+
+    /// A reader of the writer itself, or anybody's if readers leave no room for writes.
+    fn reader_to_displace(&self, table: &TableState, writer: &Client) -> Option<Arc<Connection>> {
+        let readers = || table.admitted.values().filter(|other| other.is_reader());
+        let own = least_used(readers().filter(|reader| reader.client() == *writer));
+        let max_readers = self.max_connections - self.max_connections / WRITER_PARTS;
+        if own.is_none() && readers().count() > max_readers {
+            return least_used(readers());
+        }
+        own
+    }
 }
 
 impl TableState {
-    fn admit(&mut self, connection: &Arc<Connection>, client: Client) {
-        self.admitted.insert(connection.id, Arc::clone(connection));
-        *self.counts.entry(client).or_default() += 1;
-        let mut state = connection.state.lock();
-        state.client = client;
-        state.standing = Standing::Admitted;
-        self.count_growth(client, 0, state.grown_bytes);
-    }
-
-    fn count_growth(&mut self, client: Client, before: u64, after: u64) {
-        if before == after {
-            return;
-        }
-        self.grown_bytes = self.grown_bytes + after - before;
-        let own = self.grown.entry(client).or_default();
-        *own = *own + after - before;
-        if *own == 0 {
-            self.grown.remove(&client);
-        }
-    }
-
-    /// Whether all buffers have grown by more than `max_bytes`, and those of this client by more than its share.
-    fn has_outgrown_share(&self, client: Client, max_bytes: u64) -> bool {
-        let share = (max_bytes / self.grown.len().max(1) as u64).max(MAX_CONNECTION_BYTES);
-        self.grown_bytes > max_bytes && self.grown.get(&client).is_some_and(|own| *own > share)
-    }
-
-    fn remove(&mut self, connection: &Connection) {
+    fn admit(&mut self, connection: &Arc<Connection>) {
         self.excess.retain(|excess| excess.id != connection.id);
-        if self.admitted.remove(&connection.id).is_none() {
-            return;
-        }
-        let ConnectionState {
-            client, grown_bytes, ..
-        } = connection.state();
-        self.count_growth(client, grown_bytes, 0);
-        match self.counts.get_mut(&client) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(self.counts.remove(&client)),
-        }
+        self.admitted.insert(connection.id, Arc::clone(connection));
+        let mut state = connection.state.lock();
+        state.standing = Standing::Admitted;
+        state.place.force(1);
     }
 
+    /// Releases all that a connection holds, as a request may outlive it.
     fn displace(&mut self, connection: &Connection) {
-        self.remove(connection);
-        connection.state.lock().standing = Standing::Displaced;
+        self.excess.retain(|excess| excess.id != connection.id);
+        self.admitted.remove(&connection.id);
+        let mut state = connection.state.lock();
+        state.standing = Standing::Displaced;
+        state.place.force(0);
+        state.buffer.force(0);
         connection.closing.notify_one();
     }
 
-    /// Beyond the limit, the address with the most excess connections loses its oldest.
     fn add_excess(&mut self, connection: &Arc<Connection>) {
         self.excess.push_back(Arc::clone(connection));
-        if self.excess.len() <= MAX_REFUSALS {
-            return;
+        for surplus in surplus(self.excess.iter(), MAX_EXCESS as u64, |_| 1) {
+            self.displace(&surplus);
         }
-        let clients = Vec::from_iter(self.excess.iter().map(|excess| excess.state().client));
-        let count = |index: &usize| clients.iter().filter(|other| **other == clients[*index]).count();
-        if let Some(oldest) = (0..clients.len()).rev().max_by_key(count) {
-            self.displace(&Arc::clone(&self.excess[oldest]));
-        }
-    }
-
-    /// Displaces a connection of the client that has the most, if that has more than `client` would have.
-    fn make_room_for(&mut self, client: Client) -> Result<(), TooManyConnections> {
-        let own = self.counts.get(&client).copied().unwrap_or(0);
-        let largest = self.counts.iter().max_by_key(|(_, count)| **count);
-        let (&largest, _) = largest
-            .filter(|&(_, &count)| count > own + 1)
-            .ok_or(TooManyConnections)?;
-        let theirs = self.admitted.values().filter(|other| other.state().client == largest);
-        let least_used = theirs.min_by_key(|other| (!other.is_idle(), other.state().active_at));
-        self.displace(&Arc::clone(least_used.ok_or(TooManyConnections)?));
-        Ok(())
     }
 
     /// Closes waiting connections until the rest take `max_bytes`.
     fn sweep(&self, max_bytes: u64) {
-        for connection in self.surplus(max_bytes, Connection::waits_for_client) {
+        let waiting = self
+            .admitted
+            .values()
+            .filter(|connection| connection.waits_for_client());
+        for connection in surplus(waiting, max_bytes, Connection::bytes) {
             connection.closing.notify_one();
         }
     }
 
     /// Closes connections with reads until the rest take `max_bytes`. Returns how many.
     fn shed_readers(&mut self, max_bytes: u64) -> usize {
-        let surplus = self.surplus(max_bytes, |connection| connection.state().read_bytes > 0);
+        let readers = self.admitted.values().filter(|connection| connection.is_reader());
+        let surplus = surplus(readers, max_bytes, Connection::bytes);
         surplus.iter().for_each(|connection| self.displace(connection));
         surplus.len()
     }
-
-    /// The candidates beyond `max_bytes`. All clients may keep the same amount, of their latest ones.
-    fn surplus(&self, max_bytes: u64, is_candidate: fn(&Connection) -> bool) -> Vec<Arc<Connection>> {
-        let candidates = self.admitted.values().filter(|connection| is_candidate(connection));
-        let mut candidates = Vec::from_iter(candidates.map(|connection| (connection, connection.state())));
-        candidates.sort_unstable_by_key(|(_, state)| std::cmp::Reverse(state.active_at));
-        let mut of_clients: HashMap<Client, u64> = HashMap::new();
-        let mut ranked = Vec::with_capacity(candidates.len());
-        for (connection, state) in candidates {
-            let bytes = state.bytes() + connection.untaken_bytes();
-            let of_client = of_clients.entry(state.client).or_default();
-            *of_client += bytes;
-            ranked.push((*of_client, bytes, connection));
-        }
-        ranked.sort_by_key(|(of_client, ..)| *of_client);
-        let mut total = 0;
-        let mut surplus = Vec::new();
-        for (_, bytes, connection) in ranked {
-            total += bytes;
-            if total > max_bytes {
-                surplus.push(Arc::clone(connection));
-            }
-        }
-        surplus
-    }
 }
 
-impl ConnectionState {
-    /// The most that the connection may take. Its buffers grow with what it receives, and do not shrink.
-    fn bytes(&self) -> u64 {
-        (CONNECTION_BYTES + 2 * self.received_bytes).min(MAX_CONNECTION_BYTES) + self.read_bytes
+fn least_used<'a>(candidates: impl Iterator<Item = &'a Arc<Connection>>) -> Option<Arc<Connection>> {
+    candidates
+        .min_by_key(|connection| (!connection.is_idle(), connection.active_at()))
+        .cloned()
+}
+
+/// The candidates that must go for the `cost` of the rest to fit into `capacity`.
+fn surplus<'a>(
+    candidates: impl Iterator<Item = &'a Arc<Connection>>,
+    capacity: u64,
+    cost: fn(&Connection) -> u64,
+) -> Vec<Arc<Connection>> {
+    let mut candidates =
+        Vec::from_iter(candidates.map(|connection| (connection, connection.client(), cost(connection))));
+    let mut total: u64 = candidates.iter().map(|(.., cost)| cost).sum();
+    if total <= capacity {
+        return Vec::new();
     }
+    candidates.sort_by_cached_key(|(connection, ..)| connection.active_at());
+    let mut holdings = HashMap::<&str, u64>::new();
+    for (_, client, cost) in &candidates {
+        *holdings.entry(client.name()).or_default() += cost;
+    }
+    let share = fair_share(holdings.values().copied().collect(), capacity);
+    let mut surplus = Vec::new();
+    for (connection, client, cost) in &candidates {
+        let held = holdings.entry(client.name()).or_default();
+        if total > capacity && *held > share {
+            *held -= cost;
+            total -= cost;
+            surplus.push(Arc::clone(connection));
+        }
+    }
+    surplus
 }
 
 impl Connection {
-    fn state(&self) -> ConnectionState {
-        *self.state.lock()
+    fn standing(&self) -> Standing {
+        self.state.lock().standing
+    }
+
+    fn client(&self) -> Client {
+        self.state.lock().place.client().clone()
+    }
+
+    fn active_at(&self) -> Instant {
+        self.state.lock().active_at
+    }
+
+    /// The most that it may take. Its buffers grow with what it receives, and do not shrink.
+    fn bytes(&self) -> u64 {
+        let state = self.state.lock();
+        let buffer_bytes = (CONNECTION_BYTES + 2 * state.received_bytes).min(MAX_CONNECTION_BYTES);
+        buffer_bytes + state.read_bytes + self.untaken_bytes.load(Ordering::Relaxed)
     }
 
     fn is_idle(&self) -> bool {
-        self.state().requests == 0 && self.backlog.is_empty()
+        self.state.lock().requests == 0 && self.backlog.is_empty()
     }
 
-    fn untaken_bytes(&self) -> u64 {
-        self.untaken_bytes.load(Ordering::Relaxed)
+    fn is_reader(&self) -> bool {
+        self.state.lock().read_bytes > 0
     }
 
     fn waits_for_client(&self) -> bool {
-        self.state().requests == 0 || self.untaken_bytes() > 0
+        self.state.lock().requests == 0 || self.untaken_bytes.load(Ordering::Relaxed) > 0
     }
 
     /// Whether it is within the maximum.
     pub(crate) fn is_admitted(&self) -> bool {
-        self.state().standing == Standing::Admitted
+        self.standing() == Standing::Admitted
+    }
+
+    /// The account with this name. That is mostly the one of the previous request, which saves looking it up.
+    pub(crate) fn account(&self, name: &str) -> Client {
+        let last = self.client();
+        if last.name() == name { last } else { Client::named(name) }
     }
 
     /// Counts the connection for the client of its request, and admits it if it was beyond the maximum.
-    pub(crate) fn claim(self: &Arc<Self>, client: Client) -> Result<(), TooManyConnections> {
-        let state = self.state();
-        if state.client == client && state.standing == Standing::Admitted {
+    pub(crate) fn claim(self: &Arc<Self>, client: &Client, is_write: bool) -> Result<(), TooManyConnections> {
+        let mut state = self.state.lock();
+        if state.place.client() != client {
+            state.place.transfer_to(client.clone());
+            state.buffer.transfer_to(client.clone());
+        }
+        if state.standing == Standing::Admitted {
             return Ok(());
         }
-        let mut table = self.table.state.lock();
-        match self.state().standing {
-            Standing::Displaced => return Err(TooManyConnections),
-            Standing::Excess if table.admitted.len() >= self.table.max_connections => table.make_room_for(client)?,
-            Standing::Excess | Standing::Admitted => {}
-        }
-        table.remove(self);
-        table.admit(self, client);
-        Ok(())
+        drop(state);
+        self.table.admit_excess(self, is_write)
     }
 
     pub(super) fn begin_request(self: &Arc<Self>, read_bytes: u64) -> Busy {
@@ -347,24 +387,19 @@ impl Connection {
 
     pub(super) fn record_received(&self, bytes: u64) {
         self.state.lock().received_bytes += bytes;
-        self.table.sweep_under_pressure();
+        self.table.sweep_if_short();
     }
 
-    /// Records the largest read from the socket so far, after which hyper doubles its buffer. Returns `false` if the connection
-    /// must be cut at once.
-    pub(super) fn record_largest_read(&self, bytes: u64) -> bool {
-        let mut table = self.table.state.lock();
-        let mut state = self.state.lock();
-        let before = std::mem::replace(&mut state.grown_bytes, (2 * bytes).min(MAX_CONNECTION_BYTES));
-        if state.standing != Standing::Admitted || state.grown_bytes == before {
-            return true;
+    /// Reserves for the largest read from the socket so far, after which hyper doubles its buffer. Thousands of requests in flight
+    /// may get their bodies at once, so the connection must be cut if this fails.
+    pub(super) fn grow_buffer(&self, read_bytes: u64) -> Result<(), OverBudget> {
+        let bytes = (2 * read_bytes).min(MAX_CONNECTION_BYTES);
+        let buffer = &mut self.state.lock().buffer;
+        // Idle connections keep their buffers, and must not keep a client from its first upload.
+        if buffer.held_by_client() == buffer.amount() {
+            buffer.force(bytes);
         }
-        table.count_growth(state.client, before, state.grown_bytes);
-        let Some(pressure) = Pressure::of_process() else {
-            return true;
-        };
-        let is_beyond_share = table.has_outgrown_share(state.client, max_buffer_bytes(pressure));
-        !(is_beyond_share && pressure.is_high())
+        buffer.resize(bytes)
     }
 
     /// Completes when the connection must be closed.
@@ -372,7 +407,7 @@ impl Connection {
         loop {
             self.closing.notified().await;
             // A request may have begun since a sweep.
-            if self.waits_for_client() || self.state().standing == Standing::Displaced {
+            if self.waits_for_client() || self.standing() == Standing::Displaced {
                 return;
             }
         }
@@ -382,17 +417,15 @@ impl Connection {
 impl Drop for Open {
     fn drop(&mut self) {
         let mut table = self.0.table.state.lock();
-        table.remove(&self.0);
+        table.displace(&self.0);
         table.open -= 1;
-        // A request may outlive its connection.
-        self.0.state.lock().standing = Standing::Displaced;
     }
 }
 
 impl Busy {
     /// Counts a piece of the response as waiting for the client, until the result is dropped.
     pub(super) fn untaken(&self, piece_bytes: u64) -> Untaken {
-        // The response budget refuses larger pieces, but not these.
+        // The pool of responses refuses larger pieces, but not these.
         let bytes = UNTAKEN_RESPONSE_BYTES + piece_bytes.min(MAX_CONNECTION_BYTES);
         self.connection.untaken_bytes.fetch_add(bytes, Ordering::Relaxed);
         let connection = Arc::clone(&self.connection);

@@ -5,9 +5,11 @@
 //! | `request_id` | `X-Request-Id` |
 //! | `trace_parent` | `traceparent` |
 //! | `record` | what is logged and exported of one request |
+//! | `metrics` | the metrics of every request |
 //!
 //! Without the access log, traces and debug logs, a request only gets its id.
 
+pub(crate) mod metrics;
 mod record;
 mod request_id;
 mod trace_parent;
@@ -21,6 +23,7 @@ use http::{HeaderValue, Request, StatusCode};
 use tower::Service;
 use tracing::Level;
 
+use crate::connection::proxies::TrustedProxies;
 use record::Record;
 pub use record::{ACCESS_LOG_TARGET, note_login};
 pub(crate) use record::{ItemLog, note_operation};
@@ -45,6 +48,7 @@ impl Observer {
         Observed {
             service,
             observer: self,
+            proxies: None,
         }
     }
 
@@ -59,6 +63,16 @@ impl Observer {
 pub struct Observed<S> {
     service: S,
     observer: Observer,
+    proxies: Option<TrustedProxies>,
+}
+
+impl<S> Observed<S> {
+    /// Takes the client's address from these proxies, for the log and for the service.
+    #[must_use]
+    pub fn behind(mut self, proxies: TrustedProxies) -> Self {
+        self.proxies = Some(proxies).filter(|proxies| *proxies != TrustedProxies::default());
+        self
+    }
 }
 
 impl<S, B> Service<Request<B>> for Observed<S>
@@ -75,6 +89,9 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
+        if let Some(proxies) = &self.proxies {
+            proxies.resolve(&mut request);
+        }
         let id = request_id::of(request.headers());
         let record = self
             .observer

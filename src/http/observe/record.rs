@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use http::request::Parts;
 use http::{Extensions, HeaderValue, Method, Request, StatusCode};
 use opentelemetry::trace::{SpanBuilder, SpanKind, Status, TraceContextExt as _};
 use opentelemetry::{Context, ContextGuard, KeyValue, global};
@@ -14,10 +15,10 @@ use weir_auth::secret::{redact, redact_path};
 use weir_auth::{Login, link};
 use weir_protocol::StreamName;
 
+use super::metrics::Operation;
 use super::{Observer, trace_parent};
-use crate::client::ClientAddress;
+use crate::connection::peer::Peer;
 use crate::request;
-use crate::request_metrics::Operation;
 
 /// The `tracing` target of the access log.
 pub const ACCESS_LOG_TARGET: &str = "weir_http::access";
@@ -41,13 +42,13 @@ pub fn note_login(request: &Extensions, login: &Login) {
 }
 
 /// Notes the operation and its stream. Aliases in the path must be resolved.
-pub(crate) fn note_operation<B>(request: &Request<B>, operation: Operation) {
-    if let Some(notes) = request.extensions().get::<Arc<Notes>>()
+pub(crate) fn note_operation(request: &Parts, operation: Operation) {
+    if let Some(notes) = request.extensions.get::<Arc<Notes>>()
         && operation != Operation::Other
     {
         notes.operation.get_or_init(|| operation);
         if operation != Operation::List
-            && let Ok(stream) = request::stream_name(request.uri())
+            && let Ok(stream) = request::stream_name(&request.uri)
         {
             notes.stream.get_or_init(|| stream);
         }
@@ -126,10 +127,7 @@ impl Record {
                 .chars()
                 .take(MAX_PATH_CHARS)
                 .collect(),
-            client: request
-                .extensions()
-                .get()
-                .map(|ClientAddress(address)| address.to_canonical()),
+            client: Peer::of(request.extensions()).and_then(|peer| Some(peer.address?.to_canonical())),
         });
         if observer.access_log {
             request.extensions_mut().insert(ItemLog {

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
-use weir_budget::{Budget, hold};
+use weir_budget::{Pool, hold};
 use weir_protocol::producer::{ProducerCheck, ProducerState, check};
 use weir_protocol::{
     Append, AppendError, Appended, Clock, Consistency, ContentType, Create, CreateError, CreateStreamResult, Created,
@@ -102,7 +102,7 @@ pub(crate) struct Fake {
     /// Appends to this stream wait until the semaphore has a permit.
     pub(crate) stalled: Mutex<Option<(&'static str, Arc<Semaphore>)>>,
     /// If present, a message beyond a read's limit waits for this memory, as in a node.
-    pub(crate) working_memory: Mutex<Option<Arc<Budget>>>,
+    pub(crate) working_memory: Mutex<Option<Arc<Pool>>>,
     /// The bytes of such messages that are in memory.
     loaded: Arc<AtomicU64>,
     /// The most of them at a time.

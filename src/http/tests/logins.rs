@@ -58,7 +58,10 @@ pub(crate) async fn guarded(grants: &[&str], streams: &[&str]) -> (Front, watch:
 
 /// The paths of all routes that need a login.
 fn routes() -> Vec<&'static str> {
-    let variants = include_str!("../route.rs").split_once("enum Route {").unwrap().1;
+    let variants = include_str!("../request/route.rs")
+        .split_once("enum Route {")
+        .unwrap()
+        .1;
     let variants = variants
         .split_once(
             "
@@ -534,4 +537,25 @@ async fn sse_beyond_byte_limit_is_delayed() {
         }
     };
     assert_eq!(timeout(PATIENCE, message).await.unwrap(), text);
+}
+
+#[tokio::test]
+async fn links_from_one_address_share_their_limits_only_within_a_stream() {
+    let (mut front, policy) = guarded(&["read:replies"], &["replies/1", "replies/2"]).await;
+    let limiter = Limiter::new(Limits {
+        live_reads: 1,
+        ..Limits::default()
+    });
+    let policies = policy.subscribe();
+    front.front_end = front.front_end.with_logins(Logins { policies, limiter });
+    let mut reads = Vec::new();
+    for (name, status) in [("replies/1", 200), ("replies/2", 200), ("replies/1", 429)] {
+        // Each link differs, if only by its expiry.
+        let until = NOW.as_millis() / 1000 + 60 + reads.len() as u64;
+        let link = link::sign("0", &SecretHash::of(&secret(0)), name, until);
+        let target = format!("{}?offset=-1&live=sse&link={link}", path(name));
+        let read = front.start("GET", &target, &[], "").await;
+        assert_eq!(read.status(), status, "{name}");
+        reads.push(read);
+    }
 }

@@ -158,7 +158,7 @@ const PATHS: [&str; 11] = [
 
 /// How many kinds of paths the handler distinguishes.
 fn kinds_of_paths() -> usize {
-    let source = include_str!("../route.rs");
+    let source = include_str!("../request/route.rs");
     let variants = source.split_once("enum Resource {").unwrap().1;
     let variants = variants.split_once("    Unknown,\n}").unwrap().0;
     variants.lines().filter(|line| line.ends_with(',')).count()

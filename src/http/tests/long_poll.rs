@@ -35,7 +35,7 @@ async fn poll_returns_existing_data_at_once() {
     assert_eq!(response.header("stream-next-offset"), offset(4));
     assert_eq!(response.header("stream-up-to-date"), "true");
     assert_eq!(response.header("stream-cursor"), INTERVAL.to_string());
-    assert_eq!(response.header("cache-control"), "no-cache");
+    assert_eq!(response.header("cache-control"), "no-cache, no-transform");
     assert_ne!(response.header("etag"), "");
 }
 
@@ -43,7 +43,10 @@ async fn poll_returns_existing_data_at_once() {
 async fn append_ends_wait() {
     let front = Front::new();
     front.create("s", "text/plain", "old").await;
-    for (from, body, caching) in [("now", "new", "no-store"), (&offset(6), "er", "no-cache")] {
+    for (from, body, caching) in [
+        ("now", "new", "no-store, no-transform"),
+        (&offset(6), "er", "no-cache, no-transform"),
+    ] {
         let began = Instant::now();
         let response = poll_while(&front, &poll("s", from), front.append("s", "text/plain", body)).await;
         assert_eq!(began.elapsed(), Duration::from_millis(20));
@@ -71,7 +74,7 @@ async fn poll_timeout_returns_204() {
         assert_eq!(response.header("stream-up-to-date"), "true");
         assert_eq!(response.header("stream-cursor"), INTERVAL.to_string());
         assert_eq!(response.header("stream-closed"), "");
-        assert_eq!(response.header("cache-control"), "no-store");
+        assert_eq!(response.header("cache-control"), "no-store, no-transform");
         assert_eq!(response.header("etag"), "");
     }
 }
@@ -111,9 +114,12 @@ async fn max_age_caches_poll_from_fixed_offset() {
     });
     front.create("s", "text/plain", "old").await;
     for (from, caching) in [
-        ("-1", "no-cache"),
-        ("now", "no-store"),
-        (&offset(6), "public, max-age=60, stale-while-revalidate=300"),
+        ("-1", "no-cache, no-transform"),
+        ("now", "no-store, no-transform"),
+        (
+            &offset(6),
+            "public, max-age=60, stale-while-revalidate=300, no-transform",
+        ),
     ] {
         let target = poll("s", from) + "&cursor=1";
         let response = poll_while(&front, &target, front.append("s", "text/plain", "new")).await;
@@ -127,12 +133,12 @@ async fn max_age_caches_poll_from_fixed_offset() {
     let resumed = front.get(&poll("s", &offset(6))).await;
     assert_eq!(
         (resumed.status.as_u16(), resumed.header("cache-control")),
-        (200, "no-cache")
+        (200, "no-cache, no-transform")
     );
     let nothing = front.get(&(poll("s", &offset(12)) + "&cursor=1")).await;
     assert_eq!(
         (nothing.status.as_u16(), nothing.header("cache-control")),
-        (204, "no-store")
+        (204, "no-store, no-transform")
     );
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt as _;
 use weir_auth::{Limiter, Limits};
-use weir_budget::Budget;
+use weir_budget::{Kind, Pool};
 use weir_http::{Logins, Settings};
 
 use crate::logins::{bearer, policy};
@@ -205,7 +205,7 @@ async fn many_readers_load_large_message_within_budgets() {
             }
             let query = format!("{start}{mode}");
             let front = front(Limits::default()).await;
-            *front.fake.working_memory.lock() = Some(Budget::new(LARGE as u64, 0));
+            *front.fake.working_memory.lock() = Some(Pool::new(Kind::Working, LARGE as u64, 0));
             append(&front, QUIET, "x").await;
             let write = async {
                 sleep(Duration::from_secs(if is_live { 2 } else { 0 })).await;

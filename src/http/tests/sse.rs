@@ -27,7 +27,7 @@ async fn sse_response_headers() {
         let header = |name| response.headers().get(name).map_or("", |value| value.to_str().unwrap());
         assert_eq!(response.status(), 200);
         assert_eq!(header("content-type"), "text/event-stream");
-        assert_eq!(header("cache-control"), "no-cache");
+        assert_eq!(header("cache-control"), "no-cache, no-transform");
         assert_eq!(header("stream-sse-data-encoding"), encoding);
         for absent in ["content-length", "content-encoding", "etag"] {
             assert_eq!(header(absent), "", "{absent}");

@@ -106,3 +106,28 @@ async fn events_wait_for_lease() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn unknown_token_is_refused_for_good_only_under_the_lease() {
+    let lease = TokenLease::lapsed();
+    let (_, front_end, tokens) = leased(&lease).await;
+    let guarded = Front {
+        front_end,
+        ..Front::new()
+    };
+    let read = async |number| {
+        guarded
+            .send("GET", "/v1/stream/s", &[("authorization", &*bearer(number))], "")
+            .await
+    };
+    read(2).await.is_problem(503, "unavailable");
+    let catch_up = async {
+        sleep(Duration::from_secs(1)).await;
+        tokens.send_replace(Arc::new(policy(&["read:s"; 3])));
+        lease.renew(Instant::now() + TERM);
+    };
+    let (created, unknown, ()) = tokio::join!(read(2), read(3), catch_up);
+    created.is_problem(503, "unavailable");
+    unknown.is_problem(401, "login-needed");
+    assert_eq!(read(2).await.status, 200);
+}

@@ -20,7 +20,7 @@ const PLACES: [(&str, &str, usize); 40] = [
     ("SkipVerification", "src/storage/redb/internals/pages.rs", 1),
     ("SkipVerification", "src/storage/redb/tables.rs", 1),
     ("ExpireByLocalClock", "src/storage/rules/expire.rs", 1),
-    ("SkipAfterReconnect", "src/http/live/sse.rs", 1),
+    ("SkipAfterReconnect", "src/http/handlers/read/live/sse.rs", 1),
     ("ForkBeforeRetain", "cluster/fork/create.rs", 1),
     ("SwitchLate", "cluster/group/streams_state.rs", 1),
     ("SwitchLate", "cluster/group/mutant.rs", 2),

@@ -135,18 +135,11 @@ fn strings_after<'a>(source: &'a str, marker: &'a str) -> impl Iterator<Item = &
 
 /// The paths of the client port, from the source: `Route` cannot list them.
 fn client_routes() -> BTreeSet<String> {
-    let source = |module: &str| {
-        let read = |end| std::fs::read_to_string(format!("{}/../http/{module}{end}", env!("CARGO_MANIFEST_DIR")));
-        read(".rs").or_else(|_| read("/mod.rs")).unwrap()
-    };
+    let source = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../http/request/route.rs")).unwrap();
     let mut routes = BTreeSet::from(["/v1/stream/999".to_owned()]);
-    for line in source("route").lines().map(str::trim) {
-        if let Some((module, _)) = line
-            .strip_prefix("None if path == ")
-            .and_then(|rest| rest.split_once("::PATH"))
-        {
-            routes.extend(strings_after(&source(module), "const PATH").map(ToOwned::to_owned));
-        } else if let Some((pattern, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] =>")) {
+    routes.extend(strings_after(&source, "_PATH: &str").map(ToOwned::to_owned));
+    for line in source.lines().map(str::trim) {
+        if let Some((pattern, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] =>")) {
             let segments: Vec<&str> = pattern
                 .split(", ")
                 .map(|part| part.split('"').nth(1).unwrap_or("999"))

@@ -16,7 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 
 use super::{FragmentDropped, Fragments, Scanner};
-use crate::connection::serve::builder;
+use crate::connection::http::builder;
 
 const CASES: u64 = 20_000;
 

@@ -5,7 +5,12 @@ use http_body_util::BodyExt as _;
 
 use super::*;
 use crate::connection::busy_body::BusyBody;
-use crate::limits::READ_BYTES;
+
+const READ_BYTES: u64 = Kind::LiveReads.unit_bytes();
+
+fn table(max_connections: usize) -> Arc<ConnectionTable> {
+    ConnectionTable::new(max_connections, Governor::of_process())
+}
 
 fn client(name: &str) -> Client {
     Client::named(name)
@@ -17,7 +22,7 @@ async fn open(table: &Arc<ConnectionTable>, name: &str, count: usize) -> Vec<Ope
     for _ in 0..count {
         tokio::time::advance(Duration::from_millis(1)).await;
         let open = table.open(client("proxy")).unwrap();
-        open.0.claim(client(name)).unwrap();
+        open.0.claim(&client(name), false).unwrap();
         all.push(open);
     }
     all
@@ -30,10 +35,10 @@ fn closing(all: &[Open]) -> Vec<usize> {
 
 #[tokio::test(start_paused = true)]
 async fn claim_displaces_largest_client_until_shares_are_equal() {
-    let table = ConnectionTable::new(6);
+    let table = table(6);
     let greedy = open(&table, "greedy", 6).await;
     let _busy = [0, 1, 2, 4].map(|index| greedy[index].0.begin_request(0));
-    let claim = |name| table.open(client("proxy")).unwrap().0.claim(client(name));
+    let claim = |name| table.open(client("proxy")).unwrap().0.claim(&client(name), false);
     assert_eq!(claim("greedy"), Err(TooManyConnections));
 
     let mut quiet = open(&table, "quiet", 2).await;
@@ -46,28 +51,28 @@ async fn claim_displaces_largest_client_until_shares_are_equal() {
 
     drop((greedy, quiet));
     let state = table.state.lock();
-    assert_eq!((state.open, state.admitted.len(), state.counts.len()), (0, 0, 0));
+    assert_eq!((state.open, state.admitted.len(), table.places.used()), (0, 0, 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn silent_excess_connections_displace_only_their_own() {
-    let table = ConnectionTable::new(2);
+    let table = table(2);
     let _held = open(&table, "greedy", 2).await;
     let quiet = table.open(client("another address")).unwrap();
-    let silent = Vec::from_iter((0..MAX_REFUSALS + 1).map(|_| table.open(client("proxy")).unwrap()));
+    let silent = Vec::from_iter((0..MAX_EXCESS + 1).map(|_| table.open(client("proxy")).unwrap()));
     assert_eq!(closing(&silent), [0, 1]);
-    assert_eq!(quiet.0.claim(client("quiet")), Ok(()));
+    assert_eq!(quiet.0.claim(&client("quiet"), false), Ok(()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn sweep_closes_oldest_idle_connections_of_largest_clients() {
-    let table = ConnectionTable::new(100);
+    let table = table(100);
     let quiet = open(&table, "quiet", 2).await;
     let greedy = open(&table, "greedy", 8).await;
     let grown = open(&table, "grown", 1).await;
     grown[0].0.record_received(1 << 20);
     let _busy = greedy[0].0.begin_request(0);
-    table.state.lock().sweep(5 * CONNECTION_BYTES);
+    table.state.lock().sweep(8 * CONNECTION_BYTES);
     let _just_in_time = greedy[1].0.begin_request(0);
     assert!(closing(&quiet).is_empty());
     assert_eq!(closing(&greedy), [2, 3, 4]);
@@ -76,7 +81,7 @@ async fn sweep_closes_oldest_idle_connections_of_largest_clients() {
 
 #[tokio::test(start_paused = true)]
 async fn sweep_counts_responses_that_client_does_not_take() {
-    let table = ConnectionTable::new(100);
+    let table = table(100);
     let live = open(&table, "quiet", 1).await;
     let event = live[0].0.begin_request(0);
     drop(event.untaken(0));
@@ -95,27 +100,47 @@ async fn sweep_counts_responses_that_client_does_not_take() {
 
 #[tokio::test(start_paused = true)]
 async fn growth_of_buffers_counts_for_their_client() {
-    let table = ConnectionTable::new(100);
-    let quiet = open(&table, "quiet", 1).await;
-    let greedy = open(&table, "greedy", 8).await;
-    for open in quiet.iter().chain(&greedy) {
-        assert!(open.0.record_largest_read(8192) && open.0.record_largest_read(1 << 20));
-    }
-    let is_beyond = |name, connections: u64| {
-        let state = table.state.lock();
-        state.has_outgrown_share(client(name), connections * MAX_CONNECTION_BYTES)
-    };
-    assert!(!is_beyond("greedy", 9) && is_beyond("greedy", 8) && !is_beyond("quiet", 1));
-    greedy[0].0.claim(client("quiet")).unwrap();
-    assert!(is_beyond("quiet", 1));
+    let table = ConnectionTable::new(1000, Box::leak(Box::new(Governor::new(0, || Some(1)))));
+    let quiet = open(&table, "quiet", 2).await;
+    let greedy = open(&table, "greedy", 200).await;
+    let grow = |open: &&Open| open.0.grow_buffer(8192).is_ok() && open.0.grow_buffer(1 << 20).is_ok();
+    let grown = greedy.iter().filter(grow).count() as u64;
+    assert_eq!(grown, MIN_WAITING_BYTES / 2 / MAX_CONNECTION_BYTES);
+    assert_eq!(quiet.iter().filter(grow).count(), 2);
+    greedy[0].0.claim(&client("quiet"), false).unwrap();
+    assert_eq!(table.buffers.held_by(&client("quiet")), 3 * MAX_CONNECTION_BYTES);
     drop((quiet, greedy));
-    let state = table.state.lock();
-    assert_eq!((state.grown_bytes, state.grown.len()), (0, 0));
+    assert_eq!(table.buffers.used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_displaces_a_reader_of_its_own_client() {
+    let table = table(3);
+    let own = open(&table, "proxy", 3).await;
+    let _busy = [own[0].0.begin_request(0), own[1].0.begin_request(READ_BYTES)];
+    let new = [(); 2].map(|()| table.open(client("proxy")).unwrap());
+    assert_eq!(new[0].0.claim(&client("proxy"), false), Err(TooManyConnections));
+    assert_eq!(new[0].0.claim(&client("proxy"), true), Ok(()));
+    assert_eq!(closing(&own), [1]);
+    assert_eq!(new[1].0.claim(&client("proxy"), true), Err(TooManyConnections));
+}
+
+#[tokio::test(start_paused = true)]
+async fn crowd_of_readers_leaves_a_part_of_the_port_to_writes() {
+    let table = table(16);
+    let pages = Vec::from_iter((0..16).map(|page| table.open(client(&format!("page {page}"))).unwrap()));
+    let _reads = Vec::from_iter(pages.iter().map(|page| page.0.begin_request(READ_BYTES)));
+    let writers = [(); 3].map(|()| table.open(client("proxy")).unwrap());
+    let admitted = writers
+        .each_ref()
+        .map(|writer| writer.0.claim(&client("backend"), true).is_ok());
+    assert_eq!(admitted, [true, true, false]);
+    assert_eq!(closing(&pages).len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn shedding_closes_readers_of_largest_clients() {
-    let table = ConnectionTable::new(100);
+    let table = table(100);
     let quiet = open(&table, "quiet", 2).await;
     let greedy = open(&table, "greedy", 8).await;
     let gateway = open(&table, "gateway", 1).await;
@@ -123,14 +148,14 @@ async fn shedding_closes_readers_of_largest_clients() {
     let _write = greedy[0].0.begin_request(0);
     let readers = quiet.iter().chain(&greedy[1..]).chain([&gateway[0]; 100]);
     let _reads = Vec::from_iter(readers.map(|open| open.0.begin_request(READ_BYTES)));
-    assert_eq!(table.state.lock().shed_readers(5 * (CONNECTION_BYTES + READ_BYTES)), 5);
+    assert_eq!(table.state.lock().shed_readers(8 * (CONNECTION_BYTES + READ_BYTES)), 5);
     assert!(closing(&quiet).is_empty() && closing(&greedy[..1]).is_empty());
     assert_eq!(closing(&gateway), [0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn sweep_counts_size_of_untaken_piece() {
-    let table = ConnectionTable::new(100);
+    let table = table(100);
     let stalled = open(&table, "greedy", 1).await;
     for (bytes, closed) in [(100_000, 1), (100, 0)] {
         let events = stream::iter([Ok::<_, std::io::Error>(vec![0; bytes])]).chain(stream::pending());

@@ -1,4 +1,5 @@
-//! The modules of `weir-cluster` import only from lower layers, as the table in its `lib.rs` has them. So they form no cycle.
+//! The modules of `weir-cluster` and of `weir-http` import only from lower layers, as the table in each `lib.rs` has them. So they form
+//! no cycle.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -58,8 +59,17 @@ fn collect(path: &Path, depth: usize, found: &mut Vec<(String, String)>) {
 
 #[test]
 fn the_modules_of_the_cluster_import_only_from_lower_layers() {
-    let cluster = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster");
-    let lib = fs::read_to_string(cluster.join("lib.rs")).unwrap();
+    assert_layered("cluster");
+}
+
+#[test]
+fn the_modules_of_the_front_end_import_only_from_lower_layers() {
+    assert_layered("src/http");
+}
+
+fn assert_layered(folder: &str) {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder);
+    let lib = fs::read_to_string(root.join("lib.rs")).expect("a crate");
     let layers = layers(&lib);
     let modules = lib
         .lines()
@@ -67,8 +77,8 @@ fn the_modules_of_the_cluster_import_only_from_lower_layers() {
     assert_eq!(Vec::from_iter(modules), Vec::from_iter(layers.keys().copied()));
     for (module, layer) in &layers {
         let mut found = Vec::new();
-        let file = cluster.join(format!("{module}.rs"));
-        collect(&if file.exists() { file } else { cluster.join(module) }, 1, &mut found);
+        let file = root.join(format!("{module}.rs"));
+        collect(&if file.exists() { file } else { root.join(module) }, 1, &mut found);
 
         // A re-export of `lib.rs` has no layer, and is refused as well.
         found.retain(|(_, name)| name != module && layers.get(name.as_str()).is_none_or(|other| other >= layer));

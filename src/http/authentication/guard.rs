@@ -1,0 +1,253 @@
+//! Checks the permissions of every operation. With authentication, handlers reach the streams only through [`Guard`].
+
+use std::ops;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use weir_auth::{LiveRead, Range, Right, Use};
+use weir_protocol::list_filter::{by_update, merge_by_update};
+use weir_protocol::service::{StreamService, WriteOptions};
+use weir_protocol::usage::PrefixUsage;
+use weir_protocol::{
+    Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
+    Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Read, ReadError, ReadFrom, ReadResult,
+    StreamMetadata, StreamName, Streams, TailEvent, TailWatch, Timestamp, TrimError, WriteResult,
+};
+
+use super::session::Session;
+
+/// Any one of these permissions shows a stream's metadata. Writers learn it from the responses to their writes as well.
+const METADATA: [Right; 3] = [Right::Read, Right::Append, Right::Create];
+
+/// The streams, restricted to what a session's permissions allow.
+pub(crate) struct Guard {
+    pub(crate) streams: Arc<dyn Streams>,
+    pub(crate) session: Arc<Session>,
+}
+
+/// Whether a session may create this stream. A fork contains its source's messages, so it needs permission to read them.
+pub(crate) fn check_create(session: &Session, name: &StreamName, create: &Create) -> Result<(), Fault> {
+    session.require(Right::Create, name.as_str())?;
+    match &create.fork {
+        Some(fork) => session.require(Right::Read, fork.source.as_str()),
+        None => Ok(()),
+    }
+}
+
+/// Whether a session may append to this stream.
+pub(crate) fn check_append(session: &Session, name: &StreamName) -> Result<(), Fault> {
+    session.require(Right::Append, name.as_str())
+}
+
+/// Whether a session may delete or trim this stream.
+pub(crate) fn check_delete(session: &Session, name: &StreamName) -> Result<(), Fault> {
+    session.require(Right::Delete, name.as_str())
+}
+
+impl StreamService for Guard {
+    async fn create(
+        &self,
+        name: &StreamName,
+        create: Create,
+        options: WriteOptions,
+    ) -> WriteResult<Created, CreateError> {
+        check_create(&self.session, name, &create).map_err(CreateError::from)?;
+        self.session.spend(Use::Create).map_err(CreateError::from)?;
+        self.streams.create_with(name, create, options).await
+    }
+
+    async fn append(
+        &self,
+        name: &StreamName,
+        append: Append,
+        options: WriteOptions,
+    ) -> WriteResult<Appended, AppendError> {
+        check_append(&self.session, name).map_err(AppendError::from)?;
+        self.streams.append_with(name, append, options).await
+    }
+
+    async fn delete(&self, name: &StreamName, options: WriteOptions) -> WriteResult<(), DeleteError> {
+        check_delete(&self.session, name).map_err(DeleteError::from)?;
+        self.streams.delete_if(name, options.precondition).await
+    }
+
+    async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
+        check_delete(&self.session, name).map_err(TrimError::from)?;
+        self.streams.trim(name, before, options.precondition).await
+    }
+
+    async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {
+        self.session.require_any(&METADATA, name.as_str())?;
+        self.streams.head_described(name, consistency).await
+    }
+
+    async fn read(&self, name: &StreamName, read: Read) -> Result<Described<ReadResult>, ReadError> {
+        self.session.require(Right::Read, name.as_str())?;
+        // Handlers count what they send: one response may take several reads.
+        self.streams.read_described(name, read).await
+    }
+
+    async fn local_boundary(
+        &self,
+        name: &StreamName,
+        incarnation: Incarnation,
+        range: ops::Range<Offset>,
+    ) -> Option<Offset> {
+        self.session.require(Right::Read, name.as_str()).ok()?;
+        self.streams.local_boundary(name, incarnation, range).await
+    }
+
+    async fn usage(&self, path: &str) -> Result<PrefixUsage, Fault> {
+        self.session.require_below(Right::Read, path)?;
+        self.streams.usage(path).await
+    }
+
+    fn is_cut_off(&self, name: &StreamName) -> bool {
+        self.streams.is_cut_off(name)
+    }
+
+    async fn watch(&self, name: &StreamName) -> Result<Box<dyn TailWatch>, ReadError> {
+        self.session.require(Right::Read, name.as_str())?;
+        let session = Arc::clone(&self.session);
+        let live_read = session.begin_live_read()?;
+        Ok(Box::new(GuardedWatch {
+            watch: self.streams.watch(name).await?,
+            end: Some(Box::pin(async move { session.ended().await })),
+            _live_read: live_read,
+        }))
+    }
+
+    /// Lists only what the session may read, range by range, so that a page costs the same however many other streams there
+    /// are.
+    async fn list(
+        &self,
+        mut request: ListRequest,
+        filter: &ListFilter,
+        consistency: Consistency,
+    ) -> Result<ListPage, ListError> {
+        if let ListFilter::ForksOf(source) = filter {
+            self.session.require(Right::Read, source.as_str())?;
+        }
+        let ranges = self.session.ranges(Right::Read)?;
+        let grants = &self.session.login().grants;
+        let mut page = ListPage::default();
+        for range in ranges {
+            if let ListFilter::Updated(updated_at) = filter {
+                let part = self.list_by_update(&request, &range, *updated_at, consistency).await?;
+                merge_by_update(&mut page, part, request.limit);
+                continue;
+            }
+            let left = request.limit - page.streams.len();
+            let Some(part) = within(&request, &range, left.max(1)) else {
+                continue;
+            };
+            let mut listed = self.streams.list_filtered(part, filter, consistency).await?;
+            if let Range::Name(name) = &range {
+                listed.streams.retain(|stream| stream.name.as_str() == name);
+                listed.more = false;
+            }
+            page.more = listed.more || (left == 0 && !listed.streams.is_empty());
+            if left > 0 {
+                page.streams.extend(listed.streams);
+            }
+            if page.more {
+                break;
+            }
+            // The next range may lie in the same folder.
+            if let Some(last) = page.streams.last() {
+                request.after = Some(filter.skip(last.name.as_str()));
+            }
+        }
+        for stream in &mut page.streams {
+            let fork = &mut stream.metadata.fork;
+            if fork
+                .as_ref()
+                .is_some_and(|(source, _)| !grants.allow(Right::Read, source.as_str()))
+            {
+                *fork = None;
+            }
+        }
+        Ok(page)
+    }
+}
+
+impl Guard {
+    /// The part of a page by last update that lies in `range`.
+    async fn list_by_update(
+        &self,
+        request: &ListRequest,
+        range: &Range,
+        updated_at: Option<Timestamp>,
+        consistency: Consistency,
+    ) -> Result<ListPage, ListError> {
+        let from_start = ListRequest {
+            after: None,
+            ..request.clone()
+        };
+        let Some(mut part) = within(&from_start, range, request.limit) else {
+            return Ok(ListPage::default());
+        };
+        let Range::Name(name) = range else {
+            part.after.clone_from(&request.after);
+            return self
+                .streams
+                .list_filtered(part, &ListFilter::Updated(updated_at), consistency)
+                .await;
+        };
+        let last = updated_at.map(std::cmp::Reverse).zip(request.after.as_deref());
+        let mut streams = self.streams.list(part, consistency).await?.streams;
+        streams.retain(|stream| stream.name.as_str() == name && Some(by_update(stream)) > last);
+        Ok(ListPage { streams, more: false })
+    }
+}
+
+/// The part of a list that lies in `range`. `None` if there is none.
+pub(crate) fn within(request: &ListRequest, range: &Range, limit: usize) -> Option<ListRequest> {
+    let start = range.start();
+    let prefix = request.prefix.as_str();
+    let after = request.after.as_deref();
+    match range {
+        Range::Name(name) if !name.starts_with(prefix) || after.is_some_and(|after| after >= name.as_str()) => None,
+        // A list has no exact match. The name itself is the first of those that begin with it.
+        Range::Name(name) => Some(ListRequest {
+            prefix: name.clone(),
+            after: None,
+            limit: 1,
+            with_expired: request.with_expired,
+        }),
+        Range::Prefix(_) if !start.starts_with(prefix) && !prefix.starts_with(start) => None,
+        Range::Prefix(_) => {
+            let longer_prefix = if prefix.len() > start.len() { prefix } else { start };
+            Some(ListRequest {
+                prefix: longer_prefix.to_owned(),
+                after: request.after.clone(),
+                limit,
+                with_expired: request.with_expired,
+            })
+        }
+    }
+}
+
+/// A watch that ends with its session.
+struct GuardedWatch {
+    watch: Box<dyn TailWatch>,
+    /// `None` after the session has ended.
+    end: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    _live_read: Option<LiveRead>,
+}
+
+#[async_trait]
+impl TailWatch for GuardedWatch {
+    async fn changed(&mut self) -> TailEvent {
+        let Some(end) = &mut self.end else {
+            return TailEvent::Gone;
+        };
+        tokio::select! {
+            biased;
+            () = end => self.end = None,
+            event = self.watch.changed() => return event,
+        }
+        TailEvent::Gone
+    }
+}

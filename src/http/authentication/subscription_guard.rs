@@ -1,0 +1,234 @@
+//! Checks the rights of every operation on subscriptions, as `guard` does for streams.
+//!
+//! A subscription's id counts as a path. The owner needs access to every stream that the subscription uses. Otherwise it
+//! would disclose, or write to, streams that the owner's login does not cover.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use serde_json::Value;
+use weir_auth::{Principal, Range, Right};
+use weir_protocol::{Fault, ListRequest, StreamName, Timestamp};
+use weir_subscription::{
+    Acknowledgement, Claimed, Config, Created, ListOptions, Owner, Page, Pending, Reach, Refusal, StreamPositions,
+    Subscription, Subscriptions, Update,
+};
+
+use super::guard::within;
+use super::session::Session;
+
+/// A page of subscriptions from several grants ends once it has this many links.
+const MAX_MERGED_LINKS: usize = 1000;
+
+/// The subscriptions, restricted to what a login allows.
+pub(crate) struct SubscriptionGuard {
+    pub(crate) subscriptions: Arc<dyn Subscriptions>,
+    pub(crate) session: Arc<Session>,
+}
+
+impl SubscriptionGuard {
+    fn require(&self, id: &str) -> Result<(), Fault> {
+        self.session.require(Right::Subscribe, id)
+    }
+
+    fn require_reach(&self, id: &str, config: &Config) -> Result<(), Fault> {
+        for reach in config.reach() {
+            match reach {
+                Reach::Itself => self.require(id)?,
+                Reach::Stream(stream) => self.session.require(Right::Read, &stream)?,
+                Reach::Below(path) => self.session.require_below(Right::Read, &path)?,
+                Reach::WakeStream(stream) => self.session.require(Right::Append, &stream)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Workers learn names and tails of linked streams.
+    fn require_streams(&self, streams: &[String]) -> Result<(), Fault> {
+        streams
+            .iter()
+            .try_for_each(|stream| self.session.require(Right::Read, stream))
+    }
+
+    /// Checks all streams that were linked by name, also those that the description has left out.
+    async fn require_links(&self, described: Subscription) -> Result<(), Refusal> {
+        let require_page = |page: Subscription| {
+            let explicit_links = page.links.into_iter().filter(|(_, link)| link.explicit);
+            self.require_streams(&Vec::from_iter(explicit_links.map(|(stream, _)| stream)))
+        };
+        if described.links_apart == 0 {
+            return Ok(require_page(described)?);
+        }
+        let id = described.id.clone();
+        drop(described);
+        let mut after = String::new();
+        loop {
+            let page = self.subscriptions.page_of_links(&id, &after).await?;
+            let Some(last) = page.links.keys().next_back() else {
+                return Ok(());
+            };
+            after.clone_from(last);
+            require_page(page)?;
+        }
+    }
+}
+
+/// The owner that a subscription records for a login. Operators' logins are part of the nodes' configuration, and never revoked.
+fn owner(principal: &Principal) -> Option<Owner> {
+    match principal {
+        Principal::Token(name, _) => Some(Owner {
+            token: Some(name.clone()),
+            subject: None,
+        }),
+        Principal::Subject(subject, _) => Some(Owner {
+            token: None,
+            subject: Some(subject.clone()),
+        }),
+        Principal::Anonymous | Principal::Operator(_) => None,
+    }
+}
+
+#[async_trait]
+impl Subscriptions for SubscriptionGuard {
+    async fn create_for(&self, _: Option<Owner>, id: &str, config: Config, base_url: &str) -> Result<Created, Refusal> {
+        self.require_reach(id, &config)?;
+        let owner = owner(&self.session.login().principal);
+        self.subscriptions.create_for(owner, id, config, base_url).await
+    }
+
+    async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
+        self.require(id)?;
+        self.subscriptions.get(id).await
+    }
+
+    async fn pending(&self, id: &str) -> Result<Option<Pending>, Refusal> {
+        self.require(id)?;
+        self.subscriptions.pending(id).await
+    }
+
+    /// Redirecting wakes takes the same rights as creating the subscription.
+    async fn update(&self, id: &str, update: Update) -> Result<Subscription, Refusal> {
+        let current = self.get(id).await?;
+        self.require_reach(id, &current.config)?;
+        self.require_links(current).await?;
+        let login = owner(&self.session.login().principal);
+        self.subscriptions.update(id, Update { login, ..update }).await
+    }
+
+    async fn delete(&self, id: &str) -> Result<(), Refusal> {
+        self.require(id)?;
+        self.subscriptions.delete(id).await
+    }
+
+    async fn link(&self, id: &str, positions: StreamPositions) -> Result<(), Refusal> {
+        self.require(id)?;
+        self.require_streams(&positions.streams)?;
+        self.subscriptions.link(id, positions).await
+    }
+
+    async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal> {
+        self.require(id)?;
+        self.subscriptions.unlink(id, stream).await
+    }
+
+    async fn claim(&self, id: &str, worker: String) -> Result<Claimed, Refusal> {
+        self.require(id)?;
+        let login = self.session.login();
+        self.subscriptions
+            .claim_for(owner(&login.principal), login.expires_at, id, worker)
+            .await
+    }
+
+    async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
+        self.subscriptions.authenticate(id, token).await
+    }
+
+    /// The wake's token is the login.
+    async fn acknowledge(
+        &self,
+        id: &str,
+        token: &str,
+        acknowledgement: Acknowledgement,
+        is_callback: bool,
+    ) -> Result<bool, Refusal> {
+        self.subscriptions
+            .acknowledge(id, token, acknowledgement, is_callback)
+            .await
+    }
+
+    /// The wake's token is the login.
+    async fn release(&self, id: &str, token: &str, acknowledgement: Acknowledgement) -> Result<(), Refusal> {
+        self.subscriptions.release(id, token, acknowledgement).await
+    }
+
+    async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Page, Refusal> {
+        self.list_with(prefix, after, limit, &ListOptions::default()).await
+    }
+
+    async fn list_with(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+        options: &ListOptions,
+    ) -> Result<Page, Refusal> {
+        let ranges = self.session.ranges(Right::Subscribe)?;
+        let request = ListRequest {
+            prefix: prefix.to_owned(),
+            after: after.map(ToOwned::to_owned),
+            limit,
+            with_expired: false,
+        };
+        let mut page = Page::default();
+        for range in ranges {
+            // Only the memory of the last part is reserved.
+            let links: usize = page
+                .subscriptions
+                .iter()
+                .map(|subscription| subscription.links.len())
+                .sum();
+            let left = if links < MAX_MERGED_LINKS {
+                limit - page.subscriptions.len()
+            } else {
+                0
+            };
+            let Some(part) = within(&request, &range, left.max(1)) else {
+                continue;
+            };
+            let mut listed = self
+                .subscriptions
+                .list_with(&part.prefix, part.after.as_deref(), part.limit, options)
+                .await?;
+            if let Range::Name(name) = &range {
+                listed.subscriptions.retain(|subscription| subscription.id == *name);
+                listed.more = false;
+            }
+            page.more = listed.more || (left == 0 && !listed.subscriptions.is_empty());
+            if left > 0 {
+                page.subscriptions.extend(listed.subscriptions);
+            }
+            if page.more {
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    fn time_of_day(&self, steady_ms: u64) -> Option<Timestamp> {
+        self.subscriptions.time_of_day(steady_ms)
+    }
+
+    fn time_of_day_for(&self, id: &str, steady_ms: u64) -> Option<Timestamp> {
+        self.subscriptions.time_of_day_for(id, steady_ms)
+    }
+
+    async fn answers(&self, id: &str) -> Result<Vec<weir_subscription::Answer>, Refusal> {
+        self.get(id).await?;
+        self.subscriptions.answers(id).await
+    }
+
+    /// The keys are public.
+    async fn keys(&self) -> Result<Vec<Value>, Refusal> {
+        self.subscriptions.keys().await
+    }
+}

@@ -1,0 +1,161 @@
+//! The body of a catch-up response. The connection pulls chunks from it, so a slow client holds at most two.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::stream;
+use http::Extensions;
+use tokio::time::{Instant, sleep};
+use weir_budget::Client;
+use weir_protocol::{Fault, Incarnation, Offset, ReadError, ReadResult, StreamName, json};
+
+use super::history::{History, RECREATED};
+use crate::admission::permit::ResponsePermit;
+use crate::response::chunks;
+use crate::response::compat::Compat;
+use crate::state::Shared;
+
+/// The pause before a response tries again to get memory for a chunk, or to read it.
+const CHUNK_RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a response waits for an unavailable stream before it is aborted: longer than an election.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The body of a response that consists of one read.
+pub(crate) fn buffered(compat: Compat, result: &ReadResult, permit: ResponsePermit) -> Body {
+    let pieces = pieces(compat, result, permit);
+    if result.content_type.is_json() {
+        chunks::body(json::array(pieces))
+    } else {
+        chunks::body(pieces)
+    }
+}
+
+/// The messages of a read, which hold `permit` until they are sent.
+fn pieces(compat: Compat, result: &ReadResult, mut permit: ResponsePermit) -> Vec<Bytes> {
+    let mut pieces = compat.pieces(result);
+    if compat.rewrites(&result.content_type) {
+        permit.force(pieces.iter().map(|piece| piece.len() as u64).sum());
+    }
+    permit.held_by(&mut pieces);
+    pieces
+}
+
+/// The body of a response that begins with the messages of `first`, and continues to the boundary `end`.
+pub(super) fn streamed(
+    app: &Shared,
+    name: &StreamName,
+    extensions: &Extensions,
+    first: &ReadResult,
+    permit: ResponsePermit,
+    end: Offset,
+) -> Body {
+    let is_json = first.content_type.is_json();
+    let mut length = end.position() - first.start.position();
+    let mut outbox = VecDeque::new();
+    if is_json {
+        // A JSON array has two brackets, and lacks the last comma.
+        length += 1;
+        outbox.push_back(Bytes::from_static(b"["));
+    }
+    let mut sender = Sender {
+        app: Shared::clone(app),
+        client: Client::current(),
+        name: name.clone(),
+        incarnation: first.incarnation,
+        extensions: extensions.clone(),
+        position: first.start,
+        end,
+        outbox,
+    };
+    sender.queue(first, permit);
+    let pieces = stream::try_unfold(sender, |mut sender| async move {
+        let pulled = sender.client.clone().run(sender.pull()).await;
+        if let Err(error) = &pulled {
+            tracing::warn!(%error, stream = %sender.name, offset = %sender.position, "aborting a catch-up response");
+        }
+        pulled.map(|piece| piece.map(|piece| (piece, sender)))
+    });
+    let body = Body::from_stream(pieces);
+    if app.compat().rewrites(&first.content_type) {
+        body
+    } else {
+        chunks::sized(body, length)
+    }
+}
+
+struct Sender {
+    app: Shared,
+    client: Client,
+    name: StreamName,
+    incarnation: Incarnation,
+    extensions: Extensions,
+    /// Where the next chunk begins.
+    position: Offset,
+    end: Offset,
+    outbox: VecDeque<Bytes>,
+}
+
+impl Sender {
+    /// The next piece. An error aborts the response, so that no client mistakes a partial response for a complete one.
+    async fn pull(&mut self) -> Result<Option<Bytes>, ReadError> {
+        if self.outbox.is_empty() && self.position < self.end {
+            let left = self.end.position() - self.position.position();
+            let mut permit = ResponsePermit::for_read(&self.app.gate.responses, &self.extensions, left);
+            let mut chunk = self.read(permit.bytes()).await?;
+            let bytes = chunk.stored_bytes();
+            if permit.resize(bytes).is_err() {
+                // It is too late to refuse a large message. Wait without holding memory, and read it again.
+                drop(chunk);
+                permit.force(0);
+                while permit.resize(bytes).is_err() {
+                    self.app.read_cache.make_room(bytes).await;
+                    sleep(CHUNK_RETRY_PAUSE).await;
+                }
+                chunk = self.read(bytes).await?;
+            }
+            self.app.charge(bytes);
+            self.queue(&chunk, permit);
+        }
+        Ok(self.outbox.pop_front())
+    }
+
+    async fn read(&self, max_bytes: u64) -> Result<ReadResult, ReadError> {
+        let app = self.app.for_admitted_read()?;
+        let history = History {
+            app: &app,
+            name: &self.name,
+            incarnation: self.incarnation,
+        };
+        let deadline = Instant::now() + CHUNK_TIMEOUT;
+        loop {
+            // The scope ends the loan of a large message's memory. The caller has its own.
+            match self
+                .client
+                .clone()
+                .run(history.read(self.position.position(), max_bytes))
+                .await
+            {
+                Err(ReadError::Fault(fault @ (Fault::Overloaded | Fault::Unavailable(_))))
+                    if fault != RECREATED && Instant::now() < deadline =>
+                {
+                    sleep(CHUNK_RETRY_PAUSE).await
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn queue(&mut self, chunk: &ReadResult, permit: ResponsePermit) {
+        self.position = chunk.next_offset;
+        let pieces = pieces(self.app.compat(), chunk, permit);
+        if chunk.content_type.is_json() && self.position == self.end {
+            // The opening bracket is queued already.
+            self.outbox.extend(json::array(pieces).into_iter().skip(1));
+        } else {
+            self.outbox.extend(pieces);
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Finds where a read begins, and reads from there.
+
+use std::pin::pin;
+
+use http::HeaderMap;
+use weir_budget::Client;
+use weir_protocol::{
+    Consistency, Described, Fault, Incarnation, Offset, Read, ReadError, ReadFrom, ReadResult, headers,
+};
+
+use super::message_boundary;
+use super::query::ReadRequest;
+use super::tail::{self, TailEnd};
+use crate::request::conditions;
+use crate::response;
+use crate::response::problem::{Code, Problem};
+use crate::state::App;
+
+/// How often a read of the last messages starts again after a concurrent trim.
+pub(crate) const TAIL_ATTEMPTS: usize = 4;
+
+/// A request's first read and, with `tail=N`, where the requested messages end.
+pub(crate) type FirstRead = (Described<ReadResult>, Option<TailEnd>);
+
+impl ReadRequest {
+    /// Reports where the messages of `tail=N` begin, which is the `before` of the previous page.
+    pub(crate) fn set_start(&self, headers: &mut HeaderMap, start: Offset) {
+        if self.tail.is_some() {
+            response::set(headers, headers::STREAM_START_OFFSET, &start);
+        }
+    }
+
+    /// Executes the request's first read, which renews the stream's TTL, and checks the precondition. The caller must
+    /// reserve the result's memory before it waits for anything: a large message has had its own only until now.
+    pub(crate) async fn first_read(&self, app: &App, max_bytes: u64) -> Result<FirstRead, Problem> {
+        let read = pin!(async {
+            let (first, tail_end) = self.find_and_read(app, max_bytes.min(self.max_bytes)).await?;
+            app.read_cache.make_room(first.stored_bytes()).await;
+            Ok((first, tail_end))
+        });
+        Client::current().run(read).await
+    }
+
+    async fn find_and_read(&self, app: &App, max_bytes: u64) -> Result<FirstRead, Problem> {
+        if self.from_snapshot {
+            return Ok((Box::pin(self.read_from_snapshot(app, max_bytes)).await?, None));
+        }
+        match self.tail {
+            Some(tail) => Box::pin(tail::read(app, self, tail, max_bytes)).await,
+            None => Ok((self.checked_read(app, self.from, max_bytes).await?, None)),
+        }
+    }
+
+    /// The result names the snapshot that it begins with, even if another one has followed since.
+    async fn read_from_snapshot(&self, app: &App, max_bytes: u64) -> Result<Described<ReadResult>, Problem> {
+        for _ in 0..TAIL_ATTEMPTS {
+            let end = self.checked_read(app, ReadFrom::Now, max_bytes).await?;
+            let from = end.snapshot.map_or(ReadFrom::Start, ReadFrom::At);
+            let mut first = match self.checked_read(app, from, max_bytes).await {
+                Ok(first) => first,
+                Err(problem) if is_offset_error(&problem) => continue,
+                Err(problem) => return Err(problem),
+            };
+            // Retry if the stream was recreated between the two reads, or got its first snapshot.
+            let has_new_snapshot = end.snapshot.is_none() && first.snapshot.is_some();
+            if first.incarnation == end.incarnation && !has_new_snapshot {
+                first.snapshot = end.snapshot;
+                return Ok(first);
+            }
+        }
+        Err(Fault::Unavailable("the stream is trimmed faster than its snapshot can be read").into())
+    }
+
+    async fn checked_read(&self, app: &App, from: ReadFrom, max_bytes: u64) -> Result<Described<ReadResult>, Problem> {
+        let read = Read {
+            from,
+            max_bytes,
+            consistency: self.consistency,
+            renews: true,
+        };
+        self.read_incarnation(app, read).await
+    }
+
+    /// Reads the incarnation that the client requires, if it requires one.
+    pub(crate) async fn read_incarnation(&self, app: &App, mut read: Read) -> Result<Described<ReadResult>, Problem> {
+        let mut result = message_boundary::read(app, &self.name, read).await;
+        let Some(required) = self.incarnation else {
+            return Ok(result?);
+        };
+        if read.consistency == Consistency::Eventual && may_be_stale(&result, required) {
+            read.consistency = Consistency::Linearizable;
+            result = Box::pin(message_boundary::read(app, &self.name, read)).await;
+        }
+        let actual = match &result {
+            Ok(result) => result.incarnation,
+            // An offset of another incarnation need not exist in this one.
+            Err(ReadError::OffsetBeyondTail | ReadError::OffsetInvalid | ReadError::OffsetTrimmed(_)) => {
+                let stream = app.streams.head(&self.name, Consistency::Linearizable).await?;
+                stream.incarnation
+            }
+            Err(_) => return Ok(result?),
+        };
+        conditions::check_incarnation(self.incarnation, actual)?;
+        Ok(result?)
+    }
+}
+
+/// Whether a read failed because its offset is not, or no longer, valid in the stream.
+fn is_offset_error(problem: &Problem) -> bool {
+    problem.is(Code::OffsetTrimmed) || problem.is(Code::OffsetBeyondTail) || problem.is(Code::InvalidOffset)
+}
+
+/// Whether the result of an eventual read may come from a replica that does not have this incarnation yet. An error does not
+/// say which incarnation it is about.
+pub(crate) fn may_be_stale(result: &Result<Described<ReadResult>, ReadError>, incarnation: Incarnation) -> bool {
+    match result {
+        Ok(result) => result.incarnation != incarnation,
+        Err(ReadError::Fault(_)) => false,
+        Err(_) => true,
+    }
+}

@@ -1,0 +1,202 @@
+//! POST: append, close, or both in one step (protocol sections 5.2 and 5.3).
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderMap, StatusCode};
+use weir_budget::Reservation;
+use weir_protocol::service::WriteOptions;
+use weir_protocol::{
+    Append, AppendError, Appended, Consistency, ContentType, Payload, ProducerHeaders, StreamName, StreamSeq, headers,
+};
+
+use super::{framing, retention, trim, writer_timeout};
+use crate::admission::body::Incoming;
+use crate::request::{self, Fields, conditions};
+use crate::response;
+use crate::response::problem::{Code, Problem};
+use crate::state::{App, bodies};
+
+pub(crate) async fn handle(app: &App, parts: &mut Parts, body: Body) -> Response {
+    let mut body = Incoming::new(parts, body);
+    match append(app, parts, &mut body).await {
+        Ok(response) => response,
+        Err(problem) => {
+            body.linger();
+            problem.into_response()
+        }
+    }
+}
+
+async fn append(app: &App, parts: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
+    let name = request::stream_name(&parts.uri)?;
+    let result = match append_to(app, &name, parts, body).await {
+        // A writer that lost to another one gets the stream's tail, so that it can continue reading from there.
+        Err(problem) if problem.is(Code::StreamSeqRegression) => {
+            let stream = app.streams.head(&name, Consistency::Linearizable).await;
+            Err(match stream {
+                Ok(stream) => problem.with_text(headers::STREAM_NEXT_OFFSET, &stream.next_offset),
+                Err(_) => problem,
+            })
+        }
+        // Boxed, so that it does not enlarge the future of every append.
+        Err(problem) if problem.is(Code::StreamClosed) => {
+            Err(Box::pin(writer_timeout::explain_close(app, &name, problem)).await)
+        }
+        result => result,
+    };
+    result.map_err(|problem| with_producer_sequence(problem, &parts.headers).about(&name))
+}
+
+/// Official clients take every 409 for a gap in a producer's sequence. Without these headers they wait for earlier
+/// batches, which are done, and send the refused one again for ever. With them, their `flush` fails.
+fn with_producer_sequence(problem: Problem, headers: &HeaderMap) -> Problem {
+    let sequence = request::header(headers, headers::PRODUCER_SEQ).ok().flatten();
+    let sequence = sequence.and_then(|text| text.parse::<u64>().ok());
+    let is_other_conflict = problem.status() == StatusCode::CONFLICT && !problem.is(Code::ProducerGap);
+    match sequence {
+        Some(sequence) if is_other_conflict => problem
+            .with_text(headers::PRODUCER_EXPECTED_SEQ, &sequence)
+            .with_text(headers::PRODUCER_RECEIVED_SEQ, &sequence),
+        _ => problem,
+    }
+}
+
+async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
+    let fields = Fields::from(&parts.headers);
+    if let Some(before) = request::header(fields, headers::WEIR_TRIM_BEFORE)? {
+        request::refuse_snapshot(fields)?;
+        writer_timeout::refuse_keep_alive(fields)?;
+        // Boxed, so that it does not enlarge the future of every append.
+        return Box::pin(trim::handle(app, name, before, &parts.headers, body)).await;
+    }
+    let mut options = WriteOptions::from(conditions::of_change(fields)?);
+    options.is_snapshot = request::is_snapshot(fields)?;
+    options.has_message_lengths = fields.values(headers::WEIR_MESSAGE_LENGTHS).is_some();
+    let mut append = parse(fields)?;
+    app.check_append(name)?;
+    retention::refuse_change(app, name, fields).await?;
+    writer_timeout::refuse_change(app, name, fields).await?;
+    let is_keep_alive = writer_timeout::is_keep_alive(fields)?;
+    let received = bodies::receive(app, body).await?;
+    if is_keep_alive {
+        writer_timeout::check_keep_alive(&append, &received.0)?;
+    }
+    if received.0.is_empty() {
+        if options.is_snapshot {
+            return Err(Problem::new(
+                Code::EmptyBody,
+                "Weir-Snapshot marks the messages in the body",
+            ));
+        }
+        if !append.close && !is_keep_alive {
+            let problem = Problem::new(
+                Code::EmptyBody,
+                "only a request with Stream-Closed: true may have no body",
+            );
+            return Err(preferred_error(app, name, &parts.headers, problem).await);
+        }
+    } else {
+        let framed = frame(app, fields, received).await;
+        let (content_type, payload) = match framed {
+            Ok(framed) => framed,
+            Err(problem) => return Err(preferred_error(app, name, &parts.headers, problem).await),
+        };
+        append.content_type = Some(content_type);
+        append.payload = payload;
+    }
+    let closes_only = append.payload.is_empty();
+    // A producer bounds its own batches, and the official one never retries a 429. A refused keep-alive may cost its stream.
+    let may_refuse = append.producer.is_none() && !closes_only;
+    let admitted = may_refuse.then(|| app.gate.overload.admit()).transpose()?;
+    let appended = app.streams.append_with(name, append, options).await?;
+    if let Some(admitted) = admitted {
+        admitted.succeed();
+    }
+    let mut response = respond(&appended.result, closes_only, std::mem::take(&mut parts.headers));
+    response::set_incarnation(response.headers_mut(), appended.incarnation);
+    Ok(response)
+}
+
+/// Parses everything but the body and its type.
+fn parse(headers: Fields<'_>) -> Result<Append, Problem> {
+    request::refuse_content_encoding(headers)?;
+    let producer = ProducerHeaders::parse(
+        request::header(headers, headers::PRODUCER_ID)?,
+        request::header(headers, headers::PRODUCER_EPOCH)?,
+        request::header(headers, headers::PRODUCER_SEQ)?,
+    )
+    .map_err(|error| Problem::of(Code::InvalidProducer, &error))?;
+    let stream_seq = request::header(headers, headers::STREAM_SEQ)?
+        .map(StreamSeq::new)
+        .transpose()
+        .map_err(|error| Problem::of(Code::InvalidStreamSeq, &error))?;
+    Ok(Append {
+        content_type: None,
+        payload: Payload::empty(),
+        close: request::stream_closed(headers),
+        stream_seq,
+        producer,
+    })
+}
+
+/// Parses the content type and splits the body. Only an append with a body gets here: a close without one succeeds
+/// whatever type a client library attaches to it. The append itself compares the type with the stream's, after it has
+/// checked that the stream is open.
+async fn frame(app: &App, headers: Fields<'_>, body: (Bytes, Reservation)) -> Result<(ContentType, Payload), Problem> {
+    let content_type = request::header(headers, "content-type")?
+        .filter(|text| !text.is_empty())
+        .ok_or_else(|| Problem::new(Code::MissingContentType, "send the stream's Content-Type"))?;
+    let content_type =
+        ContentType::parse(content_type).map_err(|error| Problem::of(Code::InvalidContentType, &error))?;
+    let payload = framing::frame(app, &content_type, headers, body).await?;
+    if payload.is_empty() {
+        return Err(Problem::new(
+            Code::EmptyJsonArray,
+            "the array's elements are the messages, and it has none",
+        ));
+    }
+    Ok((content_type, payload))
+}
+
+/// Chooses the error to report when a body is invalid. It is framed before the stream is looked up, as the write
+/// itself checks the stream. But the protocol puts other errors first (section 5.2): the stream does not exist, is
+/// closed, or has another type.
+async fn preferred_error(app: &App, name: &StreamName, headers: &HeaderMap, problem: Problem) -> Problem {
+    let stream = match app.streams.head(name, Consistency::Linearizable).await {
+        Ok(stream) => stream,
+        Err(error) => return error.into(),
+    };
+    if stream.closed {
+        let next_offset = stream.next_offset;
+        return AppendError::Closed { next_offset }.into();
+    }
+    let given = request::header(headers, "content-type").ok().flatten();
+    match given.and_then(|text| ContentType::parse(text).ok()) {
+        Some(given) if !given.same_media_type(&stream.content_type) => {
+            AppendError::ContentTypeMismatch(stream.content_type).into()
+        }
+        _ => problem,
+    }
+}
+
+/// 204, or 200 when a producer's data is new (protocol section 5.2.1).
+fn respond(appended: &Appended, closes_only: bool, request: HeaderMap) -> Response {
+    let fresh = appended.producer.is_some_and(|producer| !producer.duplicate);
+    let status = if fresh && !closes_only {
+        StatusCode::OK
+    } else {
+        StatusCode::NO_CONTENT
+    };
+    let mut response = response::reusing(status, request);
+    let headers = response.headers_mut();
+    response::no_store(headers);
+    response::set_next_offset(headers, appended.next_offset);
+    response::set_true(headers, headers::STREAM_CLOSED, appended.closed);
+    if let Some(producer) = &appended.producer {
+        response::set(headers, headers::PRODUCER_EPOCH, &producer.epoch);
+        response::set(headers, headers::PRODUCER_SEQ, &producer.highest_seq);
+    }
+    response
+}

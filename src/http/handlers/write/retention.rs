@@ -1,0 +1,59 @@
+//! `Weir-Retain-Bytes` and `Weir-Retain-Seconds`.
+
+use weir_protocol::{Consistency, Retention, StreamName, headers};
+
+use crate::request::{self, Fields, parse_integer};
+use crate::response::problem::{Code, Problem};
+use crate::state::App;
+
+pub(crate) fn parse(headers: Fields<'_>) -> Result<Retention, Problem> {
+    Ok(Retention {
+        bytes: parse_limit(headers, headers::WEIR_RETAIN_BYTES)?,
+        seconds: parse_limit(headers, headers::WEIR_RETAIN_SECONDS)?,
+    })
+}
+
+/// Refuses a POST that names limits which the stream does not have, as its sender expects them to apply. It may repeat
+/// the stream's own: the official clients send the headers of a create with every later request.
+pub(crate) async fn refuse_change(app: &App, name: &StreamName, headers: Fields<'_>) -> Result<(), Problem> {
+    let requested = parse(headers)?;
+    if requested.bytes.is_none() && requested.seconds.is_none() {
+        return Ok(());
+    }
+    // Boxed, so that it does not enlarge the future of every append.
+    Box::pin(require_limits(app, name, requested)).await
+}
+
+/// Whether the stream has each of the limits that the request names.
+fn has_limits(actual: Retention, requested: Retention) -> bool {
+    let has_bytes = requested.bytes.is_none() || requested.bytes == actual.bytes;
+    let has_seconds = requested.seconds.is_none() || requested.seconds == actual.seconds;
+    has_bytes && has_seconds
+}
+
+async fn require_limits(app: &App, name: &StreamName, requested: Retention) -> Result<(), Problem> {
+    let local = app.streams.head_windowed(name, Consistency::Eventual).await;
+    if local.is_ok_and(|stream| has_limits(stream.window.retention, requested)) {
+        return Ok(());
+    }
+    let stream = app.streams.head_windowed(name, Consistency::Linearizable).await?;
+    if has_limits(stream.window.retention, requested) {
+        return Ok(());
+    }
+    Err(Problem::new(
+        Code::InvalidHeader,
+        "Weir-Retain-Bytes and Weir-Retain-Seconds take effect only when a stream is created; a policy limits existing streams",
+    ))
+}
+
+/// Other servers take 0 for "no limit". Here it would drop everything, so it is refused.
+pub(crate) fn parse_limit(headers: Fields<'_>, name: &'static str) -> Result<Option<u64>, Problem> {
+    let invalid = || {
+        Problem::new(
+            Code::InvalidHeader,
+            format!("{name} must be a positive integer without leading zeros"),
+        )
+    };
+    let parse = |text| parse_integer(text).filter(|limit| *limit > 0).ok_or_else(invalid);
+    request::header(headers, name)?.map(parse).transpose()
+}

@@ -1,0 +1,237 @@
+//! Parses the body of a bulk request. Unknown fields and headers are refused: a misspelt producer header or precondition
+//! would otherwise be ignored.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use serde::Deserialize;
+use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+use weir_protocol::name::NameError;
+use weir_protocol::{StreamName, headers};
+
+use crate::response;
+use crate::response::problem::{Code, Problem};
+
+/// The most items in one request.
+const MAX_ITEMS: usize = 1000;
+
+/// serde's messages quote the input, so they are cut to this length.
+const MAX_DETAIL_CHARS: usize = 300;
+
+/// The headers that an item may have, the common ones first.
+static HEADERS: [HeaderName; 11] = [
+    HeaderName::from_static(headers::PRODUCER_ID),
+    HeaderName::from_static(headers::PRODUCER_EPOCH),
+    HeaderName::from_static(headers::PRODUCER_SEQ),
+    HeaderName::from_static(headers::STREAM_INCARNATION),
+    CONTENT_TYPE,
+    HeaderName::from_static(headers::STREAM_CLOSED),
+    HeaderName::from_static(headers::STREAM_SEQ),
+    HeaderName::from_static(headers::STREAM_EXPECTED_OFFSET),
+    HeaderName::from_static(headers::WEIR_KEEP_ALIVE),
+    HeaderName::from_static(headers::WEIR_SNAPSHOT),
+    HeaderName::from_static(headers::WEIR_MESSAGE_LENGTHS),
+];
+
+/// One request to one stream. It shares no buffer with the others, so that a slow one keeps only its own memory.
+pub(super) struct Item {
+    /// An invalid name fails only its own item.
+    pub(super) name: Result<StreamName, NameError>,
+    pub(super) method: Method,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+}
+
+pub(super) fn items(body: &[u8]) -> Result<Vec<Item>, Problem> {
+    let invalid = |error: &dyn fmt::Display| {
+        let detail: String = error.to_string().chars().take(MAX_DETAIL_CHARS).collect();
+        Problem::new(Code::InvalidBulk, detail)
+    };
+    let text = std::str::from_utf8(body).map_err(|error| invalid(&error))?;
+    if text.starts_with('\u{feff}') {
+        return Err(invalid(&"it begins with a byte order mark: remove that"));
+    }
+    let mut parser = serde_json::Deserializer::from_str(text);
+    let items = parser.deserialize_seq(ItemsVisitor).map_err(|error| invalid(&error))?;
+    parser.end().map_err(|error| invalid(&error))?;
+    if items.is_empty() {
+        return Err(invalid(&"it has no items"));
+    }
+    if items.len() > MAX_ITEMS {
+        let detail = format!("a bulk request may have at most {MAX_ITEMS} items");
+        return Err(Problem::new(Code::BodyTooLarge, detail));
+    }
+    Ok(items)
+}
+
+/// Keeps at most one item more than [`MAX_ITEMS`].
+struct ItemsVisitor;
+
+impl<'de> Visitor<'de> for ItemsVisitor {
+    type Value = Vec<Item>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an array of items")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<Item>, A::Error> {
+        let mut items = Vec::new();
+        while let Some(fields) = elements.next_element::<Fields<'de>>()? {
+            let item = fields.into_item();
+            items.push(item.map_err(|cause| A::Error::custom(format_args!("item {} {cause}", items.len())))?);
+            if items.len() > MAX_ITEMS {
+                IgnoredAny.visit_seq(elements)?;
+                break;
+            }
+        }
+        Ok(items)
+    }
+}
+
+/// An item as it is sent.
+#[derive(Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an item, which is an object with the field `stream`"
+)]
+struct Fields<'a> {
+    #[serde(borrow)]
+    stream: Text<'a>,
+    method: Option<Text<'a>>,
+    #[serde(default, deserialize_with = "header_map")]
+    headers: HeaderMap,
+    #[serde(default, deserialize_with = "any_value")]
+    json: Option<&'a RawValue>,
+    text: Option<String>,
+    base64: Option<Text<'a>>,
+}
+
+/// A string that is copied only if it has escapes.
+#[derive(Deserialize)]
+struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl Fields<'_> {
+    fn into_item(mut self) -> Result<Item, &'static str> {
+        let method = match self.method.as_ref().map(|method| &*method.0) {
+            None | Some("POST") => Method::POST,
+            Some("HEAD") => Method::HEAD,
+            Some(_) => return Err("has a method other than POST and HEAD"),
+        };
+        let mut body = Bytes::new();
+        if let Some((bytes, default_type)) = self.take_body()? {
+            body = bytes;
+            self.headers.entry(CONTENT_TYPE).or_insert(default_type);
+        }
+        let has_write_header = self.headers.keys().any(|name| name != headers::STREAM_INCARNATION);
+        if method == Method::HEAD && has_write_header {
+            return Err("is a HEAD, which takes no body, and no header but stream-incarnation");
+        }
+        Ok(Item {
+            name: StreamName::new(&self.stream.0),
+            method,
+            headers: self.headers,
+            body,
+        })
+    }
+
+    /// The body, and the content type that its field implies.
+    fn take_body(&mut self) -> Result<Option<(Bytes, HeaderValue)>, &'static str> {
+        let (bytes, content_type) = match (self.json, self.text.take(), &self.base64) {
+            (None, None, None) => return Ok(None),
+            (Some(json), None, None) => (json.get().as_bytes().to_vec(), "application/json"),
+            (None, Some(text), None) => (text.into_bytes(), "text/plain"),
+            (None, None, Some(Text(encoded))) => {
+                let bytes = STANDARD.decode(&**encoded).map_err(|_| "has invalid base64")?;
+                (bytes, "application/octet-stream")
+            }
+            _ => return Err("has more than one of json, text and base64"),
+        };
+        Ok(Some((bytes.into(), HeaderValue::from_static(content_type))))
+    }
+}
+
+/// `null` is a message too, which `Option` would take for an absent field.
+fn any_value<'de, D: Deserializer<'de>>(parser: D) -> Result<Option<&'de RawValue>, D::Error> {
+    Deserialize::deserialize(parser).map(Some)
+}
+
+fn header_map<'de, D: Deserializer<'de>>(parser: D) -> Result<HeaderMap, D::Error> {
+    parser.deserialize_map(HeadersVisitor)
+}
+
+struct HeadersVisitor;
+
+impl<'de> Visitor<'de> for HeadersVisitor {
+    type Value = HeaderMap;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object of headers")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<HeaderMap, A::Error> {
+        // The item's response reuses the map.
+        let mut headers = HeaderMap::with_capacity(response::HEADERS);
+        while let Some((Text(name), Value(value))) = fields.next_entry()? {
+            let Some(known) = HEADERS.iter().find(|known| known.as_str().eq_ignore_ascii_case(&name)) else {
+                return Err(A::Error::custom(format_args!(
+                    "an item cannot have the header `{name}`"
+                )));
+            };
+            // The protocol ignores any other value, so an item with 1 would succeed and leave its stream open.
+            if known.as_str() == headers::STREAM_CLOSED && !is_boolean(&value) {
+                return Err(A::Error::custom(format_args!("`{name}` must be true or false")));
+            }
+            if headers.insert(known, value).is_some() {
+                return Err(A::Error::custom(format_args!("an item has the header `{name}` twice")));
+            }
+        }
+        Ok(headers)
+    }
+}
+
+fn is_boolean(value: &HeaderValue) -> bool {
+    value.as_bytes().eq_ignore_ascii_case(b"true") || value.as_bytes().eq_ignore_ascii_case(b"false")
+}
+
+/// The value of a header.
+struct Value(HeaderValue);
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(parser: D) -> Result<Self, D::Error> {
+        parser.deserialize_any(ValueVisitor).map(Self)
+    }
+}
+
+struct ValueVisitor;
+
+impl Visitor<'_> for ValueVisitor {
+    type Value = HeaderValue;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a string, an integer or a boolean")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<HeaderValue, E> {
+        // HTTP drops this white space too, and a producer must have the same id either way.
+        let text = text.trim_matches([' ', '\t']);
+        HeaderValue::from_str(text).map_err(|_| E::custom("a header has a control character"))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<HeaderValue, E> {
+        Ok(number.into())
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<HeaderValue, E> {
+        Ok(number.into())
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<HeaderValue, E> {
+        Ok(HeaderValue::from_static(if value { "true" } else { "false" }))
+    }
+}

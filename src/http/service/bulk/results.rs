@@ -1,0 +1,158 @@
+//! The response to a bulk request: a line of JSON for each item, in the order in which they finish.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::{FutureExt as _, stream};
+use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, VARY};
+use http::request::Parts;
+use http::{Extensions, HeaderMap, HeaderValue, StatusCode, Version};
+use http_body_util::BodyExt as _;
+use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use weir_budget::{Client, Pool};
+
+use super::run::{Finished, Run};
+use crate::admission::permit::ResponsePermit;
+use crate::response;
+use crate::state::App;
+
+/// How long a result waits for others. Each piece of a response costs both sides a system call and a wake-up. Readers get the
+/// messages meanwhile.
+const GATHER_TIME: Duration = Duration::from_millis(10);
+
+/// Responds in one piece if all items finish at about the same time, and otherwise as they finish.
+pub(super) async fn respond(app: &App, request: &Parts, mut run: Run) -> Response {
+    let unsent = Unsent::new(app, &request.extensions);
+    let first = Lines::gather(&mut run).await;
+    let mut response = response::empty(StatusCode::OK);
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
+    // A proxy that compresses or buffers would hold back all results until the slowest one.
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store, no-transform"));
+    response::no_buffering(headers);
+    // As after a single 503, the retry needs a new connection to reach another node behind a load balancer.
+    if first.has_unavailable && request.version < Version::HTTP_2 {
+        headers.insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    *response.body_mut() = if run.is_done() {
+        unsent.count(first).into()
+    } else {
+        streamed(first, run, unsent)
+    };
+    response
+}
+
+/// The remaining items get a task, so that they go on while the client does not read. It ends when the client is gone.
+fn streamed(first: Lines, mut run: Run, unsent: Unsent) -> Body {
+    // Bounded by the number of items.
+    let (sender, mut pieces) = mpsc::unbounded_channel();
+    tokio::spawn(Client::current().run(async move {
+        let mut lines = first;
+        while sender.send(unsent.count(lines)).is_ok() && !run.is_done() {
+            lines = tokio::select! {
+                () = sender.closed() => return,
+                lines = Lines::gather(&mut run) => lines,
+            };
+        }
+    }));
+    let pieces = stream::poll_fn(move |cx| pieces.poll_recv(cx).map(|piece| piece.map(Ok::<_, Infallible>)));
+    Body::from_stream(pieces)
+}
+
+/// Counts results until they are sent. They cannot be refused, so they count among the bodies: a client that does not read
+/// them can then send no further items.
+struct Unsent {
+    pool: Arc<Pool>,
+    /// Has the connection's backlog, which ends a connection that takes nothing.
+    extensions: Extensions,
+}
+
+impl Unsent {
+    fn new(app: &App, request: &Extensions) -> Self {
+        Self {
+            pool: Arc::clone(&app.gate.bodies),
+            extensions: request.clone(),
+        }
+    }
+
+    fn count(&self, lines: Lines) -> Bytes {
+        let permit = ResponsePermit::forced(&self.pool, &self.extensions, lines.text.capacity() as u64);
+        let mut piece = Bytes::from(lines.text);
+        permit.held_by(std::slice::from_mut(&mut piece));
+        piece
+    }
+}
+
+/// Results that are sent together.
+#[derive(Default)]
+struct Lines {
+    text: Vec<u8>,
+    has_unavailable: bool,
+}
+
+impl Lines {
+    /// Waits for the next result, and adds those that follow within [`GATHER_TIME`].
+    async fn gather(run: &mut Run) -> Self {
+        let mut lines = Self::default();
+        if let Some(first) = run.next().await {
+            lines.add(first);
+        }
+        let others = async {
+            while let Some(finished) = run.next().await {
+                lines.add(finished);
+            }
+        };
+        let _ = timeout(GATHER_TIME, others).await;
+        lines
+    }
+
+    fn add(&mut self, finished: Finished) {
+        let (mut head, body) = finished.response.into_parts();
+        self.has_unavailable |= head.status == StatusCode::SERVICE_UNAVAILABLE;
+        let problem = problem_of(body);
+        if problem.is_some() {
+            head.headers.remove(CONTENT_TYPE);
+        }
+        let line = Line {
+            item: finished.index,
+            status: head.status.as_u16(),
+            headers: &head.headers,
+            problem,
+        };
+        // Serialising a struct of plain fields to memory cannot fail.
+        let _ = serde_json::to_writer(&mut self.text, &line);
+        self.text.push(b'\n');
+    }
+}
+
+/// Only an item's error has a body, and that is one piece in memory.
+fn problem_of(mut body: Body) -> Option<Box<RawValue>> {
+    let frame = body.frame().now_or_never()??.ok()?;
+    serde_json::from_slice(frame.data_ref()?).ok()
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    item: usize,
+    status: u16,
+    #[serde(serialize_with = "item_headers")]
+    headers: &'a HeaderMap,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<Box<RawValue>>,
+}
+
+/// Leaves out the headers that only concern the transport of a response.
+fn item_headers<S: Serializer>(headers: &HeaderMap, serializer: S) -> Result<S::Ok, S::Error> {
+    let fields = headers
+        .iter()
+        .filter(|(name, _)| !matches!(**name, CACHE_CONTROL | CONNECTION | CONTENT_LENGTH | VARY))
+        .filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
+    serializer.collect_map(fields)
+}

@@ -1,0 +1,184 @@
+//! Serves the items of a bulk request concurrently, and those of one stream in order.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use http::request::Parts;
+use http::{Method, Uri};
+use tokio::time::Instant;
+use weir_auth::Login;
+use weir_budget::{Client, OverBudget, Reservation};
+use weir_protocol::StreamName;
+use weir_protocol::name::{NameError, STREAM_ROOT};
+
+use super::parse::Item;
+use crate::observe::ItemLog;
+use crate::observe::metrics::Operation;
+use crate::request::route::Route;
+use crate::service::front_end::FrontEnd;
+use crate::service::pipeline::Call;
+use crate::state::{App, Shared};
+
+/// The memory of an item in progress, besides its name, headers and body.
+const ITEM_BYTES: u64 = 6 * 1024;
+
+/// The items of one request that have no result yet.
+pub(super) struct Run {
+    origin: Arc<Origin>,
+    running: FuturesUnordered<BoxFuture<'static, Finished>>,
+    /// The items that have not begun, with their indexes, by the index of the item that they wait for.
+    waiting: HashMap<usize, (usize, Item)>,
+    /// The memory of all these items.
+    bytes: u64,
+    reservation: Reservation,
+}
+
+/// An item that has its result.
+pub(super) struct Finished {
+    /// Its position in the request.
+    pub(super) index: usize,
+    pub(super) response: Response,
+    bytes: u64,
+}
+
+/// What the items take over from their request.
+struct Origin {
+    front_end: FrontEnd,
+    client: Client,
+    /// `None` without logins and limits.
+    login: Option<Arc<Login>>,
+    log: Option<ItemLog>,
+}
+
+impl Run {
+    /// Takes over the body's reservation for the items, which take more memory than their text.
+    pub(super) fn begin(
+        front_end: &FrontEnd,
+        app: &App,
+        request: &Parts,
+        items: Vec<Item>,
+        mut reservation: Reservation,
+    ) -> Result<Self, OverBudget> {
+        let bytes: u64 = items.iter().map(memory_bytes).sum();
+        // The handlers reserve the items' bodies again, for which even a small budget must have room.
+        reservation.resize(bytes.min(app.gate.bodies.limit() / 2))?;
+        let origin = Origin {
+            front_end: front_end.clone(),
+            client: Client::current(),
+            login: app.session().map(|session| session.shared_login()),
+            log: ItemLog::of(&request.extensions),
+        };
+        let mut run = Self {
+            origin: Arc::new(origin),
+            running: FuturesUnordered::new(),
+            waiting: HashMap::new(),
+            bytes,
+            reservation,
+        };
+        let mut last_of_stream = HashMap::with_capacity(items.len());
+        for (index, item) in items.into_iter().enumerate() {
+            let name = item.name.clone().ok();
+            if let Some(previous) = name.and_then(|name| last_of_stream.insert(name, index)) {
+                run.waiting.insert(previous, (index, item));
+            } else {
+                run.start(index, item);
+            }
+        }
+        Ok(run)
+    }
+
+    fn start(&self, index: usize, item: Item) {
+        let origin = Arc::clone(&self.origin);
+        let bytes = memory_bytes(&item);
+        self.running.push(Box::pin(async move {
+            let response = origin.serve(item).await;
+            Finished { index, response, bytes }
+        }));
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.running.is_empty()
+    }
+
+    /// Serves the items until one has its result. Returns `None` after the last one. Cancel-safe.
+    pub(super) async fn next(&mut self) -> Option<Finished> {
+        let finished = self.running.next().await?;
+        if let Some((index, item)) = self.waiting.remove(&finished.index) {
+            self.start(index, item);
+        }
+        self.bytes -= finished.bytes;
+        self.reservation.force(self.bytes.min(self.reservation.amount()));
+        Some(finished)
+    }
+}
+
+fn memory_bytes(item: &Item) -> u64 {
+    let name_bytes = item.name.as_ref().map_or(0, |name| name.as_str().len());
+    let header_bytes: usize = item.headers.values().map(http::HeaderValue::len).sum();
+    ITEM_BYTES + (name_bytes + header_bytes + item.body.len()) as u64
+}
+
+impl Origin {
+    /// Serves an item as the request that it stands for, with that one's metrics and line in the access log.
+    async fn serve(&self, item: Item) -> Response {
+        let app = &self.front_end.app;
+        let operation = if item.method == Method::HEAD {
+            Operation::Head
+        } else {
+            Operation::Append
+        };
+        let pending = app.request_metrics.begin(operation, Instant::now());
+        let record = self
+            .log
+            .as_ref()
+            .map(|log| log.begin(operation, item.name.clone().ok()));
+        let mut call = to_call(app, operation, item);
+        let response = self
+            .front_end
+            .serve_item(&self.client, self.login.as_ref(), &mut call)
+            .await;
+        pending.finish(response.status());
+        if let Some(record) = record {
+            record.finish(response.status());
+        }
+        response
+    }
+}
+
+fn to_call(app: &Shared, operation: Operation, item: Item) -> Call {
+    let (mut parts, body) = Request::new(Body::from(item.body)).into_parts();
+    parts.method = item.method;
+    parts.headers = item.headers;
+    let route = match item.name.and_then(|name| uri_of(&name)) {
+        Ok(uri) => {
+            parts.uri = uri;
+            route_of(app, &parts)
+        }
+        Err(error) => Route::InvalidName(error),
+    };
+    Call {
+        route,
+        operation,
+        parts,
+        body,
+    }
+}
+
+fn route_of(app: &Shared, item: &Parts) -> Route {
+    match Route::of(item, app.roots.get()) {
+        route @ (Route::Append | Route::Head) => route,
+        // The name is a control path of a tenant's root.
+        _ => Route::InvalidName(NameError::Reserved),
+    }
+}
+
+fn uri_of(name: &StreamName) -> Result<Uri, NameError> {
+    let path = [STREAM_ROOT, "/", &name.to_url_path()].concat();
+    Uri::try_from(path).map_err(|_| NameError::Encoding)
+}

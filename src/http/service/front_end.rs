@@ -1,0 +1,172 @@
+//! The front end as one service, and how it is set up.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::BoxError;
+use axum::body::{Body, HttpBody};
+use axum::response::Response;
+use bytes::Bytes;
+use tower::Service;
+use weir_budget::Governor;
+use weir_protocol::{Clock, Streams};
+use weir_subscription::Subscriptions;
+
+use super::middleware;
+use super::pipeline::Call;
+use crate::admission::gate::Gate;
+use crate::admission::refusals::Refused;
+use crate::authentication::login::Logins;
+use crate::authentication::session::Session;
+use crate::authentication::token_lease::TokenLease;
+use crate::connection::shutdown::ShutdownSignal;
+use crate::observe::metrics::{self, Operation};
+use crate::request::alias;
+use crate::request::roots::Roots;
+use crate::request::route::Route;
+use crate::response::compat::Compat;
+use crate::settings::{ResponseLimit, Settings};
+use crate::state::{App, Shared};
+
+/// Serves the whole protocol over [`Streams`]. Pass it to [`crate::serve()`].
+#[derive(Clone)]
+pub struct FrontEnd {
+    pub(super) app: Shared,
+    /// `None` if no login is needed.
+    pub(super) logins: Option<Logins>,
+}
+
+impl FrontEnd {
+    /// Does not check `settings`: call [`Settings::validate`] first.
+    #[must_use]
+    pub fn new(streams: Arc<dyn Streams>, clock: Arc<dyn Clock>, settings: Settings, shutdown: ShutdownSignal) -> Self {
+        metrics::describe();
+        let gate = Arc::new(Gate::new(&settings, Governor::of_process()));
+        Self {
+            app: App::new(streams, clock, settings, shutdown, gate),
+            logins: None,
+        }
+    }
+
+    /// A new front end for the same streams, as for another port. It shares the memory budgets, and takes over nothing else.
+    #[must_use]
+    pub fn sibling(&self, settings: Settings) -> Self {
+        Self {
+            app: self.app.sibling(settings),
+            logins: None,
+        }
+    }
+
+    /// Up to `limit` of the clients that were refused most in the last minute, by this front end or a sibling.
+    #[must_use]
+    pub fn refused(&self, limit: usize) -> Vec<Refused> {
+        self.app.gate.refusals.most(limit)
+    }
+
+    /// Waits until a request is refused, or returns at once if one was since the last call. For one caller.
+    pub async fn next_refusal(&self) {
+        self.app.gate.refusals.changed().await;
+    }
+
+    /// Sets how long catch-up responses may be, and which other server they imitate.
+    #[must_use]
+    pub fn with_reads(self, limit: ResponseLimit, compat: Compat) -> Self {
+        self.app.serve_reads(limit, compat);
+        self
+    }
+
+    /// Serves subscriptions, too.
+    #[must_use]
+    pub fn with_subscriptions(self, subscriptions: Arc<dyn Subscriptions>) -> Self {
+        self.app.serve_subscriptions(subscriptions);
+        self
+    }
+
+    /// Lets requests do only what their login and the limits allow.
+    #[must_use]
+    pub fn with_logins(self, logins: Logins) -> Self {
+        // Until a request is admitted, it has no permissions.
+        let unprivileged = self.app.for_session(Session::of_nobody(&self.app.clock));
+        Self {
+            app: unprivileged,
+            logins: Some(logins),
+        }
+    }
+
+    /// Gives each of these paths a `__ds` of its own.
+    #[must_use]
+    pub fn with_roots(self, roots: Roots) -> Self {
+        let _ = self.app.roots.set(roots);
+        self
+    }
+
+    /// Honours simple tokens and their links only while `lease` holds. Only the first call has an effect.
+    #[must_use]
+    pub fn with_token_lease(self, lease: TokenLease) -> Self {
+        let _ = self.app.token_lease.set(lease);
+        self
+    }
+
+    /// Sends no CORS headers, and leaves the requests out of the metrics, which describe the clients' load.
+    #[must_use]
+    pub fn on_admin_port(self) -> Self {
+        let _ = self.app.on_admin_port.set(());
+        self
+    }
+
+    /// Links the page at `/` to the console. Anybody can read that page.
+    #[must_use]
+    pub fn with_console_url(self, url: String) -> Self {
+        let _ = self.app.console_url.set(url);
+        self
+    }
+}
+
+impl<B> Service<http::Request<B>> for FrontEnd
+where
+    B: HttpBody<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    type Response = Response;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<B>) -> Self::Future {
+        self.respond(request.map(Body::new))
+    }
+}
+
+impl FrontEnd {
+    /// Not generic, so that the handlers are compiled once.
+    fn respond(
+        &self,
+        request: http::Request<Body>,
+    ) -> Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>> {
+        let (mut parts, body) = request.into_parts();
+        if let Some(local) = self
+            .app
+            .public_url
+            .as_ref()
+            .and_then(|url| url.local_target(&parts.uri))
+        {
+            parts.uri = local;
+        }
+        if let Some(canonical) = alias::resolve(&parts.uri) {
+            parts.uri = canonical;
+        }
+        let mut call = Call {
+            route: Route::of(&parts, self.app.roots.get()),
+            operation: Operation::of(&parts),
+            parts,
+            body,
+        };
+        let front_end = self.clone();
+        Box::pin(async move { Ok(middleware::pass(&front_end, &mut call).await) })
+    }
+}

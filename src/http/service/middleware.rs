@@ -1,0 +1,112 @@
+//! The middleware around every request and its response.
+
+use axum::response::{IntoResponse, Response};
+use http::header::{ALLOW, CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
+use tokio::time::Instant;
+
+use super::front_end::FrontEnd;
+use super::pipeline::Call;
+use crate::connection::fragment::FragmentDropped;
+use crate::observe;
+use crate::request::route::{Route, STREAM_METHODS};
+use crate::response::problem::{Code, Problem};
+use crate::response::{self, chunks, cors};
+
+/// The longest request target (path and query), in bytes. It has room for two names of the largest size, in `prefix`
+/// and `after`, with every byte percent-encoded.
+const MAX_TARGET_BYTES: usize = 8 * 1024;
+
+/// Passes a valid request on, and adds the common headers to every response.
+pub(super) async fn pass(front_end: &FrontEnd, call: &mut Call) -> Response {
+    let app = &front_end.app;
+    let request = &call.parts;
+    let operation = call.operation;
+    let started = Instant::now();
+    let is_client_port = app.on_admin_port.get().is_none();
+    let pending = is_client_port.then(|| app.request_metrics.begin(operation, started));
+    let is_head = request.method == Method::HEAD;
+    let is_http_1 = request.version < Version::HTTP_2;
+    observe::note_operation(request, operation);
+    let origin = app.cors.allowed_origin(&request.headers);
+    let mut response = match refuse(request) {
+        Some(problem) => {
+            call.linger();
+            problem.into_response()
+        }
+        None if request.method == Method::OPTIONS => preflight(&request.headers),
+        None => front_end.serve(call).await,
+    };
+    if is_head || matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) {
+        *response.body_mut() = chunks::none();
+        // `dispatch` has set the length of the dropped body, except for an append.
+        if !matches!(call.route, Route::Append) {
+            response.headers_mut().remove(CONTENT_LENGTH);
+        }
+    }
+    // Keeps browsers from guessing another content type.
+    let nosniff = const { HeaderValue::from_static("nosniff") };
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, nosniff);
+    let status = response.status();
+    // A load balancer or a Kubernetes Service chooses a node per connection, so the retry needs a new one.
+    if status == StatusCode::SERVICE_UNAVAILABLE && is_http_1 {
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    tracing::debug!(
+        operation = operation.label(),
+        status = status.as_u16(),
+        elapsed = ?started.elapsed(),
+        "answered"
+    );
+    if is_client_port {
+        app.cors.add_headers(origin, response.headers_mut());
+    }
+    if let Some(pending) = pending {
+        pending.finish(status);
+    }
+    response
+}
+
+/// Checks that apply to every operation.
+fn refuse(request: &Parts) -> Option<Problem> {
+    let target = request.uri.path_and_query().map_or(0, |target| target.as_str().len());
+    if target > MAX_TARGET_BYTES {
+        let detail = format!("path and query may have at most {MAX_TARGET_BYTES} bytes together");
+        return Some(Problem::new(Code::TargetTooLong, detail));
+    }
+    if request.extensions.get::<FragmentDropped>().is_some() {
+        let detail = "it has a '#', which ends a URL's path: send it as %23 where it belongs to a name";
+        return Some(Problem::new(Code::InvalidTarget, detail));
+    }
+    if has_other_coding(&request.headers) {
+        let detail = "send the body with Transfer-Encoding: chunked alone, or with a Content-Length";
+        return Some(Problem::new(Code::UnsupportedTransferEncoding, detail).closing_connection(request.version));
+    }
+    // RFC 9112 section 3.2. HTTP/2 has the host in the target, and HTTP/1.0 may omit it.
+    let hosts = request.headers.get_all(HOST).iter().count();
+    if hosts > 1 || (hosts == 0 && request.version == Version::HTTP_11) {
+        return Some(Problem::new(Code::InvalidHost, "send one Host header"));
+    }
+    None
+}
+
+/// Whether the body has a transfer coding besides `chunked`, the only one that the server decodes.
+fn has_other_coding(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(TRANSFER_ENCODING).iter();
+    let codings = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    codings
+        .map(<[u8]>::trim_ascii)
+        .any(|coding| !coding.is_empty() && !coding.eq_ignore_ascii_case(b"chunked"))
+}
+
+/// The response to a CORS preflight.
+fn preflight(request: &HeaderMap) -> Response {
+    let mut response = response::empty(StatusCode::NO_CONTENT);
+    let headers = response.headers_mut();
+    headers.insert(ALLOW, HeaderValue::from_static(STREAM_METHODS));
+    cors::preflight(request, STREAM_METHODS, headers);
+    response
+}

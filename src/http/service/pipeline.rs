@@ -1,0 +1,261 @@
+//! The steps that every request takes: it is authenticated, admitted by the gate and by its client's limits, and then handled. Its
+//! body is received only in the last step.
+//!
+//! The steps borrow the request's head, and box what they rarely wait for. An append's future is copied several times, and must
+//! stay small.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use axum::body::{Body, HttpBody as _};
+use axum::response::{IntoResponse as _, Response};
+use http::request::Parts;
+use http::{HeaderMap, StatusCode, Version};
+use weir_auth::Login;
+use weir_budget::{Client, OverBudget};
+use weir_protocol::{Fault, headers};
+
+use super::dispatch::dispatch;
+use super::front_end::FrontEnd;
+use crate::admission::body::Incoming;
+use crate::admission::gate::{Applicant, Work};
+use crate::admission::read_ahead::read_ahead;
+use crate::authentication::login::{self, Caller, Logins};
+use crate::authentication::session::Session;
+use crate::connection::http::H2_STREAM_WINDOW_BYTES;
+use crate::connection::peer::{Network, Peer};
+use crate::handlers::subscriptions;
+use crate::handlers::write::writer_timeout;
+use crate::observe::metrics::Operation;
+use crate::observe::note_login;
+use crate::request::route::{Access, Route};
+use crate::response::body_error::BodyError;
+use crate::response::envelope::ControlError;
+use crate::response::reason::Reason;
+use crate::state::Shared;
+
+/// Who sends a request, or the response to a login that has failed. That is sent only after admission, as it counts too.
+type Authenticated = Result<Caller, Box<Response>>;
+
+/// A request on its way through the steps.
+pub(super) struct Call {
+    pub(super) route: Route,
+    pub(super) operation: Operation,
+    pub(super) parts: Parts,
+    pub(super) body: Body,
+}
+
+impl Call {
+    fn work(&self) -> Work {
+        match self.operation {
+            Operation::Sse | Operation::LongPoll => Work::LiveRead,
+            _ if self.parts.method.is_safe() => Work::Read,
+            _ => Work::Write,
+        }
+    }
+
+    /// Lets the client finish sending a body that no handler will receive.
+    pub(super) fn linger(&mut self) {
+        Incoming::new(&self.parts, std::mem::take(&mut self.body)).linger();
+    }
+}
+
+impl FrontEnd {
+    pub(super) async fn serve(&self, call: &mut Call) -> Response {
+        let caller = self.authenticate(&call.route, &call.parts).await;
+        let client = self.account_of(&caller, Peer::of(&call.parts.extensions));
+        self.admit_and_handle(&client, caller, call).await
+    }
+
+    /// Serves an item of a bulk request, for the client that has sent that.
+    pub(super) async fn serve_item(&self, client: &Client, login: Option<&Arc<Login>>, call: &mut Call) -> Response {
+        let caller = match login {
+            Some(login) => caller_of(&call.route, &call.parts.headers, Arc::clone(login)),
+            None => Caller::Public,
+        };
+        self.admit_and_handle(client, Ok(caller), call).await
+    }
+
+    /// Identifies the caller by the request's head.
+    async fn authenticate(&self, route: &Route, request: &Parts) -> Authenticated {
+        match (route.access(&request.method), &self.logins) {
+            (Access::Wake(root, id), _) => {
+                let worker = Box::pin(subscriptions::authenticate(&self.app, root, id, &request.headers)).await;
+                worker.map_err(|refusal| ControlError::from(refusal).into_response().into())
+            }
+            (Access::Login, Some(logins)) => {
+                let login = login::authenticate(&logins.policies, &*self.app.clock, request);
+                let login = login.map_err(|problem| Box::new(route.refuse(problem)))?;
+                note_login(&request.extensions, &login);
+                Ok(caller_of(route, &request.headers, Arc::new(login)))
+            }
+            (Access::Public, _) | (Access::Login, None) => Ok(Caller::Public),
+        }
+    }
+
+    fn account_of(&self, caller: &Authenticated, peer: Option<&Peer>) -> Client {
+        if self.logins.is_none() {
+            return Peer::account(peer);
+        }
+        let caller = caller.as_ref().unwrap_or(&Caller::Refused);
+        let name = caller.name(&Network::of(peer).to_string());
+        match peer {
+            Some(peer) => peer.connection.account(&name),
+            None => Client::named(&name),
+        }
+    }
+
+    /// Runs the handler in the client's scope, so that whatever it reserves in any layer counts for that one.
+    async fn admit_and_handle(&self, client: &Client, caller: Authenticated, call: &mut Call) -> Response {
+        let applicant = Applicant {
+            client,
+            work: call.work(),
+            is_stranger: self.logins.is_some() && matches!(caller, Err(_) | Ok(Caller::Public)),
+            connection: Peer::of(&call.parts.extensions).map(|peer| &peer.connection),
+        };
+        let mut place = match self.app.gate.admit(&applicant) {
+            Ok(place) => Some(place),
+            Err(problem) => {
+                call.linger();
+                let refusal = call.route.refuse(problem.closing_connection(call.parts.version));
+                return Box::pin(self.paced(client, refusal)).await;
+            }
+        };
+        // A response that goes on reading keeps the request's extensions.
+        if let Some(place) = place.take_if(|_| matches!(call.route, Route::Read)) {
+            call.parts.extensions.insert(Arc::new(place));
+        }
+        let response = client.clone().run(pin!(self.handle(client, caller, call))).await;
+        drop(place);
+        if response.status().is_success() {
+            return response;
+        }
+        Box::pin(self.paced(client, response)).await
+    }
+
+    /// Passes a response on, after the gate has recorded and delayed it if it is a refusal.
+    async fn paced(&self, client: &Client, response: Response) -> Response {
+        if let Some(reason) = response.extensions().get().copied()
+            && (response.status().is_client_error() || reason == Reason::Connections)
+        {
+            self.app.gate.pace(client, reason).await;
+        }
+        response
+    }
+
+    async fn handle(&self, client: &Client, caller: Authenticated, call: &mut Call) -> Response {
+        let refusal = match (&self.logins, caller) {
+            (None, Ok(_)) => return dispatch(self, &self.app, call).await,
+            (None, Err(refusal)) => refusal,
+            (Some(logins), caller) => match self.open_session(logins, client, caller, call).await {
+                Ok(app) => return self.handle_in_session(&app, call).await,
+                Err(refusal) => refusal,
+            },
+        };
+        call.linger();
+        *refusal
+    }
+
+    /// Counts a request against its caller's limits. Returns the state that its handler may use.
+    async fn open_session(
+        &self,
+        logins: &Logins,
+        client: &Client,
+        caller: Authenticated,
+        call: &mut Call,
+    ) -> Result<Shared, Box<Response>> {
+        let Call { route, parts, body, .. } = call;
+        let route = &*route;
+        let refuse = |fault: Fault| Box::new(route.refuse(fault.into()));
+        let open = |caller| Session::open(logins, &self.app.clock, caller, client).map_err(refuse);
+        let session = match caller {
+            Ok(caller) => open(caller)?,
+            Err(refusal) => {
+                // A failed login counts against a limit too. Beyond it, the client gets the limit's error.
+                open(Caller::Refused)?;
+                self.confirm_failed_login(logins, parts).await.map_err(refuse)?;
+                return Err(refusal);
+            }
+        };
+        let over_budget = |error: OverBudget| Box::new(route.refuse(BodyError::from(error).into()));
+        let buffered = unread_bytes(parts, body).map(|bytes| self.app.gate.bodies.try_reserve(bytes));
+        let mut buffered = buffered.transpose().map_err(over_budget)?;
+        if let Some(delay) = session.delay() {
+            // A shutdown ends the wait, so that the write is not lost.
+            let wait = Box::pin(tokio::time::timeout(delay, self.app.shutdown.fired()));
+            if let Some(memory) = &mut buffered {
+                let received = Box::pin(read_ahead(body, memory, self.app.settings.max_body_bytes, wait));
+                received.await.map_err(over_budget)?;
+            } else {
+                let _ = wait.await;
+            }
+        }
+        if let Some(lease) = self.app.token_lease.get() {
+            lease.covers(session.login()).await.map_err(refuse)?;
+        }
+        Ok(self.app.for_session(session))
+    }
+
+    /// Clients take a 401 as final. So a node that may have missed the creation of their token tells them to retry instead.
+    async fn confirm_failed_login(&self, logins: &Logins, request: &Parts) -> Result<(), Fault> {
+        if let Some(lease) = self.app.token_lease.get()
+            && !lease.holds()
+            && login::has_simple_token(request)
+        {
+            lease.renewed().await?;
+            if login::authenticate(&logins.policies, &*self.app.clock, request).is_ok() {
+                return Err(Fault::Unavailable("this node has only just learnt of the token"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn handle_in_session(&self, app: &Shared, call: &mut Call) -> Response {
+        let is_producer = is_producer(&call.route, &call.parts.headers);
+        let mut response = dispatch(self, app, call).await;
+        let Some(session) = app.session() else { return response };
+        // A long-poll may have waited across a revocation.
+        if call.parts.method.is_safe()
+            && response.status() == StatusCode::OK
+            && let Err(fault) = app.confirm_login().await
+        {
+            response = call.route.refuse(fault.into());
+        }
+        if matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+            && let Some(problem) = session.denial()
+        {
+            let problem = if is_producer { problem.for_producer() } else { problem };
+            response = call.route.refuse(problem);
+        }
+        if let Some((reason, limit)) = response.extensions_mut().get_mut().zip(session.limit()) {
+            *reason = limit;
+        }
+        session.make_private(&mut response);
+        response
+    }
+}
+
+/// How much of a body the connection may buffer while its request waits. HTTP/1.1 leaves it to the kernel.
+fn unread_bytes(request: &Parts, body: &Body) -> Option<u64> {
+    if request.version != Version::HTTP_2 || body.is_end_stream() {
+        return None;
+    }
+    let window = u64::from(H2_STREAM_WINDOW_BYTES);
+    Some(body.size_hint().upper().map_or(window, |bytes| bytes.min(window)))
+}
+
+/// How a request with this login counts against the limits.
+fn caller_of(route: &Route, request: &HeaderMap, login: Arc<Login>) -> Caller {
+    match route {
+        Route::Bulk => Caller::Bulk(login),
+        _ if is_producer(route, request) => Caller::Producer(login),
+        // Delayed writes use up the limit, so a keep-alive that could be refused would never get a turn.
+        Route::Append if matches!(writer_timeout::is_keep_alive(request.into()), Ok(true)) => Caller::Producer(login),
+        _ => Caller::Client(login),
+    }
+}
+
+/// Whether the request is a write of an idempotent producer.
+fn is_producer(route: &Route, request: &HeaderMap) -> bool {
+    matches!(route, Route::Append) && request.contains_key(headers::PRODUCER_ID)
+}

@@ -1,0 +1,338 @@
+//! State shared by all handlers.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `bodies` | receives, parses and sends bodies within the limits and the pools |
+//! | `read_cache` | reads and encodings shared by all clients that wait on one stream |
+//! | `text` | where those may cut text into events |
+//! | `broadcast` | many SSE clients of one stream served by one task, bypassing hyper |
+//! | `damage` | streams whose responses must end before a damaged range |
+
+pub(crate) mod bodies;
+pub(crate) mod broadcast;
+pub(crate) mod damage;
+pub(crate) mod read_cache;
+mod text;
+
+use std::hash::{BuildHasher, RandomState};
+use std::ops::Deref;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use http::request::Parts;
+use weir_auth::{Right, Use};
+use weir_protocol::{Clock, Create, Fault, StreamName, Streams, cursor};
+use weir_subscription::Subscriptions;
+
+use self::broadcast::SubscriberGroups;
+use self::damage::DamagedStreams;
+use self::read_cache::ReadCache;
+use crate::admission::body::BodyLimits;
+use crate::admission::gate::Gate;
+use crate::authentication::guard::{self, Guard};
+use crate::authentication::session::Session;
+use crate::authentication::subscription_guard::SubscriptionGuard;
+use crate::authentication::token_lease::TokenLease;
+use crate::connection::shutdown::ShutdownSignal;
+use crate::observe::metrics::RequestMetrics;
+use crate::request::public_url::{PublicUrl, absolute_url};
+use crate::request::roots::Roots;
+use crate::response::compat::Compat;
+use crate::response::cors::Cors;
+use crate::settings::{ResponseLimit, Settings};
+
+/// The state of one request: the streams that its login may access, and the state shared by all requests.
+pub(crate) struct App {
+    pub(crate) streams: Arc<dyn Streams>,
+    /// `None` without logins.
+    session: Option<Arc<Session>>,
+    common: Arc<Common>,
+}
+
+/// State shared by all requests of one front end.
+pub(crate) struct Common {
+    /// All streams, whatever the login.
+    all_streams: Arc<dyn Streams>,
+    /// All subscriptions, whatever the login. Unset where they are not served.
+    all_subscriptions: OnceLock<Arc<dyn Subscriptions>>,
+    /// Unset if simple tokens may be stale for any time.
+    pub(crate) token_lease: OnceLock<TokenLease>,
+    /// Set on the admin port, which has no CORS and is not counted in the request metrics.
+    pub(crate) on_admin_port: OnceLock<()>,
+    /// The address of the console, if the welcome page may link to it.
+    pub(crate) console_url: OnceLock<String>,
+    /// Unset if none is declared.
+    pub(crate) roots: OnceLock<Roots>,
+    read_settings: OnceLock<(ResponseLimit, Compat)>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) settings: Settings,
+    pub(crate) shutdown: ShutdownSignal,
+    pub(crate) damaged_streams: DamagedStreams,
+    pub(crate) read_cache: ReadCache,
+    pub(crate) subscriber_groups: SubscriberGroups,
+    pub(crate) request_metrics: RequestMetrics,
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) cors: Cors,
+    pub(crate) public_url: Option<PublicUrl>,
+    jitter: RandomState,
+    jitter_counter: AtomicU64,
+}
+
+/// The handle on [`App`] that handlers get.
+pub(crate) type Shared = Arc<App>;
+
+impl Deref for App {
+    type Target = Common;
+
+    fn deref(&self) -> &Common {
+        &self.common
+    }
+}
+
+impl App {
+    pub(crate) fn new(
+        streams: Arc<dyn Streams>,
+        clock: Arc<dyn Clock>,
+        settings: Settings,
+        shutdown: ShutdownSignal,
+        gate: Arc<Gate>,
+    ) -> Shared {
+        let common = Common {
+            read_cache: ReadCache::new(Arc::clone(&streams), Arc::clone(&gate.responses)),
+            subscriber_groups: SubscriberGroups::new(),
+            all_streams: Arc::clone(&streams),
+            all_subscriptions: OnceLock::new(),
+            damaged_streams: DamagedStreams::new(),
+            on_admin_port: OnceLock::new(),
+            console_url: OnceLock::new(),
+            roots: OnceLock::new(),
+            read_settings: OnceLock::new(),
+            token_lease: OnceLock::new(),
+            clock,
+            shutdown,
+            request_metrics: RequestMetrics::default(),
+            gate,
+            // [`Settings::validate`] has refused invalid values.
+            cors: Cors::parse(&settings.cors_allow_origin).unwrap_or(Cors::Only(Vec::new())),
+            public_url: PublicUrl::parse(&settings.public_url),
+            settings,
+            jitter: RandomState::new(),
+            jitter_counter: AtomicU64::new(0),
+        };
+        Arc::new(Self {
+            streams,
+            session: None,
+            common: Arc::new(common),
+        })
+    }
+
+    /// The state for a request with this login. It reaches the streams only through a [`Guard`].
+    pub(crate) fn for_session(&self, session: Session) -> Shared {
+        let session = Arc::new(session);
+        let guard = Guard {
+            streams: Arc::clone(&self.all_streams),
+            session: Arc::clone(&session),
+        };
+        Arc::new(Self {
+            streams: Arc::new(guard),
+            session: Some(session),
+            common: Arc::clone(&self.common),
+        })
+    }
+
+    /// Unguarded state, for a task that serves several clients. Each client has its own login, and leaves when that ends.
+    pub(crate) fn without_session(&self) -> Shared {
+        Arc::new(Self {
+            streams: Arc::clone(&self.all_streams),
+            session: None,
+            common: Arc::clone(&self.common),
+        })
+    }
+
+    /// The state for the rest of a response whose extent the guard has admitted. It stays valid after the login expires,
+    /// or a slow client with short-lived logins could never finish. A revocation ends it. The token lease is not
+    /// needed here: all of the data was stored before [`App::confirm_login`] let the headers pass.
+    pub(crate) fn for_admitted_read(&self) -> Result<Shared, Fault> {
+        if self.session.as_ref().is_some_and(|session| session.is_revoked()) {
+            return Err(Fault::LoginNeeded);
+        }
+        Ok(self.without_session())
+    }
+
+    /// Whether the login has ended only because it has expired.
+    pub(crate) fn login_has_expired(&self) -> bool {
+        self.session
+            .as_ref()
+            .is_some_and(|session| session.has_ended() && !session.is_revoked())
+    }
+
+    /// The subscriptions that the request's login may access. `None` where they are not served.
+    pub(crate) fn subscriptions(&self) -> Option<Arc<dyn Subscriptions>> {
+        let subscriptions = Arc::clone(self.all_subscriptions.get()?);
+        Some(match &self.session {
+            None => subscriptions,
+            Some(session) => Arc::new(SubscriptionGuard {
+                subscriptions,
+                session: Arc::clone(session),
+            }),
+        })
+    }
+
+    /// Checks the permissions for a create before its body arrives. The create itself checks them again.
+    pub(crate) fn check_create(&self, name: &StreamName, create: &Create) -> Result<(), Fault> {
+        match self.session() {
+            Some(session) => guard::check_create(session, name, create),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the permission for an append before its body arrives.
+    pub(crate) fn check_append(&self, name: &StreamName) -> Result<(), Fault> {
+        match self.session() {
+            Some(session) => guard::check_append(session, name),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the permission for a trim before its body arrives.
+    pub(crate) fn check_delete(&self, name: &StreamName) -> Result<(), Fault> {
+        match self.session() {
+            Some(session) => guard::check_delete(session, name),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the permission for an operation on a subscription before its body arrives.
+    pub(crate) fn check_subscribe(&self, id: &str) -> Result<(), Fault> {
+        match self.session() {
+            Some(session) => session.require(Right::Subscribe, id),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses a client that is beyond its byte limit, before any work is done for it.
+    pub(crate) fn check_bytes(&self) -> Result<(), Fault> {
+        match self.session() {
+            Some(session) => session.check_bytes(),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the login still holds, by tokens that are recent enough. Data may be sent only if this succeeds after it
+    /// was read: the process may have been paused at any point before.
+    pub(crate) async fn confirm_login(&self) -> Result<(), Fault> {
+        let Some(session) = self.session() else { return Ok(()) };
+        if let Some(lease) = self.token_lease.get() {
+            lease.covers(session.login()).await?;
+        }
+        session.check()
+    }
+
+    /// The state of another front end with the same streams and gate.
+    pub(crate) fn sibling(&self, settings: Settings) -> Shared {
+        let streams = Arc::clone(&self.all_streams);
+        let gate = Arc::clone(&self.gate);
+        Self::new(streams, Arc::clone(&self.clock), settings, self.shutdown.clone(), gate)
+    }
+
+    /// Limits for the request's body.
+    pub(crate) fn body_limits(&self) -> BodyLimits<'_> {
+        BodyLimits {
+            max_bytes: self.settings.max_body_bytes,
+            idle_timeout: self.settings.request_timeout,
+            pool: &self.gate.bodies,
+            session: self.session(),
+            shutdown: &self.shutdown,
+        }
+    }
+
+    /// The request's login. `None` without logins and limits.
+    pub(crate) fn session(&self) -> Option<&Session> {
+        self.session.as_deref()
+    }
+
+    /// Counts the creation of a subscription, and refuses it beyond the limit.
+    pub(crate) fn spend_create(&self) -> Result<(), Fault> {
+        match self.session() {
+            Some(session) => session.spend(Use::Create),
+            None => Ok(()),
+        }
+    }
+
+    /// Counts the messages of a response, once per request, and refuses them beyond the limit. Their size is unknown before
+    /// the read.
+    pub(crate) fn spend(&self, bytes: u64) -> Result<(), Fault> {
+        match self.session() {
+            Some(session) => session.spend(Use::Bytes(bytes)),
+            None => Ok(()),
+        }
+    }
+
+    /// Counts messages that the client gets in any case.
+    pub(crate) fn charge(&self, bytes: u64) {
+        if let Some(session) = &self.session {
+            session.charge(bytes);
+        }
+    }
+
+    /// How long the client has to wait until it may read again.
+    pub(crate) fn read_delay(&self) -> Duration {
+        let session = self.session.as_ref();
+        session.map_or(Duration::ZERO, |session| session.read_delay())
+    }
+
+    /// Whether a live read has to end: the server shuts down, or the login has ended.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.shutdown.has_fired() || self.session.as_ref().is_some_and(|session| session.has_ended())
+    }
+
+    /// Returns when [`App::has_ended`] is true.
+    pub(crate) fn ended(&self) -> impl Future<Output = ()> + Send + 'static {
+        let shutdown = self.shutdown.clone();
+        let session = self.session.clone();
+        async move {
+            match session {
+                None => shutdown.fired().await,
+                Some(session) => tokio::select! {
+                    () = shutdown.fired() => {}
+                    () = session.ended() => {}
+                },
+            }
+        }
+    }
+}
+
+impl Common {
+    /// Sets how reads are served. Only the first call has an effect.
+    pub(crate) fn serve_reads(&self, limit: ResponseLimit, compat: Compat) {
+        let _ = self.read_settings.set((limit, compat));
+    }
+
+    pub(crate) fn response_limit(&self) -> ResponseLimit {
+        let (limit, _) = self.read_settings.get().copied().unwrap_or_default();
+        limit
+    }
+
+    pub(crate) fn compat(&self) -> Compat {
+        let (_, compat) = self.read_settings.get().copied().unwrap_or_default();
+        compat
+    }
+
+    /// Serves these subscriptions. Only the first call has an effect.
+    pub(crate) fn serve_subscriptions(&self, subscriptions: Arc<dyn Subscriptions>) {
+        let _ = self.all_subscriptions.set(subscriptions);
+    }
+
+    /// The absolute URL of a path as the request's client sees it.
+    pub(crate) fn absolute_url(&self, request: &Parts, path: &str) -> String {
+        absolute_url(self.public_url.as_ref(), self.settings.scheme(), request, path)
+    }
+
+    /// The cursor for a live response that is sent now (protocol section 10.1).
+    pub(crate) fn cursor(&self, client: Option<u64>) -> u64 {
+        let now = self.clock.now();
+        let draw = self.jitter_counter.fetch_add(1, Ordering::Relaxed);
+        cursor::next(now, client, self.jitter.hash_one((now, draw)))
+    }
+}
