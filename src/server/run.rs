@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tower::util::BoxCloneService;
-use weir_budget::Pressure;
+use weir_budget::Governor;
 use weir_cluster::{
     Node, NodeOptions, OpenError, PeerListener, Platform, SharedSettings, StorageKind, Supervisor, SystemClock,
     Versions,
@@ -184,6 +184,7 @@ async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Send
     tracing::warn!(active = ?weir_mutant::chosen(), "this build has planted bugs");
     let mut signals = Signals::install(parent).map_err(|cause| RunError::Setup(cause.to_string()))?;
     let mut process = Process::prepare(config, mode)?;
+    Governor::install(config.pressure_bytes());
     let ports = Ports::bind(config, mode).await?;
     process.traces = Traces::start(&ports.advertised.peer);
     let client_url = config.client_url(&ports.advertised);
@@ -318,7 +319,8 @@ impl<'a> Process<'a> {
         );
         let router = self
             .observer("admin", admin::POLLED_PATHS)
-            .over(BoxCloneService::new(router));
+            .over(BoxCloneService::new(router))
+            .behind(self.config.trusted_proxies.clone());
         let limits = ConnectionLimits {
             max_connections: MAX_ADMIN_CONNECTIONS,
             header_timeout: self.config.header_timeout,
@@ -354,7 +356,6 @@ impl<'a> Process<'a> {
         let (network, peer_listener) = peer_tls::open(config, peer_listener)?;
         let mut options = node_options(config, mode, peer_listener, advertised);
         options.platform.network = network;
-        Pressure::new(config.pressure_bytes()).install();
         let options = options.with_memory(config.announce_memory());
         let options = options.with_shared_settings(self.shared_settings());
         let options = options.with_discover(config.discover.clone());
@@ -444,7 +445,10 @@ impl<'a> Process<'a> {
             tells_address: true,
         };
         let drain = Drain::default();
-        let service = self.observer("client", &[]).over(drain.over(front_end));
+        let service = self
+            .observer("client", &[])
+            .over(drain.over(front_end))
+            .behind(config.trusted_proxies.clone());
         let server = tokio::spawn(weir_http::serve_clients(
             listener,
             self.tls.clone(),

@@ -604,6 +604,13 @@ pub(crate) const KEYS: &[Key] = &[
         help: "The URL that clients use, if the server is behind a proxy",
     },
     Key {
+        name: "trusted_proxies",
+        scope: Scope::Node,
+        kind: Kind::Proxies,
+        default: "",
+        help: "The proxies whose X-Forwarded-For header gives the client's address, for limits and logs",
+    },
+    Key {
         name: "stream_roots",
         scope: Scope::Cluster,
         kind: Kind::Roots,

@@ -77,6 +77,8 @@ pub(crate) enum Kind {
     Origins,
     /// An address of a server, or nothing.
     PublicUrl,
+    /// Any number of IP addresses and networks.
+    Proxies,
     /// Directives of `tracing_subscriber`.
     LogFilter,
 }
@@ -123,6 +125,7 @@ impl Kind {
                 "'*' or an origin, such as https://example.org or https://*.example.org; comma-separated".to_owned()
             }
             Self::PublicUrl => "an address such as https://example.org/streams, or empty".to_owned(),
+            Self::Proxies => "IP addresses or networks, such as 10.0.0.7 or 10.1.0.0/16; comma-separated".to_owned(),
             Self::LogFilter => {
                 "off, error, warn, info, debug, trace, or directives such as info,weir_http=debug".to_owned()
             }
@@ -201,6 +204,11 @@ impl Kind {
                 let base = value.trim_end_matches('/').strip_suffix(weir_http::STREAM_ROOT);
                 Some(base.unwrap_or(value).to_owned())
             }
+            Self::Proxies => {
+                let value = value.strip_suffix(',').unwrap_or(value);
+                let is_proxy = |item: &str| !item.is_empty() && weir_http::TrustedProxies::parse(item).is_ok();
+                items(value).all(is_proxy).then(|| value.to_owned())
+            }
             Self::LogFilter => log_filter::read(value),
         }
     }
@@ -213,7 +221,7 @@ impl Kind {
                 units::float_to_integer(*number).map(|number| number.to_string())
             }
             (
-                Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates | Self::Roots,
+                Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates | Self::Roots | Self::Proxies,
                 ValueKind::Array(values),
             ) => {
                 let texts = values.iter().map(|value| match &value.kind {
@@ -236,7 +244,7 @@ impl Kind {
             Self::Integer { .. } | Self::Bytes { .. } => text
                 .parse()
                 .map_or_else(|_| toml::Value::from(text), toml::Value::Integer),
-            Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates | Self::Roots => {
+            Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates | Self::Roots | Self::Proxies => {
                 toml::Value::Array(items(text).map(toml::Value::from).collect())
             }
             _ => toml::Value::from(text),

@@ -5,7 +5,7 @@ use std::path::Path;
 use weir_auth::jwt::GrantTemplate;
 use weir_auth::secret::{HIDDEN, is_given_for_path};
 use weir_auth::{Grant, Grants};
-use weir_http::{Roots, STREAM_ROOT};
+use weir_http::{Roots, STREAM_ROOT, TrustedProxies};
 use weir_protocol::input;
 
 use crate::config::kind::{Kind, items};
@@ -30,10 +30,15 @@ pub(super) fn find(kind: &Kind, value: &str) -> Option<String> {
         Kind::FileOrUrl => key_set(value),
         Kind::Text => claim(value),
         Kind::PublicUrl => public_url(value),
+        Kind::Proxies => items(value).find_map(proxy),
         Kind::Origins => items(value).find_map(origin),
         Kind::Duration { min, .. } => duration(value, min.is_zero()),
         _ => None,
     }
+}
+
+fn proxy(text: &str) -> Option<String> {
+    TrustedProxies::parse(text).err().map(|error| error.to_string())
 }
 
 fn anonymous_grant(text: &str) -> Option<String> {
@@ -258,6 +263,9 @@ mod tests {
                 "write https://example.org",
             ),
             ("cors_allow_origin", "https://*.*.example.org", "at most one star"),
+            ("trusted_proxies", "10.0.0.7,proxy.example", "'proxy.example'"),
+            ("trusted_proxies", "10.0.0.7,0.0.0.0/0", "'0.0.0.0/0'"),
+            ("trusted_proxies", "10.0.0.7,,::1", "IP addresses or networks"),
             ("erase_within", "30", "30s for seconds"),
             ("erase_within", "never", "write 0s"),
             ("erase_within", "30M", "months or minutes"),
@@ -275,6 +283,7 @@ mod tests {
         for (key, value) in [
             ("stream_roots", "/acme/, teams/*, /my team/, v1/streams, 100%,"),
             ("auth_jwt_grants", "all:users/{https://example.org/id}"),
+            ("trusted_proxies", "10.0.0.7, ::1, fd00::/8,"),
             ("auth_jwks", "conf.d/keys.json"),
             ("auth_jwt_audience", "CN=weir,O=acme"),
             ("cors_allow_origin", "http://localhost:*,capacitor://localhost,"),

@@ -267,6 +267,8 @@ pub struct Config {
     cors_allow_origin: String,
     cache_control: weir_http::CacheControl,
     public_url: String,
+    #[serde(deserialize_with = "proxies")]
+    pub(crate) trusted_proxies: weir_http::TrustedProxies,
     webhook_networks: WebhookNetworks,
     #[serde(deserialize_with = "optional")]
     pub(crate) webhook_ca_file: Option<PathBuf>,
@@ -537,6 +539,11 @@ fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Er
 fn list_as_written<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     let text = String::deserialize(deserializer)?;
     Ok(kind::items(&text).map(ToOwned::to_owned).collect())
+}
+
+fn proxies<'de, D: Deserializer<'de>>(deserializer: D) -> Result<weir_http::TrustedProxies, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    weir_http::TrustedProxies::parse(&text).map_err(de::Error::custom)
 }
 
 fn length_of_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {

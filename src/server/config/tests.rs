@@ -159,6 +159,7 @@ fn every_key_can_be_set_in_every_layer() {
         "cache_control" => "private",
         "compat" => "reference",
         "public_url" => "https://example.org/streams",
+        "trusted_proxies" => "10.0.0.7,fd00::/8",
         "webhook_networks" => "private",
         "log_filter" => "warn,weir_http=debug",
         "log_format" => "json",
