@@ -41,9 +41,9 @@ mod examples;
 #[cfg(test)]
 mod harness;
 #[cfg(test)]
-mod memory;
-#[cfg(test)]
 mod machine;
+#[cfg(test)]
+mod memory;
 #[cfg(test)]
 mod package;
 #[cfg(test)]

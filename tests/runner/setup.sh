@@ -62,14 +62,34 @@ install_system_packages() {
 
 is_installed() { [ -e "$target/tools/$1-$3/.installed" ]; }
 
+# Moves this subshell into a temporary directory, and sets `apt` to a command with package lists of its own there.
+enter_private_apt() {
+    has apt-get && work=$(mktemp -d) && cd "$work" && mkdir -p lists/partial archives/partial || return
+    trap 'rm -rf "$work"' EXIT
+    apt=(apt-get -qq -o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work" -o APT::Sandbox::User=root)
+    "${apt[@]}" update
+}
+
+# Unpacks HAProxy and the libraries that the system lacks for it. Installing the package would start a service.
+unpack_haproxy() (
+    prefix=$target/tools/haproxy
+    enter_private_apt && mkdir -p "$prefix" "$runtimes" || exit
+    mapfile -t needed < <("${apt[@]}" install --simulate --no-install-recommends haproxy | awk '/^Inst lib/ { print $2 }')
+    "${apt[@]}" download haproxy "${needed[@]}" || exit
+    for package in *.deb; do
+        dpkg-deb --fsys-tarfile "$package" | tar -C "$prefix" --no-same-owner -x || exit
+    done
+    printf '#!/bin/bash\nLD_LIBRARY_PATH=%q exec %q "$@"\n' \
+        "$prefix/usr/lib/$machine-linux-gnu:$prefix/lib/$machine-linux-gnu" "$prefix/usr/sbin/haproxy" >"$runtimes/haproxy"
+    chmod +x "$runtimes/haproxy"
+)
+
+has_haproxy() { haproxy -v &>/dev/null; }
+
 # unpack_from_apt PROGRAM PACKAGES PREFIX: takes a program out of the first of the comma-separated packages that has it.
 # This needs no root, and starts no service, as installing the package might.
 unpack_from_apt() (
-    has apt-get || exit
-    work=$(mktemp -d) && cd "$work" && mkdir -p lists/partial "$3" || exit
-    trap 'rm -rf "$work"' EXIT
-    apt=(apt-get -qq -o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work" -o APT::Sandbox::User=root)
-    "${apt[@]}" update || exit
+    enter_private_apt && mkdir -p "$3" || exit
     for package in ${2//,/ }; do
         "${apt[@]}" download "$package" 2>/dev/null &&
             dpkg-deb --fsys-tarfile "$package"_*.deb | tar -C "$3" --no-same-owner -x "./usr/bin/$1" && exit
@@ -129,6 +149,7 @@ set_up_tests() {
         read -ra words <<<"$tool"
         is_installed "${words[@]}" || missing+=("${words[0]}-${words[2]}")
     done
+    has_haproxy || missing+=(haproxy)
     read -ra packages <<<"$(missing_system_packages)"
 
     echo "== to be installed"
@@ -146,6 +167,7 @@ set_up_tests() {
         read -ra words <<<"$tool"
         install_runtime "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will be skipped" >&2
     done
+    has_haproxy || unpack_haproxy || echo "warning: cannot install haproxy; tests that need it will be skipped" >&2
     has cc || fail "the build needs a C compiler"
     check_python
 }

@@ -1,0 +1,161 @@
+"""Runs a proxy with the manual's configuration in front of three nodes. Usage: main.py WEIR DIRECTORY PROXY"""
+
+import contextlib
+import re
+import signal
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+from launcher import Process, free_base_port, wait_until
+from load import CLIENT_ADDRESS, Load, succeeds
+
+WEIR, HOME, PROXY = map(Path, sys.argv[1:])
+MANUAL = Path(__file__).parents[2] / "src/docs/proxy.md"
+BASE_PORT = free_base_port(range(-1, 31))
+NODE_PORTS = [BASE_PORT, BASE_PORT + 10, BASE_PORT + 20]
+PROXY_PORT = BASE_PORT + 30
+CHECKS_HEALTH = PROXY.name == "haproxy"
+# Behind HAProxy nobody times out, so only the health check can free the clients of a frozen node.
+CLIENT_TIMEOUT_S = None if CHECKS_HEALTH else 3
+STREAMS = 4
+# A preflight needs no majority.
+PREFLIGHT = ("OPTIONS", "/v1/stream/any")
+
+thread_errors = []
+threading.excepthook = thread_errors.append
+
+
+def eventually(is_so, what):
+    wait_until(lambda: thread_errors or is_so(), what, poll_s=0.1)
+    if thread_errors:
+        raise thread_errors[0].exc_value
+
+
+def from_manual(language):
+    """The first block in this language, with the test's ports."""
+    text = re.search(f"```{language}\n(.*?)```", MANUAL.read_text(), re.DOTALL)[1]
+    text = re.sub(r"\b44\d\d\b", lambda port: str(int(port[0]) - 4437 + BASE_PORT), text)
+    return re.sub(r":?\b8080\b", f"127.0.0.1:{PROXY_PORT}", text)
+
+
+def start_node(port):
+    file = HOME / f"{port}.toml"
+    file.write_text(from_manual("toml"))
+    peers = ",".join(f"127.0.0.1:{other - 1}" for other in NODE_PORTS)
+    command = [WEIR, "serve", "--config", file, "--data-dir", HOME / str(port), "--nodes", peers, "--groups=3"]
+    command += [f"--listen=127.0.0.1:{port}", f"--admin-listen=127.0.0.1:{port + 2}"]
+    # Live reads outlast the test, so a proxy that buffers them delivers nothing.
+    command += [f"--peer-listen=127.0.0.1:{port - 1}", "--access-log=on", "--sse-max-duration=1h"]
+    return Process(command, HOME / f"{port}.log")
+
+
+def start_proxy():
+    file = HOME / "proxy.conf"
+    text = from_manual(PROXY.name)
+    if CHECKS_HEALTH:
+        file.write_text("global\n maxconn 200\n" + re.sub(r"(timeout (client|server)) \w+", r"\1 1h", text))
+        return Process([PROXY, "-db", "-f", file], HOME / "proxy.log")
+    paths = "".join(f"{kind}_temp_path {kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    file.write_text(f"daemon off; master_process off; pid pid; events {{}} http {{ access_log off; {paths} {text} }}")
+    return Process([PROXY, "-p", HOME, "-c", file, "-e", "stderr"], HOME / "proxy.log")
+
+
+def connections_to_nodes():
+    """The local address of each."""
+    targets = " or ".join(f"dst 127.0.0.1:{port}" for port in NODE_PORTS)
+    lines = subprocess.check_output(["ss", "-Htn", "state", "established", targets], text=True).splitlines()
+    return {line.split()[2] for line in lines}
+
+
+def reuses_connections():
+    """Whether a round of requests to all nodes leaves the same connections open as there were before."""
+    before = connections_to_nodes()
+    is_served = all(succeeds(PROXY_PORT, *PREFLIGHT) for _ in range(2 * len(NODE_PORTS)))
+    return is_served and len(before) >= len(NODE_PORTS) and connections_to_nodes() == before
+
+
+def find_in_logs(nodes, request_id):
+    """The node that has served a request, and the client's address in its access log."""
+
+    def matches():
+        pattern = rf'request_id="?{request_id}\b.* client="?([\d.]+)'
+        return [(node, client) for node in nodes for client in re.findall(pattern, node.log.read_text())]
+
+    eventually(matches, f"{request_id} in an access log")
+    return matches()[0]
+
+
+def check_addresses(nodes):
+    claimed = "127.0.0.9"
+
+    def logged(request_id, port, target, source):
+        headers = {"X-Request-Id": request_id, "X-Forwarded-For": claimed}
+        eventually(lambda: succeeds(port, *target, headers=headers, source=source), request_id)
+        return find_in_logs(nodes, request_id)[1]
+
+    assert logged("proxied", PROXY_PORT, PREFLIGHT, CLIENT_ADDRESS) == CLIENT_ADDRESS
+    for port, target in (BASE_PORT, PREFLIGHT), (BASE_PORT + 2, ("GET", "/v1/whoami")):
+        assert logged(f"trusted-{port}", port, target, "127.0.0.1") == claimed
+        assert logged(f"untrusted-{port}", port, target, CLIENT_ADDRESS) == CLIENT_ADDRESS
+
+
+def wait_for_messages(loads, count, when):
+    goals = {load: len(load.written) + count for load in loads}
+    eventually(lambda: all(len(load.received) >= goal for load, goal in goals.items()), f"new messages {when}")
+
+
+def check_frozen_node(nodes):
+    loads = [Load(PROXY_PORT, f"stream{number}", CLIENT_TIMEOUT_S) for number in range(STREAMS)]
+    eventually(lambda: all(succeeds(PROXY_PORT, "PUT", load.path) for load in loads), "the streams")
+    for load in loads:
+        load.start()
+    wait_for_messages(loads, 10, "before the freeze")
+    frozen, _ = find_in_logs(nodes, loads[0].read_id)
+    frozen.child.send_signal(signal.SIGSTOP)
+    wait_for_messages(loads, 20 if CHECKS_HEALTH else 4, "while a node is frozen")
+    frozen.child.send_signal(signal.SIGCONT)
+    wait_for_messages(loads, 10, "after the freeze")
+    for load in loads:
+        load.is_stopping = True
+    eventually(lambda: all(load.has_read_all for load in loads), "the ends of the streams")
+    for load in loads:
+        assert load.received == load.written, (load.received, load.written)
+
+
+def check_lost_majority(nodes, proxy):
+    def is_none_ready():
+        states = dict(re.findall(r"Server ready/(\w+) is (UP|DOWN)", proxy.log.read_text()))
+        return list(states.values()) == ["DOWN"] * len(nodes)
+
+    for node in nodes[1:]:
+        node.kill()
+    eventually(lambda: is_none_ready() and succeeds(PROXY_PORT, *PREFLIGHT), "a response of a node that is not ready")
+
+
+@contextlib.contextmanager
+def running(process):
+    try:
+        yield process
+    finally:
+        process.kill()
+        lines = process.log.read_text().splitlines(keepends=True)
+        sys.stderr.writelines(line for line in lines if "weir_http::access" not in line)
+
+
+def main():
+    with contextlib.ExitStack() as stack:
+        nodes = [stack.enter_context(running(start_node(port))) for port in NODE_PORTS]
+        for node in nodes:
+            node.wait_until_ready(node.urls()[1])
+        proxy = stack.enter_context(running(start_proxy()))
+        eventually(lambda: proxy.must_live() or reuses_connections(), "the proxy to reuse its connections")
+        check_addresses(nodes)
+        print("test: injecting a fault", file=sys.stderr)
+        check_frozen_node(nodes)
+        if CHECKS_HEALTH:
+            check_lost_majority(nodes, proxy)
+
+
+main()

@@ -1,0 +1,28 @@
+//! Runs the configurations of `src/docs/proxy.md` in front of three nodes. The Python beside this file does the work.
+
+use crate::harness::process::{BINARY, command, require};
+use crate::harness::program::run;
+use crate::harness::{scratch_on_tmpfs, tests_dir};
+
+#[test]
+fn nginx_delivers_despite_frozen_node() {
+    check("nginx");
+}
+
+#[test]
+fn haproxy_avoids_frozen_node() {
+    check("haproxy");
+}
+
+fn check(proxy: &str) {
+    require(&["ss"]);
+    let program = require(&[proxy, &format!("/usr/sbin/{proxy}")]);
+    let scratch = scratch_on_tmpfs();
+    let script = tests_dir().join("proxies/main.py");
+    run(command("python3")
+        .arg("-B")
+        .arg(script)
+        .arg(BINARY)
+        .arg(scratch.path())
+        .arg(program));
+}
