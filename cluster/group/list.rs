@@ -45,8 +45,11 @@ impl Group {
                 list: Some(list_to_pb(request, consistency)),
                 bytes: bytes as u64,
             };
-            list_response_from_pb(self.ask(Method::ListLevel, &request, READ_TIMEOUT).await?)
-                .map_err(|_| UNREACHABLE)?
+            list_response_from_pb(
+                self.ask_with(consistency, Method::ListLevel, &request, READ_TIMEOUT)
+                    .await?,
+            )
+            .map_err(|_| UNREACHABLE)?
         };
         self.with_failover(result, consistency, remote).await
     }
@@ -101,7 +104,9 @@ impl Group {
                 list: Some(list_to_pb(request, consistency)),
                 source: source.to_string(),
             };
-            let pb::ForkNamesReply { names } = self.ask(Method::ForkNames, &request, READ_TIMEOUT).await?;
+            let pb::ForkNamesReply { names } = self
+                .ask_with(consistency, Method::ForkNames, &request, READ_TIMEOUT)
+                .await?;
             names
                 .iter()
                 .map(|name| StreamName::new(name).map_err(|_| UNREACHABLE))

@@ -70,7 +70,9 @@ impl Group {
                 updated_at: updated_at.map(Timestamp::as_millis),
                 budget,
             };
-            let reply: pb::ListUpdatedReply = self.ask(Method::ListUpdated, &request, READ_TIMEOUT).await?;
+            let reply: pb::ListUpdatedReply = self
+                .ask_with(consistency, Method::ListUpdated, &request, READ_TIMEOUT)
+                .await?;
             let page = list_response_from_pb(reply.list.unwrap_or_default()).map_err(|_| UNREACHABLE)?;
             Ok((page.map_err(|ListError::Fault(fault)| fault)?, reply.scanned))
         };

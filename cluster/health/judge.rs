@@ -197,8 +197,8 @@ fn judge_links(facts: &Facts, broken: &[&PeerFacts], findings: &mut Findings) {
     }
 }
 
-/// Whether the nodes that this one cannot reach could serve most groups. They may be doing so, even if connections to them are
-/// refused: firewalls do that too. Of the two sides of a partition, at most one is in the minority.
+/// Whether the nodes that this one cannot reach could serve more groups than those that it can. They may be doing so, even if
+/// connections to them are refused: firewalls do that too. Of the two sides of a partition, at most one is in the minority.
 fn is_in_minority(facts: &Facts, has_lost_a_leader: bool) -> bool {
     let is_unreachable = |peer: &&PeerFacts| {
         if facts.had(Cause::NoMajority) {
@@ -208,10 +208,16 @@ fn is_in_minority(facts: &Facts, has_lost_a_leader: bool) -> bool {
         }
     };
     let unreachable = Vec::from_iter(facts.peers.iter().filter(is_unreachable).map(|peer| peer.node));
-    let is_theirs =
-        |nodes: &&Vec<u64>| nodes.iter().filter(|node| unreachable.contains(node)).count() * 2 > nodes.len();
-    let placements = &facts.local.placements;
-    placements.iter().filter(is_theirs).count() * 2 > placements.len()
+    let count_groups = |is_reachable: bool| {
+        let is_on_side = |node: &&u64| unreachable.contains(node) != is_reachable;
+        let has_majority = |nodes: &&Vec<u64>| nodes.iter().filter(is_on_side).count() * 2 > nodes.len();
+        facts.local.placements.iter().filter(has_majority).count()
+    };
+    let ours = count_groups(true);
+    let theirs = count_groups(false);
+    // Most nodes do not turn away the clients that they can serve, as the few others have more likely died.
+    let has_most_nodes = unreachable.len() * 2 <= facts.peers.len();
+    theirs > ours && (ours == 0 || !has_most_nodes)
 }
 
 /// Whether this node reaches `peer`, but not the other way round. Raft does not notice that, as a leader replicates over

@@ -222,6 +222,12 @@ fn only_replicas_count_for_a_majority() {
     assert_verdict(halves(&[[1, 2, 3], [2, 3, 4]]), HEALTHY);
     assert_verdict(halves(&[[1, 2, 3], [2, 3, 4], [1, 3, 4]]), "no-majority");
 
+    let placed = |facts: Facts, placements| facts.without_leader().with(|facts| facts.local.placements = placements);
+    let two_replicas = vec![vec![1, 2], vec![2, 3], vec![1, 3]];
+    assert_verdict(placed(healthy(3).cut(1, &[2, 3]), two_replicas), "no-majority");
+    let one_replica = vec![vec![3], vec![3], vec![2]];
+    assert_verdict(placed(healthy(3).cut(3, &[1, 2]), one_replica), HEALTHY);
+
     let shrunk = || {
         let drained = &[4, 5, 6, 7];
         let facts = healthy(7).cut(1, drained).cut(2, drained).cut(3, drained);
