@@ -8,7 +8,7 @@
 pub enum Kind {
     /// The connections of a port.
     Connections,
-    /// What uploads have added to the buffers of those. A buffer does not shrink when its request ends.
+    /// What uploads in progress have added to the buffers of those, before any handler could refuse them.
     Buffers,
     /// Live reads in flight. They last, so they must not take the places of other requests.
     LiveReads,
@@ -38,6 +38,8 @@ pub enum Kind {
     Encoders,
     /// The bodies of webhooks, whose receivers may take minutes.
     Webhooks,
+    /// Look-ups of the hosts of webhooks. Each takes one of the threads that the stores need too.
+    Lookups,
 }
 
 impl Kind {
@@ -59,7 +61,7 @@ impl Kind {
             Self::Responses => bytes("responses"),
             Self::Encoders => bytes("encoders"),
             Self::Webhooks => bytes("webhooks"),
-            Self::Appends | Self::GroupQueue => return None,
+            Self::Appends | Self::GroupQueue | Self::Lookups => return None,
         })
     }
 

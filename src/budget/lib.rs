@@ -40,5 +40,5 @@ pub use kind::Kind;
 pub use pool::{OverBudget, Pool};
 pub use pressure::Room;
 pub use reservation::{Reservation, hold};
-pub use rule::fair_share;
+pub use rule::{Holding, give_way};
 pub use scope::Held;

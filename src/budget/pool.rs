@@ -11,11 +11,14 @@ use tokio::sync::oneshot;
 use crate::account::{Client, PoolId};
 use crate::kind::Kind;
 use crate::reservation::Reservation;
-use crate::rule::{self, Demand, Size};
+use crate::rule::{self, Demand, Holding, Size};
 use crate::scope;
 
 /// A client is light with up to one part in so many of the limit.
 const LIGHT_PARTS: u64 = 8;
+
+/// An elastic pool may stay full for long, so its margin must last for dozens of clients.
+const ELASTIC_SUCCESSORS: u64 = 8;
 
 /// How far a release looks for a waiting client that fits. Thousands may wait.
 const MAX_PASSED_CLIENTS: usize = 16;
@@ -81,6 +84,7 @@ fn fixed_size(limit: u64, largest: u64) -> Size {
         light: limit / LIGHT_PARTS,
         largest,
         idle: limit / LIGHT_PARTS,
+        successors: 1,
     }
 }
 
@@ -108,6 +112,7 @@ impl Pool {
             light,
             largest: 0,
             idle: 0,
+            successors: ELASTIC_SUCCESSORS,
         };
         Self::of(kind, size, Some(Box::new(may_grow)))
     }
@@ -147,14 +152,21 @@ impl Pool {
         client.holdings().of(self.id)
     }
 
-    /// The [fair share](rule::fair_share) of the limit, if `newcomer` had `wanted` more. It looks at every account.
+    /// The client that must [give way](rule::give_way) if `newcomer` takes a place in a full pool. That may be the newcomer itself.
+    /// It looks at every account.
     #[must_use]
-    pub fn fair_share_with(&self, newcomer: &Client, wanted: u64) -> u64 {
-        let clients = Client::all();
-        let others = clients.iter().filter(|client| *client != newcomer);
-        let mut holdings = Vec::from_iter(others.map(|client| self.held_by(client)));
-        holdings.push(self.held_by(newcomer) + wanted);
-        rule::fair_share(holdings, self.size.limit)
+    pub fn giving_way_to(&self, newcomer: &Client) -> Option<Client> {
+        let others = Client::all().into_iter().filter(|client| client != newcomer);
+        let holdings = others.chain([newcomer.clone()]).map(|client| {
+            let own = self.held_by(&client) + u64::from(client == *newcomer);
+            Holding {
+                item: client,
+                amount: own,
+                own,
+            }
+        });
+        // The pool is full, whatever the accounts add up to while a reservation changes hands.
+        rule::give_way(holdings.collect(), 0).pop()
     }
 
     /// Reserves `amount` for the current client.

@@ -1,8 +1,8 @@
 //! The rule of fairness: any client may use what is free, and when it runs out, those that hold the most give way.
 //!
 //! - For new work, [`admits`] decides. Any client may fill a pool's limit. Beyond it lies a margin, which only light clients can
-//!   use. Each leaves as much of it free as it holds, so some is left for the next one.
-//! - Connections can also be taken back. [`fair_share`] says how much each client may keep then.
+//!   use. Each leaves at least as much of it free as it holds, so some is left for the next one.
+//! - Connections can also be taken back. [`give_way`] chooses them.
 
 /// The size of a pool.
 #[derive(Debug, Clone, Copy)]
@@ -15,6 +15,8 @@ pub(crate) struct Size {
     pub(crate) largest: u64,
     /// While no more than this is held, one reservation may have any size. So every one is possible at some time.
     pub(crate) idle: u64,
+    /// A client in the margin leaves room for so many others like itself, up to `light`.
+    pub(crate) successors: u64,
 }
 
 /// A client's wish for more of a pool.
@@ -60,23 +62,31 @@ pub(crate) fn admits(size: Size, demand: Demand) -> bool {
     }
     let has_had_the_limit = own_after > size.limit && demand.own > size.light;
     let is_light = own_after <= size.light_with_largest() && !has_had_the_limit;
-    let left_free = own_after.min(size.light);
+    let left_free = own_after.saturating_mul(size.successors).min(size.light);
     is_light && total_after.saturating_add(left_free) <= size.capacity()
 }
 
-/// The most that each client may keep, if their `holdings` must fit into `capacity`. What one does not need goes to the others.
+/// Something that can be taken back from a client.
+#[derive(Debug)]
+pub struct Holding<T> {
+    /// What it is.
+    pub item: T,
+    /// What taking it back would free.
+    pub amount: u64,
+    /// What its client holds up to and including this item, if it counts those first that it would rather keep.
+    pub own: u64,
+}
+
+/// What must go for the rest to fit into `capacity`. Among equals, the later one gives way.
 #[must_use]
-pub fn fair_share(mut holdings: Vec<u64>, capacity: u64) -> u64 {
-    holdings.sort_unstable();
-    let mut left = capacity;
-    for (served, held) in holdings.iter().enumerate() {
-        let equal_part = left / (holdings.len() - served) as u64;
-        if *held > equal_part {
-            return equal_part;
-        }
-        left -= held;
-    }
-    capacity
+pub fn give_way<T>(mut holdings: Vec<Holding<T>>, capacity: u64) -> Vec<T> {
+    holdings.sort_by_key(|holding| holding.own);
+    let mut total = 0;
+    let beyond = holdings.into_iter().skip_while(|holding| {
+        total += holding.amount;
+        total <= capacity
+    });
+    beyond.map(|holding| holding.item).collect()
 }
 
 #[cfg(test)]
@@ -90,6 +100,7 @@ mod tests {
             light: 10,
             largest: 40,
             idle: 10,
+            successors: 1,
         };
         for (case, wanted, own, others, is_behind_others, is_admitted) in [
             ("a sole client fills the limit", 1, 79, 0, false, true),
@@ -116,14 +127,20 @@ mod tests {
 
     #[test]
     fn heavy_clients_give_back_first() {
-        for (case, holdings, share) in [
-            ("all fit", vec![7, 3], 10),
-            ("a sole client keeps the capacity", vec![99], 10),
-            ("light clients keep all", vec![99, 1, 2], 7),
-            ("heavy clients keep equal parts", vec![99, 2, 5], 4),
-            ("in a crowd, nobody can count on any", vec![1; 11], 0),
+        // Each letter is a connection of that client, and four fit.
+        for (case, connections, closed) in [
+            ("all fit", "aaab", ""),
+            ("a sole client keeps the capacity", "aaaaaa", "aa"),
+            ("light clients keep all", "aaaabc", "aa"),
+            ("heavy clients keep equal parts", "aaaabbb", "aba"),
+            ("in a crowd, only the surplus goes", "abcde", "e"),
         ] {
-            assert_eq!(fair_share(holdings, 10), share, "{case}");
+            let holdings = connections.char_indices().map(|(index, client)| Holding {
+                item: client,
+                amount: 1,
+                own: connections[..=index].matches(client).count() as u64,
+            });
+            assert_eq!(String::from_iter(give_way(holdings.collect(), 4)), closed, "{case}");
         }
     }
 }

@@ -164,18 +164,18 @@ fn pressure_follows_the_threshold() {
 fn elastic_pool_that_cannot_grow_admits_only_light_clients() {
     let may_grow_to = Arc::new(AtomicU64::new(1000));
     let shared = Arc::clone(&may_grow_to);
-    let pool = Pool::elastic(Kind::Reads, 8, move |total| total <= shared.load(Ordering::Relaxed));
+    let pool = Pool::elastic(Kind::Reads, 72, move |total| total <= shared.load(Ordering::Relaxed));
     let mut greedy = fill(&pool, "greedy", 1);
     assert_eq!(greedy.len(), 1000);
     greedy[0].force(500);
     let light = ["a", "b", "c"].map(|client| fill(&pool, client, 1));
-    assert_eq!(light.map(|held| held.len()), [8, 4, 2]);
+    assert_eq!(light.map(|held| held.len()), [72, 8, 7]);
 
     may_grow_to.store(0, Ordering::Relaxed);
     greedy.truncate(100);
     assert!(fill(&pool, "greedy", 1).is_empty(), "it shrinks with each release");
     drop(greedy);
-    assert_eq!(fill(&pool, "greedy", 1).len(), 8);
+    assert_eq!(fill(&pool, "greedy", 1).len(), 72);
 }
 
 #[tokio::test]

@@ -1,18 +1,24 @@
 //! DNS resolution that checks every address of a host.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use hyper_util::client::legacy::connect::dns::Name;
 use tower::{BoxError, Service};
+use weir_budget::{Kind, Pool};
 use weir_subscription::{Networks, Refusal, Target};
 
 pub(crate) const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// With the pool's margin, this is less than the threads that reads leave to other blocking calls.
+const MAX_LOOKUPS: u64 = 32;
+
+static LOOKUPS: LazyLock<Arc<Pool>> = LazyLock::new(|| Pool::new(Kind::Lookups, MAX_LOOKUPS, 0));
 
 /// Resolves host names.
 #[async_trait]
@@ -28,9 +34,20 @@ pub struct SystemResolver;
 #[async_trait]
 impl Resolver for SystemResolver {
     async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        let addresses = tokio::net::lookup_host((host, 0)).await?;
+        let host = host.to_owned();
+        let addresses = look_up(move || (host, 0).to_socket_addrs()).await??;
         Ok(addresses.map(|address| address.ip()).collect())
     }
+}
+
+/// Runs a blocking look-up. It cannot be cancelled, so its place goes with it.
+async fn look_up<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    let place = LOOKUPS.reserve(1).await;
+    let task = tokio::task::spawn_blocking(move || {
+        let _place = place;
+        call()
+    });
+    Ok(task.await?)
 }
 
 /// A resolver that fails unless webhooks may reach all addresses of the host.
@@ -74,5 +91,28 @@ impl Service<Name> for CheckedResolver {
             let sockets = Vec::from_iter(addresses.into_iter().map(|ip| SocketAddr::from((ip, 0))));
             Ok(sockets.into_iter())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use weir_budget::Client;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn hanging_lookups_take_few_threads_and_leave_some_to_others() {
+        let slow = Client::named("slow");
+        let mut releases = Vec::new();
+        for _ in 0..2 * MAX_LOOKUPS {
+            let (release, hang) = mpsc::channel::<()>();
+            releases.push(release);
+            let lookup = slow.clone().run(look_up(move || hang.recv()));
+            assert!(tokio::time::timeout(Duration::from_millis(1), lookup).await.is_err());
+        }
+        assert_eq!(LOOKUPS.held_by(&slow), MAX_LOOKUPS);
+        Client::named("other").run(look_up(|| ())).await.unwrap();
     }
 }

@@ -69,6 +69,7 @@ VALUES = {
     "auth_jwt_grants": "read:public",
     "public_url": "https://example.org",
     "tier_url": "s3://bucket/a",
+    "trusted_proxies": "10.0.0.7",
     "zone": "a",
 }
 

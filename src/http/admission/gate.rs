@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use weir_auth::{Login, Right};
 use weir_budget::{Client, Governor, Kind, Pool, Reservation};
 
 use super::overload::Overload;
@@ -47,6 +48,7 @@ pub(crate) struct Applicant<'a> {
     pub(crate) work: Work,
     /// Whether it has not logged in, although others do. It displaces nobody then.
     pub(crate) is_stranger: bool,
+    pub(crate) login: Option<&'a Login>,
     pub(crate) connection: Option<&'a Arc<Connection>>,
 }
 
@@ -108,10 +110,13 @@ fn claim_connection(applicant: &Applicant<'_>) -> bool {
         return true;
     };
     let may_claim = !applicant.is_stranger || connection.is_admitted();
-    may_claim
-        && connection
-            .claim(applicant.client, applicant.work == Work::Write)
-            .is_ok()
+    let is_write = || applicant.work == Work::Write && applicant.login.is_none_or(may_write);
+    may_claim && connection.claim(applicant.client, is_write).is_ok()
+}
+
+fn may_write(login: &Login) -> bool {
+    let has = |right| !login.grants.ranges(right).is_empty();
+    has(Right::Append) || has(Right::Create)
 }
 
 #[cfg(test)]
@@ -130,6 +135,7 @@ mod tests {
             client: &Client::named(client),
             work,
             is_stranger: false,
+            login: None,
             connection: None,
         };
         (0..100_000).map_while(|_| gate.admit(&applicant).ok()).collect()
@@ -147,6 +153,7 @@ mod tests {
         let gate = gate(|| Some(128 << 20));
         let held = [Work::LiveRead, Work::Read, Work::Write].map(|work| fill(&gate, "proxy", work));
         assert_eq!(held.each_ref().map(Vec::len), [256; 3]);
-        assert!(!fill(&gate, "quiet", Work::LiveRead).is_empty());
+        let others = Vec::from_iter((0..30).map(|other| fill(&gate, &format!("user {other}"), Work::LiveRead)));
+        assert!(others.iter().all(|reads| !reads.is_empty()));
     }
 }

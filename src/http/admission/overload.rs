@@ -30,7 +30,7 @@ const LIGHT: u64 = 32;
 const GROWTH_PARTS: u64 = 4;
 
 /// An overload is forgotten when no append was timed for this long.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(5);
 
 pub(crate) struct Overload {
     appends: Arc<Pool>,
@@ -78,6 +78,7 @@ impl Admitted<'_> {
 /// Derives the limit from the appends that succeed.
 struct Meter {
     window_start: Instant,
+    last_success: Instant,
     completed: u64,
     slow: u64,
     slow_windows: u32,
@@ -88,6 +89,7 @@ impl Meter {
     fn new(now: Instant) -> Self {
         Self {
             window_start: now,
+            last_success: now,
             completed: 0,
             slow: 0,
             slow_windows: 0,
@@ -96,7 +98,7 @@ impl Meter {
     }
 
     fn is_outdated(&self, now: Instant) -> bool {
-        now - self.window_start >= FORGOTTEN_AFTER
+        now - self.last_success >= FORGOTTEN_AFTER
     }
 
     fn limit(&self, now: Instant) -> u64 {
@@ -104,11 +106,14 @@ impl Meter {
     }
 
     fn record(&mut self, began: Instant, now: Instant) {
-        if self.is_outdated(now) {
+        // Under overload, the next append has been waiting all along.
+        let has_drained = began > self.last_success && now - self.last_success > SLOW;
+        if has_drained || self.is_outdated(now) {
             *self = Self::new(now);
         } else if now - self.window_start >= SLOW {
             self.end_window(now);
         }
+        self.last_success = now;
         self.completed += 1;
         self.slow += u64::from(now - began > SLOW);
     }
@@ -147,6 +152,7 @@ mod tests {
                 &[(500, 0), (0, 0), (0, 0), (1500, 3), (500, 0)],
                 u64::MAX,
             ),
+            ("two pauses", &[(500, 2), (0, 0), (0, 0), (500, 2)], u64::MAX),
             ("overload", &[(400, 2), (400, 3)], 400),
             ("a very slow disk", &[(5, 2), (5, 2)], MIN_LIMIT),
             ("relief", &[(400, 2), (400, 3), (400, 0), (400, 0)], 625),

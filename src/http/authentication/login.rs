@@ -43,6 +43,13 @@ pub(crate) enum Caller {
 }
 
 impl Caller {
+    pub(crate) fn login(&self) -> Option<&Login> {
+        match self {
+            Self::Client(login) | Self::Producer(login) | Self::Bulk(login) => Some(login),
+            Self::Worker(_) | Self::Public | Self::Refused => None,
+        }
+    }
+
     /// The name of the caller's account.
     pub(crate) fn name(&self, address: &str) -> String {
         match self {

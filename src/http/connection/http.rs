@@ -1,6 +1,7 @@
 //! Serves HTTP/1.1 or HTTP/2 on one connection.
 
 use std::convert::Infallible;
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,13 +96,10 @@ where
         }
     }
 
-    /// The address of a connection's client, if requests are to carry it.
-    pub(super) fn client_address(&self, stream: &TcpStream) -> Option<IpAddr> {
-        if !self.limits.tells_address {
-            return None;
-        }
-        let address = stream.peer_addr().ok()?;
-        Some(address.ip())
+    /// The address of a connection's client, if requests are to carry it. Fails if the client has reset the connection.
+    pub(super) fn client_address(&self, stream: &TcpStream) -> io::Result<Option<IpAddr>> {
+        let address = stream.peer_addr()?;
+        Ok(self.limits.tells_address.then_some(address.ip()))
     }
 
     /// Serves one connection until it ends.

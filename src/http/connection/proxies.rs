@@ -112,7 +112,9 @@ mod tests {
             let mut request = Request::new(());
             *request.extensions_mut() = Peer::extensions(peer.parse().ok());
             for line in lines {
-                request.headers_mut().append(X_FORWARDED_FOR, line.parse().unwrap());
+                request
+                    .headers_mut()
+                    .append(X_FORWARDED_FOR, line.as_bytes().try_into().unwrap());
             }
             proxies.resolve(&mut request);
             let address = Peer::of(request.extensions()).unwrap().address.unwrap();

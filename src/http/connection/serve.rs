@@ -144,7 +144,10 @@ where
     }
 
     fn serve(&mut self, stream: TcpStream) {
-        let address = self.http.client_address(&stream);
+        // Its request may have waited through a long pause of this process, and its client has moved on.
+        let Ok(address) = self.http.client_address(&stream) else {
+            return;
+        };
         let Some(open) = self.table.open(Network::at(address).account()) else {
             return;
         };

@@ -1,13 +1,14 @@
 //! The open connections of a port, and which of them to close when there are too many.
 //!
 //! A connection counts for the client of its latest request, and before its first one for its address. One client may use the whole
-//! port. But in these cases, those beyond their [`fair_share`] lose the connections that they have used least recently:
+//! port. But in these cases, the clients with the most [give way](give_way), with the connections that they have used least recently:
 //!
 //! - At the maximum, when another client connects. A write also takes the place of a reader.
 //! - While memory is short, among the connections that wait for their clients. A connection waits if it has no request, or a
 //!   response that the client does not take.
 //! - While memory is critical, among the readers. They may have taken memory that caches and writes claim later, and they can resume.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +17,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use weir_budget::{Client, Governor, Kind, Memory, OverBudget, Pool, Reservation, fair_share};
+use weir_budget::{Client, Governor, Holding, Kind, Memory, OverBudget, Pool, Reservation, give_way};
 
 use super::backlog::Backlog;
 
@@ -88,6 +89,8 @@ struct ConnectionState {
     /// What large reads from the socket have added to its buffer.
     buffer: Reservation,
     requests: usize,
+    /// How many of those are not reads.
+    writes: usize,
     /// The memory of those that are reads.
     read_bytes: u64,
     /// When it was opened, or a request last began or ended.
@@ -150,6 +153,7 @@ impl ConnectionTable {
                 place: Reservation::of(client.clone(), &self.places),
                 buffer: Reservation::of(client, &self.buffers),
                 requests: 0,
+                writes: 0,
                 read_bytes: 0,
                 active_at: Instant::now(),
                 received_bytes: 0,
@@ -201,9 +205,9 @@ impl ConnectionTable {
         }
         if table.admitted.len() >= self.max_connections {
             let client = connection.client();
-            let mut displaced = self.beyond_fair_share(&table, &client);
+            let mut displaced = self.of_heaviest_client(&table, &client);
             if displaced.is_none() && is_write {
-                displaced = self.reader_to_displace(&table, &client);
+                displaced = self.giving_way_to_write(&table, &client);
             }
             let displaced = displaced.ok_or(TooManyConnections)?;
             table.displace(&displaced);
@@ -212,20 +216,20 @@ impl ConnectionTable {
         Ok(())
     }
 
-    /// A connection of a client that has more than its share, unless `newcomer` would have too.
-    fn beyond_fair_share(&self, table: &TableState, newcomer: &Client) -> Option<Arc<Connection>> {
-        let share = self.places.fair_share_with(newcomer, 1);
-        if self.places.held_by(newcomer) >= share {
-            return None;
-        }
-        let all = table.admitted.values();
-        least_used(all.filter(|other| other.state.lock().place.held_by_client() > share))
+    /// A connection of the client that has the most, unless `newcomer` would have as many.
+    fn of_heaviest_client(&self, table: &TableState, newcomer: &Client) -> Option<Arc<Connection>> {
+        let heaviest = self
+            .places
+            .giving_way_to(newcomer)
+            .filter(|client| client != newcomer)?;
+        least_used(table.admitted.values().filter(|other| other.client() == heaviest))
     }
 
-    /// A reader of the writer itself, or anybody's if readers leave no room for writes.
-    fn reader_to_displace(&self, table: &TableState, writer: &Client) -> Option<Arc<Connection>> {
-        let readers = || table.admitted.values().filter(|other| other.is_reader());
-        let own = least_used(readers().filter(|reader| reader.client() == *writer));
+    /// A connection without a write in flight: one of the writer itself, or anybody's reader if those leave no room for writes.
+    fn giving_way_to_write(&self, table: &TableState, writer: &Client) -> Option<Arc<Connection>> {
+        let not_writing = || table.admitted.values().filter(|other| other.state.lock().writes == 0);
+        let readers = || not_writing().filter(|other| other.is_reader());
+        let own = least_used(not_writing().filter(|other| other.client() == *writer));
         let max_readers = self.max_connections - self.max_connections / WRITER_PARTS;
         if own.is_none() && readers().count() > max_readers {
             return least_used(readers());
@@ -293,28 +297,21 @@ fn surplus<'a>(
     capacity: u64,
     cost: fn(&Connection) -> u64,
 ) -> Vec<Arc<Connection>> {
-    let mut candidates =
-        Vec::from_iter(candidates.map(|connection| (connection, connection.client(), cost(connection))));
-    let mut total: u64 = candidates.iter().map(|(.., cost)| cost).sum();
-    if total <= capacity {
-        return Vec::new();
+    let mut candidates = Vec::from_iter(candidates.map(|connection| (connection, connection.client())));
+    candidates.sort_by_cached_key(|(connection, _)| Reverse((connection.active_at(), connection.id)));
+    let mut of_clients = HashMap::<&str, u64>::new();
+    let mut holdings = Vec::with_capacity(candidates.len());
+    for (connection, client) in &candidates {
+        let amount = cost(connection);
+        let own = of_clients.entry(client.name()).or_default();
+        *own += amount;
+        holdings.push(Holding {
+            item: *connection,
+            amount,
+            own: *own,
+        });
     }
-    candidates.sort_by_cached_key(|(connection, ..)| connection.active_at());
-    let mut holdings = HashMap::<&str, u64>::new();
-    for (_, client, cost) in &candidates {
-        *holdings.entry(client.name()).or_default() += cost;
-    }
-    let share = fair_share(holdings.values().copied().collect(), capacity);
-    let mut surplus = Vec::new();
-    for (connection, client, cost) in &candidates {
-        let held = holdings.entry(client.name()).or_default();
-        if total > capacity && *held > share {
-            *held -= cost;
-            total -= cost;
-            surplus.push(Arc::clone(connection));
-        }
-    }
-    surplus
+    give_way(holdings, capacity).into_iter().cloned().collect()
 }
 
 impl Connection {
@@ -361,7 +358,11 @@ impl Connection {
     }
 
     /// Counts the connection for the client of its request, and admits it if it was beyond the maximum.
-    pub(crate) fn claim(self: &Arc<Self>, client: &Client, is_write: bool) -> Result<(), TooManyConnections> {
+    pub(crate) fn claim(
+        self: &Arc<Self>,
+        client: &Client,
+        is_write: impl FnOnce() -> bool,
+    ) -> Result<(), TooManyConnections> {
         let mut state = self.state.lock();
         if state.place.client() != client {
             state.place.transfer_to(client.clone());
@@ -371,12 +372,13 @@ impl Connection {
             return Ok(());
         }
         drop(state);
-        self.table.admit_excess(self, is_write)
+        self.table.admit_excess(self, is_write())
     }
 
     pub(super) fn begin_request(self: &Arc<Self>, read_bytes: u64) -> Busy {
         let mut state = self.state.lock();
         state.requests += 1;
+        state.writes += usize::from(read_bytes == 0);
         state.read_bytes += read_bytes;
         state.active_at = Instant::now();
         Busy {
@@ -395,7 +397,7 @@ impl Connection {
     pub(super) fn grow_buffer(&self, read_bytes: u64) -> Result<(), OverBudget> {
         let bytes = (2 * read_bytes).min(MAX_CONNECTION_BYTES);
         let buffer = &mut self.state.lock().buffer;
-        // Idle connections keep their buffers, and must not keep a client from its first upload.
+        // A cut may leave no response, so a client's only upload is left for the gate and the pool of bodies to refuse.
         if buffer.held_by_client() == buffer.amount() {
             buffer.force(bytes);
         }
@@ -449,6 +451,11 @@ impl Drop for Busy {
     fn drop(&mut self) {
         let mut state = self.connection.state.lock();
         state.requests -= 1;
+        state.writes -= usize::from(self.read_bytes == 0);
+        if state.requests == 0 {
+            // The buffer does not shrink, but the sweep counts it from here on.
+            state.buffer.force(0);
+        }
         state.read_bytes -= self.read_bytes;
         state.active_at = Instant::now();
     }

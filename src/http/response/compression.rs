@@ -39,9 +39,11 @@ pub(crate) async fn compress(pool: &Arc<Pool>, request: &HeaderMap, response: Re
     let Some(bytes) = compressor_bytes(request) else {
         return response;
     };
-    let Ok(compressor) = pool.try_reserve(bytes) else {
+    let mut compressor = Reservation::new(pool);
+    // Compression is optional, so a client leaves half of the pool to SSE events.
+    if compressor.held_by_client() + bytes > pool.limit() / 2 || compressor.resize(bytes).is_err() {
         return response;
-    };
+    }
     let response = response.map(|body| {
         Body::new(Compressible {
             body,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse as _, Response};
 use http::request::Parts;
-use http::{HeaderMap, StatusCode, Version};
+use http::{HeaderMap, Request, StatusCode, Version};
 use weir_auth::Login;
 use weir_budget::{Client, OverBudget};
 use weir_protocol::{Fault, headers};
@@ -111,6 +111,7 @@ impl FrontEnd {
             client,
             work: call.work(),
             is_stranger: self.logins.is_some() && matches!(caller, Err(_) | Ok(Caller::Public)),
+            login: caller.as_ref().ok().and_then(Caller::login),
             connection: Peer::of(&call.parts.extensions).map(|peer| &peer.connection),
         };
         let mut place = match self.app.gate.admit(&applicant) {
@@ -130,6 +131,8 @@ impl FrontEnd {
         if response.status().is_success() {
             return response;
         }
+        // Nothing counts the request's head while its refusal waits.
+        call.parts = Request::new(()).into_parts().0;
         Box::pin(self.paced(client, response)).await
     }
 
@@ -173,6 +176,7 @@ impl FrontEnd {
             Err(refusal) => {
                 // A failed login counts against a limit too. Beyond it, the client gets the limit's error.
                 open(Caller::Refused)?;
+                Incoming::new(parts, std::mem::take(body)).linger();
                 self.confirm_failed_login(logins, parts).await.map_err(refuse)?;
                 return Err(refusal);
             }

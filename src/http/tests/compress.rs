@@ -68,13 +68,13 @@ async fn exhausted_compressor_budget_skips_compression() {
     let name = "s".repeat(1000);
     front.create(&name, "text/plain", &long_text()).await;
     for (target, coding, most) in [
-        (path(&name), "zstd", 11),
-        (path(&name), "gzip", 36),
-        ("/v1/streams".to_owned(), "zstd", 11),
+        (path(&name), "zstd", 5),
+        (path(&name), "gzip", 18),
+        ("/v1/streams".to_owned(), "zstd", 5),
     ] {
         let accepted = [("accept-encoding", coding)];
         let mut unsent = Vec::new();
-        for _ in 0..40 {
+        for _ in 0..20 {
             unsent.push(front.start("GET", &target, &accepted, "").await);
         }
         let compressed = unsent

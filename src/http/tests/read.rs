@@ -165,9 +165,13 @@ async fn max_age_never_exceeds_stream_lifetime() {
             .send("PUT", &path("s"), &headers, "[100,101,102,103,104,105]")
             .await;
         assert_eq!(created.status, 201);
-        for live in ["", "&live=long-poll"] {
+        for (live, more) in [("", ""), ("&live=long-poll", ", no-transform")] {
             let response = front.get(&(at("s", 8) + live)).await;
-            assert_eq!(response.header("cache-control"), caching, "{lifetime}: {value}");
+            assert_eq!(
+                response.header("cache-control"),
+                [caching, more].concat(),
+                "{lifetime}: {value}"
+            );
         }
         front.send("DELETE", &path("s"), &[], "").await;
     }

@@ -380,7 +380,7 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Node,
         kind: Kind::Integer { min: 0, max: 1 << 32 },
         default: "0",
-        help: "The maximum number of client connections, beyond which clients get 503; 0 means as many as the open \
+        help: "The maximum number of client connections, beyond which a new one displaces another or gets 503; 0 means as many as the open \
          file limit allows",
     },
     Key {

@@ -22,7 +22,7 @@ async fn open(table: &Arc<ConnectionTable>, name: &str, count: usize) -> Vec<Ope
     for _ in 0..count {
         tokio::time::advance(Duration::from_millis(1)).await;
         let open = table.open(client("proxy")).unwrap();
-        open.0.claim(&client(name), false).unwrap();
+        open.0.claim(&client(name), || false).unwrap();
         all.push(open);
     }
     all
@@ -38,7 +38,7 @@ async fn claim_displaces_largest_client_until_shares_are_equal() {
     let table = table(6);
     let greedy = open(&table, "greedy", 6).await;
     let _busy = [0, 1, 2, 4].map(|index| greedy[index].0.begin_request(0));
-    let claim = |name| table.open(client("proxy")).unwrap().0.claim(&client(name), false);
+    let claim = |name| table.open(client("proxy")).unwrap().0.claim(&client(name), || false);
     assert_eq!(claim("greedy"), Err(TooManyConnections));
 
     let mut quiet = open(&table, "quiet", 2).await;
@@ -61,7 +61,7 @@ async fn silent_excess_connections_displace_only_their_own() {
     let quiet = table.open(client("another address")).unwrap();
     let silent = Vec::from_iter((0..MAX_EXCESS + 1).map(|_| table.open(client("proxy")).unwrap()));
     assert_eq!(closing(&silent), [0, 1]);
-    assert_eq!(quiet.0.claim(&client("quiet"), false), Ok(()));
+    assert_eq!(quiet.0.claim(&client("quiet"), || false), Ok(()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -72,7 +72,7 @@ async fn sweep_closes_oldest_idle_connections_of_largest_clients() {
     let grown = open(&table, "grown", 1).await;
     grown[0].0.record_received(1 << 20);
     let _busy = greedy[0].0.begin_request(0);
-    table.state.lock().sweep(8 * CONNECTION_BYTES);
+    table.state.lock().sweep(5 * CONNECTION_BYTES);
     let _just_in_time = greedy[1].0.begin_request(0);
     assert!(closing(&quiet).is_empty());
     assert_eq!(closing(&greedy), [2, 3, 4]);
@@ -107,22 +107,28 @@ async fn growth_of_buffers_counts_for_their_client() {
     let grown = greedy.iter().filter(grow).count() as u64;
     assert_eq!(grown, MIN_WAITING_BYTES / 2 / MAX_CONNECTION_BYTES);
     assert_eq!(quiet.iter().filter(grow).count(), 2);
-    greedy[0].0.claim(&client("quiet"), false).unwrap();
+    greedy[0].0.claim(&client("quiet"), || false).unwrap();
     assert_eq!(table.buffers.held_by(&client("quiet")), 3 * MAX_CONNECTION_BYTES);
+    drop(greedy[0].0.begin_request(0));
+    assert_eq!(table.buffers.held_by(&client("quiet")), 2 * MAX_CONNECTION_BYTES);
     drop((quiet, greedy));
     assert_eq!(table.buffers.used(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_displaces_a_reader_of_its_own_client() {
+async fn write_displaces_idle_connections_and_then_readers_of_its_own_client() {
     let table = table(3);
     let own = open(&table, "proxy", 3).await;
-    let _busy = [own[0].0.begin_request(0), own[1].0.begin_request(READ_BYTES)];
-    let new = [(); 2].map(|()| table.open(client("proxy")).unwrap());
-    assert_eq!(new[0].0.claim(&client("proxy"), false), Err(TooManyConnections));
-    assert_eq!(new[0].0.claim(&client("proxy"), true), Ok(()));
-    assert_eq!(closing(&own), [1]);
-    assert_eq!(new[1].0.claim(&client("proxy"), true), Err(TooManyConnections));
+    let _write = own[0].0.begin_request(0);
+    let _reads = [0, 1].map(|index| own[index].0.begin_request(READ_BYTES));
+    let new = [(); 3].map(|()| table.open(client("proxy")).unwrap());
+    let _writes = new.each_ref().map(|new| new.0.begin_request(0));
+    assert_eq!(new[0].0.claim(&client("proxy"), || false), Err(TooManyConnections));
+    for (new, displaced) in new.iter().zip([2, 1]) {
+        assert_eq!(new.0.claim(&client("proxy"), || true), Ok(()));
+        assert_eq!(closing(&own), [displaced]);
+    }
+    assert_eq!(new[2].0.claim(&client("proxy"), || true), Err(TooManyConnections));
 }
 
 #[tokio::test(start_paused = true)]
@@ -131,9 +137,10 @@ async fn crowd_of_readers_leaves_a_part_of_the_port_to_writes() {
     let pages = Vec::from_iter((0..16).map(|page| table.open(client(&format!("page {page}"))).unwrap()));
     let _reads = Vec::from_iter(pages.iter().map(|page| page.0.begin_request(READ_BYTES)));
     let writers = [(); 3].map(|()| table.open(client("proxy")).unwrap());
+    let _writes = writers.each_ref().map(|writer| writer.0.begin_request(0));
     let admitted = writers
         .each_ref()
-        .map(|writer| writer.0.claim(&client("backend"), true).is_ok());
+        .map(|writer| writer.0.claim(&client("backend"), || true).is_ok());
     assert_eq!(admitted, [true, true, false]);
     assert_eq!(closing(&pages).len(), 2);
 }
@@ -148,7 +155,7 @@ async fn shedding_closes_readers_of_largest_clients() {
     let _write = greedy[0].0.begin_request(0);
     let readers = quiet.iter().chain(&greedy[1..]).chain([&gateway[0]; 100]);
     let _reads = Vec::from_iter(readers.map(|open| open.0.begin_request(READ_BYTES)));
-    assert_eq!(table.state.lock().shed_readers(8 * (CONNECTION_BYTES + READ_BYTES)), 5);
+    assert_eq!(table.state.lock().shed_readers(5 * (CONNECTION_BYTES + READ_BYTES)), 5);
     assert!(closing(&quiet).is_empty() && closing(&greedy[..1]).is_empty());
     assert_eq!(closing(&gateway), [0]);
 }
