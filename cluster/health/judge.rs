@@ -192,13 +192,13 @@ fn judge_links(facts: &Facts, broken: &[&PeerFacts], findings: &mut Findings) {
     if is_in_minority(facts, has_lost_a_leader) {
         findings.not_ready(
             Cause::NoMajority,
-            "it cannot reach a majority of the replicas of most groups",
+            "it cannot reach a majority of the replicas of any group",
         );
     }
 }
 
-/// Whether the nodes that this one cannot reach could serve more groups than those that it can. They may be doing so, even if
-/// connections to them are refused: firewalls do that too. Of the two sides of a partition, at most one is in the minority.
+/// Whether this node can serve no group, while the nodes that it cannot reach could. They may be doing so, even if connections to them
+/// are refused: firewalls do that too. A node that can serve any group stays ready, as the others may have died.
 fn is_in_minority(facts: &Facts, has_lost_a_leader: bool) -> bool {
     let is_unreachable = |peer: &&PeerFacts| {
         if facts.had(Cause::NoMajority) {
@@ -208,16 +208,12 @@ fn is_in_minority(facts: &Facts, has_lost_a_leader: bool) -> bool {
         }
     };
     let unreachable = Vec::from_iter(facts.peers.iter().filter(is_unreachable).map(|peer| peer.node));
-    let count_groups = |is_reachable: bool| {
+    let has_a_group = |is_reachable: bool| {
         let is_on_side = |node: &&u64| unreachable.contains(node) != is_reachable;
-        let has_majority = |nodes: &&Vec<u64>| nodes.iter().filter(is_on_side).count() * 2 > nodes.len();
-        facts.local.placements.iter().filter(has_majority).count()
+        let mut placements = facts.local.placements.iter();
+        placements.any(|nodes| nodes.iter().filter(is_on_side).count() * 2 > nodes.len())
     };
-    let ours = count_groups(true);
-    let theirs = count_groups(false);
-    // Most nodes do not turn away the clients that they can serve, as the few others have more likely died.
-    let has_most_nodes = unreachable.len() * 2 <= facts.peers.len();
-    theirs > ours && (ours == 0 || !has_most_nodes)
+    !has_a_group(true) && has_a_group(false)
 }
 
 /// Whether this node reaches `peer`, but not the other way round. Raft does not notice that, as a leader replicates over

@@ -220,7 +220,7 @@ fn only_replicas_count_for_a_majority() {
     };
     assert_verdict(halves(&[[1, 3, 4]]), "no-majority");
     assert_verdict(halves(&[[1, 2, 3], [2, 3, 4]]), HEALTHY);
-    assert_verdict(halves(&[[1, 2, 3], [2, 3, 4], [1, 3, 4]]), "no-majority");
+    assert_verdict(halves(&[[1, 2, 3], [2, 3, 4], [1, 3, 4]]), HEALTHY);
 
     let placed = |facts: Facts, placements| facts.without_leader().with(|facts| facts.local.placements = placements);
     let two_replicas = vec![vec![1, 2], vec![2, 3], vec![1, 3]];

@@ -16,6 +16,8 @@ pub(crate) async fn three(partition: &Partition) -> (Vec<Place>, Vec<Node>, u64)
 /// As [`three`], with options for the node of each index.
 pub(crate) async fn three_with(wish: impl Fn(usize, &mut NodeOptions)) -> (Vec<Place>, Vec<Node>, u64) {
     let (mut places, addresses) = places(3).await;
+    // A node is sick only beside others that are quick.
+    places.iter_mut().for_each(Place::use_tmpfs);
     let (addresses, wish) = (&addresses, &wish);
     let opened = places.iter_mut().enumerate().map(|(index, place)| {
         place.open(move |options| {

@@ -82,6 +82,14 @@ impl Place {
         }
     }
 
+    /// Moves an unused place to a tmpfs, if there is a large one. On the disk that other tests write to, a sync can take a second.
+    pub(crate) fn use_tmpfs(&mut self) {
+        const TMPFS: &str = "/dev/shm";
+        if rustix::fs::statvfs(TMPFS).is_ok_and(|space| space.f_bavail * space.f_frsize >= 4 << 30) {
+            self.dir = tempfile::tempdir_in(TMPFS).unwrap();
+        }
+    }
+
     /// The node is about to be lost.
     pub(crate) fn expect_errors(&self) {
         self.alarms.expect_errors();

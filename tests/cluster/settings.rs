@@ -71,7 +71,7 @@ fn auth_is_turned_on_required_and_turned_off_node_by_node() {
     eventually("the secret differs", || {
         status(&cluster)["differing_settings"]["auth_token_file"] == "one secret on nodes 1, 2; another on node 3"
     });
-    assert_eq!(admin(&cluster, 2, "/readyz").0, 200);
+    eventually("it is ready all the same", || admin(&cluster, 2, "/readyz").0 == 200);
 
     declare(Injected::Fault);
     restart(&mut cluster, 2, &[]);

@@ -134,7 +134,10 @@ fn timeouts_hold_through_forks_splits_outages_and_restores() {
     [1, 2].into_iter().for_each(|node| cluster.pause(node));
     thread::sleep(Duration::from_secs(14));
     [1, 2].into_iter().for_each(|node| cluster.resume(node));
-    keep_all();
+    eventually("the node has its majority back", || {
+        keep_all();
+        send("GET", &format!("{}/readyz", cluster.admin_urls()[0]), &[], "").status() == 200
+    });
     urls.iter().for_each(|url| append(url, "b"));
     let backup = scratch();
     let backup = backup.path().join("backup");
