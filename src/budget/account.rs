@@ -7,6 +7,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::kind::Kind;
 
+/// An account with fewer entries keeps those that have fallen to zero, as the next request will need them again.
+const KEPT_ENTRIES: usize = 16;
+
 static ACCOUNTS: LazyLock<Mutex<HashMap<Arc<str>, Weak<Account>>>> = LazyLock::new(Mutex::default);
 
 static NODE: LazyLock<Client> = LazyLock::new(|| Client::named("this node"));
@@ -38,19 +41,25 @@ impl Holdings {
         entry.map_or(0, |(_, amount)| *amount)
     }
 
-    pub(crate) fn set(&mut self, pool: PoolId, amount: u64) {
-        match self.0.iter().position(|(id, _)| *id == pool) {
-            Some(index) if amount == 0 => {
-                self.0.swap_remove(index);
-            }
-            Some(index) => self.0[index].1 = amount,
-            None if amount == 0 => {}
-            None => self.0.push((pool, amount)),
+    /// The amount of a pool, to be changed.
+    pub(crate) fn entry(&mut self, pool: PoolId) -> &mut u64 {
+        let known = self.0.iter().position(|(id, _)| id.number == pool.number);
+        let index = known.unwrap_or_else(|| self.add(pool));
+        &mut self.0[index].1
+    }
+
+    #[cold]
+    fn add(&mut self, pool: PoolId) -> usize {
+        if self.0.len() >= KEPT_ENTRIES {
+            self.0.retain(|(_, amount)| *amount > 0);
         }
+        self.0.push((pool, 0));
+        self.0.len() - 1
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Kind, u64)> {
-        self.0.iter().map(|(id, amount)| (id.kind, *amount))
+        let held = self.0.iter().filter(|(_, amount)| *amount > 0);
+        held.map(|(id, amount)| (id.kind, *amount))
     }
 }
 

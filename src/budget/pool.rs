@@ -32,6 +32,7 @@ type MayGrow = Box<dyn Fn(u64) -> bool + Send + Sync>;
 pub struct Pool {
     id: PoolId,
     size: Size,
+    per_client: u64,
     /// Present if the pool is elastic.
     may_grow: Option<MayGrow>,
     /// Apart from `state`, as it refuses nothing. See [`Reservation::expect`].
@@ -122,6 +123,7 @@ impl Pool {
         Arc::new(Self {
             id: PoolId { number, kind },
             size,
+            per_client: size.per_client(),
             may_grow,
             expected: AtomicU64::new(0),
             state: Mutex::default(),
@@ -212,7 +214,7 @@ impl Pool {
     /// Changes a reservation, whatever the rule says.
     pub(crate) fn force(self: &Arc<Self>, client: &Client, before: u64, after: u64) {
         let mut state = self.state.lock();
-        self.enter(&mut state, client, before, after);
+        self.enter(&mut state, client.holdings().entry(self.id), before, after);
         // What is forced must not take the margin of an elastic pool.
         state.grown_to = state.held.min(state.grown_to + after.saturating_sub(before));
         if after < before && !state.waiting.is_empty() {
@@ -222,37 +224,38 @@ impl Pool {
 
     /// The only place where work is admitted. Replaces a reservation of `before` by one of `wanted`, if the rule allows it.
     fn admit(&self, state: &mut State, client: &Client, before: u64, wanted: u64, is_behind_others: bool) -> bool {
-        let held = self.held_by(client);
+        let mut holdings = client.holdings();
+        let held = holdings.entry(self.id);
         let demand = Demand {
             wanted,
-            own: held - before,
-            others: state.counted - held.min(self.size.per_client()),
+            own: *held - before,
+            others: state.counted - self.per_client.min(*held),
             is_behind_others,
         };
         let mut size = self.size;
         if self.may_grow.is_some() {
             size.limit = state.grown_to;
         }
-        if !rule::admits(size, demand) {
-            // Asked last, as it may have to measure.
-            let total = (state.held - before).saturating_add(wanted);
-            if !self.may_grow.as_ref().is_some_and(|may_grow| may_grow(total)) {
-                return false;
-            }
-            state.grown_to = total;
+        if rule::admits(size, demand) {
+            self.enter(state, held, before, wanted);
+            return true;
         }
-        self.enter(state, client, before, wanted);
+        // `may_grow` is asked last, as it may have to measure, and to report on all accounts.
+        drop(holdings);
+        let total = (state.held - before).saturating_add(wanted);
+        if !self.may_grow.as_ref().is_some_and(|may_grow| may_grow(total)) {
+            return false;
+        }
+        state.grown_to = total;
+        self.enter(state, client.holdings().entry(self.id), before, wanted);
         true
     }
 
-    /// Enters the change of a reservation in the pool and in its client's account.
-    fn enter(&self, state: &mut State, client: &Client, before: u64, after: u64) {
-        let mut holdings = client.holdings();
-        let held_before = holdings.of(self.id);
-        let held_after = held_before - before + after;
-        holdings.set(self.id, held_after);
-        let per_client = self.size.per_client();
-        state.counted = state.counted - held_before.min(per_client) + held_after.min(per_client);
+    /// Enters the change of a reservation in the pool, and in what its client has `held`.
+    fn enter(&self, state: &mut State, held: &mut u64, before: u64, after: u64) {
+        state.counted -= self.per_client.min(*held);
+        *held = *held - before + after;
+        state.counted += self.per_client.min(*held);
         state.held = state.held - before + after;
     }
 

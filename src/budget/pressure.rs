@@ -14,6 +14,10 @@ use tokio::time::{Instant, sleep, timeout};
 /// A measurement is used for this long. There is no timer, so an idle node measures nothing.
 const MAX_AGE: Duration = Duration::from_millis(10);
 
+/// Far below the threshold it is used for longer, as requests cannot take so much meanwhile.
+const MAX_AGE_FAR_BELOW: Duration = Duration::from_millis(250);
+const FAR_BELOW_BYTES: u64 = 2 << 30;
+
 /// How long a step waits for other work to free memory, before it asks to exceed the threshold.
 const PATIENCE: Duration = Duration::from_millis(100);
 
@@ -76,13 +80,21 @@ impl Pressure {
     pub(crate) fn used_bytes(&self) -> u64 {
         let mut last = self.last.lock();
         if let Some((at, bytes)) = *last
-            && at.elapsed() < MAX_AGE
+            && at.elapsed() < self.max_age(bytes)
         {
             return bytes;
         }
         let bytes = (self.measure)().unwrap_or(0);
         *last = Some((Instant::now(), bytes));
         bytes
+    }
+
+    fn max_age(&self, used_bytes: u64) -> Duration {
+        if used_bytes + FAR_BELOW_BYTES < self.threshold_bytes {
+            MAX_AGE_FAR_BELOW
+        } else {
+            MAX_AGE
+        }
     }
 
     pub(crate) async fn room_for(&self, bytes: u64) -> Room<'_> {

@@ -13,7 +13,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const OPTIONS_VARIABLE: &str = "_RJEM_MALLOC_CONF";
 
 /// On a busy machine, the runtime's pool grows to about a hundred threads. Their default caches would take 50 MiB.
-const SMALL_CACHES: &str = ",tcache_max:1024,tcache_nslots_small_max:20,narenas:2";
+const SMALL_CACHES: &str = ",tcache_max:1024,tcache_ncached_max:128-1024:20,tcache_gc_incr_bytes:1048576,narenas:2";
 
 /// For how many milliseconds the allocator may keep freed memory under this limit. `None`: its default of 10 s, in which a few
 /// large writes free more than a small container has.

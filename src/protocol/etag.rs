@@ -27,14 +27,19 @@ impl Incarnation {
         };
         (parsed.to_string() == text).then_some(parsed)
     }
+
+    /// Calls `use_text` with the same text as `Display` writes, at a fraction of the cost.
+    pub fn with_ascii<T>(self, use_text: impl FnOnce(&[u8]) -> T) -> T {
+        let mut text = [b'.'; 33];
+        let dot = digits::prepend::<16>(&mut text, self.created_at.as_millis()).len() - 1;
+        let start = digits::prepend::<16>(&mut text[..dot], self.id).len();
+        use_text(&text[start..])
+    }
 }
 
 impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = [b'.'; 33];
-        let dot = digits::prepend::<16>(&mut text, self.created_at.as_millis()).len() - 1;
-        let start = digits::prepend::<16>(&mut text[..dot], self.id).len();
-        digits::write(&text[start..], f)
+        self.with_ascii(|text| digits::write(text, f))
     }
 }
 

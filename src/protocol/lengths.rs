@@ -13,6 +13,19 @@ const CONTINUATION_BIT: u8 = 1 << BITS;
 /// Up to this size, the buffer's spare capacity costs less than shrinking it.
 const SHRINK_THRESHOLD_BYTES: usize = 4096;
 
+/// All lengths that take up to two bytes, packed. Most writes have one such message, and then allocate nothing for its length.
+static SHORT_LENGTHS: [[u8; 2]; 1 << (2 * BITS)] = {
+    let mut all = [[0; 2]; 1 << (2 * BITS)];
+    let mut length = 0;
+    while length < all.len() {
+        let high = (length >> BITS) as u8;
+        let continuation = if high > 0 { CONTINUATION_BIT } else { 0 };
+        all[length] = [length as u8 | continuation, high];
+        length += 1;
+    }
+    all
+};
+
 /// The stored length of each message, packed as protobuf packs a `repeated uint32`: seven bits to a byte, the lowest first.
 ///
 /// A write may have millions of messages. Packed once, their lengths are proposed, stored in the log and sent to other nodes
@@ -77,7 +90,21 @@ impl Lengths {
 
 impl FromIterator<u32> for Lengths {
     fn from_iter<I: IntoIterator<Item = u32>>(lengths: I) -> Self {
+        let mut lengths = lengths.into_iter().peekable();
+        let Some(first) = lengths.next() else {
+            return Self::default();
+        };
+        if lengths.peek().is_none()
+            && let Some(packed) = SHORT_LENGTHS.get(first as usize)
+        {
+            let bytes = 1 + usize::from(first >= u32::from(CONTINUATION_BIT));
+            return Self {
+                packed: Bytes::from_static(&packed[..bytes]),
+                count: 1,
+            };
+        }
         let mut packer = Packer::default();
+        packer.push(first);
         for length in lengths {
             packer.push(length);
         }
@@ -130,4 +157,18 @@ fn decode_next(rest: &mut &[u8]) -> Option<u32> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn single_length_is_packed_like_any_other() {
+        for length in 0..20_000 {
+            let mut packer = Packer::default();
+            packer.push(length);
+            assert_eq!(Lengths::from_iter([length]), packer.finish());
+        }
+    }
 }

@@ -67,14 +67,19 @@ impl Offset {
         }
         digits.parse().map(Self).map_err(|_| OffsetError)
     }
+
+    /// Calls `use_text` with the same text as `Display` writes, at a fraction of the cost.
+    pub fn with_ascii<T>(self, use_text: impl FnOnce(&[u8]) -> T) -> T {
+        let mut text = [b'0'; PREFIX.len() + DIGITS];
+        text[..PREFIX.len()].copy_from_slice(PREFIX.as_bytes());
+        crate::digits::prepend::<10>(&mut text, self.0);
+        use_text(&text)
+    }
 }
 
 impl fmt::Display for Offset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = [b'0'; PREFIX.len() + DIGITS];
-        text[..PREFIX.len()].copy_from_slice(PREFIX.as_bytes());
-        crate::digits::prepend::<10>(&mut text, self.0);
-        crate::digits::write(&text, f)
+        self.with_ascii(|text| crate::digits::write(text, f))
     }
 }
 

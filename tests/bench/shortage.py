@@ -25,7 +25,8 @@ from tenant_cluster import Cluster, Peak
 LIMIT_MIB = 256
 PLENTY_MIB = 65_536
 # What a node chooses in a container of that size (src/cli/allocator.rs). Not every machine lets a test make a cgroup.
-ALLOCATOR = {"_RJEM_MALLOC_CONF": "dirty_decay_ms:0,tcache_max:1024,tcache_nslots_small_max:20,narenas:2"}
+SMALL_CACHES = "tcache_max:1024,tcache_ncached_max:128-1024:20,tcache_gc_incr_bytes:1048576,narenas:2"
+ALLOCATOR = {"_RJEM_MALLOC_CONF": f"dirty_decay_ms:0,{SMALL_CACHES}"}
 # However slow the machine is, no timeout may free memory in place of the node's admission.
 NO_TIMEOUTS = ["--sse-max-duration=1h", "--header-timeout=1h", "--request-timeout=1h"]
 GREEDY_TENANTS = 2

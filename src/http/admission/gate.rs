@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use http::Extensions;
 use weir_auth::{Login, Right};
 use weir_budget::{Client, Governor, Kind, Pool, Reservation};
+use weir_protocol::Fault;
 
-use super::overload::Overload;
+use super::overload::{Admitted, Overload, WATCHED_FROM};
 use super::refusals::Refusals;
+use crate::connection::peer::Peer;
 use crate::connection::table::Connection;
 use crate::response::problem::{Code, Problem};
 use crate::response::reason::Reason;
@@ -28,7 +31,7 @@ pub(crate) struct Gate {
     writes: Arc<Pool>,
     pub(crate) bodies: Arc<Pool>,
     pub(crate) parsing: Arc<Pool>,
-    pub(crate) overload: Overload,
+    overload: Overload,
     pub(crate) responses: Arc<Pool>,
     pub(crate) encoders: Arc<Pool>,
     pub(crate) refusals: Refusals,
@@ -93,6 +96,15 @@ impl Gate {
                 .retry_later());
         }
         Ok(place)
+    }
+
+    /// Refuses an append if the node is overloaded. `None` while there are too few writes for that.
+    pub(crate) fn admit_append(&self, request: &Extensions) -> Result<Option<Admitted<'_>>, Fault> {
+        if self.writes.used() < WATCHED_FROM {
+            return Ok(None);
+        }
+        let has_left = || Peer::of(request).is_some_and(Peer::has_closed);
+        self.overload.admit(has_left).map(Some)
     }
 
     /// Records a refusal, and holds it back if its client retries without a pause.

@@ -20,8 +20,11 @@ const SLOW_WINDOWS: u32 = 2;
 /// So many appends at a time are always admitted. If they are slow, their number is not the cause.
 const MIN_LIMIT: u64 = 128;
 
-/// Appends are timed from so many at a time on, which the smallest limit allows.
-const TIMED_FROM: u64 = MIN_LIMIT * 3 / 4;
+/// A limit that has grown back to this is no sign of overload.
+const MAX_LIMIT: u64 = 1 << 16;
+
+/// Appends are counted and timed only beside so many other writes in flight. The smallest limit allows that.
+pub(super) const WATCHED_FROM: u64 = MIN_LIMIT * 3 / 4;
 
 /// A client with up to so many may use the margin.
 const LIGHT: u64 = 32;
@@ -40,7 +43,7 @@ pub(crate) struct Overload {
 /// An admitted append.
 pub(crate) struct Admitted<'a> {
     meter: &'a Mutex<Meter>,
-    began: Option<Instant>,
+    began: Instant,
     _place: Reservation,
 }
 
@@ -55,12 +58,18 @@ impl Overload {
         }
     }
 
-    /// Admits an append whose body has arrived.
-    pub(crate) fn admit(&self) -> Result<Admitted<'_>, Fault> {
+    /// Admits an append whose body has arrived. Under overload, one whose client `has_left` is refused: it has waited in the kernel
+    /// for too long, and serving it would make the next ones wait as long.
+    pub(super) fn admit(&self, has_left: impl FnOnce() -> bool) -> Result<Admitted<'_>, Fault> {
         let place = self.appends.try_reserve(1).map_err(|_| Fault::Overloaded)?;
+        let began = Instant::now();
+        let is_limited = self.meter.lock().limit(began) < MAX_LIMIT;
+        if is_limited && has_left() {
+            return Err(Fault::Overloaded);
+        }
         Ok(Admitted {
             meter: &self.meter,
-            began: (self.appends.used() >= TIMED_FROM).then(Instant::now),
+            began,
             _place: place,
         })
     }
@@ -69,9 +78,7 @@ impl Overload {
 impl Admitted<'_> {
     /// Records that the append is committed. A failure says nothing about the load: its group may lack a leader.
     pub(crate) fn succeed(self) {
-        if let Some(began) = self.began {
-            self.meter.lock().record(began, Instant::now());
-        }
+        self.meter.lock().record(self.began, Instant::now());
     }
 }
 
@@ -172,15 +179,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn overload_refuses_the_heavy_client_and_serves_a_light_one() {
         let overload = Overload::new();
-        let mut waiting = Vec::from_iter((0..4000).map(|_| overload.admit().unwrap()));
+        let mut waiting = Vec::from_iter((0..4000).map(|_| overload.admit(|| true).unwrap()));
         for _ in 0..4 {
             advance(SLOW).await;
             waiting.drain(..300).for_each(Admitted::succeed);
         }
-        assert!(overload.admit().is_err());
-        assert!(Client::named("quiet").run(async { overload.admit().is_ok() }).await);
+        assert!(overload.admit(|| false).is_err());
+        assert!(
+            Client::named("quiet")
+                .run(async { overload.admit(|| false).is_ok() })
+                .await
+        );
         waiting.truncate(299);
-        waiting.push(overload.admit().unwrap());
-        assert!(overload.admit().is_err());
+        assert!(overload.admit(|| true).is_err());
+        waiting.push(overload.admit(|| false).unwrap());
+        assert!(overload.admit(|| false).is_err());
     }
 }

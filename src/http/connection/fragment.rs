@@ -174,7 +174,7 @@ fn header_value<'a>(line: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     // No space may precede the colon, so its position rules out most other names without a comparison.
     let (start, rest) = line.split_at_checked(name.len())?;
     let value = rest.strip_prefix(b":")?;
-    start.eq_ignore_ascii_case(name).then_some(value)
+    (start == name || start.eq_ignore_ascii_case(name)).then_some(value)
 }
 
 fn chunk_size(line: &[u8]) -> Option<u64> {

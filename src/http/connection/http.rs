@@ -112,20 +112,20 @@ where
         let limits = self.limits;
         let io = GuardedIo::new(socket, Arc::clone(&open.0), limits.header_timeout, limits.stall_timeout);
         let peer = Arc::new(Peer::new(Arc::clone(&open.0), address));
-        let mut reader = Peer::new(Arc::clone(&open.0), address);
-        reader.half_close = Some(io.half_close());
-        reader.writer = io.writer();
-        let reader = Arc::new(reader);
+        let mut http_11 = Peer::new(Arc::clone(&open.0), address);
+        http_11.half_close = Some(io.half_close());
+        http_11.writer = io.writer();
+        let http_11 = Arc::new(http_11);
         let fragments = io.fragments();
         let arrival = io.arrival();
         let service = TowerToHyperService::new(self.service.clone());
         let request_arrival = Arc::clone(&arrival);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request_arrival.end();
-            let is_sole_read = request.method() == Method::GET && request.version() == Version::HTTP_11;
+            let is_http_11 = request.version() == Version::HTTP_11;
             request
                 .extensions_mut()
-                .insert(Arc::clone(if is_sole_read { &reader } else { &peer }));
+                .insert(Arc::clone(if is_http_11 { &http_11 } else { &peer }));
             fragments.mark(&mut request);
             let busy = peer.connection.begin_request(read_bytes(&request));
             let respond = |response: Response| response.map(|body| BusyBody { body, busy });

@@ -18,7 +18,7 @@ pub(crate) struct Peer {
     pub(crate) connection: Arc<Connection>,
     /// The client's address, if [`crate::ConnectionLimits::tells_address`] is set. A trusted proxy may have forwarded it.
     pub(crate) address: Option<IpAddr>,
-    /// Only for a read over HTTP/1.1, as is the next one.
+    /// Only over HTTP/1.1, as is the next one.
     pub(crate) half_close: Option<Arc<HalfClose>>,
     /// A handler may bypass hyper and write to the socket itself, if its response is the only one on the connection and is sent in
     /// chunks.
@@ -49,6 +49,11 @@ impl Peer {
             writer: self.writer.clone(),
             ..Self::new(Arc::clone(&self.connection), Some(address))
         }
+    }
+
+    /// Whether the client is known to have closed at least its sending side.
+    pub(crate) fn has_closed(&self) -> bool {
+        self.writer.as_ref().is_some_and(|socket| socket.is_at_end())
     }
 
     /// The account for requests that are told apart by their address alone.

@@ -90,10 +90,18 @@ impl SocketWriter {
     /// Whether the client has sent bytes that are still unread. This queries the kernel, as the runtime may not have
     /// polled the socket since they arrived.
     pub(crate) fn has_unread(&self) -> bool {
+        self.peek().is_ok_and(|bytes| bytes > 0)
+    }
+
+    /// Whether all that the client has sent is read, and it has closed its sending side.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.peek().is_ok_and(|bytes| bytes == 0)
+    }
+
+    fn peek(&self) -> io::Result<usize> {
         let mut byte = [MaybeUninit::uninit()];
         let inner = self.lock();
-        let peeked = SockRef::from(inner.half.as_ref()).peek(&mut byte);
-        peeked.is_ok_and(|bytes| bytes > 0)
+        SockRef::from(inner.half.as_ref()).peek(&mut byte)
     }
 
     /// Begins a wait of the client at `progress`. Broadcasts may write after hyper's next flush, which follows right after

@@ -205,7 +205,7 @@ impl ConnectionTable {
         }
         if table.admitted.len() >= self.max_connections {
             let client = connection.client();
-            let mut displaced = self.of_heaviest_client(&table, &client);
+            let mut displaced = self.of_heaviest_client(&table, &client, is_write);
             if displaced.is_none() && is_write {
                 displaced = self.giving_way_to_write(&table, &client);
             }
@@ -217,12 +217,18 @@ impl ConnectionTable {
     }
 
     /// A connection of the client that has the most, unless `newcomer` would have as many.
-    fn of_heaviest_client(&self, table: &TableState, newcomer: &Client) -> Option<Arc<Connection>> {
+    fn of_heaviest_client(&self, table: &TableState, newcomer: &Client, is_write: bool) -> Option<Arc<Connection>> {
         let heaviest = self
             .places
             .giving_way_to(newcomer)
             .filter(|client| client != newcomer)?;
-        least_used(table.admitted.values().filter(|other| other.client() == heaviest))
+        let only_readers = !is_write && table.readers().count() >= self.max_readers();
+        let theirs = table.admitted.values().filter(|other| other.client() == heaviest);
+        least_used(theirs.filter(|other| !only_readers || other.is_reader()))
+    }
+
+    fn max_readers(&self) -> usize {
+        self.max_connections - self.max_connections / WRITER_PARTS
     }
 
     /// A connection without a write in flight: one of the writer itself, or anybody's reader if those leave no room for writes.
@@ -230,8 +236,7 @@ impl ConnectionTable {
         let not_writing = || table.admitted.values().filter(|other| other.state.lock().writes == 0);
         let readers = || not_writing().filter(|other| other.is_reader());
         let own = least_used(not_writing().filter(|other| other.client() == *writer));
-        let max_readers = self.max_connections - self.max_connections / WRITER_PARTS;
-        if own.is_none() && readers().count() > max_readers {
+        if own.is_none() && readers().count() > self.max_readers() {
             return least_used(readers());
         }
         own
@@ -239,6 +244,10 @@ impl ConnectionTable {
 }
 
 impl TableState {
+    fn readers(&self) -> impl Iterator<Item = &Arc<Connection>> {
+        self.admitted.values().filter(|connection| connection.is_reader())
+    }
+
     fn admit(&mut self, connection: &Arc<Connection>) {
         self.excess.retain(|excess| excess.id != connection.id);
         self.admitted.insert(connection.id, Arc::clone(connection));
@@ -278,8 +287,7 @@ impl TableState {
 
     /// Closes connections with reads until the rest take `max_bytes`. Returns how many.
     fn shed_readers(&mut self, max_bytes: u64) -> usize {
-        let readers = self.admitted.values().filter(|connection| connection.is_reader());
-        let surplus = surplus(readers, max_bytes, Connection::bytes);
+        let surplus = surplus(self.readers(), max_bytes, Connection::bytes);
         surplus.iter().for_each(|connection| self.displace(connection));
         surplus.len()
     }

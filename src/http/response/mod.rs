@@ -28,7 +28,7 @@ pub(crate) mod reason;
 pub(crate) mod reserved;
 
 use std::cell::RefCell;
-use std::fmt::{Display, Write as _};
+use std::fmt::{self, Display, Write as _};
 
 use axum::body::Body;
 use axum::response::Response;
@@ -79,19 +79,27 @@ pub(crate) fn set(headers: &mut HeaderMap, name: &'static str, value: &impl Disp
 
 /// Sets `Stream-Next-Offset`.
 pub(crate) fn set_next_offset(headers: &mut HeaderMap, offset: Offset) {
-    insert(
-        headers,
-        const { HeaderName::from_static(headers::STREAM_NEXT_OFFSET) },
-        &offset,
-    );
+    let name = const { HeaderName::from_static(headers::STREAM_NEXT_OFFSET) };
+    offset.with_ascii(|text| insert_ascii(headers, name, text));
 }
 
 fn insert(headers: &mut HeaderMap, name: HeaderName, value: &impl Display) {
+    insert_written(headers, name, |texts| write!(texts, "{value}"));
+}
+
+fn insert_ascii(headers: &mut HeaderMap, name: HeaderName, text: &[u8]) {
+    insert_written(headers, name, |texts| {
+        texts.extend_from_slice(text);
+        Ok(())
+    });
+}
+
+fn insert_written(headers: &mut HeaderMap, name: HeaderName, write: impl FnOnce(&mut BytesMut) -> fmt::Result) {
     let text = TEXTS.with_borrow_mut(|texts| {
         if texts.capacity() < USUAL_TEXT_BYTES {
             *texts = BytesMut::with_capacity(TEXT_BLOCK_BYTES);
         }
-        let written = write!(texts, "{value}");
+        let written = write(texts);
         // Split off even after an error, so that a partial text does not precede the next value.
         let text = texts.split().freeze();
         written.is_ok().then_some(text)
@@ -119,11 +127,8 @@ pub(crate) fn set_content_type(headers: &mut HeaderMap, content_type: &ContentTy
 /// Sets `Stream-Incarnation`. Writes report none before cluster version 5.
 pub(crate) fn set_incarnation(headers: &mut HeaderMap, incarnation: Option<Incarnation>) {
     if let Some(incarnation) = incarnation {
-        insert(
-            headers,
-            const { HeaderName::from_static(headers::STREAM_INCARNATION) },
-            &incarnation,
-        );
+        let name = const { HeaderName::from_static(headers::STREAM_INCARNATION) };
+        incarnation.with_ascii(|text| insert_ascii(headers, name, text));
     }
 }
 

@@ -143,6 +143,10 @@ async fn crowd_of_readers_leaves_a_part_of_the_port_to_writes() {
         .map(|writer| writer.0.claim(&client("backend"), || true).is_ok());
     assert_eq!(admitted, [true, true, false]);
     assert_eq!(closing(&pages).len(), 2);
+    assert_eq!(
+        writers[2].0.claim(&client("new page"), || false),
+        Err(TooManyConnections)
+    );
 }
 
 #[tokio::test(start_paused = true)]

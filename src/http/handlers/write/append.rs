@@ -109,7 +109,11 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
     let closes_only = append.payload.is_empty();
     // A producer bounds its own batches, and the official one never retries a 429. A refused keep-alive may cost its stream.
     let may_refuse = append.producer.is_none() && !closes_only && !append.close;
-    let admitted = may_refuse.then(|| app.gate.overload.admit()).transpose()?;
+    let admitted = if may_refuse {
+        app.gate.admit_append(&parts.extensions)?
+    } else {
+        None
+    };
     let appended = app.streams.append_with(name, append, options).await?;
     if let Some(admitted) = admitted {
         admitted.succeed();

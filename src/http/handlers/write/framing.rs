@@ -9,6 +9,9 @@ use crate::request::{self, Fields, parse_integer};
 use crate::response::problem::{Code, Problem};
 use crate::state::{App, bodies};
 
+/// The length of a single message is not worth a change of the reservation.
+const UNCOUNTED_BYTES: u64 = 8;
+
 /// Splits a body into JSON values or by `Weir-Message-Lengths`, or makes it one message. The messages count against the budget
 /// until the last reference to them is dropped. That may be after the request ends, as a proposal outlives its client.
 pub(crate) async fn frame(
@@ -31,7 +34,9 @@ pub(crate) async fn frame(
     };
     // The body has arrived already, so it is no longer refused. The lengths of tiny messages add up to half its size, which
     // must not take the margin that other clients count on.
-    let _ = reservation.resize(payload.memory_bytes());
+    if payload.memory_bytes().abs_diff(reservation.amount()) > UNCOUNTED_BYTES {
+        let _ = reservation.resize(payload.memory_bytes());
+    }
     Ok(payload.held(|bytes| hold(bytes, reservation)))
 }
 
