@@ -1,14 +1,16 @@
 //! DNS resolution that checks every address of a host.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use hyper_util::client::legacy::connect::dns::Name;
+use tokio::sync::Semaphore;
 use tower::{BoxError, Service};
 use weir_budget::{Kind, Pool};
 use weir_subscription::{Networks, Refusal, Target};
@@ -17,6 +19,12 @@ pub(crate) const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// With the pool's margin, this is less than the threads that reads leave to other blocking calls.
 const MAX_LOOKUPS: u64 = 32;
+
+/// One host whose name server hangs must not take all look-ups of its tenant.
+const MAX_LOOKUPS_PER_HOST: usize = 2;
+
+/// The hosts that are being looked up.
+static HOSTS: Mutex<BTreeMap<String, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
 
 static LOOKUPS: LazyLock<Arc<Pool>> = LazyLock::new(|| Pool::new(Kind::Lookups, MAX_LOOKUPS, 0));
 
@@ -34,20 +42,28 @@ pub struct SystemResolver;
 #[async_trait]
 impl Resolver for SystemResolver {
     async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        let host = host.to_owned();
-        let addresses = look_up(move || (host, 0).to_socket_addrs()).await??;
+        let target = (host.to_owned(), 0);
+        let addresses = look_up(host, move || target.to_socket_addrs()).await??;
         Ok(addresses.map(|address| address.ip()).collect())
     }
 }
 
-/// Runs a blocking look-up. It cannot be cancelled, so its place goes with it.
-async fn look_up<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+/// Runs a blocking look-up. It cannot be cancelled, so its places go with it.
+async fn look_up<T: Send + 'static>(host: &str, call: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    let turn = turns_of(host).acquire_owned().await;
     let place = LOOKUPS.reserve(1).await;
     let task = tokio::task::spawn_blocking(move || {
-        let _place = place;
+        let _places = (turn, place);
         call()
     });
     Ok(task.await?)
+}
+
+fn turns_of(host: &str) -> Arc<Semaphore> {
+    let mut hosts = HOSTS.lock().unwrap_or_else(PoisonError::into_inner);
+    hosts.retain(|_, turns| Arc::strong_count(turns) > 1);
+    let turns = hosts.entry(host.to_owned());
+    Arc::clone(turns.or_insert_with(|| Arc::new(Semaphore::new(MAX_LOOKUPS_PER_HOST))))
 }
 
 /// A resolver that fails unless webhooks may reach all addresses of the host.
@@ -106,13 +122,16 @@ mod tests {
     async fn hanging_lookups_take_few_threads_and_leave_some_to_others() {
         let slow = Client::named("slow");
         let mut releases = Vec::new();
-        for _ in 0..2 * MAX_LOOKUPS {
-            let (release, hang) = mpsc::channel::<()>();
-            releases.push(release);
-            let lookup = slow.clone().run(look_up(move || hang.recv()));
-            assert!(tokio::time::timeout(Duration::from_millis(1), lookup).await.is_err());
+        for (hosts, threads) in [(1, MAX_LOOKUPS_PER_HOST as u64), (100, MAX_LOOKUPS)] {
+            for number in 0..100 {
+                let (release, hang) = mpsc::channel::<()>();
+                releases.push(release);
+                let host = (number % hosts).to_string();
+                let lookup = slow.clone().run(look_up(&host, move || hang.recv()));
+                assert!(tokio::time::timeout(Duration::from_millis(1), lookup).await.is_err());
+            }
+            assert_eq!(LOOKUPS.held_by(&slow), threads);
         }
-        assert_eq!(LOOKUPS.held_by(&slow), MAX_LOOKUPS);
-        Client::named("other").run(look_up(|| ())).await.unwrap();
+        Client::named("other").run(look_up("healthy", || ())).await.unwrap();
     }
 }

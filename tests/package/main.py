@@ -86,7 +86,8 @@ def check_deb(out, root):
 def check_build_settings(weir):
     """Builds outside the checkout get the allocator's options and the release profile."""
     sources = run(weir, "--version", _RJEM_MALLOC_CONF="confirm_conf:true")
-    assert 'variable malloc_conf): "tcache_gc_incr_bytes:1048576"' in sources, sources
+    options = (ROOT / "src/cli/malloc_conf.c").read_text().split('"')[1]
+    assert f'variable malloc_conf): "{options}"' in sources, sources
     workspace, crate = (
         tomllib.loads((ROOT / name).read_text()) for name in ("Cargo.toml", "src/cli/.cargo/config.toml")
     )

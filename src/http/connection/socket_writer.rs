@@ -93,9 +93,12 @@ impl SocketWriter {
         self.peek().is_ok_and(|bytes| bytes > 0)
     }
 
-    /// Whether all that the client has sent is read, and it has closed its sending side.
+    /// Whether all that the client has sent is read, and it has closed its sending side or reset the connection.
     pub(super) fn is_at_end(&self) -> bool {
-        self.peek().is_ok_and(|bytes| bytes == 0)
+        match self.peek() {
+            Ok(bytes) => bytes == 0,
+            Err(error) => error.kind() != io::ErrorKind::WouldBlock,
+        }
     }
 
     fn peek(&self) -> io::Result<usize> {

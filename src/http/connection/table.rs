@@ -3,7 +3,7 @@
 //! A connection counts for the client of its latest request, and before its first one for its address. One client may use the whole
 //! port. But in these cases, the clients with the most [give way](give_way), with the connections that they have used least recently:
 //!
-//! - At the maximum, when another client connects. A write also takes the place of a reader.
+//! - At the maximum, when another client connects. A write also takes the place of a reader, or of an unused connection.
 //! - While memory is short, among the connections that wait for their clients. A connection waits if it has no request, or a
 //!   response that the client does not take.
 //! - While memory is critical, among the readers. They may have taken memory that caches and writes claim later, and they can resume.
@@ -24,8 +24,11 @@ use super::backlog::Backlog;
 /// So many connections beyond the maximum stay open for a first request.
 const MAX_EXCESS: usize = 32;
 
-/// At the maximum, readers leave one part in so many of the connections to the writes of other clients.
-const WRITER_PARTS: usize = 8;
+/// A client is light with up to one part in so many of the connections. Its writes then outlast everybody's readers.
+const LIGHT_PARTS: usize = 8;
+
+/// A connection that has been without a request for less than this may be about to get the next one.
+const UNUSED_AFTER: Duration = Duration::from_secs(1);
 
 /// The memory of a new connection, and of one whose buffers have grown to their limit, in bytes.
 const CONNECTION_BYTES: u64 = Kind::Connections.unit_bytes();
@@ -205,7 +208,7 @@ impl ConnectionTable {
         }
         if table.admitted.len() >= self.max_connections {
             let client = connection.client();
-            let mut displaced = self.of_heaviest_client(&table, &client, is_write);
+            let mut displaced = self.of_heaviest_client(&table, &client);
             if displaced.is_none() && is_write {
                 displaced = self.giving_way_to_write(&table, &client);
             }
@@ -217,37 +220,32 @@ impl ConnectionTable {
     }
 
     /// A connection of the client that has the most, unless `newcomer` would have as many.
-    fn of_heaviest_client(&self, table: &TableState, newcomer: &Client, is_write: bool) -> Option<Arc<Connection>> {
+    fn of_heaviest_client(&self, table: &TableState, newcomer: &Client) -> Option<Arc<Connection>> {
         let heaviest = self
             .places
             .giving_way_to(newcomer)
             .filter(|client| client != newcomer)?;
-        let only_readers = !is_write && table.readers().count() >= self.max_readers();
+        let is_light = self.places.held_by(&heaviest) <= self.light();
         let theirs = table.admitted.values().filter(|other| other.client() == heaviest);
-        least_used(theirs.filter(|other| !only_readers || other.is_reader()))
+        least_used(theirs.filter(|other| !is_light || other.is_expendable()))
     }
 
-    fn max_readers(&self) -> usize {
-        self.max_connections - self.max_connections / WRITER_PARTS
-    }
-
-    /// A connection without a write in flight: one of the writer itself, or anybody's reader if those leave no room for writes.
+    /// An expendable connection of the writer itself, or anybody's if the writer is light.
     fn giving_way_to_write(&self, table: &TableState, writer: &Client) -> Option<Arc<Connection>> {
-        let not_writing = || table.admitted.values().filter(|other| other.state.lock().writes == 0);
-        let readers = || not_writing().filter(|other| other.is_reader());
-        let own = least_used(not_writing().filter(|other| other.client() == *writer));
-        if own.is_none() && readers().count() > self.max_readers() {
-            return least_used(readers());
+        let expendable = || table.admitted.values().filter(|other| other.is_expendable());
+        let own = least_used(expendable().filter(|other| other.client() == *writer));
+        if own.is_none() && self.places.held_by(writer) < self.light() {
+            return least_used(expendable());
         }
         own
+    }
+
+    fn light(&self) -> u64 {
+        (self.max_connections / LIGHT_PARTS) as u64
     }
 }
 
 impl TableState {
-    fn readers(&self) -> impl Iterator<Item = &Arc<Connection>> {
-        self.admitted.values().filter(|connection| connection.is_reader())
-    }
-
     fn admit(&mut self, connection: &Arc<Connection>) {
         self.excess.retain(|excess| excess.id != connection.id);
         self.admitted.insert(connection.id, Arc::clone(connection));
@@ -287,7 +285,8 @@ impl TableState {
 
     /// Closes connections with reads until the rest take `max_bytes`. Returns how many.
     fn shed_readers(&mut self, max_bytes: u64) -> usize {
-        let surplus = surplus(self.readers(), max_bytes, Connection::bytes);
+        let readers = self.admitted.values().filter(|connection| connection.is_reader());
+        let surplus = surplus(readers, max_bytes, Connection::bytes);
         surplus.iter().for_each(|connection| self.displace(connection));
         surplus.len()
     }
@@ -348,6 +347,12 @@ impl Connection {
 
     fn is_reader(&self) -> bool {
         self.state.lock().read_bytes > 0
+    }
+
+    /// Whether closing it leaves no write with an unknown outcome.
+    fn is_expendable(&self) -> bool {
+        let state = self.state.lock();
+        state.writes == 0 && (state.requests > 0 || state.active_at.elapsed() >= UNUSED_AFTER)
     }
 
     fn waits_for_client(&self) -> bool {

@@ -121,8 +121,8 @@ async fn write_displaces_idle_connections_and_then_readers_of_its_own_client() {
     let own = open(&table, "proxy", 3).await;
     let _write = own[0].0.begin_request(0);
     let _reads = [0, 1].map(|index| own[index].0.begin_request(READ_BYTES));
+    tokio::time::advance(UNUSED_AFTER).await;
     let new = [(); 3].map(|()| table.open(client("proxy")).unwrap());
-    let _writes = new.each_ref().map(|new| new.0.begin_request(0));
     assert_eq!(new[0].0.claim(&client("proxy"), || false), Err(TooManyConnections));
     for (new, displaced) in new.iter().zip([2, 1]) {
         assert_eq!(new.0.claim(&client("proxy"), || true), Ok(()));
@@ -135,7 +135,7 @@ async fn write_displaces_idle_connections_and_then_readers_of_its_own_client() {
 async fn crowd_of_readers_leaves_a_part_of_the_port_to_writes() {
     let table = table(16);
     let pages = Vec::from_iter((0..16).map(|page| table.open(client(&format!("page {page}"))).unwrap()));
-    let _reads = Vec::from_iter(pages.iter().map(|page| page.0.begin_request(READ_BYTES)));
+    let _reads = Vec::from_iter(pages[4..].iter().map(|page| page.0.begin_request(READ_BYTES)));
     let writers = [(); 3].map(|()| table.open(client("proxy")).unwrap());
     let _writes = writers.each_ref().map(|writer| writer.0.begin_request(0));
     let admitted = writers
