@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use hyper_util::client::legacy::connect::dns::Name;
 use tokio::sync::Semaphore;
 use tower::{BoxError, Service};
-use weir_budget::{Kind, Pool};
+use weir_budget::{Client, Kind, Pool};
 use weir_subscription::{Networks, Refusal, Target};
 
 pub(crate) const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,9 +21,9 @@ pub(crate) const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_LOOKUPS: u64 = 32;
 
 /// One host whose name server hangs must not take all look-ups of its tenant.
-const MAX_LOOKUPS_PER_HOST: usize = 2;
+const MAX_LOOKUPS_PER_HOST: usize = 8;
 
-/// The hosts that are being looked up.
+/// The hosts that are being looked up, each with the name of its client.
 static HOSTS: Mutex<BTreeMap<String, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
 
 static LOOKUPS: LazyLock<Arc<Pool>> = LazyLock::new(|| Pool::new(Kind::Lookups, MAX_LOOKUPS, 0));
@@ -62,7 +62,7 @@ async fn look_up<T: Send + 'static>(host: &str, call: impl FnOnce() -> T + Send 
 fn turns_of(host: &str) -> Arc<Semaphore> {
     let mut hosts = HOSTS.lock().unwrap_or_else(PoisonError::into_inner);
     hosts.retain(|_, turns| Arc::strong_count(turns) > 1);
-    let turns = hosts.entry(host.to_owned());
+    let turns = hosts.entry(format!("{host} {}", Client::current().name()));
     Arc::clone(turns.or_insert_with(|| Arc::new(Semaphore::new(MAX_LOOKUPS_PER_HOST))))
 }
 
@@ -113,8 +113,6 @@ impl Service<Name> for CheckedResolver {
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
-
-    use weir_budget::Client;
 
     use super::*;
 
