@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 from launcher import Process, free_base_port, wait_until
@@ -134,6 +135,27 @@ def check_lost_majority(nodes, proxy):
     eventually(lambda: is_none_ready() and succeeds(PROXY_PORT, *PREFLIGHT), "a response of a node that is not ready")
 
 
+def check_writes_are_sent_once(nodes):
+    """One node refuses connections, and the others die after they have received a request."""
+    received = []
+
+    class Dying(BaseHTTPRequestHandler):
+        def do_DELETE(self):
+            received.append(self.path)
+
+    for node in nodes:
+        node.kill()
+    for port in NODE_PORTS[1:]:
+        threading.Thread(target=HTTPServer(("127.0.0.1", port), Dying).serve_forever, daemon=True).start()
+    eventually(lambda: not connections_to_nodes(), "the end of the old connections")
+    # After this round trip, the proxy has seen them end too.
+    succeeds(PROXY_PORT, "DELETE", "/v1/stream/first")
+    received.clear()
+    paths = [f"/v1/stream/deleted{number}" for number in range(6)]
+    assert not any(succeeds(PROXY_PORT, "DELETE", path) for path in paths)
+    assert received == paths, received
+
+
 @contextlib.contextmanager
 def running(process):
     try:
@@ -156,6 +178,8 @@ def main():
         check_frozen_node(nodes)
         if CHECKS_HEALTH:
             check_lost_majority(nodes, proxy)
+        else:
+            check_writes_are_sent_once(nodes)
 
 
 main()
