@@ -1,30 +1,24 @@
 //! DNS resolution that checks every address of a host.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
+use std::thread;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use hyper_util::client::legacy::connect::dns::Name;
-use tokio::sync::Semaphore;
+use tokio::sync::oneshot;
 use tower::{BoxError, Service};
-use weir_budget::{Client, Kind, Pool};
+use weir_budget::{Kind, Pool};
 use weir_subscription::{Networks, Refusal, Target};
 
 pub(crate) const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// With the pool's margin, this is less than the threads that reads leave to other blocking calls.
-const MAX_LOOKUPS: u64 = 32;
-
-/// One host whose name server hangs must not take all look-ups of its tenant.
-const MAX_LOOKUPS_PER_HOST: usize = 8;
-
-/// The hosts that are being looked up, each with the name of its client.
-static HOSTS: Mutex<BTreeMap<String, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
+/// More than the webhooks that one tenant may have in flight, so that a host whose name server hangs holds up no other.
+const MAX_LOOKUPS: u64 = 512;
 
 static LOOKUPS: LazyLock<Arc<Pool>> = LazyLock::new(|| Pool::new(Kind::Lookups, MAX_LOOKUPS, 0));
 
@@ -43,27 +37,20 @@ pub struct SystemResolver;
 impl Resolver for SystemResolver {
     async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         let target = (host.to_owned(), 0);
-        let addresses = look_up(host, move || target.to_socket_addrs()).await??;
+        let addresses = look_up(move || target.to_socket_addrs()).await??;
         Ok(addresses.map(|address| address.ip()).collect())
     }
 }
 
-/// Runs a blocking look-up. It cannot be cancelled, so its places go with it.
-async fn look_up<T: Send + 'static>(host: &str, call: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    let turn = turns_of(host).acquire_owned().await;
+/// Runs a blocking look-up. It may hang and cannot be cancelled, so it must not take one of the threads that the stores need.
+async fn look_up<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     let place = LOOKUPS.reserve(1).await;
-    let task = tokio::task::spawn_blocking(move || {
-        let _places = (turn, place);
-        call()
-    });
-    Ok(task.await?)
-}
-
-fn turns_of(host: &str) -> Arc<Semaphore> {
-    let mut hosts = HOSTS.lock().unwrap_or_else(PoisonError::into_inner);
-    hosts.retain(|_, turns| Arc::strong_count(turns) > 1);
-    let turns = hosts.entry(format!("{host} {}", Client::current().name()));
-    Arc::clone(turns.or_insert_with(|| Arc::new(Semaphore::new(MAX_LOOKUPS_PER_HOST))))
+    let (done, result) = oneshot::channel();
+    thread::Builder::new().name("weir-dns".to_owned()).spawn(move || {
+        let _place = place;
+        let _ = done.send(call());
+    })?;
+    result.await.map_err(io::Error::other)
 }
 
 /// A resolver that fails unless webhooks may reach all addresses of the host.
@@ -114,22 +101,24 @@ impl Service<Name> for CheckedResolver {
 mod tests {
     use std::sync::mpsc;
 
+    use tokio::time::timeout;
+
     use super::*;
 
-    #[tokio::test]
-    async fn hanging_lookups_take_few_threads_and_leave_some_to_others() {
-        let slow = Client::named("slow");
-        let mut releases = Vec::new();
-        for (hosts, threads) in [(1, MAX_LOOKUPS_PER_HOST as u64), (100, MAX_LOOKUPS)] {
-            for number in 0..100 {
-                let (release, hang) = mpsc::channel::<()>();
-                releases.push(release);
-                let host = (number % hosts).to_string();
-                let lookup = slow.clone().run(look_up(&host, move || hang.recv()));
-                assert!(tokio::time::timeout(Duration::from_millis(1), lookup).await.is_err());
-            }
-            assert_eq!(LOOKUPS.held_by(&slow), threads);
-        }
-        Client::named("other").run(look_up("healthy", || ())).await.unwrap();
+    #[test]
+    fn hanging_lookup_takes_no_thread_of_the_runtime() {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.max_blocking_threads(1).enable_time();
+        builder.build().unwrap().block_on(async {
+            let (_release, hang) = mpsc::channel::<()>();
+            assert!(
+                timeout(Duration::from_millis(1), look_up(move || hang.recv()))
+                    .await
+                    .is_err()
+            );
+            assert!(LOOKUPS.used() > 0, "it counts until it ends");
+            let other = timeout(Duration::from_secs(60), tokio::task::spawn_blocking(|| ()));
+            assert!(other.await.is_ok());
+        });
     }
 }

@@ -29,6 +29,9 @@ use super::shutdown::ShutdownSignal;
 use super::socket::Socket;
 use super::table::{Connection, Open};
 
+/// Operators name it in `log_filter`, so it does not follow the module's path.
+const LOG_TARGET: &str = "weir_http::connection::serve";
+
 /// The most header fields in an HTTP/1.1 request.
 const MAX_HEADER_FIELDS: usize = 100;
 
@@ -136,15 +139,15 @@ where
         let connection = builder.serve_connection(TokioIo::new(io), service).into_owned();
         let abort = async move {
             tokio::select! {
-                () = closing(&open.0) => tracing::debug!("a connection gave way to others"),
-                () = open.0.backlog.stalled(limits.stall_timeout) => tracing::debug!("a client stopped reading"),
+                () = closing(&open.0) => tracing::debug!(target: LOG_TARGET, "a connection gave way to others"),
+                () = open.0.backlog.stalled(limits.stall_timeout) => tracing::debug!(target: LOG_TARGET, "a client stopped reading"),
             }
             drop(open);
         };
         let connection = drive(Box::pin(connection), self.shutdown.clone(), arrival, abort);
         async move {
             if let Some(Err(error)) = connection.await {
-                tracing::debug!(%error, "a connection broke");
+                tracing::debug!(target: LOG_TARGET, %error, "a connection broke");
             }
         }
     }

@@ -24,7 +24,7 @@ use super::backlog::Backlog;
 /// So many connections beyond the maximum stay open for a first request.
 const MAX_EXCESS: usize = 32;
 
-/// A client is light with up to one part in so many of the connections. Its writes then outlast everybody's readers.
+/// A client is light with up to one part in so many of the connections. Its writes may then displace anybody's readers.
 const LIGHT_PARTS: usize = 8;
 
 /// A connection that has been without a request for less than this may be about to get the next one.
@@ -225,23 +225,21 @@ impl ConnectionTable {
             .places
             .giving_way_to(newcomer)
             .filter(|client| client != newcomer)?;
-        let is_light = self.places.held_by(&heaviest) <= self.light();
+        // Writes outlast new readers, unless they could keep everybody else out.
+        let writing = table.admitted.values().filter(|other| !other.is_expendable());
+        let spares_writes = writing.count() <= self.max_connections / 2;
         let theirs = table.admitted.values().filter(|other| other.client() == heaviest);
-        least_used(theirs.filter(|other| !is_light || other.is_expendable()))
+        least_used(theirs.filter(|other| !spares_writes || other.is_expendable()))
     }
 
     /// An expendable connection of the writer itself, or anybody's if the writer is light.
     fn giving_way_to_write(&self, table: &TableState, writer: &Client) -> Option<Arc<Connection>> {
         let expendable = || table.admitted.values().filter(|other| other.is_expendable());
         let own = least_used(expendable().filter(|other| other.client() == *writer));
-        if own.is_none() && self.places.held_by(writer) < self.light() {
+        if own.is_none() && self.places.held_by(writer) < (self.max_connections / LIGHT_PARTS) as u64 {
             return least_used(expendable());
         }
         own
-    }
-
-    fn light(&self) -> u64 {
-        (self.max_connections / LIGHT_PARTS) as u64
     }
 }
 

@@ -3,6 +3,9 @@
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue};
 
+/// Operators name it in `log_filter`, so it does not follow the module's path.
+const LOG_TARGET: &str = "weir_http::bearer";
+
 /// Proxies refuse responses with large headers.
 const MAX_DESCRIPTION_CHARS: usize = 300;
 
@@ -32,7 +35,7 @@ impl Challenge {
     /// Logs a refusal at debug level, and returns the header's value.
     #[must_use]
     pub fn issue(self, reason: &str) -> HeaderValue {
-        tracing::debug!(challenge = ?self, reason, "authentication failed");
+        tracing::debug!(target: LOG_TARGET, challenge = ?self, reason, "authentication failed");
         let bare = HeaderValue::from_static("Bearer");
         let error = match self {
             Self::Missing => return bare,

@@ -180,3 +180,12 @@ async fn sweep_counts_size_of_untaken_piece() {
         assert_eq!(closing(&stalled).len(), closed);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn crowd_of_writers_gives_way_to_a_client_without_connections() {
+    let table = table(16);
+    let writers = Vec::from_iter((0..16).map(|writer| table.open(client(&format!("writer {}", writer / 2))).unwrap()));
+    let _writes = Vec::from_iter(writers.iter().map(|writer| writer.0.begin_request(0)));
+    open(&table, "quiet", 1).await;
+    assert_eq!(closing(&writers).len(), 1);
+}

@@ -17,6 +17,9 @@ use crate::response::chunks;
 use crate::response::compat::Compat;
 use crate::state::Shared;
 
+/// Operators name it in `log_filter`, so it does not follow the module's path.
+const LOG_TARGET: &str = "weir_http::catch_up::body";
+
 /// The pause before a response tries again to get memory for a chunk, or to read it.
 const CHUNK_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -74,7 +77,7 @@ pub(super) fn streamed(
     let pieces = stream::try_unfold(sender, |mut sender| async move {
         let pulled = sender.client.clone().run(sender.pull()).await;
         if let Err(error) = &pulled {
-            tracing::warn!(%error, stream = %sender.name, offset = %sender.position, "aborting a catch-up response");
+            tracing::warn!(target: LOG_TARGET, %error, stream = %sender.name, offset = %sender.position, "aborting a catch-up response");
         }
         pulled.map(|piece| piece.map(|piece| (piece, sender)))
     });
