@@ -38,7 +38,7 @@ pub enum Kind {
     Encoders,
     /// The bodies of webhooks, whose receivers may take minutes.
     Webhooks,
-    /// Look-ups of the hosts of webhooks. Each takes one of the threads that the stores need too.
+    /// Look-ups of the hosts of webhooks. Each takes a thread.
     Lookups,
 }
 

@@ -27,7 +27,7 @@ const MAX_EXCESS: usize = 32;
 /// A client is light with up to one part in so many of the connections. Its writes may then displace anybody's readers.
 const LIGHT_PARTS: usize = 8;
 
-/// A connection that has been without a request for less than this may be about to get the next one.
+/// A connection on which a request has begun or ended within this time may be about to get the next one.
 const UNUSED_AFTER: Duration = Duration::from_secs(1);
 
 /// The memory of a new connection, and of one whose buffers have grown to their limit, in bytes.
@@ -225,11 +225,7 @@ impl ConnectionTable {
             .places
             .giving_way_to(newcomer)
             .filter(|client| client != newcomer)?;
-        // Writes outlast new readers, unless they could keep everybody else out.
-        let writing = table.admitted.values().filter(|other| !other.is_expendable());
-        let spares_writes = writing.count() <= self.max_connections / 2;
-        let theirs = table.admitted.values().filter(|other| other.client() == heaviest);
-        least_used(theirs.filter(|other| !spares_writes || other.is_expendable()))
+        least_used(table.admitted.values().filter(|other| other.client() == heaviest))
     }
 
     /// An expendable connection of the writer itself, or anybody's if the writer is light.
@@ -350,7 +346,7 @@ impl Connection {
     /// Whether closing it leaves no write with an unknown outcome.
     fn is_expendable(&self) -> bool {
         let state = self.state.lock();
-        state.writes == 0 && (state.requests > 0 || state.active_at.elapsed() >= UNUSED_AFTER)
+        state.writes == 0 && state.active_at.elapsed() >= UNUSED_AFTER
     }
 
     fn waits_for_client(&self) -> bool {

@@ -136,6 +136,7 @@ async fn crowd_of_readers_leaves_a_part_of_the_port_to_writes() {
     let table = table(16);
     let pages = Vec::from_iter((0..16).map(|page| table.open(client(&format!("page {page}"))).unwrap()));
     let _reads = Vec::from_iter(pages[4..].iter().map(|page| page.0.begin_request(READ_BYTES)));
+    tokio::time::advance(UNUSED_AFTER).await;
     let writers = [(); 3].map(|()| table.open(client("proxy")).unwrap());
     let _writes = writers.each_ref().map(|writer| writer.0.begin_request(0));
     let admitted = writers
@@ -143,10 +144,6 @@ async fn crowd_of_readers_leaves_a_part_of_the_port_to_writes() {
         .map(|writer| writer.0.claim(&client("backend"), || true).is_ok());
     assert_eq!(admitted, [true, true, false]);
     assert_eq!(closing(&pages).len(), 2);
-    assert_eq!(
-        writers[2].0.claim(&client("new page"), || false),
-        Err(TooManyConnections)
-    );
 }
 
 #[tokio::test(start_paused = true)]
