@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-/// How much a client must read of its waiting responses within that time, over all its requests, in bytes.
+/// How much a client must read of its waiting responses within the stall timeout, over all its requests, in bytes.
 const MIN_PROGRESS_BYTES: u64 = 64 * 1024;
 
 /// Unsent responses of one connection.

@@ -13,7 +13,7 @@ use weir_budget::{Pool, hold};
 use crate::admission::permit::ResponsePermit;
 use crate::connection::peer::Peer;
 
-/// It is sent in pieces of one part in so many of their free pool.
+/// A piece takes one part in so many of what is free in its pool, within these bounds in bytes.
 const EVENT_PIECE_SHARES: u64 = 512;
 const MIN_EVENT_PIECE_BYTES: u64 = 512;
 const MAX_EVENT_PIECE_BYTES: u64 = 64 * 1024;
