@@ -85,7 +85,11 @@ def reset_inherited_state() -> None:
 
 
 class Runner:
-    """Each job gets a process group, so that the terminal's signals reach only the runner."""
+    """Each job gets a session, so that the terminal's signals reach only the runner.
+
+    Linux may also share the CPU time equally among sessions. A browser starts its own, and would otherwise get as much as
+    all other tests together.
+    """
 
     def __init__(self, on_result: Callable[[Result], None]) -> None:
         reset_inherited_state()
@@ -109,7 +113,7 @@ class Runner:
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
-                    process_group=0,
+                    start_new_session=True,
                 )
                 self._running.add(process.pid)
             limit = threading.Timer(LIMIT_S, os.killpg, (process.pid, signal.SIGKILL))

@@ -9,6 +9,7 @@ import sys
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from pathlib import Path
 
 from build import build
 from jobs import FAULT_TESTS, SIMULATION, SUITE, Job, Runner
@@ -17,6 +18,7 @@ from schedule import AT_ONCE, MAX_FACTOR, IdleMeter, run_side_by_side
 
 # These only compute, and have no deadlines.
 IN_IDLE_TIME = (SIMULATION, f"{SUITE} deploy::manifests")
+IDLE = str(Path(__file__).resolve().with_name("idle"))
 
 
 def position(job: Job) -> float:
@@ -28,7 +30,7 @@ def run_all(runner: Runner, tests: list[Job], at_once: int) -> None:
     faults = [job for job in tests if job.binary == FAULT_TESTS]
     computing = [job for job in tests if job.name.startswith(IN_IDLE_TIME)]
     others = sorted((job for job in tests if job not in faults and job not in computing), key=position)
-    idle = [replace(job, command=["nice", "-n", "19", *job.command]) for job in computing]
+    idle = [replace(job, command=[IDLE, *job.command]) for job in computing]
     with ThreadPoolExecutor(1) as background, ThreadPoolExecutor(at_once * MAX_FACTOR) as foreground:
         try:
             in_idle_time = background.map(runner.run, idle)

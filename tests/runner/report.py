@@ -12,11 +12,20 @@ RESULTS = Path(os.environ.get("CARGO_TARGET_DIR", "target"), "test-results")
 # A test that passes gets a line only if there was none for so long.
 PROGRESS_SECONDS = 5
 SLOWEST = 15
+# The summary repeats so much of each failure, as a long log may be shown without its middle.
+EXCERPT_LINES = 12
+EXCERPT_COLUMNS = 240
 
 
 def times(results: Iterable[Result], name: str) -> str:
     seconds, cpu_seconds = map(sum, zip(*((each.seconds, each.cpu_seconds) for each in results), strict=True))
     return f"{seconds:7.1f} s {cpu_seconds:7.1f} s CPU  {name}"
+
+
+def excerpt(output: str) -> list[str]:
+    """The lines from the first panic on."""
+    lines = output[max(output.find("panicked at"), 0) :].splitlines()
+    return [line[:EXCERPT_COLUMNS] for line in lines if line.strip() and "✔" not in line][:EXCERPT_LINES]
 
 
 class Report:
@@ -66,7 +75,7 @@ class Report:
         for verdict in ("skipped", "FAILED"):
             for result in self._results:
                 if result.verdict == verdict:
-                    print(f"{verdict} {result.job.name}", *result.skips, sep="\n    ")
+                    print(f"{verdict} {result.job.name}", *(result.skips or excerpt(result.output)), sep="\n    ")
         count = Counter(result.verdict for result in self._results)
         print(f"{count['ok']} passed, {count['FAILED']} failed, {count['skipped']} skipped")
         is_incomplete = no_skips and count["skipped"] > 0
