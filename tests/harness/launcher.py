@@ -21,9 +21,9 @@ POLL_S = 0.01
 LISTENING = "weir: listening on "
 ADMIN = "weir: admin on "
 
-# Blocks of ports above those of the Rust tests, and below the system's ephemeral range.
+# Blocks of ports above those of the Rust tests, and below the fixed ones of the recorded releases.
 BLOCK_PORTS = 50
-_blocks = itertools.cycle(random.sample(range(20_100, 32_000, BLOCK_PORTS), 238))
+_blocks = itertools.cycle(random.sample(range(20_100, 31_400, BLOCK_PORTS), 226))
 _claims: deque[socket.socket] = deque()
 
 

@@ -174,7 +174,7 @@ def _difference(asked: tuple[Node, Recorded]) -> str | None:
 
 def _ask(address: str, request: Request, exchange: Recorded) -> Recorded:
     """The answer, or the last one where it may take a while to be the right one."""
-    end = time.monotonic() + (PATIENCE_S if exchange.get("by_itself") else 0)
+    end = time.monotonic() + PATIENCE_S
     while True:
         found = describe(send(address, request), request)
         before_restore = exchange.get("before_restore", {})
@@ -183,9 +183,15 @@ def _ask(address: str, request: Request, exchange: Recorded) -> Recorded:
                 del found["headers"][name]
         if INCARNATION not in exchange["answer"]["headers"] | before_restore:
             found["headers"].pop(INCARNATION, None)
-        if is_same(found, exchange["answer"]) or time.monotonic() > end:
+        may_change = exchange.get("by_itself") or _was_not_served(found, exchange)
+        if is_same(found, exchange["answer"]) or not may_change or time.monotonic() > end:
             return found
         time.sleep(POLL_S)
+
+
+def _was_not_served(found: Recorded, exchange: Recorded) -> bool:
+    """Whether the node asks for a retry, as it does when a busy machine has paused its peers. That says nothing of the data."""
+    return found["status"] == 503 and (_is_read(exchange) or found.get("problem") == "urn:weir:problem:unavailable")
 
 
 def is_same(found: Recorded, wanted: Recorded) -> bool:

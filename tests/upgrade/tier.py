@@ -173,8 +173,8 @@ def small_objects(bucket: Bucket) -> set[str]:
 def wait_for_repack(bucket: Bucket, small: set[str]) -> None:
     """Waits until these objects are merged into new ones, and deleted."""
     what = "the recorded small objects to be repacked and deleted"
-    # This takes a minute, and each look walks the whole bucket.
-    wait_until(lambda: small.isdisjoint(bucket.sizes()), what, poll_s=0.5)
+    # This takes a minute even on an idle machine, and each look walks the whole bucket.
+    wait_until(lambda: small.isdisjoint(bucket.sizes()), what, timeout_s=300, poll_s=0.5)
 
 
 def recall(node: Node) -> None:
