@@ -173,7 +173,7 @@ test("the chat and the workers ride out connections that fall silent", async () 
   await Promise.all(workers.map((worker) => worker.prints(/^orders\/7 {/m)))
   await replyGrows(page)
 
-  service.cutOff()
+  await service.cutOffAt("text-delta")
   await operator("weir stream append orders/7 2")
   await backend.prints(/silent for/)
   await replyGrows(page)
