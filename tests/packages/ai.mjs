@@ -247,7 +247,7 @@ await describe("the adapter", () => {
       await tab.resumeStream()
       const { message } = await until(() => app.ended)
       assert.deepEqual(tab.messages.slice(1), [message])
-      assert.deepEqual([message.parts.length, message.id === "own"], [transient ? 1 : 2, transient])
+      assert.deepEqual([message.parts.length, message.id], [transient ? 1 : 2, "own"])
     }
   })
 

@@ -81,6 +81,7 @@ export class Connection {
   readonly nodes: Nodes
   readonly token: Credential
   readonly hasToken: boolean
+  readonly retryForMs: number
   readonly sendIntervalMs: number
   readonly shareRequests: boolean
   readonly writePacer = new Pacer()
@@ -88,7 +89,6 @@ export class Connection {
   readonly checkPacer = new Pacer()
   readonly throttle = new Throttle()
   readonly #timeoutMs: number
-  readonly #retryForMs: number
   readonly #options: ConnectionOptions
   /** By stream and producer: its first append, while that is in flight. */
   readonly #firstAppends = new Map<string, Promise<unknown>>()
@@ -101,11 +101,11 @@ export class Connection {
     this.sendIntervalMs = options.sendIntervalMs ?? SEND_INTERVAL_MS
     this.shareRequests = options.shareRequests ?? !options.fetch
     this.#timeoutMs = options.timeoutMs ?? 5000
-    this.#retryForMs = options.retryForMs ?? 60_000
+    this.retryForMs = options.retryForMs ?? 60_000
     this.#options = options
     // Weir sends at most one heartbeat per second.
     if (!(this.#timeoutMs >= 1500 && this.#timeoutMs < 1e8)) throw new RangeError("timeoutMs must be 1500 or more, and finite")
-    if (!(this.#retryForMs >= 0)) throw new RangeError("retryForMs must not be negative")
+    if (!(this.retryForMs >= 0)) throw new RangeError("retryForMs must not be negative")
     if (!(this.sendIntervalMs >= 0 && this.sendIntervalMs < 1e8)) throw new RangeError("sendIntervalMs must be 0 or more, and finite")
   }
 
@@ -188,7 +188,7 @@ export class Connection {
     else this.#noteFailure(target, progress)
     const hasTriedAll = isLimited || progress.failures >= this.nodes.count
     const pauseMs = hasTriedAll ? Math.max(retryAfterMs(error.headers), backoffMs(progress.failures)) : 0
-    const isTooLate = now + pauseMs >= progress.beganAt + progress.uploadMs + this.#retryForMs
+    const isTooLate = now + pauseMs >= progress.beganAt + progress.uploadMs + this.retryForMs
     if (isTooLate || (progress.isOutcomeUnknown && !mayRepeat)) {
       // If it has failed at every node, none is better.
       if (!hasTriedAll) this.nodes.followIfFailing(progress.detour)
@@ -253,6 +253,7 @@ export class Connection {
   }
 
   #request(node: string, call: Call, secret: string | undefined): [string, RequestInit] {
+    if (!node.startsWith("http")) throw new TypeError(`the node "${node || "/"}" is only a path: outside a page, give its whole URL`)
     let path = call.path
     if (/[?&]live=sse\b/.test(path) && !/[?&]heartbeat=/.test(path)) {
       path = withQuery(path, { heartbeat: Math.max(1, Math.floor(this.#timeoutMs / 2500)) })

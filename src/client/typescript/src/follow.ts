@@ -7,7 +7,7 @@ import { formatOf, fromBase64, type Format } from "./messages.ts"
 import { defined, streamPath } from "./names.ts"
 import { asRestart, checkSnapshot, UNCACHED, type Batch, type ReadOptions } from "./read.ts"
 import { retryAfterMs } from "./repeat.ts"
-import { backoffMs, onAbort, sleep } from "./time.ts"
+import { backoffMs, MAX_BACKOFF_MS, onAbort, sleep } from "./time.ts"
 import { onVisibility, untilVisible } from "./visibility.ts"
 
 const CREATION_POLL_MS = 1000
@@ -42,16 +42,19 @@ interface Control {
   abandoned?: boolean
 }
 
+/** Fails with `unavailable` once its connections have brought nothing for about `retryForMs`. */
 export async function* follow<T>(
   connection: Connection,
   name: string,
   options: FollowOptions,
+  retryForMs = Infinity,
 ): AsyncGenerator<Batch<T>, void, undefined> {
   const { signal, tail } = options
   const link = options.link === undefined ? undefined : new Credential(options.link)
   let start: Start = { offset: options.offset ?? "-1", incarnation: options.incarnation, tail }
   let wasUpToDate = false
   let failures = 0
+  let failingSince: number | undefined
   for (let isFirst = true; ; isFirst = false) {
     // A tab that opens in the background gets what there is.
     if (!options.readWhenHidden && !isFirst) await untilVisible(signal)
@@ -59,10 +62,13 @@ export async function* follow<T>(
     const stopListening = [onAbort(signal, () => attempt.abort(signal?.reason))]
     if (!options.readWhenHidden) stopListening.push(onVisibility(true, () => attempt.abort()))
     const began = performance.now()
+    failingSince ??= began
     let pauseMs = 0
+    let cause: WeirError | undefined
     try {
       for await (const batch of readLive<T>(connection, name, start, link, attempt.signal)) {
         signal?.throwIfAborted()
+        failingSince = undefined
         start = { offset: batch.offset, incarnation: batch.incarnation }
         if (batch.messages.length > 0 || batch.closed || batch.upToDate !== wasUpToDate) yield batch
         if (batch.closed) return
@@ -86,11 +92,16 @@ export async function* follow<T>(
       } else if (error instanceof WeirError && isTransient(error)) {
         connection.reportRetry(connection.nodes.current, error)
         pauseMs = retryAfterMs(error.headers)
+        cause = error
       } else if (!attempt.signal.aborted) {
         throw error
       }
     } finally {
       stopListening.forEach((stop) => stop())
+    }
+    // A call gives up one pause before its time is over.
+    if (failingSince !== undefined && performance.now() + Math.max(pauseMs, MAX_BACKOFF_MS) >= failingSince + retryForMs) {
+      throw new WeirError("unavailable", cause?.message ?? `the live reads of ${name} end without an event`, { cause })
     }
     failures = performance.now() - began < MIN_CONNECTION_MS ? failures + 1 : 0
     await sleep(Math.max(pauseMs, backoffMs(failures)), signal)

@@ -27,6 +27,7 @@ export class IdleWatch {
   readonly #sender: Sender
   readonly #writer: WatchedWriter
   readonly #keepAliveMs: number
+  readonly #ticksPerCloseCheck: number
   readonly #keepAlive: Template
   readonly #closeCheck: Template
   #renewedAt = -Infinity
@@ -40,6 +41,7 @@ export class IdleWatch {
     this.#sender = sender
     this.#writer = writer
     this.#keepAliveMs = ((stream.writerTimeoutSeconds ?? Infinity) * 1000) / KEEP_ALIVES_PER_TIMEOUT
+    this.#ticksPerCloseCheck = Math.max(TICKS_PER_CLOSE_CHECK, Math.ceil(sender.checkIntervalMs / TICK_MS))
     this.#keepAlive = new Template("POST", name, { ...headers, "weir-keep-alive": true })
     this.#closeCheck = new Template("HEAD", name, headers)
     this.timeoutMs = Math.max(this.#keepAliveMs, MIN_TIMEOUT_MS)
@@ -90,7 +92,7 @@ export class IdleWatch {
     if (this.#isKeepAliveDue(now)) {
       this.#writer.hurry()
       this.#addJob(this.#keepAlive)
-    } else if (this.#checksForClose && tick % TICKS_PER_CLOSE_CHECK === 0 && now - this.#renewedAt >= TICK_MS) {
+    } else if (this.#checksForClose && tick % this.#ticksPerCloseCheck === 0 && now - this.#renewedAt >= TICK_MS) {
       this.#addJob(this.#closeCheck)
     }
   }

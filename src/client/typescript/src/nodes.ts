@@ -1,5 +1,7 @@
 /** After so long, a writer tries the client's node again, where it shares requests with the others. */
 const DETOUR_MS = 60_000
+/** What a node's URL may end with, and each request adds again. */
+const SUFFIX = /(\/v1\/stream)?\/*$/
 
 /** Where one writer or call goes after a failure. It ends when the client moves. */
 export class Detour {
@@ -30,6 +32,10 @@ export class Nodes {
 
   get current(): string {
     return this.#current
+  }
+
+  get all(): readonly string[] {
+    return this.#urls
   }
 
   get count(): number {
@@ -96,9 +102,11 @@ export class Nodes {
 /** A node's URL may have a path, behind a proxy. In a page, it may be only that. */
 function baseUrl(text: string): string {
   const page = globalThis.location?.href
+  // A server that renders the page constructs its client too, but sends no request with it.
+  if (page === undefined && /^\.{0,2}\//.test(text)) return text.replace(SUFFIX, "")
   const url = URL.canParse(text, page) ? new URL(text, page) : undefined
   if (!url || !["http:", "https:"].includes(url.protocol) || url.username || url.search) {
     throw new TypeError("a node's URL must look like http://127.0.0.1:4437, without a login or a query")
   }
-  return url.origin + url.pathname.replace(/(\/v1\/stream)?\/*$/, "")
+  return url.origin + url.pathname.replace(SUFFIX, "")
 }

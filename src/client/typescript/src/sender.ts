@@ -3,7 +3,7 @@ import { encodeItem } from "./bulk.ts"
 import type { Connection } from "./connection.ts"
 import { Bulk, Delivery, Job, type Source } from "./delivery.ts"
 import type { Routes } from "./routes.ts"
-import { afterThisTurn, TIMER_ERROR_MS, unref, type Timer } from "./runtime.ts"
+import { afterThisTurn, isolatesRequests, TIMER_ERROR_MS, unref, type Timer } from "./runtime.ts"
 import { Singles } from "./singles.ts"
 
 /** A request waits for the one before it, so that a busy node gets fewer and larger ones, but for no longer than this. */
@@ -18,6 +18,8 @@ export const TICK_MS = 200
 export type OnTick = (now: number, tick: number) => void
 
 export class Sender {
+  /** The least time between the checks of an idle writer. Hosts that isolate requests also limit the outgoing ones. */
+  readonly checkIntervalMs: number
   readonly #connection: Connection
   readonly #delivery: Delivery
   /** Jobs for the next round. */
@@ -34,6 +36,7 @@ export class Sender {
   #tickTimer: Timer | undefined
 
   constructor(connection: Connection, routes: Routes) {
+    this.checkIntervalMs = isolatesRequests() ? connection.sendIntervalMs : 0
     this.#connection = connection
     this.#delivery = new Delivery(connection, routes, (job, pauseMs) => this.#repeat(job, pauseMs))
     // The bulk route may be back by then.

@@ -1,3 +1,5 @@
+export const MAX_BACKOFF_MS = 1000
+
 /** Rejects with the signal's reason when that aborts. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   let timer: ReturnType<typeof setTimeout>
@@ -12,6 +14,18 @@ export async function abortable<T>(promise: Promise<T>, signal?: AbortSignal): P
   return Promise.race([aborted, promise]).finally(stopListening)
 }
 
+/** Waits for a promise, but for no longer than `ms`. Returns whether it has settled. */
+export function settlesWithin(ms: number, promise: Promise<unknown>): Promise<boolean> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(() => resolve(false), ms)
+    const onSettled = () => {
+      clearTimeout(timer)
+      resolve(true)
+    }
+    promise.then(onSettled, onSettled)
+  })
+}
+
 /** Calls `listener` once the signal has aborted, if need be at once. Returns a function that cancels this. */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
   if (signal?.aborted) listener()
@@ -21,7 +35,7 @@ export function onAbort(signal: AbortSignal | undefined, listener: () => void): 
 
 /** The pause after so many failures in a row. Its random part keeps clients from returning together. */
 export function backoffMs(failures: number): number {
-  return Math.min(25 * 2 ** failures, 1000) * (0.5 + Math.random() / 2)
+  return Math.min(25 * 2 ** failures, MAX_BACKOFF_MS) * (0.5 + Math.random() / 2)
 }
 
 /** Aborts one attempt when its caller does, or when it has waited for too long. */

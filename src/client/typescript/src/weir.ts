@@ -109,12 +109,26 @@ export class Weir {
     return getJson(this.connection, "/v1/usage", { prefix }, options.signal)
   }
 
-  /** A URL with which anybody can read a stream for so many seconds. It needs a token from `weir token create`, or none. */
+  /**
+   * A URL on the node that is in use, with which anybody can read a stream for so many seconds. It needs a token from
+   * `weir token create`, or none.
+   */
   async link(name: string, seconds: number): Promise<string> {
+    const path = await this.#signedPath(name, seconds)
+    return this.connection.nodes.current + path
+  }
+
+  /** The same link on each of the nodes, for a reader that does its own failover. */
+  async links(name: string, seconds: number): Promise<string[]> {
+    const path = await this.#signedPath(name, seconds)
+    return this.connection.nodes.all.map((node) => node + path)
+  }
+
+  async #signedPath(name: string, seconds: number): Promise<string> {
     const token = await this.connection.token.get()
     const link = await signLink(token ?? "", name, seconds)
     if (token && !link) throw new TypeError("only a token from `weir token create` can sign links")
-    return this.connection.nodes.current + streamPath(name, { link })
+    return streamPath(name, { link })
   }
 
   /** Returns the body of a subscription's webhook. Rejects any other request with `invalid-webhook`. */

@@ -1,12 +1,18 @@
 // A page that resumes starts from an empty message. If the reply continues one, the page needs that as chunks first.
 import type { UIMessage, UIMessageChunk } from "ai"
 
-/** A part or a chunk. Their fields differ between versions of the SDK, which ignores those that it does not know. */
+/** A part or a chunk. Their fields differ between versions of the SDK. */
 type Loose = { type: string } & Record<string, unknown>
 
 export function chunksOf({ id, metadata, parts }: UIMessage): UIMessageChunk[] {
   const start = { type: "start", messageId: id, messageMetadata: metadata }
   return [start, ...(parts as Loose[]).flatMap(chunksOfPart)] as UIMessageChunk[]
+}
+
+/** The transport of `ai` 6 refuses the response to an approval. A granted one is left out, as it is invalid without its response. */
+export function chunksForVersion6(message: UIMessage): UIMessageChunk[] {
+  const parts = message.parts.map((part) => ("approval" in part && part.approval?.approved ? { ...part, approval: undefined } : part))
+  return chunksOf({ ...message, parts } as UIMessage).filter(({ type }) => type !== "tool-approval-response")
 }
 
 function chunksOfPart(part: Loose, index: number): Loose[] {
@@ -18,7 +24,8 @@ function chunksOfPart(part: Loose, index: number): Loose[] {
   return [
     { type: `${type}-start`, id },
     { type: `${type}-delta`, id, delta: text },
-    { ...fields, type: `${type}-end`, id },
+    // Some versions of the SDK refuse a field that they do not know.
+    { ...fields, type: `${type}-end`, id, state: undefined },
   ]
 }
 

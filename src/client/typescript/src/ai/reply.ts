@@ -1,6 +1,7 @@
 // Turns a reply's stream into what the AI SDK reads.
 import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
 import { isMissing } from "../errors.ts"
+import { follow, type FollowOptions } from "../follow.ts"
 import { offsetAt } from "../names.ts"
 import type { Batch } from "../read.ts"
 import type { Weir } from "../weir.ts"
@@ -8,6 +9,9 @@ import { chunksOf } from "./rebuild.ts"
 
 /** The message of `useChat`'s error for a reply whose backend is gone. */
 export const INTERRUPTED = "The reply was interrupted."
+
+/** The message of the error itself may have secrets. */
+export const FAILURE: UIMessageChunk = { type: "error", errorText: "An error occurred." }
 
 /** Unlike `-1`, it is refused once a reply has lost its beginning. */
 export const BEGINNING = offsetAt(0)
@@ -17,7 +21,14 @@ export interface Ticket {
   name: string
   /** The value of the parameter `link`. */
   link?: string
+  /** Set if the reply has ended, so that the page may have it from the application's database. */
+  ended?: true
 }
+
+export type ReplyBatch = Pick<Batch<UIMessageChunk>, "messages" | "closed" | "abandoned">
+
+/** Returns the chunks that a page needs of the message that a reply continues. */
+export type Rebuild = (continues: UIMessage) => UIMessageChunk[]
 
 /** A reply is `stopped` on request, has `failed` if the model has or a chunk is refused, and is `interrupted` if its backend is gone. */
 export type ReplyState = "streaming" | "complete" | "stopped" | "failed" | "interrupted"
@@ -36,21 +47,21 @@ export class ReplyChunks {
   #announced: ReplyState | undefined
   /** The chunks that would end the parts in progress. */
   readonly #ends = new Map<string, UIMessageChunk>()
-  readonly #isReplay: boolean
+  readonly #rebuild: Rebuild | undefined
 
-  /** A replay also has the message that the reply continues. */
-  constructor(isReplay: boolean) {
-    this.#isReplay = isReplay
+  /** Without `rebuild`, the reader must have the message that the reply continues. */
+  constructor(rebuild?: Rebuild) {
+    this.#rebuild = rebuild
   }
 
-  add(batch: Batch<UIMessageChunk>): UIMessageChunk[] {
+  add(batch: ReplyBatch): UIMessageChunk[] {
     const chunks: UIMessageChunk[] = []
     const inputs = new Map<string, { inputTextDelta: string }>()
-    for (const chunk of batch.messages) {
+    for (const chunk of withLastId(batch.messages)) {
       if (isClaim(chunk)) {
-        const earlier = chunk.continues ? chunksOf(chunk.continues) : []
-        earlier.forEach((chunk) => this.#track(chunk))
-        if (this.#isReplay) chunks.push(...earlier)
+        if (!chunk.continues) continue
+        chunksOf(chunk.continues).forEach((chunk) => this.#track(chunk))
+        chunks.push(...(this.#rebuild?.(chunk.continues) ?? []))
         continue
       }
       if (chunk.type === "tool-input-start") inputs.delete(chunk.toolCallId)
@@ -126,25 +137,41 @@ function isClaim(chunk: UIMessageChunk | undefined): chunk is Claim {
   return chunk?.type === "start" && "continues" in chunk
 }
 
+/** The application's id may follow a generated one. A reader that gets both at once needs no message under the first. */
+function withLastId(chunks: UIMessageChunk[]): UIMessageChunk[] {
+  const idOf = (chunk?: UIMessageChunk) => (chunk?.type === "start" ? chunk.messageId : undefined)
+  const messageId = idOf(chunks.findLast(idOf))
+  return messageId ? chunks.map((chunk) => (idOf(chunk) ? { ...chunk, messageId } : chunk)) : chunks
+}
+
 function joinDeltas(first: UIMessageChunk | undefined, second: UIMessageChunk): UIMessageChunk | undefined {
   if (second.type !== "text-delta" && second.type !== "reasoning-delta") return undefined
   if (first?.type !== second.type || first.id !== second.id) return undefined
   return { ...second, delta: first.delta + second.delta, providerMetadata: second.providerMetadata ?? first.providerMetadata }
 }
 
+/** Like the SDK's own transport, it reads in a hidden tab too, and does not wait for ever. */
+export function followReply({ connection }: Weir, name: string, options: FollowOptions): AsyncGenerator<ReplyBatch, void, undefined> {
+  return follow<UIMessageChunk>(connection, name, { offset: BEGINNING, readWhenHidden: true, ...options }, connection.retryForMs)
+}
+
 /** A reply as far as it is stored, or `undefined` if it has expired or never began. Rejects if it is trimmed. */
 export async function readReply<Message extends UIMessage = UIMessage>(
   weir: Weir,
   name: string,
+  { signal }: { signal?: AbortSignal } = {},
 ): Promise<Reply<Message> | undefined> {
-  let batch: Batch<UIMessageChunk>
   try {
-    batch = await weir.read(name, { offset: BEGINNING })
+    return await replyOf(name, await weir.read(name, { offset: BEGINNING, signal }))
   } catch (error) {
     if (isMissing(error)) return undefined
     throw error
   }
-  const reply = new ReplyChunks(false)
+}
+
+/** Builds a reply from all messages of its stream. */
+export async function replyOf<Message extends UIMessage>(name: string, batch: ReplyBatch): Promise<Reply<Message>> {
+  const reply = new ReplyChunks()
   const chunks = reply.add(batch).filter(({ type }) => type !== "error")
   const stream = new ReadableStream<UIMessageChunk>({
     start(output) {

@@ -1,35 +1,25 @@
 // The page's side.
-import { HttpChatTransport } from "ai"
-import type { ChatTransport, HttpChatTransportInitOptions, UIMessage, UIMessageChunk } from "ai"
+import type { ChatRequestOptions, ChatTransport, HttpChatTransportInitOptions, UIMessage, UIMessageChunk } from "ai"
+import { hasType, WeirError } from "../errors.ts"
+import { unref } from "../runtime.ts"
 import { abortable, onAbort, sleep } from "../time.ts"
 import type { Weir } from "../weir.ts"
-import { BEGINNING, ReplyChunks, type Ticket } from "./reply.ts"
+import { Backend, discard, type Reconnect, type Send, type Source } from "./backend.ts"
+import { chunksOf } from "./rebuild.ts"
+import { followReply, ReplyChunks, type Ticket } from "./reply.ts"
+import { replacesOnResume } from "./sdk.ts"
 
 /** How long a message waits for an earlier stop, whose requests may never end. */
 const STOP_WAIT_MS = 3000
 /** How long a stop waits for the end of the reply. A tool that runs in the page may hold that up. */
 const LAST_CHUNKS_MS = 1000
+/** This long after a stop, the tab no longer waits for the backend or for Weir. */
+const DISCONNECT_MS = 5000
 
 /** The options of the SDK's `DefaultChatTransport`, which concern the requests to the backend, and a client. */
 export type WeirChatTransportOptions<Message extends UIMessage = UIMessage> = HttpChatTransportInitOptions<Message> & {
   /** Reads the replies. Without a token of its own, it uses links that the backend signs. */
   weir: Weir
-}
-
-type Send<Message extends UIMessage> = Parameters<ChatTransport<Message>["sendMessages"]>[0]
-type Reconnect = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0]
-
-/** Makes the SDK's own requests to the backend, and leaves their responses unread. */
-class Backend<Message extends UIMessage> extends HttpChatTransport<Message> {
-  protected processResponseStream(body: ReadableStream): ReadableStream {
-    return body
-  }
-}
-
-async function parseTicket(body: ReadableStream): Promise<Ticket> {
-  const ticket = await new Response(body).json().catch(() => undefined)
-  if (typeof ticket?.name !== "string") throw new Error("the backend must return the response of respond() or resume()")
-  return ticket
 }
 
 /** What a tab knows of one chat. */
@@ -40,6 +30,14 @@ class ChatState {
   posted: Turn | undefined
   /** Settles with the latest stop, or once that is overdue. */
   stopping: Promise<unknown> = Promise.resolve()
+  /** Disconnects the requests that were made since the latest stop. */
+  requests = new AbortController()
+  /** A stop needs the same login as the requests before it. */
+  options: ChatRequestOptions = {}
+
+  remember({ headers = this.options.headers, body = this.options.body, metadata = this.options.metadata }: ChatRequestOptions): void {
+    this.options = { headers, body, metadata }
+  }
 }
 
 interface Turn {
@@ -50,6 +48,8 @@ interface Turn {
   reply?: ReplyChunks
   /** Aborts when the tab no longer reads the reply. */
   reading?: AbortSignal
+  /** Set if the reply comes in the backend's response. If it is not stored, only this can stop it. */
+  disconnect?: () => void
 }
 
 /** `useChat` shows no error for it. Unlike after a regular end, it does not ask `sendAutomaticallyWhen`. */
@@ -63,19 +63,79 @@ function continuesToolCalls({ trigger, messages }: Send<UIMessage>, { reply }: T
   return trigger === "submit-message" && Boolean(messages.at(-1)?.parts.some((part) => "toolCallId" in part))
 }
 
+/** Says what a page that cannot read from Weir needs. */
+function explain(error: unknown, hasCredentials: boolean): unknown {
+  // By this class and the word "network", `useChat` knows a disconnect.
+  if (hasType(error, "unavailable")) return new TypeError(`network error: Weir cannot be reached: ${error.message}`, { cause: error })
+  if (hasCredentials || !(error instanceof WeirError) || error.status !== 401) return error
+  const message = 'the backend has signed no link for this page: it needs a token from `weir token create`, or mode: "relay"'
+  return new WeirError(error.type, message, { status: error.status, headers: error.headers, cause: error })
+}
+
+/** Aborts with the request of `useChat`, or after a stop. Its owner must abort it in the end. */
+function beginReading(chat: ChatState, { abortSignal }: Reconnect): AbortController {
+  const reading = new AbortController()
+  for (const signal of [abortSignal, chat.requests.signal]) {
+    const stopListening = onAbort(signal, () => reading.abort(signal?.reason))
+    onAbort(reading.signal, stopListening)
+  }
+  return reading
+}
+
+async function awaitSource<T extends Source | null>(source: Promise<T>, reading: AbortController): Promise<T> {
+  try {
+    return await abortable(source, reading.signal)
+  } catch (error) {
+    reading.abort()
+    source.then(discard, () => {})
+    throw error
+  }
+}
+
+/** What `useChat` reads. `next` returns nothing at the end of the reply. */
+function streamOf(turn: Turn, reading: AbortController, next: () => Promise<UIMessageChunk[] | undefined>): ReadableStream<UIMessageChunk> {
+  turn.reading = reading.signal
+  const pull = async (output: ReadableStreamDefaultController<UIMessageChunk>) => {
+    try {
+      let chunks = await next()
+      while (chunks?.length === 0) chunks = await next()
+      reading.signal.throwIfAborted()
+      if (chunks) return chunks.forEach((chunk) => output.enqueue(chunk))
+      if (turn.isStopped) throw stoppedError()
+      output.close()
+    } catch (error) {
+      output.error(error)
+    }
+    reading.abort()
+  }
+  // An error discards what is queued, so nothing is read ahead.
+  return new ReadableStream({ pull, cancel: () => reading.abort() }, { highWaterMark: 0 })
+}
+
+function readRelayed(chunks: ReadableStream<UIMessageChunk>, turn: Turn, reading: AbortController): ReadableStream<UIMessageChunk> {
+  const reader = chunks.getReader()
+  const reply = new ReplyChunks()
+  onAbort(reading.signal, () => void reader.cancel().catch(() => {}))
+  turn.reply = reply
+  turn.disconnect = () => reading.abort(stoppedError())
+  if (turn.isStopped) turn.disconnect()
+  return streamOf(turn, reading, async () => {
+    const { value: chunk } = await reader.read()
+    turn.isStopped ||= chunk?.type === "abort"
+    return chunk && reply.add({ messages: [chunk], closed: false, abandoned: false })
+  })
+}
+
 /** A transport for `useChat`. It sends messages to the backend, and follows each reply on Weir. */
 export class WeirChatTransport<Message extends UIMessage = UIMessage> implements ChatTransport<Message> {
   readonly resumeStreamIsReplay = true
   readonly #weir: Weir
   readonly #backend: Backend<Message>
-  readonly #stopper: Backend<Message>
   readonly #chats = new Map<string, ChatState>()
 
   constructor({ weir, ...options }: WeirChatTransportOptions<Message>) {
     this.#weir = weir
     this.#backend = new Backend(options)
-    const asDelete: typeof fetch = (url, init) => (options.fetch ?? fetch)(url, { ...init, method: "DELETE" })
-    this.#stopper = new Backend({ ...options, fetch: asDelete })
   }
 
   async sendMessages(options: Send<Message>): Promise<ReadableStream<UIMessageChunk>> {
@@ -83,50 +143,67 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     if (chat.turn.isStopped && continuesToolCalls(options, chat.turn)) throw stoppedError()
     const turn: Turn = { isStopped: false }
     chat.turn = turn
+    chat.remember(options)
     // An earlier stop must not reach this reply.
     const sent = chat.stopping.then(async () => {
       chat.posted = turn
       // The backend would go on after an abort, and only its response says that there is a reply to stop.
-      const ticket = await parseTicket(await this.#backend.sendMessages({ ...options, abortSignal: undefined }))
-      turn.name = ticket.name
-      return ticket
+      const source = await this.#backend.send({ ...options, abortSignal: undefined })
+      turn.name = source.ticket?.name
+      return source
     })
     turn.sending = sent
-    const ticket = await abortable(sent.finally(() => delete turn.sending), options.abortSignal)
-    return this.#follow(ticket, options, new ReplyChunks(false), turn)
+    const reading = beginReading(chat, options)
+    const { ticket, chunks } = await awaitSource(sent.finally(() => delete turn.sending), reading)
+    return ticket ? this.#follow(ticket, options, new ReplyChunks(), turn, reading) : readRelayed(chunks, turn, reading)
   }
 
   async reconnectToStream(options: Reconnect): Promise<ReadableStream<UIMessageChunk> | null> {
     const chat = this.#chat(options.chatId)
     const { stopping } = chat
-    const ticket = await this.#currentTicket(options)
-    if (!ticket) return null
+    chat.remember(options)
+    const reading = beginReading(chat, options)
+    const source = await awaitSource(this.#backend.resume(options), reading)
+    const replaces = source !== null && (await replacesOnResume())
+    if (!source || (source.ticket?.ended && !replaces)) {
+      reading.abort()
+      return null
+    }
+    const { ticket, chunks } = source
     const wasStoppedMeanwhile = chat.stopping !== stopping
-    const turn = chat.turn.name === ticket.name ? chat.turn : { name: ticket.name, isStopped: wasStoppedMeanwhile }
+    const turn = ticket && chat.turn.name === ticket.name ? chat.turn : { name: ticket?.name, isStopped: wasStoppedMeanwhile }
     if (!chat.turn.sending) chat.turn = turn
-    return this.#follow(ticket, options, new ReplyChunks(true), turn)
+    if (!ticket) return readRelayed(chunks, turn, reading)
+    return this.#follow(ticket, options, new ReplyChunks(replaces ? chunksOf : undefined), turn, reading)
   }
 
   /**
    * Ends a chat's reply in all tabs, and aborts its model. This tab then sends no tool's result until the next question or
-   * regeneration. The `stop` of `useChat` only disconnects this tab.
+   * regeneration. The `stop` of `useChat` only disconnects this tab. Each option is by default the last that this chat has sent.
    */
-  async stop(chatId: string): Promise<void> {
+  async stop(chatId: string, options: ChatRequestOptions = {}): Promise<void> {
     const chat = this.#chat(chatId)
-    const stopped = this.#stopTurn(chatId, chat)
+    const { requests } = chat
+    chat.requests = new AbortController()
+    chat.remember(options)
+    const disconnect = () => requests.abort(stoppedError())
+    unref(setTimeout(disconnect, DISCONNECT_MS))
+    const stopped = this.#stopTurn({ ...chat.options, chatId }, chat)
+    stopped.catch(disconnect)
     chat.stopping = Promise.allSettled([chat.stopping, abortable(stopped, AbortSignal.timeout(STOP_WAIT_MS))])
     await stopped
   }
 
-  async #stopTurn(chatId: string, chat: ChatState): Promise<void> {
+  async #stopTurn(request: Reconnect, chat: ChatState): Promise<void> {
     const { turn } = chat
     turn.isStopped = true
+    turn.disconnect?.()
     if (turn.sending) {
       // The backend may be preparing the reply, or may not know of it yet.
-      await Promise.allSettled([this.#requestStop(chatId), turn.sending])
+      await Promise.allSettled([this.#backend.stop(request), turn.sending])
       if (chat.posted !== turn) throw new Error("the reply may not be stopped: the backend responded only after the next message")
     }
-    await this.#requestStop(chatId)
+    await this.#backend.stop(request)
     // The last chunks would bring back a message that a regeneration has removed. The SDK takes a moment to apply them.
     if (turn.reading) await sleep(LAST_CHUNKS_MS, turn.reading).catch(() => sleep(0))
   }
@@ -137,51 +214,29 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     return chat
   }
 
-  async #requestStop(chatId: string): Promise<void> {
-    await (await this.#stopper.reconnectToStream({ chatId }))?.cancel()
+  /** Returns the ticket's link at first, and then new ones. */
+  #links(ticket: Ticket, options: Reconnect): () => Promise<string | undefined> {
+    let isUsed = false
+    return async () => {
+      const source = isUsed ? await this.#backend.resume(options) : null
+      isUsed = true
+      discard(source)
+      return source?.ticket?.name === ticket.name ? source.ticket.link : ticket.link
+    }
   }
 
-  async #currentTicket(options: Reconnect): Promise<Ticket | null> {
-    const body = await this.#backend.reconnectToStream(options)
-    return body && parseTicket(body)
-  }
-
-  #follow(ticket: Ticket, options: Reconnect, reply: ReplyChunks, turn: Turn): ReadableStream<UIMessageChunk> {
-    const reading = new AbortController()
+  #follow(ticket: Ticket, options: Reconnect, reply: ReplyChunks, turn: Turn, reading: AbortController): ReadableStream<UIMessageChunk> {
+    const { hasToken } = this.#weir.connection
+    const link = ticket.link === undefined || hasToken ? undefined : this.#links(ticket, options)
+    const batches = followReply(this.#weir, ticket.name, { signal: reading.signal, link })
+    onAbort(reading.signal, () => void batches.return().catch(() => {}))
     turn.reply = reply
-    turn.reading = reading.signal
-    const stopListening = onAbort(options.abortSignal, () => reading.abort(options.abortSignal?.reason))
-    let unusedLink = ticket.link
-    const link = async () => {
-      const current = unusedLink ? ticket : await this.#currentTicket(options)
-      unusedLink = undefined
-      return current?.name === ticket.name ? current.link : ticket.link
-    }
-    const usesLinks = ticket.link !== undefined && !this.#weir.connection.hasToken
-    const batches = this.#weir.follow<UIMessageChunk>(ticket.name, {
-      offset: BEGINNING,
-      signal: reading.signal,
-      link: usesLinks ? link : undefined,
+    return streamOf(turn, reading, async () => {
+      const { done, value } = await batches.next().catch((error) => Promise.reject(explain(error, hasToken || link !== undefined)))
+      if (done) return undefined
+      const chunks = reply.add(value)
+      turn.isStopped ||= reply.state === "stopped"
+      return chunks
     })
-    const pull = async (output: ReadableStreamDefaultController<UIMessageChunk>) => {
-      for (;;) {
-        const { done, value } = await batches.next()
-        if (done) {
-          cancel()
-          return turn.isStopped ? output.error(stoppedError()) : output.close()
-        }
-        const chunks = reply.add(value)
-        turn.isStopped ||= reply.state === "stopped"
-        chunks.forEach((chunk) => output.enqueue(chunk))
-        if (chunks.length > 0) return
-      }
-    }
-    const cancel = () => {
-      stopListening()
-      reading.abort()
-      batches.return().catch(() => {})
-    }
-    // An error discards what is queued, so nothing is read ahead.
-    return new ReadableStream({ pull, cancel }, { highWaterMark: 0 })
   }
 }

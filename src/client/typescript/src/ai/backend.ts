@@ -1,0 +1,67 @@
+// The page's three requests to its backend. The SDK makes them, so that its options keep their meaning.
+import { DefaultChatTransport, HttpChatTransport } from "ai"
+import type { ChatTransport, HttpChatTransportInitOptions, UIMessage, UIMessageChunk } from "ai"
+import type { Ticket } from "./reply.ts"
+
+export type Send<Message extends UIMessage> = Parameters<ChatTransport<Message>["sendMessages"]>[0]
+export type Reconnect = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0]
+
+/** A reply is on Weir, or in the backend's response. */
+export type Source = { ticket: Ticket; chunks?: undefined } | { ticket?: undefined; chunks: ReadableStream<UIMessageChunk> }
+
+/** Leaves its responses unread. */
+class RawTransport<Message extends UIMessage> extends HttpChatTransport<Message> {
+  protected processResponseStream(body: ReadableStream): ReadableStream {
+    return body
+  }
+}
+
+class EventParser extends DefaultChatTransport<UIMessage> {
+  parse(body: ReadableStream): ReadableStream<UIMessageChunk> {
+    return this.processResponseStream(body)
+  }
+}
+
+export class Backend<Message extends UIMessage> {
+  readonly #transport: RawTransport<Message>
+  readonly #stopper: RawTransport<Message>
+  /** The SDK passes on a body without its headers. */
+  readonly #eventStreams = new WeakSet<ReadableStream>()
+
+  constructor(options: HttpChatTransportInitOptions<Message>) {
+    const request: typeof fetch = async (url, init) => {
+      const response = await (options.fetch ?? fetch)(url, init)
+      const isEventStream = response.headers.get("content-type")?.startsWith("text/event-stream")
+      if (isEventStream && response.body) this.#eventStreams.add(response.body)
+      return response
+    }
+    this.#transport = new RawTransport({ ...options, fetch: request })
+    this.#stopper = new RawTransport({ ...options, fetch: (url, init) => request(url, { ...init, method: "DELETE" }) })
+  }
+
+  async send(options: Send<Message>): Promise<Source> {
+    return this.#sourceOf(await this.#transport.sendMessages(options))
+  }
+
+  async resume(options: Reconnect): Promise<Source | null> {
+    const body = await this.#transport.reconnectToStream(options)
+    return body && this.#sourceOf(body)
+  }
+
+  async stop(options: Reconnect): Promise<void> {
+    const body = await this.#stopper.reconnectToStream(options)
+    await body?.cancel()
+  }
+
+  async #sourceOf(body: ReadableStream): Promise<Source> {
+    if (this.#eventStreams.has(body)) return { chunks: new EventParser().parse(body) }
+    const ticket = await new Response(body).json().catch(() => undefined)
+    if (typeof ticket?.name !== "string") throw new Error("the backend must return the response of respond() or resume()")
+    return { ticket }
+  }
+}
+
+/** Frees the connection of a response that nobody will read. */
+export function discard(source: Source | null): void {
+  source?.chunks?.cancel().catch(() => {})
+}

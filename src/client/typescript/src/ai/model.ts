@@ -1,0 +1,138 @@
+// Runs the model, and turns its chunks into those that a reply stores.
+import type { UIMessage, UIMessageChunk } from "ai"
+import { hasType, WeirError } from "../errors.ts"
+import { onAbort, settlesWithin, sleep } from "../time.ts"
+import { randomId } from "../write.ts"
+import type { Writer } from "../writer.ts"
+import { continued, type RespondOptions } from "./options.ts"
+import { FAILURE } from "./reply.ts"
+import { warnOnce } from "./warn.ts"
+
+/** After an abort, the model's stream has so long to end by itself. The SDK's callbacks learn of the abort only that way. */
+const WIND_DOWN_MS = 1000
+/** A stream that never waits would keep that timer from firing. */
+const DISCARDS_PER_TURN = 100
+/** What an application writes before it merges the model's stream, whose `start` has the message's id. */
+const EARLY_TYPES = /^(data-|source-|file$|message-metadata$)/
+const HOLD_MS = 100
+const MAX_HELD_CHUNKS = 100
+const LATE_ID = 'a reply has named its id only after its first part was sent. Write { type: "start" } before any other chunk.'
+
+export type Sink = Pick<Writer<UIMessageChunk>, "append" | "ready" | "signal">
+type Reader = ReadableStreamDefaultReader<UIMessageChunk>
+
+/** Starts the model. Returns nothing if a close of the stream has aborted that. */
+export async function begin(sink: Sink, options: Pick<RespondOptions, "generate">): Promise<ReadableStream<UIMessageChunk> | undefined> {
+  const model = new AbortController()
+  onAbort(sink.signal, () => model.abort(asAbortError(sink.signal.reason)))
+  try {
+    return await options.generate(model.signal)
+  } catch (error) {
+    const isAbort = error instanceof Error && error.name === "AbortError"
+    if (isAbort && hasType(sink.signal.reason, "stream-closed")) return undefined
+    throw error
+  }
+}
+
+/** A provider's `fetch` rejects with the signal's reason, which the SDK takes for a failure under any other name. */
+function asAbortError(reason: unknown): unknown {
+  if (!(reason instanceof WeirError)) return reason
+  const error = new WeirError(reason.type, reason.message, reason)
+  error.name = "AbortError"
+  return error
+}
+
+/** Copies the model's chunks until they end or fail, or the sink aborts. */
+export async function copy<Message extends UIMessage>(
+  chunks: ReadableStream<UIMessageChunk>,
+  sink: Sink,
+  { messages, onEnd, onError = console.error }: RespondOptions<Message>,
+): Promise<void> {
+  const framer = new Framer(sink, continued(messages)?.id, onEnd !== undefined)
+  try {
+    const reader = chunks.getReader()
+    const cancel = () => void reader.cancel(sink.signal.reason).catch(() => {})
+    const copied = pump(reader, sink, framer).catch((error) => (sink.signal.aborted ? drain(reader) : Promise.reject(error)))
+    // The model may ignore its signal.
+    const stopListening = onAbort(sink.signal, () => void settlesWithin(WIND_DOWN_MS, copied).then(cancel))
+    await copied.finally(stopListening).finally(cancel)
+  } catch (error) {
+    if (sink.signal.aborted) return
+    framer.release()
+    sink.append(FAILURE)
+    onError(error)
+  }
+}
+
+async function pump(reader: Reader, sink: Sink, framer: Framer): Promise<void> {
+  for (;;) {
+    await sink.ready()
+    const next = reader.read()
+    if (framer.held) await Promise.race([next, framer.held.overdue]).then((result) => result ?? framer.release())
+    const { done, value } = await next
+    if (done) return framer.end()
+    framer.add(value)
+  }
+}
+
+async function drain(reader: Reader): Promise<void> {
+  for (let count = 1; !(await reader.read()).done; count++) {
+    if (count % DISCARDS_PER_TURN === 0) await sleep(0)
+  }
+}
+
+/** Makes sure that the reply begins with its message's id, by which a page replaces a copy that it has, and ends. */
+class Framer {
+  /** Early chunks that wait for the id. */
+  held: { chunks: UIMessageChunk[]; overdue: Promise<void> } | undefined
+  readonly #sink: Sink
+  readonly #continuedId: string | undefined
+  readonly #hasOnEnd: boolean
+  #id: "missing" | "provisional" | "final" = "missing"
+  #hasEnd = false
+
+  constructor(sink: Sink, continuedId: string | undefined, hasOnEnd: boolean) {
+    this.#sink = sink
+    this.#continuedId = continuedId
+    this.#hasOnEnd = hasOnEnd
+  }
+
+  add(chunk: UIMessageChunk): void {
+    if (chunk.type === "start") return this.#start(chunk)
+    this.#hasEnd = chunk.type === "finish"
+    // Transient data is no part of the message, so it needs no id.
+    const isTransient = "transient" in chunk && chunk.transient
+    if (this.#id !== "missing" || (isTransient && !this.held)) return this.#sink.append(chunk)
+    this.held ??= { chunks: [], overdue: sleep(HOLD_MS) }
+    // The SDK changes a data chunk in place when another has its id.
+    const count = this.held.chunks.push(JSON.parse(JSON.stringify(chunk)))
+    if (this.#continuedId || !EARLY_TYPES.test(chunk.type) || count >= MAX_HELD_CHUNKS) this.release()
+  }
+
+  /** Stops waiting for the application's id. */
+  release(): void {
+    if (!this.held) return
+    this.#start({ type: "start" })
+    if (!this.#continuedId) this.#id = "provisional"
+  }
+
+  end(): void {
+    this.release()
+    if (!this.#hasEnd) this.#sink.append({ type: "finish" })
+  }
+
+  #start(chunk: UIMessageChunk & { type: "start" }): void {
+    this.#sink.append({ ...chunk, messageId: this.#chooseId(chunk.messageId) })
+    this.#id = "final"
+    this.held?.chunks.forEach((held) => this.#sink.append(held))
+    this.held = undefined
+  }
+
+  /** A page takes a second id for a second message. That is the lesser evil only if the application saves under its own. */
+  #chooseId(own: string | undefined): string | undefined {
+    if (this.#id === "missing") return own ?? this.#continuedId ?? randomId()
+    if (this.#id === "final" || !own) return undefined
+    warnOnce(LATE_ID)
+    return this.#hasOnEnd ? undefined : own
+  }
+}
