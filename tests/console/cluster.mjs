@@ -38,7 +38,9 @@ test("the overview charts the traffic of the whole cluster", async () => {
 })
 
 test("the charts have the last hour on opening, and say which node they lack", async (t) => {
-  const sample = (step) => ({ at: 1_800_000_000 + step * 10, appends: step < 180 ? 7 : 9, append_p50: null })
+  const whole = { appends: 7, nodes: 3 }
+  const partial = { appends: 9, nodes: 2 }
+  const sample = (step) => ({ at: 1_800_000_000 + step * 10, ...(step < 180 ? whole : partial), append_p50: null })
   const samples = Array.from({ length: 360 }, (_, step) => sample(step))
   const url = "**/v1/cluster/history*"
   await page.route(url, (route) => route.fulfill({ json: { interval_seconds: 10, missing_nodes: [3], samples } }))
@@ -46,10 +48,19 @@ test("the charts have the last hour on opening, and say which node they lack", a
   await open("policies")
   await open("")
   await shows(/The charts lack node 3.*Accepted 9\/s/)
+  for (const title of ["Appends", "Reads", "Latency", "Disk, total"]) await shows("Only 2 of 3 nodes", card(title))
+  // This chart has no lines, so only the shading is amber.
+  const shadedHalves = (canvas) =>
+    [0.3, 0.8].map((part) => {
+      const { data } = canvas.getContext("2d").getImageData(canvas.width * part, 0, 1, canvas.height)
+      return data.filter((red, index) => index % 4 === 0 && red - data[index + 2] > 100).length > canvas.height / 2
+    })
+  const canvas = card("Disk, total").locator("canvas")
+  await eventually(async () => assert.deepEqual(await canvas.evaluate(shadedHalves), [false, true]))
   await card("Appends")
     .locator(".u-over")
     .hover({ position: { x: 5, y: 50 } })
-  await shows("Accepted 7/s")
+  await shows(/Accepted 7\/s(?!.*Only)/, card("Appends"))
 })
 
 test("the overview shows a cold tier, its problem and the last backup", async (t) => {
@@ -65,6 +76,14 @@ test("the overview shows a cold tier, its problem and the last backup", async (t
   await shows("Local, per replica 2 MB Tiered 5 GB In 700 objects 6 GB Requests per GiB 130")
   await shows("The cluster is serving, but the cold tier has a problem")
   await shows(/Last backup \d+ s ago/)
+  await shows("Cold tier s3://acme/tier")
+
+  tier.groups = 2
+  json.nodes = json.nodes.map((node, index) => ({ ...node, answers: index > 0 }))
+  json.refused = [{ node: 2, client: "ada", reason: "max_requests", requests: 5 }]
+  await page.reload()
+  await shows(/Cold tier Only 2 of 3 groups.*Requests per GiB 130 Only 2 of 3 nodes/)
+  await shows("Only 2 of 3 nodes", card("Refused clients"))
 })
 
 test("the overview and the groups have their streams and bytes, if the node reports them", async (t) => {
@@ -165,6 +184,7 @@ test("the console works through a killed leader, a lost quorum and a restart of 
   await open("")
   await shows(new RegExp(`serving, but node ${leader.id} does not respond.*Start it`))
   await shows("One more failure stops 3 of 3 groups They have only 2 of 3 replicas.")
+  await shows("Only 2 of 3 nodes", card("Disk, total"))
   await open("cluster")
   await shows("Unreachable", nodeRow(leader))
   await shows(/Down.*Available 2 of 3 replicas: one more failure stops it/, row("Group 1"))

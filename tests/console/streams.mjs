@@ -15,7 +15,7 @@ import {
   shows,
   showsMessages,
 } from "./support/browser.mjs"
-import { append, create, head, read, remove } from "./support/cluster.mjs"
+import { admin, append, create, head, read, remove } from "./support/cluster.mjs"
 import { eventually } from "./support/options.mjs"
 
 test("empty and unknown pages say what to do", async () => {
@@ -144,6 +144,36 @@ test("a stream is found by a part of its name, in a search that can be stopped",
   isHeld = false
   await button("Continue").click()
   await shows(/2 matches .* searched 3 names Name.*bob\/chat-9c/)
+})
+
+test("an abandoned stream is told from a closed one, in lists and on its page", async (t) => {
+  await create("ends/closed", "1", { "Weir-Writer-Timeout": "3600" })
+  await append("ends/closed", "2", { "Stream-Closed": "true" })
+  await create("ends/left", undefined, { "Weir-Writer-Timeout": "1" })
+  await create("ends/open")
+  // Two of the lists load only once, possibly from the node's own replicas.
+  await eventually(async () => {
+    const { streams } = await admin("streams?prefix=ends/&consistency=eventual")
+    assert.equal(streams.map(({ closed }) => closed).join(), "true,true,false")
+  })
+  for (const params of [{}, { order: "updated" }, { prefix: "ends/e", match: "anywhere" }]) {
+    await open("streams", { prefix: "ends/", ...params })
+    for (const text of ["left Abandoned", "closed Closed", "open application/json"]) await shows(text)
+  }
+  await link("left").click()
+  await shows(/left Abandoned.*The stream was abandoned.*may be incomplete.*Writer timeout 1 s/)
+
+  const url = "**/v1/stream/ends/closed"
+  let isRefused = true
+  await page.route(url, (route) => (isRefused ? route.fulfill({ status: 403 }) : route.continue()))
+  t.after(() => page.unroute(url))
+  await open("streams", { prefix: "ends/" })
+  await shows(/closed Ended.*left Abandoned/)
+  isRefused = false
+  await shows("closed Closed")
+  await remove("ends/left")
+  await create("ends/left", "1", { "Stream-Closed": "true" })
+  await shows("left Closed")
 })
 
 test("folders have counts and sizes", async () => {

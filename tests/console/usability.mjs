@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { button, dialog, link, MARKUP, open, page, shows, showsMessages } from "./support/browser.mjs"
+import { button, dialog, link, MARKUP, open, page, row, shows, showsMessages } from "./support/browser.mjs"
 import { admin, create, read, remove, subscribe } from "./support/cluster.mjs"
 import { eventually } from "./support/options.mjs"
 
@@ -51,6 +51,7 @@ test("no page is wider than a narrow window, or cuts its text", async (t) => {
   const word = "w".repeat(200)
   const name = `wide/${word}/${word}`
   await create(name, JSON.stringify([word, MARKUP]))
+  await create(`wide/${"x".repeat(200)}`, "1", { "Stream-TTL": "86400", "Stream-Closed": "true" })
   await create("wakes")
   await subscribe(word, { type: "pull-wake", streams: [name], wake_stream: "wakes" })
   await admin("policies", { prefix: `wide/${word}`, retain_seconds: 86_400, max_bytes: 1e9, max_subscriptions: 5 })
@@ -65,6 +66,7 @@ test("no page is wider than a narrow window, or cuts its text", async (t) => {
   for (const [text, ...route] of [
     ["Nodes responding", ""],
     ["2 messages", "streams", { prefix: name }],
+    ["Closed", "streams", { prefix: "wide/" }],
     ["1 match for", "streams", { prefix: word }],
     [MARKUP.slice(0, 10), "stream", { name }],
     [word + MARKUP, "stream", { name, as: "text" }],
@@ -86,6 +88,17 @@ test("no page is wider than a narrow window, or cuts its text", async (t) => {
       })
     }
   }
+})
+
+test("a window of 1280 by 720 pixels has room for 15 replies", async () => {
+  const names = Array.from({ length: 15 }, (_, index) => `dense/00000000-0000-4000-8000-000000000000-${index}`)
+  await Promise.all(names.map((name) => create(name, "[1,2]", { "Stream-TTL": "86400", "Stream-Closed": "true" })))
+  await page.setViewportSize({ width: 1280, height: 720 })
+  await open("streams", { prefix: "dense/" })
+  const last = row().nth(14)
+  await shows(/Closed.*in 24 h/, last)
+  const bottom = await last.evaluate((element) => element.getBoundingClientRect().bottom + window.scrollY)
+  assert.ok(bottom <= 720, `the last row ends at ${bottom}`)
 })
 
 test("the theme follows the system until one is chosen", async () => {

@@ -133,6 +133,8 @@ export async function getLayout(signal: AbortSignal): Promise<{ cluster: Cluster
   return { cluster, groups }
 }
 
+export const respondingNodes = ({ nodes }: Cluster): number => nodes.filter(({ answers }) => answers).length
+
 /** The streams and bytes of the whole cluster, if every group has reported its own. */
 export function totalsOf(groups: Group[]): Totals | undefined {
   const totals = { streams: 0, bytes: 0 }

@@ -12,8 +12,11 @@ export type Measure =
   | "store_bytes"
   | "journal_bytes"
 
-/** One interval, summed over the nodes. `at` is in seconds since 1970. */
-export type Sample = { at: number } & Partial<Record<Measure, number | null>>
+/** One interval, summed over as many `nodes` as have a sample of it. `at` is in seconds since 1970. */
+export type Sample = { at: number; nodes?: number } & Partial<Record<Measure, number | null>>
+
+/** Whether a sample lacks one of the cluster's `nodes`. A node that responds still has none from before its start. */
+export const isPartial = (sample: Sample, nodes: number): boolean => sample.nodes !== undefined && sample.nodes < nodes
 
 export interface History {
   interval_seconds: number

@@ -40,6 +40,9 @@ export interface Stream extends StreamRef {
   /** Where the latest snapshot begins. */
   snapshot?: number
   closed: boolean
+  /** Whether its writer timeout has closed it. */
+  abandoned: boolean
+  writerTimeoutSeconds?: number
   ttlSeconds?: number
   retainBytes?: number
   retainSeconds?: number
@@ -112,6 +115,8 @@ export function headStream(name: string, signal: AbortSignal): Promise<MaybeStal
       tail: parseOffset(headers.get("Stream-Next-Offset") ?? ""),
       snapshot: snapshot === null ? undefined : parseOffset(snapshot),
       closed: headers.has("Stream-Closed"),
+      abandoned: headers.has("Weir-Abandoned"),
+      writerTimeoutSeconds: number("Weir-Writer-Timeout"),
       ttlSeconds: number("Stream-TTL"),
       retainBytes: number("Weir-Retain-Bytes"),
       retainSeconds: number("Weir-Retain-Seconds"),

@@ -36,11 +36,12 @@ function usePage({ stream, view }: ViewerProps, loaded: Span | undefined): { spa
 /** The stream at its tail or around a position. Pausing pins the view's end in the URL. */
 export function Timeline(props: ViewerProps) {
   const { stream, view } = props
-  const { name, closed } = stream
+  const { name, closed, abandoned } = stream
   const live = !view.offset && !view.before
   const { span: loaded, error } = useMessages(stream, view)
   const { span, items } = usePage(props, loaded)
   const newerBytes = span && !live ? stream.tail - endOf(span) : 0
+  const ending = abandoned ? "The stream was abandoned." : "The stream is closed."
 
   const follow = () => location.assign(viewHref(stream, view))
   const pause = () => {
@@ -74,7 +75,7 @@ export function Timeline(props: ViewerProps) {
         {span?.bytes.length === 0 && (
           <Empty icon={Inbox} title={live ? "No messages" : "No messages here"}>
             {stream.earliest > 0 && `Everything before offset ${stream.earliest} was trimmed. `}
-            {closed ? "The stream is closed." : live && "New ones appear as they are appended."}
+            {closed ? ending : live && "New ones appear as they are appended."}
           </Empty>
         )}
       </div>
@@ -88,6 +89,7 @@ export function Timeline(props: ViewerProps) {
             </button>
           )}
           {!closed && !error && (live ? <Badge tone="good">Live</Badge> : <Badge tone="warning">Paused</Badge>)}
+          {abandoned && <small>The writer timed out, so the stream may be incomplete.</small>}
           {newerBytes > 0 && <small>{formatBytes(newerBytes)} newer</small>}
         </div>
         <CopyAsCurl request={() => ({ path: streamPath(name), query })} />

@@ -1,5 +1,5 @@
 import { useMemo } from "preact/hooks"
-import { type History, historyLoader, type Sample } from "../api/history"
+import { type History, historyLoader, isPartial, type Sample } from "../api/history"
 import { listStreams } from "../api/streams"
 import { mayRead } from "../lib/grants"
 import { useQuery } from "../lib/useQuery"
@@ -15,17 +15,17 @@ const hasStreams = async (signal: AbortSignal): Promise<boolean> => {
   return streams.length + prefixes.length > 0
 }
 
-/** The charts of the whole cluster or, while it has neither streams nor traffic, a first step. */
-export function Activity() {
+/** The charts of the whole cluster or, while it has neither streams nor traffic, a first step. `nodes` is its size. */
+export function Activity({ nodes = 0 }: { nodes?: number }) {
   const query = useQuery(useMemo(historyLoader, []), [], 3000)
   const isIdle = query.data?.samples.every(({ appends }) => !appends)
   const maybeNew = mayRead(useViewer().grants, "") && isIdle
   const streams = useQuery(hasStreams, maybeNew ? [] : null, 3000)
   if (maybeNew && !streams.error && !streams.data) return streams.data === false ? <FirstStep /> : null
-  return <Loaded query={query}>{(history) => <Charts {...history} />}</Loaded>
+  return <Loaded query={query}>{(history) => <Charts {...history} nodes={nodes} />}</Loaded>
 }
 
-function Charts({ samples, interval_seconds, missing_nodes }: History) {
+function Charts({ samples, interval_seconds, missing_nodes, nodes }: History & { nodes: number }) {
   // An empty sample breaks the lines where no node was running.
   const points = useMemo(
     () =>
@@ -39,7 +39,10 @@ function Charts({ samples, interval_seconds, missing_nodes }: History) {
     <>
       <div class="spread">
         <h2>Activity of the cluster</h2>
-        <small>Up to an hour, in steps of {interval_seconds} s</small>
+        <small>
+          Up to an hour, in steps of {interval_seconds} s
+          {samples.some((sample) => isPartial(sample, nodes)) && ". Shaded steps lack a node"}
+        </small>
       </div>
       {missing_nodes.length > 0 && (
         <Notice tone="info">
@@ -49,7 +52,7 @@ function Charts({ samples, interval_seconds, missing_nodes }: History) {
       )}
       <div class="columns">
         {CHARTS.map((spec) => (
-          <Chart key={spec.title} spec={spec} samples={points} />
+          <Chart key={spec.title} spec={spec} samples={points} nodes={nodes} />
         ))}
       </div>
     </>

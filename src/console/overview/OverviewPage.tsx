@@ -1,4 +1,4 @@
-import { getLayout, totalsOf } from "../api/cluster"
+import { getLayout, respondingNodes, totalsOf } from "../api/cluster"
 import { getMetrics } from "../api/metrics"
 import { listPolicies } from "../api/retention"
 import { listSubscriptions } from "../api/subscriptions"
@@ -46,18 +46,18 @@ export function OverviewPage() {
             <Facts
               layout="tiles"
               facts={{
-                "Nodes responding": `${cluster.nodes.filter(({ answers }) => answers).length} of ${cluster.nodes.length}`,
+                "Nodes responding": `${respondingNodes(cluster)} of ${cluster.nodes.length}`,
                 "Groups with a leader": `${cluster.groups - cluster.groups_without_leader.length} of ${cluster.groups}`,
                 [`Readers on ${node}`]: metrics && formatCount(metrics.sum("weir_http_live_subscribers")),
                 [`Free disk on ${node}`]: freeBytes !== undefined && formatBytes(freeBytes),
               }}
             />
-            <Refusals refused={cluster.refused} />
-            {cluster.tier && <ColdTier tier={cluster.tier} />}
+            <Refusals cluster={cluster} />
+            {cluster.tier && <ColdTier tier={cluster.tier} cluster={cluster} />}
           </>
         )}
       </Loaded>
-      <Activity />
+      <Activity nodes={query.data?.cluster.nodes.length} />
     </>
   )
 }

@@ -1,7 +1,8 @@
-import type { Refused } from "../api/cluster"
+import { type Cluster, type Refused, respondingNodes } from "../api/cluster"
 import { formatCount } from "../lib/format"
 import { Card } from "../ui/Card"
 import { type Column, Table } from "../ui/Table"
+import { Coverage } from "./Coverage"
 import { describeReason } from "./reasons"
 
 const COLUMNS: Column<Refused>[] = [
@@ -12,10 +13,17 @@ const COLUMNS: Column<Refused>[] = [
 ]
 
 /** These are no findings: a cluster that holds a client to its limits is healthy. */
-export function Refusals({ refused }: { refused: Refused[] }) {
+export function Refusals({ cluster }: { cluster: Cluster }) {
+  const { refused } = cluster
   if (refused.length === 0) return null
+  const scope = (
+    <>
+      <Coverage counted={respondingNodes(cluster)} total={cluster.nodes.length} noun="node" />
+      <small>In the last minute</small>
+    </>
+  )
   return (
-    <Card title="Refused clients" aside={<small>In the last minute</small>}>
+    <Card title="Refused clients" aside={scope}>
       <Table
         label="Refused clients"
         columns={COLUMNS}

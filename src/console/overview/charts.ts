@@ -31,7 +31,7 @@ export const CHARTS: ChartSpec[] = [
     ],
   },
   {
-    title: "Disk, all nodes",
+    title: "Disk, total",
     format: formatBytes,
     minTop: 1e6,
     series: [

@@ -13,7 +13,10 @@ export interface ChartSpec {
   series: { label: string; measure: Measure; color: "teal" | "violet" | "amber" | "red" }[]
 }
 
-/** Draws an empty chart that follows the width of `element`. Its colours come from the style sheet. */
+/**
+ * Draws an empty chart that follows the width of `element`. Its colours come from the style sheet.
+ * Its data are the times, then 1 for each step to shade and 0 for the others, then the series of `spec`.
+ */
 export function createPlot(element: HTMLElement, spec: ChartSpec, onHover: (index: number | null) => void): uPlot {
   const style = getComputedStyle(element)
   const color = (name: string) => style.getPropertyValue(`--chart-${name}`).trim()
@@ -27,6 +30,7 @@ export function createPlot(element: HTMLElement, spec: ChartSpec, onHover: (inde
     cursor: { y: false, drag: { x: false } },
     scales: {
       x: { range: (_, min, max) => [Math.min(min, max - MIN_SPAN_SECONDS), max] },
+      shading: { range: [0, 1] },
       y: { range: (_, _min, max) => [0, Math.max(spec.minTop, max * 1.15)] },
     },
     axes: [
@@ -48,6 +52,7 @@ export function createPlot(element: HTMLElement, spec: ChartSpec, onHover: (inde
     ],
     series: [
       {},
+      shading(`${color("amber")}26`),
       ...spec.series.map((series, index) => ({
         stroke: color(series.color),
         fill: index === 0 ? `${color(series.color)}1f` : undefined,
@@ -57,9 +62,15 @@ export function createPlot(element: HTMLElement, spec: ChartSpec, onHover: (inde
     ],
     hooks: { setCursor: [({ cursor }) => onHover(cursor.idx ?? null)], destroy: [() => observer.disconnect()] },
   }
-  const plot = new uPlot(options, [[], ...spec.series.map(() => [])], element)
+  const plot = new uPlot(options, [[], [], ...spec.series.map(() => [])], element)
   observer.observe(element)
   return plot
+}
+
+/** Fills the chart's height over the step that ends at each sample. */
+function shading(fill: string): uPlot.Series {
+  const paths = uPlot.paths.stepped?.({ align: -1 })
+  return { scale: "shading", class: "shading", paths, fill, width: 0, points: { show: false } }
 }
 
 /** A value between two gaps has no line, and needs a dot. */

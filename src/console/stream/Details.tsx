@@ -21,6 +21,7 @@ export function Details({ stream, entry }: { stream: Stream; entry?: StreamEntry
     Source: entry?.forked_from && <StreamLink name={entry.forked_from} />,
     "Fork offset": entry?.fork_offset && parseOffset(entry.fork_offset),
     Retains: formatRetention(stream.retainBytes, stream.retainSeconds) || "Everything",
+    "Writer timeout": formatQuantity(stream.writerTimeoutSeconds, SECONDS),
     TTL: formatQuantity(stream.ttlSeconds, SECONDS),
     Expires: entry?.expires_at && <Time at={entry.expires_at} />,
     Created: entry && <Time at={entry.created_at} />,

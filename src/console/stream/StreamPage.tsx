@@ -7,9 +7,9 @@ import { useQuery } from "../lib/useQuery"
 import { Messages } from "../messages/Messages"
 import { type View, viewOf } from "../messages/view"
 import { AppliedPolicies } from "../policies/AppliedPolicies"
-import { Badge } from "../ui/Badge"
 import { Breadcrumbs } from "../ui/Breadcrumbs"
 import { Empty } from "../ui/Empty"
+import { EndBadge } from "../ui/EndBadge"
 import { Loaded } from "../ui/Loaded"
 import { Notice } from "../ui/Notice"
 import { PageHeader } from "../ui/PageHeader"
@@ -29,7 +29,7 @@ export function StreamPage({ name, view }: { name: string; view: View }) {
   return (
     <>
       <Breadcrumbs view="streams" path={name} />
-      <PageHeader title={name} badges={current?.closed && <Badge>Closed</Badge>}>
+      <PageHeader title={name} badges={current?.closed && <EndBadge abandoned={current.abandoned} />}>
         {current && <ActionButtons stream={current} onAction={setAction} />}
       </PageHeader>
       {current && current.incarnation !== firstIncarnation.current && (

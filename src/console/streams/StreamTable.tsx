@@ -5,8 +5,10 @@ import type { StreamEntry, StreamList } from "../api/streams"
 import { formatBytes, plural } from "../lib/format"
 import { href } from "../lib/route"
 import { Badge } from "../ui/Badge"
+import { EndBadge } from "../ui/EndBadge"
 import { type Column, Table } from "../ui/Table"
 import { Time } from "../ui/Time"
+import { useAbandoned } from "./useAbandoned"
 import { useFolderTotals } from "./useFolderTotals"
 
 /** A stream or, without `entry`, a folder. */
@@ -29,14 +31,20 @@ function contentOf(folder: string, usage: Totals, streams: StreamEntry[]): Total
 }
 
 export function StreamTable({ list: { prefixes = [], streams }, folder }: { list: StreamList; folder: string }) {
-  const usage = useFolderTotals(prefixes)
+  const usageOf = useFolderTotals(prefixes)
+  const isAbandoned = useAbandoned(streams)
   const folders = prefixes.map((name) => {
-    const totals = usage.get(name)
+    const totals = usageOf(name)
     return { name, totals: totals ? contentOf(name, totals, streams) : undefined }
   })
   const rows: Row[] = [...folders, ...streams.map((entry) => ({ name: entry.name, entry }))]
   const columns: Column<Row>[] = [
     { title: "Name", cell: (row) => <Name {...row} label={row.name.slice(folder.length)} /> },
+    {
+      title: "State",
+      cell: ({ entry }) => entry?.closed && <EndBadge abandoned={isAbandoned(entry)} />,
+      hidden: !streams.some((entry) => entry.closed),
+    },
     { title: "Type", cell: ({ entry }) => <span class="muted">{entry?.content_type ?? "Folder"}</span> },
     {
       title: "Contains",
@@ -51,6 +59,12 @@ export function StreamTable({ list: { prefixes = [], streams }, folder }: { list
         entry ? formatBytes(entry.total_bytes) + inherited(entry) : totals && formatBytes(totals.bytes),
     },
     { title: "Updated", class: "end", cell: ({ entry }) => entry && <Time at={entry.updated_at} /> },
+    {
+      title: "Expires",
+      class: "end",
+      cell: ({ entry }) => entry?.expires_at && <Time at={entry.expires_at} />,
+      hidden: !streams.some((entry) => entry.expires_at),
+    },
   ]
   return <Table label="Streams" columns={columns} rows={rows} rowKey={({ name }) => name} />
 }
@@ -70,12 +84,6 @@ function Name({ name, entry, label }: Row & { label: string }) {
         {label}
       </a>
       {entry.forked_from && <Badge>Fork</Badge>}
-      {entry.closed && <Badge>Closed</Badge>}
-      {entry.expires_at && (
-        <Badge>
-          Expires <Time at={entry.expires_at} />
-        </Badge>
-      )}
     </div>
   )
 }

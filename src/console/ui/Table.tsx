@@ -5,6 +5,7 @@ export interface Column<Row> {
   cell: (row: Row) => ComponentChildren
   /** `end` aligns to the right. */
   class?: "end"
+  hidden?: boolean
 }
 
 interface Props<Row> {
@@ -16,12 +17,13 @@ interface Props<Row> {
 
 /** Where its columns do not fit, each row is a block of labelled cells. */
 export function Table<Row>({ label, columns, rows, rowKey }: Props<Row>) {
+  const shown = columns.filter((column) => !column.hidden)
   return (
     <div class="table">
       <table aria-label={label}>
         <thead>
           <tr>
-            {columns.map((column) => (
+            {shown.map((column) => (
               <th key={column.title} scope="col" class={column.class}>
                 {column.title}
               </th>
@@ -31,7 +33,7 @@ export function Table<Row>({ label, columns, rows, rowKey }: Props<Row>) {
         <tbody>
           {rows.map((row) => (
             <tr key={rowKey(row)}>
-              {columns.map((column, index) => (
+              {shown.map((column, index) => (
                 <td
                   key={column.title}
                   data-title={index > 0 && column.title !== "Actions" ? column.title : undefined}
