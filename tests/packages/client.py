@@ -332,7 +332,7 @@ next(suspended := tokens())
 
 
 def load_tests(loader, tests, _):
-    tests.addTests(loader.loadTestsFromNames(["connections", "sender", "threads", "outages"]))
+    tests.addTests(loader.loadTestsFromNames(["calls", "replies", "connections", "sender", "threads", "outages"]))
     return tests
 
 

@@ -45,7 +45,7 @@ class Exchange(BaseHTTPRequestHandler):
             with self.served(self.body) as (response, chunks):
                 self.respond(response.status, response.headers, chunks)
 
-    do_GET = do_HEAD = do_POST = do_PUT = serve
+    do_DELETE = do_GET = do_HEAD = do_POST = do_PUT = serve
 
     @contextlib.contextmanager
     def upstream(self, body):

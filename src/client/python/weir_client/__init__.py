@@ -4,8 +4,11 @@ from ._client import AsyncWeir
 from ._connection import ConnectionOptions
 from ._errors import RestartError, RestartReason, WeirError
 from ._follow import FollowOptions
+from ._lists import ListedStream, ListOptions, PrefixUsage, StreamList, Usage
+from ._pages import Page, PageOptions
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._sync import Weir, Writer
+from ._webhooks import RequestHeaders, Wake, WakeStream
 from ._writer import AsyncWriter, WriterOptions
 
 __all__ = [
@@ -17,11 +20,21 @@ __all__ = [
     "ConnectionOptions",
     "CreateOptions",
     "FollowOptions",
+    "ListOptions",
+    "ListedStream",
+    "Page",
+    "PageOptions",
     "Position",
+    "PrefixUsage",
     "ReadOptions",
+    "RequestHeaders",
     "RestartError",
     "RestartReason",
     "StreamInfo",
+    "StreamList",
+    "Usage",
+    "Wake",
+    "WakeStream",
     "Weir",
     "WeirError",
     "Writer",

@@ -11,11 +11,15 @@ from ._connection import Call, Connection, ConnectionOptions, check_options, log
 from ._errors import MISSING, WeirError
 from ._follow import FollowOptions, follow
 from ._links import sign_link
+from ._lists import ListOptions, StreamList, Usage, list_streams, usage
 from ._messages import JSON_TYPE, encode
 from ._outbox import Outbox
+from ._pages import Page, PageOptions, pages_backwards
 from ._runner import background_loop, is_background, run_on
 from ._sender import Sender
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
+from ._tasks import cancel_tasks
+from ._webhooks import RequestHeaders, Wake, Webhooks
 from ._writer import AsyncWriter, WriterOptions, open_writer
 
 
@@ -29,6 +33,7 @@ class AsyncWeir:
         self._connection = Connection(nodes, options)
         self._sender: Sender | None = None
         self._outboxes: set[Outbox] = set()
+        self._webhooks = Webhooks(self._connection)
 
     async def request(
         self,
@@ -49,6 +54,10 @@ class AsyncWeir:
         call = Call(method.upper(), self._connection.path_of(path), headers=headers or {}, body=body)
         return await self._connection.call(call)
 
+    def url(self, name: str) -> str:
+        """A stream's URL on the node that is in use."""
+        return self._connection.nodes.current + streams.stream_path(name)
+
     async def create(self, name: str, **options: Unpack[CreateOptions]) -> Position:
         """Creates a stream or a fork, or confirms that it exists with these options. Returns its tail."""
         return streams.position_of((await streams.put(self._connection, name, options)).headers)
@@ -66,6 +75,10 @@ class AsyncWeir:
     async def delete(self, name: str, **conditions: Unpack[Conditions]) -> None:
         """Deletes a stream, if it exists."""
         await streams.delete(self._connection, name, conditions)
+
+    async def trim(self, name: str, before: str, **conditions: Unpack[Conditions]) -> str:
+        """Drops the messages before an offset. Returns the offset of the oldest one that is left."""
+        return await streams.trim(self._connection, name, before, conditions)
 
     async def writer(self, name: str, **options: Unpack[WriterOptions]) -> AsyncWriter:
         """Opens a writer for an open stream."""
@@ -86,9 +99,13 @@ class AsyncWeir:
                 return None
             raise
 
-    async def read(self, name: str, **options: Unpack[ReadOptions]) -> Batch:
-        """Reads up to the tail."""
-        return await streams.read(self._connection, name, options)
+    async def read(self, name: str, *, max_bytes: int | None = None, **options: Unpack[ReadOptions]) -> Batch:
+        """Reads up to the tail. With `max_bytes`, reads about that much, and at least one message."""
+        return await streams.read(self._connection, name, options, max_bytes)
+
+    def pages_backwards(self, name: str, **options: Unpack[PageOptions]) -> AsyncGenerator[Page, None]:
+        """Reads the newest page first, and ends at the oldest message."""
+        return pages_backwards(self._connection, name, options)
 
     def follow(self, name: str, **options: Unpack[FollowOptions]) -> AsyncGenerator[Batch, None]:
         """
@@ -97,14 +114,44 @@ class AsyncWeir:
         """
         return follow(self._connection, name, options)
 
+    async def list(self, **options: Unpack[ListOptions]) -> StreamList:
+        """One page of the streams that the client may read."""
+        return await list_streams(self._connection, options)
+
+    async def usage(self, prefix: str) -> Usage:
+        """The size and the quota of a path, with all streams below it."""
+        return await usage(self._connection, prefix)
+
     async def link(self, name: str, seconds: float) -> str:
         """A URL with which anybody can read a stream for a while. It needs a token from `weir token create`, or none."""
-        url = self._connection.nodes.current + streams.stream_path(name)
+        path = await self._signed_path(name, seconds)
+        return self._connection.nodes.current + path
+
+    async def links(self, name: str, seconds: float) -> Sequence[str]:
+        """The same link on each of the nodes, for a reader that does its own failover."""
+        path = await self._signed_path(name, seconds)
+        return [node + path for node in self._connection.nodes.urls]
+
+    async def _signed_path(self, name: str, seconds: float) -> str:
+        path = streams.stream_path(name)
         token = await self._connection.token.get()
-        return f"{url}?link={sign_link(token, name, seconds)}" if token else url
+        return f"{path}?link={sign_link(token, name, seconds)}" if token else path
+
+    async def verify_webhook(
+        self, body: bytes, headers: RequestHeaders, *, subscription: str, root: str | None = None
+    ) -> Wake:
+        """
+        Returns the body of a subscription's webhook, and raises `invalid-webhook` for any other request. One key signs for all
+        tenants, so name the subscription's id, and the root below which it was created. It needs the package `cryptography`.
+        """
+        return await self._webhooks.verify(body, headers, subscription, root)
 
     async def disconnect(self) -> None:
-        """Releases all writers, and closes the connections. Raises if a writer has lost messages unnoticed."""
+        """
+        Interrupts the replies of `weir_client.ai`, releases all writers, and closes the connections. Raises if a writer has
+        lost messages unnoticed.
+        """
+        await cancel_tasks(self)
         outboxes = [outbox for outbox in self._outboxes if not outbox.is_settled()]
         results = await asyncio.gather(*(outbox.disconnect() for outbox in outboxes), return_exceptions=True)
         if self._sender and is_background(self._sender.loop):

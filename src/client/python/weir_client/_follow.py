@@ -4,6 +4,7 @@ import asyncio
 import base64
 import inspect
 import json
+import math
 import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
@@ -15,7 +16,7 @@ from ._connection import Call, Connection, check_options, log
 from ._credential import Credential, Secret
 from ._errors import MISSING, RestartError, RestartReason, WeirError, as_restart, is_transient, restart_error
 from ._messages import decode, format_of
-from ._repeat import backoff, retry_after
+from ._repeat import MAX_BACKOFF_SECONDS, backoff, retry_after
 from ._streams import Batch, ReadOptions, check_snapshot, read_call
 
 CREATION_POLL_SECONDS = 1
@@ -35,18 +36,25 @@ class FollowOptions(ReadOptions, total=False):
     """
 
 
-async def follow(connection: Connection, name: str, options: FollowOptions) -> AsyncGenerator[Batch, None]:
+async def follow(
+    connection: Connection, name: str, options: FollowOptions, retry_for: float = math.inf
+) -> AsyncGenerator[Batch, None]:
+    """Raises `unavailable` once its connections have brought nothing for about `retry_for` seconds."""
     check_options(options, FollowOptions)
     link = Credential(options["link"]) if options.get("link") else None
     start: ReadOptions = options
     was_up_to_date = False
     failures = 0
+    deadline = math.inf
     while True:
         began = time.monotonic()
+        deadline = min(deadline, began + retry_for)
         pause = 0.0
+        cause = None
         try:
             async with aclosing(read_live(connection, name, start, link)) as batches:
                 async for batch in batches:
+                    deadline = math.inf
                     start = {"offset": batch.offset, "incarnation": batch.incarnation}
                     if batch.messages or batch.closed or batch.up_to_date != was_up_to_date:
                         yield batch
@@ -68,8 +76,12 @@ async def follow(connection: Connection, name: str, options: FollowOptions) -> A
             elif is_transient(error):
                 log.info("resuming a live read: %s", error)
                 pause = retry_after(error.headers)
+                cause = error
             else:
                 raise
+        # A call gives up one pause before its time is over.
+        if time.monotonic() + max(pause, MAX_BACKOFF_SECONDS) >= deadline:
+            raise WeirError(str(cause or f"the live reads of {name} end without an event"), "unavailable") from cause
         failures = failures + 1 if time.monotonic() - began < MIN_CONNECTION_SECONDS else 0
         await asyncio.sleep(max(pause, backoff(failures)))
 
@@ -91,7 +103,7 @@ async def read_live(
     connection: Connection, name: str, start: ReadOptions, link: Credential | None
 ) -> AsyncGenerator[Batch, None]:
     """The batches of one connection. Data counts only with the control event that follows it, which has its offset."""
-    call = read_call(name, start, "sse")
+    call = read_call(name, start, live="sse")
     call.link = link
     call.is_streamed = True
     response = await connection.call(call)

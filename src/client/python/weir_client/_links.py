@@ -7,12 +7,18 @@ import math
 import re
 import time
 
+NAMED_TOKEN = re.compile(r"weir_([^_]+)_")
+
+
+def can_sign(token: str) -> bool:
+    return NAMED_TOKEN.match(token) is not None
+
 
 def sign_link(token: str, name: str, seconds: float) -> str:
     """The value of the parameter `link`."""
     if not 1 <= seconds < math.inf:
         raise ValueError("a link must last for at least a second")
-    found = re.match(r"weir_([^_]+)_", token)
+    found = NAMED_TOKEN.match(token)
     if not found:
         raise ValueError("only a token from `weir token create` can sign links")
     expiry = math.ceil(time.time() + seconds)

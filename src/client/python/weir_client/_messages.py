@@ -1,8 +1,11 @@
 """The messages of a JSON stream are its values. Those of a text stream are `str`, and those of any other `bytes`."""
 
 import json
-from collections.abc import Sequence
-from typing import Any, Literal
+from collections.abc import Mapping, Sequence
+from dataclasses import fields
+from typing import Any, Literal, TypeVar, cast
+
+T = TypeVar("T")
 
 JSON_TYPE = "application/json"
 ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
@@ -36,6 +39,12 @@ def join(format: Format, messages: Sequence[bytes]) -> bytes:
     return b"".join(messages)
 
 
+def body_of(format: Format, messages: Sequence[object]) -> bytes:
+    if not isinstance(messages, list | tuple):
+        raise TypeError("messages must be a list")
+    return join(format, [encode(format, message) for message in messages])
+
+
 def decode(format: Format, bodies: Sequence[bytes]) -> list[Any]:
     """The messages in consecutive bodies of reads."""
     if format == "json":
@@ -44,3 +53,9 @@ def decode(format: Format, bodies: Sequence[bytes]) -> list[Any]:
     if not data:
         return []
     return [data.decode(errors="replace") if format == "text" else data]
+
+
+def from_json(kind: type[T], values: Mapping[str, object]) -> T:
+    """Makes a dataclass of an object in a response. A newer node may send further fields."""
+    known = {field.name for field in fields(cast(Any, kind))}
+    return kind(**{name: value for name, value in values.items() if name in known})

@@ -68,7 +68,11 @@ class Outbox:
     which such an exception could leave held.
     """
 
-    def __init__(self, sender: "Sender", producer: Producer) -> None:
+    def __init__(self, sender: "Sender", producer: Producer, error_message: object) -> None:
+        if error_message is not None:
+            # A message that does not suit the stream would otherwise show only after the first error.
+            encode(producer.format, error_message)
+        self._error_message = error_message
         self.producer = producer
         self.failure: Exception | None = None
         # All its items share it, so that they go to a node that reaches its group.
@@ -165,7 +169,7 @@ class Outbox:
             await (self.release() if self._is_released_by_user else self.close())
         elif not self.is_settled():
             try:
-                await self.release()
+                await self._end_after_error()
             except WeirError as failure:
                 # The block's own exception goes first, unless it could end the program as a success.
                 if isinstance(error, SystemExit):
@@ -173,6 +177,14 @@ class Outbox:
                 log.error("the writer of %s has failed: %s", self.producer.name, failure)
                 # A generator's caller sees neither exception, so the client's end raises this one.
                 self._has_raised = not isinstance(error, GeneratorExit)
+
+    async def _end_after_error(self) -> None:
+        """Without a last message, readers would take a closed stream for a complete one."""
+        if self._error_message is None or self._end:
+            await self.release()
+        else:
+            self.append(self._error_message)
+            await self.close()
 
     def end_with_loop(self) -> None:
         """The sender outlives the application's loop. A loop that ends cancels its tasks, so a task can notice that."""

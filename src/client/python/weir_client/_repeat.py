@@ -11,6 +11,7 @@ import httpx
 READS = ("GET", "HEAD", "OPTIONS")
 # RFC 9110 has a client treat a 5xx that it does not know like 500. CDNs send those for an origin that is down.
 GATEWAY_ERRORS = set(range(502, 600)) - {505, 507}
+MAX_BACKOFF_SECONDS = 1
 # After a 429 the sender pauses between requests. Each further 429 doubles the pause, and time halves it.
 MIN_SLOWDOWN_SECONDS = 0.05
 MAX_SLOWDOWN_SECONDS = 0.4
@@ -67,7 +68,7 @@ def retry_after(headers: httpx.Headers) -> float:
 
 def backoff(failures: int) -> float:
     """The pause after so many failures in a row. Its random part keeps clients from returning together."""
-    return min(0.025 * 2.0 ** min(failures, 10), 1) * random.uniform(0.5, 1)
+    return min(0.025 * 2.0 ** min(failures, 10), MAX_BACKOFF_SECONDS) * random.uniform(0.5, 1)
 
 
 class Slowdown:

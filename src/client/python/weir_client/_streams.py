@@ -11,7 +11,7 @@ import httpx
 
 from ._connection import Call, Connection, Fields, check_options
 from ._errors import MISSING, WeirError, as_restart, restart_error
-from ._messages import JSON_TYPE, Format, decode, encode, format_of, join
+from ._messages import JSON_TYPE, Format, body_of, decode, format_of
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -41,6 +41,11 @@ class StreamInfo(Position):
     closed: bool
     abandoned: bool
     writer_timeout_seconds: int | None
+    earliest_offset: str | None = None
+    """Present if the stream is trimmed."""
+    snapshot_offset: str | None = None
+    ttl_seconds: int | None = None
+    expires_at: datetime | None = None
 
 
 class CreateOptions(TypedDict, total=False):
@@ -56,6 +61,9 @@ class CreateOptions(TypedDict, total=False):
     forked_from: str
     """Begins with the messages of this stream, up to `fork_offset` or to its tail."""
     fork_offset: str
+    messages: Sequence[object]
+    """The first messages. They are not stored if the stream exists."""
+    closed: bool
 
 
 class Conditions(TypedDict, total=False):
@@ -99,6 +107,8 @@ def tail_of(headers: Mapping[str, str]) -> str:
 
 def info_of(headers: httpx.Headers) -> StreamInfo:
     timeout = headers.get("weir-writer-timeout")
+    ttl = headers.get("stream-ttl")
+    expires_at = headers.get("stream-expires-at")
     return StreamInfo(
         offset=tail_of(headers),
         incarnation=headers.get("stream-incarnation", ""),
@@ -106,6 +116,10 @@ def info_of(headers: httpx.Headers) -> StreamInfo:
         closed="stream-closed" in headers,
         abandoned="weir-abandoned" in headers,
         writer_timeout_seconds=int(timeout) if timeout else None,
+        earliest_offset=headers.get("stream-earliest-offset"),
+        snapshot_offset=headers.get("stream-snapshot-offset"),
+        ttl_seconds=int(ttl) if ttl else None,
+        expires_at=datetime.fromisoformat(expires_at) if expires_at else None,
     )
 
 
@@ -124,7 +138,12 @@ def offset_after(status: int, tail: str, format: Format, body: bytes, expected_o
     start = 0 if expected_offset == "-1" else int(expected_offset.partition("_")[2])
     # Each JSON message is stored with a comma, and without the array's brackets.
     end = start + len(body) - (format == "json")
-    return f"{0:016}_{end:016}"
+    return offset_at(end)
+
+
+def offset_at(position: int) -> str:
+    """The offset after so many stored bytes."""
+    return f"{0:016}_{position:016}"
 
 
 def condition_headers(conditions: Conditions) -> Fields:
@@ -142,8 +161,9 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
     check_options(options, CreateOptions)
     source = options.get("forked_from")
     expires_at = options.get("expires_at")
+    body = body_of(format_of(options.get("content_type") or JSON_TYPE), options.get("messages", []))
     headers = {
-        "content-type": options.get("content_type", None if source else JSON_TYPE),
+        "content-type": options.get("content_type", None if source and not body else JSON_TYPE),
         "stream-ttl": options.get("ttl_seconds"),
         "stream-expires-at": expires_at.astimezone().isoformat() if expires_at else None,
         "weir-writer-timeout": options.get("writer_timeout_seconds"),
@@ -151,8 +171,9 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
         "weir-retain-seconds": options.get("retain_seconds"),
         "stream-forked-from": stream_path(source) if source is not None else None,
         "stream-fork-offset": options.get("fork_offset"),
+        "stream-closed": options.get("closed"),
     }
-    response = await connection.call(Call("PUT", stream_path(name), headers=headers))
+    response = await connection.call(Call("PUT", stream_path(name), headers=headers, body=body))
     if options.get("writer_timeout_seconds") is not None and "weir-writer-timeout" not in response.headers:
         raise WeirError(
             f"{name} exists, but without its writer timeout: upgrade all nodes first", "unsupported-feature"
@@ -162,11 +183,9 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
 
 async def append(connection: Connection, name: str, messages: Sequence[object], options: AppendOptions) -> Position:
     check_options(options, AppendOptions)
-    if not isinstance(messages, list | tuple):
-        raise TypeError("messages must be a list")
     content_type = options.get("content_type", JSON_TYPE)
     format = format_of(content_type)
-    body = join(format, [encode(format, message) for message in messages])
+    body = body_of(format, messages)
     headers = {
         **condition_headers(options),
         # As a producer of its own, it can be repeated.
@@ -179,6 +198,14 @@ async def append(connection: Connection, name: str, messages: Sequence[object], 
     tail = position_of(response.headers)
     offset = offset_after(response.status_code, tail.offset, format, body, options.get("expected_offset"))
     return Position(offset=offset, incarnation=tail.incarnation)
+
+
+async def trim(connection: Connection, name: str, before: str, conditions: Conditions) -> str:
+    check_options(conditions, Conditions)
+    headers = {**condition_headers(conditions), "weir-trim-before": before}
+    response = await connection.call(Call("POST", stream_path(name), headers=headers))
+    earliest: str = response.headers.get("stream-earliest-offset", "-1")
+    return earliest
 
 
 async def require_head(connection: Connection, name: str, incarnation: str | None = None) -> StreamInfo:
@@ -218,29 +245,34 @@ def check_snapshot(name: str, offset: str, headers: httpx.Headers) -> None:
         raise restart_error(name, "snapshot-trimmed")
 
 
-def read_call(name: str, start: ReadOptions, live: str | None = None) -> Call:
-    query = {"offset": start.get("offset", "-1"), "tail": start.get("tail"), "live": live}
+def read_call(name: str, start: ReadOptions, **parameters: str | int | None) -> Call:
+    query = {"offset": start.get("offset", "-1"), "tail": start.get("tail"), **parameters}
     return Call("GET", stream_path(name), query, {"stream-incarnation": start.get("incarnation")})
 
 
-async def read(connection: Connection, name: str, start: ReadOptions) -> Batch:
+async def get(connection: Connection, name: str, start: ReadOptions, **parameters: str | int | None) -> httpx.Response:
+    try:
+        return await connection.call(read_call(name, start, **parameters))
+    except WeirError as error:
+        raise as_restart(error, name) from error.__cause__
+
+
+async def read(connection: Connection, name: str, start: ReadOptions, max_bytes: int | None) -> Batch:
     check_options(start, ReadOptions)
     bodies = []
     while True:
-        try:
-            response = await connection.call(read_call(name, start))
-        except WeirError as error:
-            raise as_restart(error, name) from error.__cause__
+        response = await get(connection, name, start, max_bytes=max_bytes)
         check_snapshot(name, start.get("offset", "-1"), response.headers)
         bodies.append(response.content)
         info = info_of(response.headers)
-        if "stream-up-to-date" in response.headers:
+        up_to_date = "stream-up-to-date" in response.headers
+        if up_to_date or max_bytes is not None:
             return Batch(
                 messages=decode(format_of(info.content_type), bodies),
                 offset=info.offset,
                 incarnation=info.incarnation,
-                up_to_date=True,
+                up_to_date=up_to_date,
                 closed=info.closed,
-                abandoned=info.abandoned,
+                abandoned=info.closed and info.abandoned,
             )
         start = {"offset": info.offset, "incarnation": info.incarnation}

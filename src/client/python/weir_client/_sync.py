@@ -5,7 +5,7 @@ import inspect
 import os
 import threading
 import weakref
-from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Mapping, Sequence
 from functools import partial
 from types import TracebackType
 from typing import Self, TypeVar, Unpack
@@ -16,8 +16,11 @@ from ._client import AsyncWeir
 from ._connection import ConnectionOptions
 from ._errors import RestartReason
 from ._follow import FollowOptions
+from ._lists import ListOptions, StreamList, Usage
+from ._pages import Page, PageOptions
 from ._runner import Runner
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
+from ._webhooks import RequestHeaders, Wake
 from ._writer import AsyncWriter, WriterOptions
 
 T = TypeVar("T")
@@ -29,6 +32,11 @@ class ClientRunner(Runner):
     def __init__(self, client: AsyncWeir) -> None:
         self.client = client
         super().__init__(client.disconnect)
+
+    def iterate(self, items: AsyncIterator[T]) -> Generator[T, None, None]:
+        # The event loop closes `items` once nothing refers to it.
+        while item := self.run(lambda: anext(items, None)):
+            yield item
 
     def disconnect(self) -> None:
         if not self.is_running():
@@ -151,6 +159,9 @@ class Weir:
     ) -> httpx.Response:
         return self._run(lambda weir: weir.request(method, path, headers=headers, body=body, json=json))
 
+    def url(self, name: str) -> str:
+        return self._own_runner().client.url(name)
+
     def create(self, name: str, **options: Unpack[CreateOptions]) -> Position:
         return self._run(lambda weir: weir.create(name, **options))
 
@@ -163,26 +174,44 @@ class Weir:
     def delete(self, name: str, **conditions: Unpack[Conditions]) -> None:
         self._run(lambda weir: weir.delete(name, **conditions))
 
+    def trim(self, name: str, before: str, **conditions: Unpack[Conditions]) -> str:
+        return self._run(lambda weir: weir.trim(name, before, **conditions))
+
     def writer(self, name: str, **options: Unpack[WriterOptions]) -> Writer:
         return Writer(self, self._own_runner(), self._run(lambda weir: weir.writer(name, **options)))
 
     def head(self, name: str) -> StreamInfo | None:
         return self._run(lambda weir: weir.head(name))
 
-    def read(self, name: str, **options: Unpack[ReadOptions]) -> Batch:
-        return self._run(lambda weir: weir.read(name, **options))
+    def read(self, name: str, *, max_bytes: int | None = None, **options: Unpack[ReadOptions]) -> Batch:
+        return self._run(lambda weir: weir.read(name, max_bytes=max_bytes, **options))
+
+    def pages_backwards(self, name: str, **options: Unpack[PageOptions]) -> Generator[Page, None, None]:
+        runner = self._own_runner()
+        yield from runner.iterate(runner.client.pages_backwards(name, **options))
 
     def follow(self, name: str, **options: Unpack[FollowOptions]) -> Generator[Batch, None, None]:
         runner = self._own_runner()
         if "on_restart" in options:
             options["on_restart"] = partial(restart_in_thread, options["on_restart"])
-        batches = runner.client.follow(name, **options)
-        # The event loop closes `batches` once nothing refers to it.
-        while batch := runner.run(lambda: anext(batches, None)):
-            yield batch
+        yield from runner.iterate(runner.client.follow(name, **options))
+
+    def list(self, **options: Unpack[ListOptions]) -> StreamList:
+        return self._run(lambda weir: weir.list(**options))
+
+    def usage(self, prefix: str) -> Usage:
+        return self._run(lambda weir: weir.usage(prefix))
 
     def link(self, name: str, seconds: float) -> str:
         return self._run(lambda weir: weir.link(name, seconds))
+
+    def links(self, name: str, seconds: float) -> Sequence[str]:
+        return self._run(lambda weir: weir.links(name, seconds))
+
+    def verify_webhook(
+        self, body: bytes, headers: RequestHeaders, *, subscription: str, root: str | None = None
+    ) -> Wake:
+        return self._run(lambda weir: weir.verify_webhook(body, headers, subscription=subscription, root=root))
 
     def disconnect(self) -> None:
         self._runner.disconnect()

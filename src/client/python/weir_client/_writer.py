@@ -24,6 +24,8 @@ class WriterOptions(Conditions, total=False):
 
     create: CreateOptions
     """Creates the stream with these options, unless it exists."""
+    error_message: object
+    """If the `with` block raises, the writer appends this message and closes the stream, so that no reader is left waiting."""
 
 
 async def open_stream(connection: Connection, name: str, options: WriterOptions) -> StreamInfo:
@@ -31,7 +33,7 @@ async def open_stream(connection: Connection, name: str, options: WriterOptions)
     # A stream that is new cannot be the given incarnation.
     if "create" in options and "incarnation" not in options:
         response = await put(connection, name, options["create"])
-        if response.status_code == httpx.codes.CREATED:
+        if response.status_code == httpx.codes.CREATED and "stream-closed" not in response.headers:
             return info_of(response.headers)
     stream = await require_head(connection, name, options.get("incarnation"))
     if stream.closed:
@@ -47,7 +49,7 @@ async def open_writer(connection: Connection, sender: Sender, name: str, options
         writer_loop.set(loop)
         async with paced():
             stream = await open_stream(connection, name, options)
-        outbox = Outbox(sender, Producer(name, stream, options.get("expected_offset")))
+        outbox = Outbox(sender, Producer(name, stream, options.get("expected_offset")), options.get("error_message"))
         sender.add(outbox)
         # If the caller is cancelled meanwhile, the writer is dropped, which releases it.
         return AsyncWriter(outbox, loop)
@@ -60,7 +62,8 @@ async def open_writer(connection: Connection, sender: Sender, name: str, options
 class AsyncWriter:
     """
     Stores messages in order and exactly once, whichever nodes fail. After an error that retries do not cure it stores nothing
-    more, so the stream has no gap. A `with` block closes it. It is released after an exception there, or once nothing refers to it.
+    more, so the stream has no gap. A `with` block closes it. It is released after an exception there, unless it has an
+    `error_message`, and once nothing refers to it.
     """
 
     def __init__(self, outbox: Outbox, loop: asyncio.AbstractEventLoop) -> None:

@@ -1,0 +1,33 @@
+"""Tasks on the application's loop that outlive the call which has started them."""
+
+import asyncio
+from collections.abc import Coroutine
+from typing import TypeVar
+
+T = TypeVar("T")
+
+# Each with its owner. An event loop refers to its tasks only weakly, and the application may drop its client.
+_owners: dict[asyncio.Task[object], object] = {}
+
+
+def start_task(work: Coroutine[object, None, T], owner: object = None) -> asyncio.Task[T]:
+    """The task has a copy of the caller's context variables, and is outside the caller's anyio cancel scopes."""
+    task = asyncio.create_task(work)
+    _owners[task] = owner
+    task.add_done_callback(_owners.pop)
+    return task
+
+
+def tasks_of(owner: object) -> list[asyncio.Task[object]]:
+    """Those that the caller can wait for: the other tasks of its loop."""
+    loop = asyncio.get_running_loop()
+    tasks = [task for task, other in _owners.copy().items() if other is owner]
+    return [task for task in tasks if task.get_loop() is loop and task is not asyncio.current_task()]
+
+
+async def cancel_tasks(owner: object) -> None:
+    tasks = tasks_of(owner)
+    for task in tasks:
+        task.cancel()
+    if tasks:
+        await asyncio.wait(tasks)

@@ -1,0 +1,112 @@
+"""Verifies the webhooks of subscriptions."""
+
+import asyncio
+import base64
+import json
+import math
+import re
+import time
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from importlib import import_module
+from typing import Protocol
+
+import httpx
+
+from ._connection import Call, Connection
+from ._errors import WeirError
+from ._messages import from_json
+
+MAX_SKEW_SECONDS = 300
+# Weir publishes a key six minutes before it signs with it, so this much caching misses none.
+KEYS_MAX_AGE_SECONDS = 60
+SIGNATURE = re.compile(r"t=(\d{1,20}),kid=([^,]+),ed25519=([\w-]{86})", re.ASCII)
+
+
+class RequestHeaders(Protocol):
+    """The headers of a request in any framework, or a `dict`."""
+
+    def items(self) -> Iterable[tuple[str, str]]: ...
+
+
+@dataclass(frozen=True, kw_only=True)
+class WakeStream:
+    path: str
+    """Percent-encoded, and relative to the root."""
+    acked_offset: str
+    tail_offset: str
+    has_pending: bool
+
+
+@dataclass(frozen=True, kw_only=True)
+class Wake:
+    """The body of a webhook."""
+
+    root: str | None = None
+    subscription_id: str
+    wake_id: str
+    generation: int
+    callback_url: str
+    callback_token: str = field(repr=False)
+    streams: list[WakeStream]
+
+
+class Webhooks:
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._keys: dict[str, str] = {}
+        self._keys_until = -math.inf
+        self._fetching = asyncio.Lock()
+
+    async def verify(self, body: bytes, headers: RequestHeaders, subscription: str, root: str | None) -> Wake:
+        if not isinstance(body, bytes | bytearray):
+            raise TypeError("the body must be the request's bytes, as the signature covers those")
+        header = next((value for name, value in headers.items() if name.lower() == "webhook-signature"), "")
+        await self._check_signature(body, header)
+        wake = json.loads(body)
+        if wake["subscription_id"] != subscription or wake.get("root") != root:
+            raise refusal("is another subscription's", httpx.codes.FORBIDDEN)
+        streams = [from_json(WakeStream, stream) for stream in wake["streams"]]
+        return from_json(Wake, wake | {"streams": streams})
+
+    async def _check_signature(self, body: bytes, header: str) -> None:
+        found = SIGNATURE.fullmatch(header)
+        if not found:
+            raise refusal("has no signature")
+        signed_at, key_id, signature = found.groups()
+        if abs(time.time() - int(signed_at)) > MAX_SKEW_SECONDS:
+            raise refusal("is more than five minutes off")
+        keys = await self._current_keys()
+        if key_id not in keys:
+            raise refusal("is signed with an unknown key")
+        if not is_signed(f"{signed_at}.".encode() + body, from_base64(signature), from_base64(keys[key_id])):
+            raise refusal("has a wrong signature")
+
+    async def _current_keys(self) -> dict[str, str]:
+        async with self._fetching:
+            if time.monotonic() > self._keys_until:
+                response = await self._connection.call(Call("GET", "/v1/stream/__ds/jwks.json"))
+                self._keys = {key["kid"]: key["x"] for key in response.json()["keys"]}
+                self._keys_until = time.monotonic() + KEYS_MAX_AGE_SECONDS
+        return self._keys
+
+
+def is_signed(data: bytes, signature: bytes, key: bytes) -> bool:
+    try:
+        ed25519 = import_module("cryptography.hazmat.primitives.asymmetric.ed25519")
+        exceptions = import_module("cryptography.exceptions")
+    except ModuleNotFoundError as cause:
+        raise ModuleNotFoundError("verify_webhook needs a further package: pip install cryptography") from cause
+    try:
+        ed25519.Ed25519PublicKey.from_public_bytes(key).verify(signature, data)
+    except exceptions.InvalidSignature:
+        return False
+    return True
+
+
+def from_base64(text: str) -> bytes:
+    return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
+
+
+def refusal(reason: str, status: int = httpx.codes.UNAUTHORIZED) -> WeirError:
+    return WeirError(f"the webhook {reason}", "invalid-webhook", httpx.Response(int(status)))

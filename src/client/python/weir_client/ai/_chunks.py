@@ -1,0 +1,131 @@
+"""Turns a reply's stream into the chunks that the AI SDK reads."""
+
+from collections.abc import Callable
+from typing import Literal
+
+from .._streams import Batch
+from ._fields import Chunk, Message, pick
+
+INTERRUPTED = "The reply was interrupted."
+"""The message of `useChat`'s error for a reply whose backend is gone."""
+
+# The message of the error itself may have secrets.
+FAILURE: Chunk = {"type": "error", "errorText": "An error occurred."}
+
+ReplyState = Literal["streaming", "complete", "stopped", "failed", "interrupted"]
+"""A reply is `stopped` on request, has `failed` if the model has or a chunk is refused, and is `interrupted` if its backend is gone."""
+
+Rebuild = Callable[[Message], list[Chunk]]
+
+
+class ReplyChunks:
+    """Follows the chunks of one reply, and gives it a proper end however its stream ends."""
+
+    def __init__(self, rebuild: Rebuild | None = None) -> None:
+        """Without `rebuild`, the reader must have the message that the reply continues."""
+        self.state: ReplyState = "streaming"
+        self._rebuild = rebuild
+        # The state that the writer has announced.
+        self._announced: ReplyState | None = None
+        # The chunks that would end the parts in progress, by their type and id.
+        self._ends: dict[tuple[str, object], Chunk] = {}
+
+    def add(self, batch: Batch) -> list[Chunk]:
+        chunks: list[Chunk] = []
+        for chunk in join_texts(join_inputs(with_last_id(batch.messages))):
+            if is_claim(chunk):
+                if chunk["continues"] and self._rebuild:
+                    chunks += self._rebuild(chunk["continues"])
+                continue
+            # `useChat` reads nothing after an error.
+            if chunk["type"] == "error":
+                chunks += self.end_parts()
+            self._track(chunk)
+            chunks.append(chunk)
+        if batch.closed:
+            chunks += self.end_parts()
+            self.state = self._announced or ("interrupted" if batch.abandoned else "stopped")
+            if not self._announced:
+                chunks.append({"type": "error", "errorText": INTERRUPTED} if batch.abandoned else {"type": "abort"})
+        return chunks
+
+    def end_parts(self) -> list[Chunk]:
+        ends = list(self._ends.values())
+        self._ends.clear()
+        return ends
+
+    def _track(self, chunk: Chunk) -> None:
+        match chunk["type"]:
+            case "text-start" | "reasoning-start":
+                end = chunk["type"].replace("-start", "-end")
+                self._ends[end, chunk.get("id")] = {"type": end, **pick(chunk, "id")}
+            case "text-end" | "reasoning-end":
+                self._ends.pop((chunk["type"], chunk.get("id")), None)
+            case "finish-step" | "reset-step":
+                # The SDK may forget the parts here, and would then refuse their ends.
+                self._ends.clear()
+            case "start-step" if self._announced == "complete":
+                # Another model's stream follows one that has finished.
+                self._announced = None
+            case "error":
+                self._announced = "failed"
+            case "abort":
+                self._announced = self._announced or "stopped"
+            case "finish":
+                self._announced = self._announced or "complete"
+
+
+def claim_of(continues: Message | None) -> Chunk:
+    """The first message of a reply's stream. It decides which request writes the reply, and has the message that this adds to."""
+    return {"type": "start", "continues": continues}
+
+
+def is_claim(chunk: Chunk) -> bool:
+    return chunk["type"] == "start" and "continues" in chunk
+
+
+def with_last_id(chunks: list[Chunk]) -> list[Chunk]:
+    """The application's id may follow a generated one. A reader that gets both at once needs no message under the first."""
+    ids = [chunk["messageId"] for chunk in chunks if has_id(chunk)]
+    return [chunk | {"messageId": ids[-1]} if has_id(chunk) else chunk for chunk in chunks]
+
+
+def has_id(chunk: Chunk) -> bool:
+    return chunk["type"] == "start" and bool(chunk.get("messageId"))
+
+
+def join_inputs(chunks: list[Chunk]) -> list[Chunk]:
+    """The SDK parses all of a tool's input again for each delta. Those of several calls may alternate."""
+    joined: list[Chunk] = []
+    deltas: dict[str, Chunk] = {}
+    for chunk in chunks:
+        match chunk:
+            case {"type": "tool-input-delta", "toolCallId": str(call), "inputTextDelta": str(text)}:
+                if call not in deltas:
+                    deltas[call] = chunk | {"inputTextDelta": ""}
+                    joined.append(deltas[call])
+                deltas[call]["inputTextDelta"] += text
+                continue
+            case {"type": "tool-input-start", "toolCallId": str(call)}:
+                deltas.pop(call, None)
+        joined.append(chunk)
+    return joined
+
+
+def join_texts(chunks: list[Chunk]) -> list[Chunk]:
+    """A reload would otherwise render the page once for each token so far."""
+    joined: list[Chunk] = []
+    for chunk in chunks:
+        part = part_of_delta(chunk)
+        if part and joined and part == part_of_delta(joined[-1]):
+            earlier = joined[-1]
+            joined[-1] = pick(earlier, "providerMetadata") | chunk | {"delta": earlier["delta"] + chunk["delta"]}
+        else:
+            joined.append(chunk)
+    return joined
+
+
+def part_of_delta(chunk: Chunk) -> tuple[str, object] | None:
+    if chunk["type"] in ("text-delta", "reasoning-delta") and isinstance(chunk.get("delta"), str):
+        return chunk["type"], chunk.get("id")
+    return None

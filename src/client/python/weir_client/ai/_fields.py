@@ -1,0 +1,52 @@
+"""Chunks, messages and parts are plain JSON objects. The AI SDK refuses `null` for a field that is only optional."""
+
+import json
+from typing import Any
+
+from .._messages import ENCODER
+
+Chunk = dict[str, Any]
+"""The AI SDK's `UIMessageChunk`."""
+Message = dict[str, Any]
+"""The AI SDK's `UIMessage`."""
+Part = dict[str, Any]
+
+# These have the application's own values, which may be `null`.
+NULLABLE = {"input", "output", "rawInput", "inputSchemaInput", "data"}
+
+
+def without_nulls(source: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in source.items() if value is not None or name in NULLABLE}
+
+
+def pick(source: dict[str, Any], *names: str, **renamed: str) -> dict[str, Any]:
+    """Those of the fields that are present. `new="old"` gives one another name."""
+    wanted = {name: name for name in names} | renamed
+    return without_nulls({new: source[old] for new, old in wanted.items() if old in source})
+
+
+def omit(source: dict[str, Any], *names: str) -> dict[str, Any]:
+    return {name: value for name, value in source.items() if name not in names}
+
+
+def is_tool(part: Part) -> bool:
+    kind: str = part["type"]
+    return kind == "dynamic-tool" or kind.startswith("tool-")
+
+
+def current_step(parts: list[Part]) -> int:
+    """The index of the first part after the last `step-start`."""
+    return max((index + 1 for index, part in enumerate(parts) if part["type"] == "step-start"), default=0)
+
+
+def to_plain(value: object) -> object:
+    """The JSON of a Pydantic model, and any other value as it is."""
+    if hasattr(value, "model_dump"):
+        return value.model_dump(mode="json", by_alias=True, exclude_none=True)
+    return value
+
+
+def snapshot(source: dict[str, Any]) -> dict[str, Any]:
+    """A copy as it would be stored. Raises for a value that JSON lacks."""
+    copy: dict[str, Any] = json.loads(ENCODER.encode(source))
+    return copy

@@ -1,0 +1,85 @@
+"""The handlers of a page's three requests, and of the backend's shutdown."""
+
+import asyncio
+from functools import partial
+from typing import Unpack
+
+from .._client import AsyncWeir
+from .._connection import check_options
+from .._errors import MISSING, WeirError
+from .._tasks import start_task, tasks_of
+from ._options import RespondOptions, ResumeOptions, check_mode
+from ._rebuild import chunks_for_version_6, chunks_of
+from ._relay import Relay
+from ._reply import check_client, follow_reply
+from ._response import Response, no_content, ticket
+from ._turn import Turn, report_end, start_work
+
+REBUILDS = {6: chunks_for_version_6, 7: chunks_of}
+
+
+async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Response:
+    """
+    Handles `POST api`: begins a reply, and relays it or tells the page where to read it. The reply goes on without the page,
+    even if this call is cancelled.
+    """
+    check_client(weir)
+    check_options(options, RespondOptions)
+    check_mode(options)
+    if not isinstance(options.get("name"), str) or not callable(options.get("generate")):
+        raise TypeError("respond needs a name, and as generate a function that returns the chunks")
+    begun = start_task(Turn(weir, options).begin(), weir)
+    # Unlike awaiting the task, this does not pass a cancellation on.
+    await asyncio.wait([begun])
+    if begun.cancelled():
+        raise WeirError(f"{options['name']} has not begun: the client is disconnected", "unavailable")
+    return begun.result()
+
+
+async def resume(weir: AsyncWeir, name: str | None, **options: Unpack[ResumeOptions]) -> Response:
+    """Handles `GET api/ID/stream`: gives the page a reply from its beginning, or tells it that there is none."""
+    check_client(weir)
+    check_options(options, ResumeOptions)
+    check_mode(options)
+    rebuild = REBUILDS.get(options.get("sdk_version", 6))
+    if not rebuild:
+        raise ValueError("sdk_version must be 6 or 7")
+    if not name or not (stream := await weir.head(name)):
+        return no_content()
+    work = start_work(weir, partial(report_end if stream.closed else report_end_later, weir, name, options), options)
+    if stream.closed:
+        await asyncio.wait([work])
+        if not options.get("replay_ended", True):
+            return no_content()
+    if options.get("mode") != "relay":
+        return await ticket(weir, name, ended=stream.closed and "replay_ended" not in options)
+    return Relay(weir, follow_reply(weir, name), work, options, rebuild).response()
+
+
+async def report_end_later(weir: AsyncWeir, name: str, options: ResumeOptions) -> None:
+    if options.get("on_end"):
+        async for _ in follow_reply(weir, name, "now"):
+            pass
+        await report_end(weir, name, options)
+
+
+async def stop(weir: AsyncWeir, name: str | None) -> Response:
+    """Handles `DELETE api/ID/stream`: ends a reply in all tabs, and cancels its model on whichever backend it runs."""
+    check_client(weir)
+    try:
+        if name:
+            await weir.close(name)
+    except WeirError as error:
+        if error.type not in MISSING and error.type != "incarnation-mismatch":
+            raise
+    return no_content()
+
+
+async def drain(weir: AsyncWeir) -> None:
+    """
+    Waits until the client's replies have ended, and `on_end` has returned for each. Call it before `disconnect`, which
+    interrupts them. Cancelling it, as with `asyncio.timeout`, ends only the wait.
+    """
+    check_client(weir)
+    while tasks := tasks_of(weir):
+        await asyncio.wait(tasks)

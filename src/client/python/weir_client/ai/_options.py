@@ -1,0 +1,92 @@
+"""The options of the handlers. A callback may be `async`. Any other runs on the event loop, and should not block it."""
+
+import inspect
+from collections.abc import AsyncIterable, Awaitable, Callable, Sequence
+from typing import Literal, Required, TypedDict, TypeVar, get_args
+
+from .._connection import log
+from .._errors import WeirError
+from ._fields import Message, snapshot, to_plain
+from ._reply import Reply
+
+T = TypeVar("T")
+
+ReplyMode = Literal["direct", "relay"]
+Generate = Callable[[], AsyncIterable[object] | Awaitable[AsyncIterable[object]]]
+
+
+class ReplyOptions(TypedDict, total=False):
+    mode: ReplyMode
+    """
+    - `direct`, the default: the response tells a `WeirChatTransport` where to read the reply from Weir.
+    - `relay`: the response is the SDK's own event stream, so the page needs neither a package of Weir's nor access to it.
+    """
+    on_end: Callable[[Reply], object] | None
+    """Gets the reply as it was stored, once it has ended. Each `resume` calls its own, so that must be safe to repeat."""
+    on_error: Callable[[Exception], object] | None
+    """Gets the errors of the model and of `on_end`, and any other after the response. By default they are logged."""
+
+
+class RespondOptions(ReplyOptions, total=False):
+    name: Required[str]
+    """The reply's stream. Each request needs a new one: for a name that is taken, `respond` raises `stream-exists`."""
+    generate: Required[Generate]
+    """
+    Starts the model, which yields chunks as dicts or Pydantic models, or the text of their event stream. It runs in a task of
+    its own, which is cancelled when the reply is stopped, or cannot be stored.
+    """
+    messages: Sequence[object]
+    """The conversation so far, as dicts or Pydantic models. If its last message is the assistant's, the reply continues that."""
+    on_unstored: Callable[[WeirError], object] | None
+    """
+    Lets the reply go straight to the page if Weir has not begun it within a second, and is called before that. Such a reply
+    cannot be resumed, and stops when its page leaves. If this raises, so does `respond`.
+    """
+    ttl_seconds: int
+    """The stream is deleted after this long without a reader. A day by default."""
+    writer_timeout_seconds: int
+    """The reply counts as interrupted this long after its backend is gone. 20 by default."""
+
+
+class ResumeOptions(ReplyOptions, total=False):
+    replay_ended: bool
+    """Whether the page gets a reply that has ended. By default it does, unless a `WeirChatTransport` would show it twice."""
+    sdk_version: Literal[6, 7]
+    """The page's version of `ai`. Only with 7 does a relay repeat the responses to earlier approvals, which 6 refuses."""
+
+
+def check_mode(options: ReplyOptions) -> None:
+    if options.get("mode", "direct") not in get_args(ReplyMode):
+        raise ValueError(f'mode must be "direct" or "relay", not {options["mode"]!r}')
+
+
+def continued(messages: Sequence[object]) -> Message | None:
+    """The message that a reply adds to."""
+    if not messages:
+        return None
+    last = to_plain(messages[-1])
+    if not isinstance(last, dict) or "role" not in last:
+        raise TypeError("messages must be the page's, as dicts or Pydantic models")
+    if last["role"] != "assistant":
+        return None
+    if "id" not in last or not isinstance(last.get("parts"), list):
+        raise TypeError("the message that a reply continues must have an id and parts")
+    return snapshot(last)
+
+
+async def call(callback: Callable[[T], object], argument: T) -> None:
+    result = callback(argument)
+    if inspect.isawaitable(result):
+        await result
+
+
+async def report(error: Exception, options: ReplyOptions) -> None:
+    """Never raises, as the reply and its response must still get their ends."""
+    on_error = options.get("on_error")
+    if on_error is None:
+        log.error("an error has occurred in a reply", exc_info=error)
+        return
+    try:
+        await call(on_error, error)
+    except Exception:  # noqa: BLE001 (it is logged)
+        log.exception("on_error has failed for %r", error)
