@@ -2,13 +2,13 @@
 import assert from "node:assert/strict"
 import { once } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
-import { AbstractChat, streamText, validateUIMessages } from "ai"
+import { streamText, validateUIMessages } from "ai"
 import { MockLanguageModelV3 } from "ai/test"
 import { Weir } from "weir-client"
 import { INTERRUPTED, readReply, respond, resume, stop, WeirChatTransport } from "weir-client/ai"
+import { Page, textOf } from "./chat.mjs"
 import { describe, newName, nodes, range, test, token, until, weir, withResolvers } from "./support.mjs"
 
-const textOf = (message) => message?.parts.map((part) => part.text ?? "").join("") ?? ""
 const counted = (count) => range(count).map((n) => `${n} `).join("")
 
 /** A backend with one reply, whose model counts until `finish` or `fail` is set. */
@@ -46,23 +46,12 @@ function backend(options, client = weir) {
   return app
 }
 
-class Tab extends AbstractChat {
+class Tab extends Page {
   constructor({ fetch }, messages = [], options = {}) {
     // Without a token, it reads by links.
     const transport = new WeirChatTransport({ weir: new Weir({ nodes }), fetch })
-    const state = {
-      status: "ready",
-      messages,
-      snapshot: (value) => structuredClone(value),
-      pushMessage: (message) => (state.messages = [...state.messages, structuredClone(message)]),
-      replaceMessage: (index, message) => (state.messages = state.messages.with(index, structuredClone(message))),
-    }
-    super({ transport, state, ...options })
+    super(transport, messages, options)
     this.stopReply = () => transport.stop(this.id)
-  }
-
-  get reply() {
-    return this.lastMessage?.role === "assistant" ? textOf(this.lastMessage) : ""
   }
 }
 

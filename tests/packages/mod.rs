@@ -82,7 +82,8 @@ impl Fixture {
 fn typescript_project(set: &str) -> TempDir {
     let project = packages::npm_with_client(set);
     for entry in fs::read_dir(tests_dir().join("packages")).unwrap().map(Result::unwrap) {
-        if entry.path().extension().is_some_and(|extension| extension == "mjs") {
+        let is_script = entry.path().extension().is_some_and(|extension| extension == "mjs");
+        if is_script || entry.file_name() == "replies.json" {
             fs::copy(entry.path(), project.path().join(entry.file_name())).unwrap();
         }
     }
@@ -106,13 +107,22 @@ fn test_typescript(set: &str, runtime: &Path, flags: &[&str]) {
         test.env("CERTIFICATES", &certificates);
         test
     };
-    for script in ["client.mjs", "sender.mjs", "ai.mjs"] {
+    for script in ["client.mjs", "sender.mjs", "ai.mjs", "replies.mjs", "parity.mjs"] {
         run(in_project(runtime).args(flags).arg(script));
     }
     run(in_project(Path::new("node"))
         .arg("runtime.mjs")
         .arg(runtime)
         .args(flags));
+    use_oldest_sdk(project.path());
+    run(in_project(runtime).args(flags).arg("parity.mjs"));
+}
+
+/// Replaces `ai` with the first release of its major version, which each set has under an alias.
+fn use_oldest_sdk(project: &Path) {
+    let modules = project.join("node_modules");
+    fs::remove_dir_all(modules.join("ai")).unwrap();
+    fs::rename(modules.join("ai-oldest"), modules.join("ai")).unwrap();
 }
 
 #[test]

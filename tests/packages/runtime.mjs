@@ -121,6 +121,40 @@ describe("the runtime", { concurrency: true }, () => {
     assert.deepEqual(await stored(name), [1, 2])
   })
 
+  test("where requests are isolated, checks keep to the send interval", async () => {
+    async function program({ Weir, useVirtualTime, nodes }) {
+      const pass = useVirtualTime()
+      globalThis.EdgeRuntime = "edge"
+      let checks = 0
+      async function fetch(_, { method }) {
+        checks += method === "HEAD"
+        return new Response(null, { status: 201, headers: { "content-type": "application/json", "stream-next-offset": "1" } })
+      }
+      const writer = await new Weir({ nodes, fetch, sendIntervalMs: 2000 }).writer("idle", { create: {} })
+      writer.signal.throwIfAborted()
+      await pass(7000)
+      assert.equal(checks, 3)
+    }
+    await run(program, { nodes })
+  })
+
+  test("a reply begins within a second without Weir, and has comments while it is silent", async () => {
+    async function program({ Weir, useVirtualTime, nodes }) {
+      const { respond } = await import("weir-client/ai")
+      const pass = useVirtualTime()
+      const weir = new Weir({ nodes, fetch: () => new Promise(() => {}) })
+      let text = ""
+      const page = new WritableStream({ write: (bytes) => void (text += new TextDecoder().decode(bytes)) })
+      respond(weir, { name: "reply", messages: [], generate: () => new ReadableStream(), onUnstored() {} }).then(({ body }) => body.pipeTo(page))
+      await pass(1000)
+      assert.equal(text, ":\n\n")
+      await pass(20_000)
+      assert.equal(text, ":\n\n".repeat(3))
+      process.exit()
+    }
+    await run(program, { nodes })
+  })
+
   test("the checks of idle writers delay neither a message nor a keep-alive", async () => {
     async function program({ Weir, useVirtualTime, nodes }) {
       const pass = useVirtualTime()

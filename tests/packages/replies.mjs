@@ -1,0 +1,214 @@
+// What a reply stores and sends, by the cases that both packages share, and what becomes of it when Weir is out of reach.
+import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
+import { Weir } from "weir-client"
+import { readReply, respond, resume, stop } from "weir-client/ai"
+import { application, asJson, script, textOf } from "./chat.mjs"
+import { describe, jwt, newName, nodes, stored, test, token, until, weir, withResolvers } from "./support.mjs"
+
+const { cases } = JSON.parse(readFileSync("replies.json"))
+const BEGUN = [{ type: "start", messageId: "m" }, { type: "text-start", id: "t" }, { type: "text-delta", id: "t", delta: "one " }]
+const MORE = { type: "text-delta", id: "t", delta: "two" }
+const question = { text: "Count" }
+
+const refuse = () => Promise.reject(new TypeError("connection refused"))
+const hang = () => new Promise(() => {})
+const isLive = (url) => url.includes("live=sse")
+const relayed = (options) => ({ name: newName(), messages: [], mode: "relay", writerTimeoutSeconds: 600, generate: () => ReadableStream.from(BEGUN), ...options })
+
+/** A client whose only faults are those of `intercept`. The shared client rides out any others. */
+function faulty(intercept, options) {
+  return new Weir({ nodes, token, timeoutMs: 600_000, fetch: (url, init) => intercept(url, init) ?? weir.fetch(url, init), ...options })
+}
+
+async function chunksOf(response) {
+  const events = (await response.text()).split("\n\n").filter((event) => event && event !== ":")
+  assert.equal(events.pop(), "data: [DONE]")
+  return events.map((event) => JSON.parse(event.replace(/^data: /, "")))
+}
+
+async function writeCase(name, { messages, chunks, end, stored: expected }) {
+  if (!chunks) {
+    const ending = end === "close" ? { closed: true } : { writerTimeoutSeconds: 1 }
+    // A create that is repeated may find its stream abandoned.
+    await weir.create(name, { messages: expected, ...ending }).catch(({ status }) => assert.equal(status, 409))
+    return until(async () => (await weir.head(name)).closed)
+  }
+  async function* model() {
+    yield* chunks
+    if (end === "throw") throw new Error("a secret")
+    if (end === "stop") await hang()
+  }
+  const response = await respond(weir, relayed({ name, messages, generate: () => ReadableStream.from(model()), onError() {} }))
+  if (end === "stop") {
+    await until(async () => (await stored(name)).length === expected.length)
+    await stop(weir, name)
+  }
+  await chunksOf(response)
+}
+
+async function checkCase(shared) {
+  const name = newName()
+  await writeCase(name, shared)
+  const reply = await readReply(weir, name)
+  const expected = JSON.parse(JSON.stringify(shared).replaceAll("GENERATED", reply.message.id))
+  assert.deepEqual(await stored(name), expected.stored)
+  const parts = expected.message.parts.map((part, index) => ({ ...reply.message.parts[index], ...part }))
+  assert.deepEqual(asJson(reply), asJson({ state: expected.state, message: { ...expected.message, parts } }))
+  const saved = []
+  assert.deepEqual(await chunksOf(await resume(weir, name, { mode: "relay", onEnd: (ended) => saved.push(ended) })), expected.replayed)
+  assert.deepEqual(saved, [reply])
+}
+
+await describe("replies", () => {
+  for (const shared of cases) test(shared.name, () => checkCase(shared))
+
+  test("a relay has the SDK's headers, and ends after onEnd", async () => {
+    let isSaved = false
+    const onEnd = () => weir.create(newName()).then(() => (isSaved = true))
+    const response = await respond(weir, relayed({ onEnd }))
+    const headers = ["content-type", "cache-control", "x-vercel-ai-ui-message-stream"].map((name) => response.headers.get(name))
+    assert.deepEqual(headers, ["text/event-stream", "no-cache, no-transform", "v1"])
+    await chunksOf(response)
+    assert.ok(isSaved)
+  })
+
+  test("an unknown mode is refused", async () => {
+    await assert.rejects(respond(weir, relayed({ mode: "proxy" })), /mode must be/)
+    await assert.rejects(resume(weir, null, { mode: "proxy" }), /mode must be/)
+  })
+
+  for (const isBack of [true, false]) {
+    test(`a relay rides out a lost node, but not for ever (Weir is back: ${isBack})`, async () => {
+      const node = new AbortController()
+      function intercept(url) {
+        if (!isLive(url)) return undefined
+        if (!node.signal.aborted) return weir.fetch(url, { signal: node.signal })
+        return isBack ? undefined : refuse()
+      }
+      const model = script(...BEGUN)
+      const errors = []
+      const client = faulty(intercept, { retryForMs: isBack ? 60_000 : 0 })
+      const page = application({ mode: "relay", client, generate: model.open, onError: ({ type }) => errors.push(type) }).open()
+      const sent = page.sendMessage(question)
+      await until(() => page.reply || page.error)
+      node.abort()
+      model.end(MORE)
+      await sent
+      if (isBack) assert.deepEqual([page.reply, page.status, errors], ["one two", "ready", []])
+      else assert.deepEqual([page.error.message, errors], ["The reply cannot be reached.", ["unavailable"]])
+    })
+  }
+
+  for (const mode of ["relay", "direct"]) {
+    test(`${mode}: resume reports the end of a reply that its page has left`, async () => {
+      const name = newName()
+      const ended = withResolvers()
+      await weir.create(name, { messages: BEGUN })
+      const response = await resume(weir, name, { mode, onEnd: ended.resolve, onError: ended.reject })
+      await response.body.cancel()
+      await weir.append(name, [MORE], { close: true })
+      const { message, state } = await ended.promise
+      assert.deepEqual([textOf(message), state], ["one two", "stopped"])
+    })
+
+    for (const state of ["complete", "stopped"]) {
+      test(`${mode}: a reply without Weir is ${state}`, async () => {
+        const model = script(...BEGUN)
+        const ended = withResolvers()
+        const errors = []
+        const onUnstored = ({ type }) => errors.push(type)
+        const page = application({ mode, client: faulty(hang), generate: model.open, onEnd: ended.resolve, onUnstored }).open()
+        const sent = page.sendMessage(question)
+        await until(() => page.reply)
+        if (state === "stopped") page.stopReply()
+        else model.end(MORE)
+        const [reply] = await Promise.all([ended.promise, sent])
+        const text = state === "stopped" ? "one " : "one two"
+        assert.deepEqual([reply.state, textOf(reply.message), page.reply, page.status, errors], [state, text, text, "ready", ["unavailable"]])
+      })
+    }
+  }
+
+  test("a stream that is claimed too late is deleted", async () => {
+    const [unstored, deleted] = [withResolvers(), withResolvers()]
+    function intercept(url, init) {
+      if (init.method === "POST") return unstored.promise.then(() => weir.fetch(url, init))
+      if (init.method === "DELETE") deleted.resolve(url)
+    }
+    const options = relayed({ onUnstored: unstored.resolve })
+    await chunksOf(await respond(faulty(intercept), options))
+    assert.ok((await deleted.promise).endsWith(options.name))
+  })
+
+  // A slow machine can miss the second that `onUnstored` allows, so these two try again.
+  test("a frozen node does not cost a reply its storage", async () => {
+    const frozen = `${nodes[0]}/frozen`
+    const name = await until(async () => {
+      let isStored = true
+      const options = relayed({ onUnstored: () => (isStored = false) })
+      const client = faulty((url) => (url.startsWith(frozen) ? hang() : undefined), { nodes: [frozen, ...nodes] })
+      await chunksOf(await respond(client, options))
+      return isStored && options.name
+    })
+    assert.equal(textOf((await readReply(weir, name)).message), "one ")
+  })
+
+  test("a refusal is no reason to go on without Weir", async () => {
+    const client = new Weir({ nodes, token: jwt(600) })
+    const error = await until(() => respond(client, relayed({ onUnstored() {} })).then(() => undefined, (error) => error))
+    assert.equal(error.type, "forbidden")
+  })
+
+  test("a signal ends the wait for Weir", async () => {
+    for (const handler of [resume, stop, readReply]) {
+      await assert.rejects(handler(faulty(hang), newName(), { signal: AbortSignal.timeout(1) }), { name: "TimeoutError" })
+    }
+  })
+
+  test("a page that gets nothing from Weir reports a disconnect", async () => {
+    const empty = async () => new Response(":\n\n", { headers: { "content-type": "text/event-stream", "weir-content-type": "application/json" } })
+    for (const fault of [refuse, empty]) {
+      let finish
+      const app = application({ mode: "direct", pageClient: faulty(fault, { retryForMs: 100 }), generate: () => ReadableStream.from(BEGUN) })
+      const page = app.open([], { onFinish: (event) => (finish = event) })
+      await page.sendMessage(question)
+      assert.deepEqual([page.error.cause.type, finish.isDisconnect], ["unavailable", true])
+    }
+  })
+
+  for (const [method, fault] of [["DELETE", refuse], ["DELETE", hang], ["POST", hang], ["nothing else", hang]]) {
+    test(`a stop frees a page that cannot reach Weir (${method}: ${fault.name})`, async () => {
+      const waiting = withResolvers()
+      const noted = (fault) => (waiting.resolve(), fault())
+      const intercept = (init) => (init.method === method ? noted(fault) : undefined)
+      const page = application({ mode: "direct", pageClient: faulty(() => noted(hang)), generate: script().open, intercept }).open()
+      const sent = page.sendMessage(question)
+      await waiting.promise
+      page.stopReply().catch(() => {})
+      await sent
+      assert.equal(page.status, "ready")
+    })
+  }
+
+  test("a page learns that its backend's token signs no links", async () => {
+    const client = new Weir({ nodes, token: jwt(600, "all:tests") })
+    const page = application({ mode: "direct", client, generate: () => ReadableStream.from(BEGUN) }).open()
+    await page.sendMessage(question)
+    assert.match(page.error.message, /weir token create/)
+  })
+
+  test("a server can construct a page's client, but not use it", async () => {
+    const client = new Weir({ nodes: "/weir/" })
+    assert.equal(client.url("a"), "/weir/v1/stream/a")
+    await assert.rejects(client.head("a"), /only a path/)
+  })
+
+  test("each node has a link", async () => {
+    const name = newName()
+    await weir.create(name, { messages: [1] })
+    const links = await weir.links(name, 600)
+    assert.deepEqual(links.map((link) => new URL(link).origin), nodes)
+    for (const link of links) assert.deepEqual(await (await new Weir({ nodes }).fetch(link)).json(), [1])
+  })
+})
