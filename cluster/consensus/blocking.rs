@@ -8,8 +8,13 @@ use std::io;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures_util::future::{Either, ready};
 use prost::Message;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
+
+/// The most calls of [`blocking_write`] at a time. Each may hold up a few other calls for the same store.
+const MAX_WRITES: usize = 16;
+
+static WRITE_TURNS: Semaphore = Semaphore::const_new(MAX_WRITES);
 
 thread_local! {
     static INLINE: Cell<bool> = const { Cell::new(false) };
@@ -80,6 +85,24 @@ pub fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> 
     })
 }
 
+/// Like [`blocking`], for a write that waits for as long as the disk is full. Only a few of them run at a time, so that any number
+/// of stores leave threads for reads. The call is made even if the future is dropped.
+///
+/// # Errors
+/// When the call panics.
+pub fn blocking_write<T: Send + 'static>(
+    run: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = io::Result<T>> {
+    if INLINE.get() {
+        return Either::Left(blocking(run));
+    }
+    let task = tokio::spawn(async move {
+        let _turn = WRITE_TURNS.acquire().await;
+        blocking(run).await
+    });
+    Either::Right(async move { task.await.map_err(io::Error::other)? })
+}
+
 /// tokio's code for a task is large, and would otherwise be compiled once per caller.
 fn spawn_erased(run: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> JoinHandle<Box<dyn Any + Send>> {
     tokio::task::spawn_blocking(run)
@@ -114,6 +137,23 @@ mod tests {
     use weir_proto::entry::Payload;
 
     use super::*;
+
+    #[test]
+    fn waiting_writes_leave_a_thread_for_reads() {
+        let mut builder = Builder::new_current_thread();
+        builder.max_blocking_threads(MAX_WRITES + 1).enable_time();
+        builder.build().unwrap().block_on(async {
+            let (releases, waits): (Vec<_>, Vec<_>) = (0..2 * MAX_WRITES).map(|_| mpsc::channel::<()>()).unzip();
+            let writes = Vec::from_iter(waits.into_iter().map(|wait| blocking_write(move || wait.recv())));
+            tokio::task::yield_now().await;
+            let read = tokio::time::timeout(std::time::Duration::from_secs(60), blocking(|| ()));
+            assert!(read.await.is_ok());
+            drop(releases);
+            for write in writes {
+                assert_eq!(write.await.unwrap(), Err(mpsc::RecvError));
+            }
+        });
+    }
 
     /// The only thread for blocking calls is busy, so large work must wait.
     #[test]

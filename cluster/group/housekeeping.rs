@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use weir_consensus::blocking::blocking;
+use weir_consensus::blocking::{blocking, blocking_write};
 use weir_consensus::raft::rest;
 use weir_protocol::{Feature, Timestamp};
 use weir_storage::{Expired, Moment, Op, Outcome, StorageError, retention, subscriptions};
@@ -115,7 +115,7 @@ impl Group {
             return false;
         };
         let storage = local.machine.store();
-        let flushed = blocking(move || {
+        let flushed = blocking_write(move || {
             storage
                 .replica()
                 .map_or(Ok(false), |store| store.flush())

@@ -102,7 +102,7 @@ struct PendingCommands {
     /// The result of each proposal, by entry. `None` for Raft's own entries.
     results: Vec<Option<Vec<ProposalResult>>>,
     /// Proposals that are not applied yet, by client and request id, with the number of their command.
-    pending: std::collections::HashMap<(u64, u64), usize, foldhash::fast::FixedState>,
+    pending: indexmap::IndexMap<(u64, u64), usize, foldhash::fast::FixedState>,
     /// The `apply` spans, which end with the chunk.
     spans: Spans,
 }
@@ -369,7 +369,7 @@ impl StreamsState {
             .into_iter()
             .map(|proposals| proposals.map_or_else(ApplyResult::nothing, entry_result))
             .collect();
-        // The map is unordered, but the table ends up the same in any order. Each outcome is moved out once.
+        // The map keeps the order of the log, which is the cheapest for the table. Each outcome is moved out once.
         for ((client, id), number) in chunk.pending {
             if let Some(outcome) = outcomes.get_mut(number) {
                 let outcome = std::mem::replace(outcome, Outcome::Acknowledge);
@@ -544,6 +544,10 @@ impl ReplicatedState for StreamsState {
 
     fn is_in_place(&self) -> bool {
         self.store().replica().is_none_or(ReplicaStore::is_in_place)
+    }
+
+    fn waits_for_space(&self) -> bool {
+        matches!(&self.kind, StoreKind::Redb(options, _) if options.waits_for_space)
     }
 
     fn may_block(&self) -> bool {

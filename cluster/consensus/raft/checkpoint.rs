@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::replica::{Replica, WriteError};
 use super::state_machine::Checkpoint;
 use super::types::TypeConfig;
-use crate::blocking::blocking;
+use crate::blocking::{blocking, blocking_write};
 
 /// The journal's budget for all replicas of a node, as a multiple of what one may keep.
 const LOGS_PER_JOURNAL: u64 = 8;
@@ -54,7 +54,11 @@ impl Replica {
         let begun = result.map_err(|error: io::Error| stopped(error.to_string()))?;
         if let Some((checkpoint, pending)) = begun {
             // More entries are applied meanwhile.
-            let done = blocking(pending).await;
+            let done = if self.machine().waits_for_space() {
+                blocking_write(pending).await
+            } else {
+                blocking(pending).await
+            };
             done.flatten().map_err(|error| stopped(error.to_string()))?;
             self.checkpoints().push(checkpoint);
         }

@@ -77,6 +77,11 @@ pub trait ReplicatedState: Send + Sync + 'static {
         false
     }
 
+    /// Whether a pending checkpoint may wait for as long as the disk is full.
+    fn waits_for_space(&self) -> bool {
+        false
+    }
+
     /// Starts a checkpoint of the applied entries. The returned function makes it durable; it blocks, while further
     /// entries can be applied.
     ///
