@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::account::{Client, PoolId};
 use crate::kind::Kind;
 use crate::reservation::Reservation;
-use crate::rule::{self, Demand, Holding, Size};
+use crate::rule::{self, Demand, Size};
 use crate::scope;
 
 /// A client is light with up to one part in so many of the limit.
@@ -154,21 +154,17 @@ impl Pool {
         client.holdings().of(self.id)
     }
 
-    /// The client that must [give way](rule::give_way) if `newcomer` takes a place in a full pool. That may be the newcomer itself.
-    /// It looks at every account.
+    /// Whether a client would still be light with `more`.
+    #[must_use]
+    pub fn is_light(&self, client: &Client, more: u64) -> bool {
+        self.held_by(client) + more <= self.size.light
+    }
+
+    /// The client that holds the most, unless `newcomer` would hold as much with one more place. It looks at every account.
     #[must_use]
     pub fn giving_way_to(&self, newcomer: &Client) -> Option<Client> {
-        let others = Client::all().into_iter().filter(|client| client != newcomer);
-        let holdings = others.chain([newcomer.clone()]).map(|client| {
-            let own = self.held_by(&client) + u64::from(client == *newcomer);
-            Holding {
-                item: client,
-                amount: own,
-                own,
-            }
-        });
-        // The pool is full, whatever the accounts add up to while a reservation changes hands.
-        rule::give_way(holdings.collect(), 0).pop()
+        let heaviest = Client::all().into_iter().max_by_key(|client| self.held_by(client))?;
+        (self.held_by(&heaviest) > self.held_by(newcomer) + 1).then_some(heaviest)
     }
 
     /// Reserves `amount` for the current client.

@@ -24,9 +24,6 @@ use super::backlog::Backlog;
 /// So many connections beyond the maximum stay open for a first request.
 const MAX_EXCESS: usize = 32;
 
-/// A client is light with up to one part in so many of the connections. Its writes may then displace anybody's readers.
-const LIGHT_PARTS: usize = 8;
-
 /// A connection on which a request has begun or ended within this time may be about to get the next one.
 const UNUSED_AFTER: Duration = Duration::from_secs(1);
 
@@ -193,8 +190,10 @@ impl ConnectionTable {
         }
         let open = u32::try_from(table.open).unwrap_or(u32::MAX);
         table.next_sweep = Some(now + SWEEP_INTERVAL + SWEEP_INTERVAL_PER_CONNECTION * open);
+        // The governor may have to measure, and to report on all accounts.
+        drop(table);
         if self.governor.memory() >= Memory::Short {
-            table.sweep(max_waiting_bytes(self.governor));
+            self.state.lock().sweep(max_waiting_bytes(self.governor));
         }
     }
 
@@ -221,10 +220,7 @@ impl ConnectionTable {
 
     /// A connection of the client that has the most, unless `newcomer` would have as many.
     fn of_heaviest_client(&self, table: &TableState, newcomer: &Client) -> Option<Arc<Connection>> {
-        let heaviest = self
-            .places
-            .giving_way_to(newcomer)
-            .filter(|client| client != newcomer)?;
+        let heaviest = self.places.giving_way_to(newcomer)?;
         least_used(table.admitted.values().filter(|other| other.client() == heaviest))
     }
 
@@ -232,7 +228,7 @@ impl ConnectionTable {
     fn giving_way_to_write(&self, table: &TableState, writer: &Client) -> Option<Arc<Connection>> {
         let expendable = || table.admitted.values().filter(|other| other.is_expendable());
         let own = least_used(expendable().filter(|other| other.client() == *writer));
-        if own.is_none() && self.places.held_by(writer) < (self.max_connections / LIGHT_PARTS) as u64 {
+        if own.is_none() && self.places.is_light(writer, 1) {
             return least_used(expendable());
         }
         own
@@ -286,9 +282,10 @@ impl TableState {
     }
 }
 
+/// An idle connection if there is one, or else a reader, which can resume. A write that is cut has an unknown outcome.
 fn least_used<'a>(candidates: impl Iterator<Item = &'a Arc<Connection>>) -> Option<Arc<Connection>> {
     candidates
-        .min_by_key(|connection| (!connection.is_idle(), connection.active_at()))
+        .min_by_key(|connection| (!connection.is_idle(), connection.is_writer(), connection.active_at()))
         .cloned()
 }
 
@@ -341,6 +338,10 @@ impl Connection {
 
     fn is_reader(&self) -> bool {
         self.state.lock().read_bytes > 0
+    }
+
+    fn is_writer(&self) -> bool {
+        self.state.lock().writes > 0
     }
 
     /// Whether closing it leaves no write with an unknown outcome.

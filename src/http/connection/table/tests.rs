@@ -186,3 +186,14 @@ async fn crowd_of_writers_gives_way_to_a_client_without_connections() {
     open(&table, "quiet", 1).await;
     assert_eq!(closing(&writers).len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn heaviest_client_loses_its_readers_before_its_writes() {
+    let table = table(4);
+    let greedy = open(&table, "greedy", 4).await;
+    let _writes = [0, 1, 2].map(|index| greedy[index].0.begin_request(0));
+    tokio::time::advance(UNUSED_AFTER).await;
+    let _read = greedy[3].0.begin_request(READ_BYTES);
+    open(&table, "quiet", 1).await;
+    assert_eq!(closing(&greedy), [3]);
+}
