@@ -9,7 +9,7 @@
 //! An idle session keeps its last results indefinitely. Results with users' text would survive an erasure, so they are stored
 //! as lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use prost::Message as _;
 use weir_proto::{entry, raft as pb};
@@ -30,6 +30,9 @@ const KEPT_SESSIONS: usize = 64;
 /// Interval between checks for expired sessions, by the log's own time.
 const EXPIRY_INTERVAL_MS: u64 = 60 * 1000;
 
+/// A session keeps room for a few times this many results.
+const USUAL_RESULTS: usize = 32;
+
 /// The sessions of all clients.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct DedupTable {
@@ -42,8 +45,36 @@ pub(crate) struct DedupTable {
 struct ClientSession {
     low_watermark: u64,
     last_at: u64,
-    /// Results by request id. `None` if the result was lost with the process that applied the proposal.
-    results: BTreeMap<u64, Option<Outcome>>,
+    /// Results, sorted by request id. `None` if the result was lost with the process that applied the proposal.
+    results: VecDeque<(u64, Option<Outcome>)>,
+}
+
+impl ClientSession {
+    /// Where a request's result is, or else where it belongs. Only a retry does not belong at the end.
+    fn index_of(&self, id: u64) -> Result<usize, usize> {
+        match self.results.back() {
+            Some((last, _)) if id <= *last => self.results.binary_search_by_key(&id, |(id, _)| *id),
+            _ => Err(self.results.len()),
+        }
+    }
+
+    fn insert(&mut self, id: u64, outcome: Option<Outcome>) {
+        match self.index_of(id) {
+            Ok(index) => self.results[index] = (id, outcome),
+            Err(index) if index == self.results.len() => self.results.push_back((id, outcome)),
+            Err(index) => self.results.insert(index, (id, outcome)),
+        }
+    }
+
+    fn drop_results_below(&mut self, id: u64) {
+        let (Ok(count) | Err(count)) = self.index_of(id);
+        self.results.drain(..count);
+        // The room for a burst would otherwise stay taken, in every group.
+        let needed = self.results.len().max(USUAL_RESULTS);
+        if self.results.capacity() > 4 * needed {
+            self.results.shrink_to(2 * needed);
+        }
+    }
 }
 
 /// What the table has for a proposal.
@@ -106,17 +137,17 @@ impl DedupTable {
             && low_watermark > session.low_watermark
         {
             session.low_watermark = low_watermark;
-            session.results = session.results.split_off(&low_watermark);
+            session.drop_results_below(low_watermark);
         }
     }
 
     pub(crate) fn lookup(&self, client: u64, id: u64) -> Lookup {
         match self.sessions.get(&client) {
             Some(session) if id < session.low_watermark => Lookup::Forgotten,
-            Some(session) => match session.results.get(&id) {
-                Some(Some(outcome)) => Lookup::Answered(outcome.clone()),
-                Some(None) => Lookup::Forgotten,
-                None => Lookup::New,
+            Some(session) => match session.index_of(id).map(|index| &session.results[index]) {
+                Ok((_, Some(outcome))) => Lookup::Answered(outcome.clone()),
+                Ok((_, None)) => Lookup::Forgotten,
+                Err(_) => Lookup::New,
             },
             None => Lookup::New,
         }
@@ -128,17 +159,14 @@ impl DedupTable {
         if let Some(session) = self.sessions.get_mut(&client)
             && id >= session.low_watermark
         {
-            session.results.insert(id, Some(outcome));
+            session.insert(id, Some(outcome));
         }
     }
 
     /// Whether any result has users' text.
     pub(crate) fn has_user_text(&self) -> bool {
-        let mut outcomes = self
-            .sessions
-            .values()
-            .flat_map(|session| session.results.values().flatten());
-        outcomes.any(has_user_text)
+        let results = self.sessions.values().flat_map(|session| &session.results);
+        results.filter_map(|(_, outcome)| outcome.as_ref()).any(has_user_text)
     }
 
     /// Encodes the table. The `pending` proposals, given by client and request id, are included as applied with a lost
@@ -149,7 +177,7 @@ impl DedupTable {
         rules: RulesVersion,
     ) -> Vec<pb::ClientSession> {
         let is_stored = |outcome: &&Outcome| !rules.has(Feature::NameErasure) || !has_user_text(outcome);
-        let result_to_pb = |(id, outcome): (&u64, &Option<Outcome>)| pb::Answered {
+        let result_to_pb = |(id, outcome): &(u64, Option<Outcome>)| pb::Answered {
             id: *id,
             outcome: outcome_to_pb(outcome.as_ref().filter(is_stored)).encode_to_vec().into(),
         };
@@ -186,11 +214,11 @@ impl DedupTable {
             let mut session = ClientSession {
                 low_watermark: client.low_watermark,
                 last_at: client.last_at,
-                results: BTreeMap::new(),
+                results: VecDeque::new(),
             };
             for answered in client.answered {
                 let outcome = outcome_from_pb(entry::Outcome::decode(answered.outcome)?)?;
-                session.results.insert(answered.id, outcome);
+                session.insert(answered.id, outcome);
             }
             dedup_table.sessions.insert(client.client, session);
         }
@@ -282,7 +310,7 @@ mod tests {
             (reopened.lookup(1, 303), reopened.lookup(1, 304)),
             (Lookup::Forgotten, Lookup::New)
         );
-        assert!(!reopened.sessions[&1].results.contains_key(&299));
+        assert!(reopened.sessions[&1].index_of(299).is_err());
     }
 
     #[test]
@@ -309,5 +337,22 @@ mod tests {
         let mut dedup_table = replay(&[(1000, 1, 1, 1)], 1);
         dedup_table.advance(1000 + 10 * SESSION_IDLE_TIMEOUT_MS);
         assert_eq!(dedup_table.lookup(1, 1), Lookup::Answered(Outcome::Release));
+    }
+
+    #[test]
+    fn results_may_be_recorded_in_any_order() {
+        let table_of = |ids: [u64; 4]| {
+            let mut table = DedupTable::default();
+            table.touch_session(1);
+            ids.into_iter()
+                .for_each(|id| table.record_result(1, id, Outcome::Touch));
+            table.raise_low_watermark(1, 2);
+            table
+        };
+        let table = table_of([5, 1, 6, 3]);
+        assert_eq!(table, table_of([1, 3, 5, 6]));
+        let new = Vec::from_iter((1..8).filter(|id| table.lookup(1, *id) == Lookup::New));
+        assert_eq!(new, [2, 4, 7]);
+        assert_eq!(table.sessions[&1].results.len(), 3);
     }
 }

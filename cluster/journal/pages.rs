@@ -17,6 +17,8 @@ pub(crate) struct Pages {
     start: usize,
     /// Segment and offset of the expected next frame. `memory` has the start of its first page already.
     next: Option<(u32, u64)>,
+    /// Beyond this many bytes, the pages have only zeros.
+    used_bytes: usize,
 }
 
 impl Pages {
@@ -29,13 +31,16 @@ impl Pages {
         let end = before + frame.len();
         let length = end.next_multiple_of(PAGE_BYTES) + zeros_ahead(segment, offset, frame.len());
         self.make_room(length, before);
+        if end < self.used_bytes {
+            self.memory[self.start + end..self.start + self.used_bytes].fill(0);
+        }
+        self.used_bytes = end;
         let is_known = self.next.take() == Some((segment.number, offset));
         let pages = &mut self.memory[self.start..self.start + length];
         if !is_known && before > 0 {
             segment.file.read_at(&mut pages[..before], offset - before as u64)?;
         }
         pages[before..end].copy_from_slice(frame);
-        pages[end..].fill(0);
         Ok((pages, offset - before as u64))
     }
 
@@ -91,12 +96,11 @@ mod tests {
     use super::*;
     use crate::disk::{Disk as _, RealDisk};
 
-    #[test]
-    fn only_small_frames_in_unwritten_blocks_bring_zeros() {
-        const MIB: u64 = 1 << 20;
-        let dir = tempfile::tempdir().unwrap();
+    const MIB: u64 = 1 << 20;
+
+    fn half_written_segment(dir: &tempfile::TempDir) -> Segment {
         let path = dir.path().join("segment");
-        let segment = Segment {
+        Segment {
             number: 1,
             seed: 0,
             bytes: 2 * MIB,
@@ -105,7 +109,30 @@ mod tests {
             written_bytes: MIB.into(),
             file: RealDisk.create(&path).unwrap(),
             path,
-        };
+        }
+    }
+
+    #[test]
+    fn pages_have_earlier_frames_before_a_frame_and_only_zeros_after_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let segment = half_written_segment(&dir);
+        let mut pages = Pages::default();
+        let mut file = vec![0; MIB as usize];
+        for (byte, length) in (1..).zip([100, 9000, 10, 3173, 4096, 1, 300_000, 5, 5000, 20]) {
+            let frame = vec![byte; length];
+            let (laid_out, from) = pages.lay_out(&segment, file.len() as u64, &frame).unwrap();
+            file.extend(frame);
+            let rest = laid_out.strip_prefix(&file[from as usize..]).unwrap();
+            assert!(rest.iter().all(|byte| *byte == 0), "after {length} bytes");
+            file.resize(file.len().next_multiple_of(8), 0);
+            pages.keep(&segment, from, file.len() as u64);
+        }
+    }
+
+    #[test]
+    fn only_small_frames_in_unwritten_blocks_bring_zeros() {
+        let dir = tempfile::tempdir().unwrap();
+        let segment = half_written_segment(&dir);
         assert_eq!(zeros_ahead(&segment, MIB - 100, 100), 0);
         assert_eq!(zeros_ahead(&segment, MIB - 100, 101) as u64, ZEROS_AHEAD_BYTES);
         assert_eq!(zeros_ahead(&segment, MIB, LARGE_FRAME_BYTES), 0);

@@ -1,6 +1,7 @@
 //! The trait that Weir's own layers implement in place of [`Streams`], which has two methods for most operations.
 
 use std::ops::Range;
+use std::pin::Pin;
 
 use async_trait::async_trait;
 
@@ -47,7 +48,7 @@ pub trait StreamService: Send + Sync + 'static {
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Created, CreateError>> + Send;
 
-    /// See [`Streams::append_with`].
+    /// See [`Streams::append_with`]. It must change nothing before its future is polled.
     fn append(
         &self,
         name: &StreamName,
@@ -160,13 +161,18 @@ impl<S: StreamService> Streams for S {
         StreamService::append(self, name, append, precondition.into()).await
     }
 
-    async fn append_with(
-        &self,
-        name: &StreamName,
+    // As an `async fn`, this would keep its large arguments beside the inner future, and copy both several times.
+    fn append_with<'service, 'name, 'future>(
+        &'service self,
+        name: &'name StreamName,
         append: Append,
         options: WriteOptions,
-    ) -> WriteResult<Appended, AppendError> {
-        StreamService::append(self, name, append, options).await
+    ) -> Pin<Box<dyn Future<Output = WriteResult<Appended, AppendError>> + Send + 'future>>
+    where
+        'service: 'future,
+        'name: 'future,
+    {
+        Box::pin(StreamService::append(self, name, append, options))
     }
 
     async fn delete(&self, name: &StreamName) -> Result<(), DeleteError> {

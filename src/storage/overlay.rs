@@ -134,7 +134,11 @@ impl<'a, R: Rows> Overlay<'a, R> {
             record: Some(Arc::new(record)),
             changed: true,
         };
-        self.streams.insert(name.clone(), cached);
+        if let Some(loaded) = self.streams.get_mut(name) {
+            *loaded = cached;
+        } else {
+            self.streams.insert(name.clone(), cached);
+        }
     }
 
     /// Removes a stream: its record, its entry in the expiry index, its rows and producers.

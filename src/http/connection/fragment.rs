@@ -165,8 +165,13 @@ fn announced(line: &[u8], body: Body) -> Option<Body> {
     let (Body::Sized(_), Some(value)) = (body, header_value(line, b"content-length")) else {
         return Some(body);
     };
-    let digits = value.trim_ascii();
-    std::str::from_utf8(digits).ok()?.parse().ok().map(Body::Sized)
+    let add_digit = |length: u64, byte: &u8| {
+        length
+            .checked_mul(10)?
+            .checked_add(char::from(*byte).to_digit(10)?.into())
+    };
+    let digits = Some(value.trim_ascii()).filter(|digits| !digits.is_empty())?;
+    digits.iter().try_fold(0, add_digit).map(Body::Sized)
 }
 
 /// The value in a header line, if the header has this name.

@@ -9,10 +9,8 @@ use metrics::{Counter, Histogram};
 use tokio::time::Instant;
 
 use weir_protocol::headers;
-use weir_protocol::name::STREAM_ROOT;
 
-use crate::request::route::BULK_PATH;
-use crate::response::reserved;
+use crate::request::route::{Route, SUBSCRIPTIONS_PATH};
 
 /// Describes the metrics to the recorder.
 pub(crate) fn describe() {
@@ -55,20 +53,18 @@ pub(crate) enum Operation {
 const OPERATIONS: usize = Operation::Other as usize + 1;
 
 impl Operation {
-    pub(crate) fn of(request: &Parts) -> Self {
-        let path = request.uri.path();
-        let name = path.strip_prefix(STREAM_ROOT).and_then(|rest| rest.strip_prefix('/'));
-        let is_stream = name.is_some_and(|name| !reserved::has(name));
-        match (&request.method, is_stream) {
-            (&Method::OPTIONS, _) => Self::Preflight,
-            (&Method::GET, true) => Self::of_read(request.uri.query().unwrap_or_default()),
-            (&Method::HEAD, true) => Self::Head,
-            (&Method::PUT, true) => Self::Create,
-            (&Method::POST, true) if has_trim_header(request) => Self::Trim,
-            (&Method::POST, true) => Self::Append,
-            (&Method::POST, false) if path == BULK_PATH => Self::Bulk,
-            (&Method::DELETE, true) => Self::Delete,
-            (&Method::GET, false) if matches!(path, "/v1/streams" | "/v1/subscriptions") => Self::List,
+    pub(crate) fn of(route: &Route, request: &Parts) -> Self {
+        match (route, &request.method) {
+            (_, &Method::OPTIONS) => Self::Preflight,
+            (Route::Read, _) => Self::of_read(request.uri.query().unwrap_or_default()),
+            (Route::Head, _) => Self::Head,
+            (Route::Create, _) => Self::Create,
+            (Route::Append, _) if has_trim_header(request) => Self::Trim,
+            (Route::Append, _) => Self::Append,
+            (Route::Bulk, _) => Self::Bulk,
+            (Route::Delete, _) => Self::Delete,
+            (Route::List, &Method::GET) => Self::List,
+            (_, &Method::GET) if request.uri.path() == SUBSCRIPTIONS_PATH => Self::List,
             _ => Self::Other,
         }
     }

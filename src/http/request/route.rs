@@ -15,7 +15,7 @@ use crate::response::reserved;
 pub(crate) const BULK_PATH: &str = "/v1/bulk";
 const LIST_PATH: &str = "/v1/streams";
 const USAGE_PATH: &str = "/v1/usage";
-const SUBSCRIPTIONS_PATH: &str = "/v1/subscriptions";
+pub(crate) const SUBSCRIPTIONS_PATH: &str = "/v1/subscriptions";
 pub(super) const OPENAPI_PATH: &str = "/openapi.json";
 
 /// The methods of a stream.

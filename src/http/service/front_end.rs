@@ -160,9 +160,10 @@ impl FrontEnd {
         if let Some(canonical) = alias::resolve(&parts.uri) {
             parts.uri = canonical;
         }
+        let route = Route::of(&parts, self.app.roots.get());
         let mut call = Call {
-            route: Route::of(&parts, self.app.roots.get()),
-            operation: Operation::of(&parts),
+            operation: Operation::of(&route, &parts),
+            route,
             parts,
             body,
         };

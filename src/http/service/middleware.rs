@@ -85,22 +85,30 @@ fn refuse(request: &Parts) -> Option<Problem> {
         let detail = "it has a '#', which ends a URL's path: send it as %23 where it belongs to a name";
         return Some(Problem::new(Code::InvalidTarget, detail));
     }
-    if has_other_coding(&request.headers) {
+    let mut hosts = 0;
+    let mut has_other_coding = false;
+    // One pass is cheaper than two lookups.
+    for (name, value) in &request.headers {
+        match *name {
+            HOST => hosts += 1,
+            TRANSFER_ENCODING => has_other_coding |= names_other_coding(value),
+            _ => {}
+        }
+    }
+    if has_other_coding {
         let detail = "send the body with Transfer-Encoding: chunked alone, or with a Content-Length";
         return Some(Problem::new(Code::UnsupportedTransferEncoding, detail).closing_connection(request.version));
     }
     // RFC 9112 section 3.2. HTTP/2 has the host in the target, and HTTP/1.0 may omit it.
-    let hosts = request.headers.get_all(HOST).iter().count();
     if hosts > 1 || (hosts == 0 && request.version == Version::HTTP_11) {
         return Some(Problem::new(Code::InvalidHost, "send one Host header"));
     }
     None
 }
 
-/// Whether the body has a transfer coding besides `chunked`, the only one that the server decodes.
-fn has_other_coding(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(TRANSFER_ENCODING).iter();
-    let codings = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+/// Whether a header names a transfer coding besides `chunked`, the only one that the server decodes.
+fn names_other_coding(value: &HeaderValue) -> bool {
+    let codings = value.as_bytes().split(|byte| *byte == b',');
     codings
         .map(<[u8]>::trim_ascii)
         .any(|coding| !coding.is_empty() && !coding.eq_ignore_ascii_case(b"chunked"))

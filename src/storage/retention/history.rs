@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use prost::encoding::{decode_varint, encode_varint};
+use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 use weir_protocol::{Offset, Retention, Window};
 
 use super::ranges;
@@ -154,14 +154,23 @@ impl History {
         let now = now.max(last);
         let spacing = MIN_MARK_SPACING_MS.max(self.limits().period_ms().unwrap_or(0) / MARKS_PER_PERIOD);
         if now / spacing > last / spacing && positions.start > self.earliest {
-            let mut marks = Vec::with_capacity(MAX_MARKS + 1);
-            marks.extend(unpack(&self.marks).chain([(last, positions.start)]));
-            thin(&mut marks, now);
-            self.marks = pack(marks.into_iter());
+            self.add_mark((last, positions.start), now);
         }
         (self.previous_minute_bytes, self.minute_bytes) = self.recent_bytes(now);
         self.minute_bytes += positions.end - positions.start;
         self.written_at = Some(now);
+    }
+
+    fn add_mark(&mut self, mark: (u64, u64), now: u64) {
+        let (count, last) = (1..).zip(unpack(&self.marks)).last().unwrap_or_default();
+        if count < MAX_MARKS {
+            self.marks = push(&self.marks, last, mark);
+            return;
+        }
+        let mut marks = Vec::with_capacity(count + 1);
+        marks.extend(unpack(&self.marks).chain([mark]));
+        thin(&mut marks, now);
+        self.marks = pack(marks.into_iter());
     }
 
     /// All marks of readable bytes, oldest first.
@@ -229,6 +238,16 @@ fn pack(pairs: impl Iterator<Item = (u64, u64)>) -> Bytes {
     }
     // Copied to drop the spare capacity, as records are long-lived.
     Bytes::copy_from_slice(&packed)
+}
+
+/// Adds a pair to packed ones that end with `last`.
+fn push(packed: &[u8], last: (u64, u64), pair: (u64, u64)) -> Bytes {
+    let (first, second) = (pair.0 - last.0, pair.1 - last.1);
+    let mut longer = Vec::with_capacity(packed.len() + encoded_len_varint(first) + encoded_len_varint(second));
+    longer.extend_from_slice(packed);
+    encode_varint(first, &mut longer);
+    encode_varint(second, &mut longer);
+    longer.into()
 }
 
 fn unpack(mut packed: &[u8]) -> impl Iterator<Item = (u64, u64)> {
