@@ -8,7 +8,7 @@ from ._lists import ListedStream, ListOptions, PrefixUsage, StreamList, Usage
 from ._pages import Page, PageOptions
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._sync import Weir, Writer
-from ._webhooks import RequestHeaders, Wake, WakeStream
+from ._webhooks import Wake, WakeStream
 from ._writer import AsyncWriter, WriterOptions
 
 __all__ = [
@@ -27,7 +27,6 @@ __all__ = [
     "Position",
     "PrefixUsage",
     "ReadOptions",
-    "RequestHeaders",
     "RestartError",
     "RestartReason",
     "StreamInfo",

@@ -19,7 +19,7 @@ from ._runner import background_loop, is_background, run_on
 from ._sender import Sender
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._tasks import cancel_tasks
-from ._webhooks import RequestHeaders, Wake, Webhooks
+from ._webhooks import Wake, Webhooks
 from ._writer import AsyncWriter, WriterOptions, open_writer
 
 
@@ -138,7 +138,7 @@ class AsyncWeir:
         return f"{path}?link={sign_link(token, name, seconds)}" if token else path
 
     async def verify_webhook(
-        self, body: bytes, headers: RequestHeaders, *, subscription: str, root: str | None = None
+        self, body: bytes, headers: Mapping[str, str], *, subscription: str, root: str | None = None
     ) -> Wake:
         """
         Returns the body of a subscription's webhook, and raises `invalid-webhook` for any other request. One key signs for all

@@ -20,7 +20,7 @@ from ._lists import ListOptions, StreamList, Usage
 from ._pages import Page, PageOptions
 from ._runner import Runner
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
-from ._webhooks import RequestHeaders, Wake
+from ._webhooks import Wake
 from ._writer import AsyncWriter, WriterOptions
 
 T = TypeVar("T")
@@ -209,7 +209,7 @@ class Weir:
         return self._run(lambda weir: weir.links(name, seconds))
 
     def verify_webhook(
-        self, body: bytes, headers: RequestHeaders, *, subscription: str, root: str | None = None
+        self, body: bytes, headers: Mapping[str, str], *, subscription: str, root: str | None = None
     ) -> Wake:
         return self._run(lambda weir: weir.verify_webhook(body, headers, subscription=subscription, root=root))
 

@@ -6,10 +6,9 @@ import json
 import math
 import re
 import time
-from collections.abc import Iterable
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from importlib import import_module
-from typing import Protocol
 
 import httpx
 
@@ -21,12 +20,6 @@ MAX_SKEW_SECONDS = 300
 # Weir publishes a key six minutes before it signs with it, so this much caching misses none.
 KEYS_MAX_AGE_SECONDS = 60
 SIGNATURE = re.compile(r"t=(\d{1,20}),kid=([^,]+),ed25519=([\w-]{86})", re.ASCII)
-
-
-class RequestHeaders(Protocol):
-    """The headers of a request in any framework, or a `dict`."""
-
-    def items(self) -> Iterable[tuple[str, str]]: ...
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,7 +51,7 @@ class Webhooks:
         self._keys_until = -math.inf
         self._fetching = asyncio.Lock()
 
-    async def verify(self, body: bytes, headers: RequestHeaders, subscription: str, root: str | None) -> Wake:
+    async def verify(self, body: bytes, headers: Mapping[str, str], subscription: str, root: str | None) -> Wake:
         if not isinstance(body, bytes | bytearray):
             raise TypeError("the body must be the request's bytes, as the signature covers those")
         header = next((value for name, value in headers.items() if name.lower() == "webhook-signature"), "")

@@ -56,13 +56,21 @@ class MessageBuilder:
             case ["start"] | ["finish"] | ["message", "metadata"] if chunk.get("messageMetadata") is not None:
                 self._add_metadata(chunk)
             case ["reset", "step"]:
-                del self._parts[current_step(self._parts) :]
-                self._begin(self._message)
+                return self._reset_step()
             case _ if kind in WHOLE_PARTS:
                 self._parts.append(pick(chunk, "type", *WHOLE_PARTS[kind]))
             case _:
                 return False
         return True
+
+    def _reset_step(self) -> bool:
+        """Returns whether the step had any parts."""
+        first = current_step(self._parts)
+        had_parts = first < len(self._parts)
+        del self._parts[first:]
+        self._texts.clear()
+        self._tools = ToolCalls(self._parts)
+        return had_parts
 
     def _add_text(self, part_type: str, event: str, chunk: Chunk) -> None:
         key = (part_type, chunk["id"])
