@@ -138,7 +138,7 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     this.#backend = new Backend(options)
   }
 
-  async sendMessages(options: Send<Message>): Promise<ReadableStream<UIMessageChunk>> {
+  async sendMessages(options: Parameters<ChatTransport<Message>["sendMessages"]>[0]): Promise<ReadableStream<UIMessageChunk>> {
     const chat = this.#chat(options.chatId)
     if (chat.turn.isStopped && continuesToolCalls(options, chat.turn)) throw stoppedError()
     const turn: Turn = { isStopped: false }
