@@ -3,7 +3,7 @@ import { AbstractChat, asSchema, uiMessageChunkSchema } from "ai"
 import type { ChatState, UIMessage, UIMessageChunk } from "ai"
 import { warnOnce } from "./warn.ts"
 
-const DOUBLES = 'this version of "ai" can show a resumed reply twice. Upgrade it to 6.0.304, 7.0.138 or later.'
+const DOUBLES = 'this version of "ai" can show a resumed reply twice. Upgrade it to 6.0.304, 7.0.135 or later.'
 
 let replaces: boolean | undefined
 
