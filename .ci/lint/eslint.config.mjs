@@ -4,7 +4,7 @@ import globals from "globals";
 import typescript from "typescript-eslint";
 
 export default [
-  { ignores: ["src/console/dist", "src/client/typescript/dist"] },
+  { ignores: ["src/console/dist", "src/client/typescript/dist", "**/.next", "**/next-env.d.ts", "**/fastapi/page.js"] },
   js.configs.recommended,
   ...typescript.configs.recommended.map((config) => ({ ...config, files: ["**/*.{ts,tsx}"] })),
   {

@@ -9,7 +9,8 @@ import { before, test } from "node:test"
 import { startModel } from "./model.mjs"
 import { ask, basePort, blocks, home, openChat, replyGrows, run, shows, start, until } from "./reader.mjs"
 
-const [, startNodes, startChat, killNode] = blocks("getting-started.md", "sh")
+const [, startNodes, , , , killNode] = blocks("getting-started.md", "sh")
+const startChat = blocks("application.md", "sh").at(-1)
 const [, firstOrder, createTokens] = blocks("examples/README.md", "sh")
 const nodes = [0, 10, 20].map((step) => `https://127.0.0.1:${basePort + step}`)
 const trust = { WEIR_CA: "certs/ca.crt", NODE_EXTRA_CA_CERTS: "certs/ca.crt" }

@@ -1,5 +1,8 @@
 //! Runs the manual's examples and snippets. The Node.js tests beside this file do the work.
 
+use std::env::join_paths;
+use std::path::PathBuf;
+
 use crate::harness::process::{command, require};
 use crate::harness::program::run;
 use crate::harness::{packages, tests_dir};
@@ -7,12 +10,20 @@ use crate::harness::{packages, tests_dir};
 const EXAMPLES: &str = "../src/docs/examples";
 
 fn node_test(script: &str) {
+    node_test_with(script, &[], &[]);
+}
+
+/// Runs a script with further options, and with further directories of Python packages.
+fn node_test_with(script: &str, options: &[String], sites: &[PathBuf]) {
     require(&["curl"]);
     let project = packages::npm_with_client(EXAMPLES);
     let (_, python) = packages::python(EXAMPLES);
     let site = packages::python_client(&python);
+    let mut python_path = sites.to_vec();
+    python_path.push(site.path().to_owned());
     run(command("node")
         .arg(tests_dir().join("examples").join(script))
+        .args(options)
         .arg("--weir")
         .arg(env!("CARGO_BIN_EXE_weir"))
         .arg("--packages")
@@ -22,7 +33,7 @@ fn node_test(script: &str) {
         .arg("--python")
         .arg(python)
         .arg("--python-path")
-        .arg(site.path())
+        .arg(join_paths(python_path).unwrap())
         .arg("--chromium")
         .arg(packages::chromium()));
 }
@@ -46,4 +57,12 @@ fn chat_serves_many_users_and_examples_survive_partition() {
 fn replies_arrive_once_through_faults() {
     require(&["nginx", "/usr/sbin/nginx"]);
     node_test("faults.mjs");
+}
+
+#[test]
+fn nextjs_and_fastapi_relay_replies_through_faults() {
+    let nextjs = packages::npm(&format!("{EXAMPLES}/nextjs"));
+    let (_, python) = packages::python(EXAMPLES);
+    let fastapi = packages::python_site(&python, &format!("{EXAMPLES}/fastapi"));
+    node_test_with("relay.mjs", &[format!("--nextjs={}", nextjs.display())], &[fastapi]);
 }

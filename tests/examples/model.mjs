@@ -16,7 +16,8 @@ export async function startModel() {
     calls.push(call)
     response.on("close", () => response.writableEnded || (call.abortedAt = performance.now()))
     response.writeHead(200, { "Content-Type": "text/event-stream" })
-    const send = (choice) => response.write(`data: ${JSON.stringify({ choices: [choice] })}\n\n`)
+    const chunk = { id: `call-${calls.length}`, object: "chat.completion.chunk", created: 1, model: "test" }
+    const send = (choice) => response.write(`data: ${JSON.stringify({ ...chunk, choices: [{ index: 0, ...choice }] })}\n\n`)
     const say = (content) => send({ delta: { content } }, (call.text += content))
     say(`re: ${prompt.at(-1)}`)
     for (let count = 0; prompt.at(-1) === "count" && !call.isFinished && !call.abortedAt; await sleep(50)) {

@@ -15,13 +15,13 @@ import { isDeepStrictEqual, parseArgs } from "node:util"
 const TIMEOUT_MS = 120_000
 const PORT_SPAN = 30
 
-const names = ["weir", "packages", "clients", "python", "python-path", "chromium", "base-port"]
+const names = ["weir", "packages", "clients", "python", "python-path", "nextjs", "chromium", "base-port"]
 export const args = parseArgs({ options: Object.fromEntries(names.map((name) => [name, { type: "string" }])) }).values
 
 export const docs = new URL("../../src/docs/", import.meta.url)
 const root = mkdtempSync(join(tmpdir(), "weir-examples-"))
 export const home = join(root, "weir-chat")
-const ignored = ["node_modules", ".venv", "weir-data", "certs"]
+const ignored = ["node_modules", ".venv", "weir-data", "certs", ".next", "chats.db"]
 cpSync(new URL("examples", docs), home, { recursive: true, filter: (path) => !ignored.includes(basename(path)) })
 symlinkSync(join(args.packages, "node_modules"), join(home, "node_modules"))
 mkdirSync(join(root, "bin"))
@@ -44,9 +44,9 @@ async function reservePorts() {
 /** Stands for the manual's port 4437. */
 export const basePort = Number(args["base-port"] ?? (await reservePorts()))
 
-/** A page's code blocks in one language, with this test's ports. */
-export function blocks(page, language) {
-  const text = readFileSync(new URL(page, docs), "utf8").replace(/\b44[345]\d\b/g, (port) => port - 4437 + basePort)
+/** A page's code blocks in one language, by default with this test's ports. */
+export function blocks(page, language, base = basePort) {
+  const text = readFileSync(new URL(page, docs), "utf8").replace(/\b44[345]\d\b/g, (port) => port - 4437 + base)
   const [, ...parts] = text.split("```" + language + "\n")
   assert.ok(parts.length > 0, `${page} has no ${language}`)
   return parts.map((part) => part.split("```")[0].trim())
@@ -99,13 +99,18 @@ export async function until(condition) {
 
 let browser
 
-/** Opens, in a browser profile of its own, the address that a chat's backend prints. */
-export async function openChat(backend) {
+/** An empty page in a browser profile of its own. */
+export async function newPage(options) {
   const { chromium } = createRequire(join(args.clients, "package.json"))("playwright-core")
   browser ??= await chromium.launch({ executablePath: args.chromium, timeout: TIMEOUT_MS })
-  const profile = await browser.newContext({ ignoreHTTPSErrors: true })
+  const profile = await browser.newContext(options)
   profile.setDefaultTimeout(TIMEOUT_MS)
-  const page = await profile.newPage()
+  return profile.newPage()
+}
+
+/** Opens the address that a chat's backend prints, in a browser that accepts the nodes' certificates. */
+export async function openChat(backend) {
+  const page = await newPage({ ignoreHTTPSErrors: true })
   await page.goto((await backend.prints(/Chat on (\S+)\n/))[1])
   return page
 }

@@ -1,10 +1,12 @@
 // The manual's snippets and the chats, on `weir dev` without TLS and authentication.
 import assert from "node:assert/strict"
+import { once } from "node:events"
 import { globSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
+import { createServer } from "node:http"
 import { join } from "node:path"
 import { before, test } from "node:test"
 import { startModel } from "./model.mjs"
-import { args, ask, basePort, blocks, click, docs, home, openChat, openTab, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
+import { args, ask, basePort, blocks, click, docs, home, newPage, openChat, openTab, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
 
 const node = `http://127.0.0.1:${basePort}`
 const stored = async (name) => (await fetch(`${node}/v1/stream/${name}`)).json()
@@ -68,10 +70,75 @@ test("the snippets with other packages store what they get", async () => {
   assert.match(await edit(`console.log(String(doc.getText()))`), /^kept$/m)
 })
 
-test("the TypeScript snippets are quoted from the chats, and no snippet is left unchecked", () => {
+test("the plain EventSource reconnects, and tells how a stream ends", async () => {
+  const address = `127.0.0.1:${basePort + 10}`
+  const server = start(`weir dev --storage memory --sse-max-duration 1s --listen ${address} --admin-listen 127.0.0.1:0`)
+  await server.prints(/listening on/)
+  const html = blocks("application.md", "html")[0].replace(node, `http://${address}`)
+  const site = createServer((_, response) => response.setHeader("Content-Type", "text/html").end(html))
+  await once(site.listen(0, "127.0.0.1").unref(), "listening")
+  async function send(method, messages, headers) {
+    const request = { method, body: JSON.stringify(messages), headers: { "Content-Type": "application/json", ...headers } }
+    assert.ok((await fetch(`http://${address}/v1/stream/replies/1`, request)).ok)
+  }
+
+  const page = await newPage()
+  await page.goto(`http://127.0.0.1:${site.address().port}`)
+  await shows(page, ["(refused)"], "output")
+
+  await send("PUT", hello)
+  await page.reload()
+  await shows(page, ["Hello world "], "output")
+  await page.waitForRequest(/live=sse/)
+  await send("POST", { text: "again" }, { "Stream-Closed": "true" })
+  await shows(page, ["Hello world again (complete)"], "output")
+
+  // A close between two responses reaches the browser as a 204, without an event.
+  await send("DELETE")
+  await send("PUT", hello)
+  await page.reload()
+  await shows(page, ["Hello world "], "output")
+  await page.route(/live=sse/, (route) => send("POST", undefined, { "Stream-Closed": "true" }).then(() => route.continue()))
+  await shows(page, ["Hello world (complete)"], "output")
+  await page.unrouteAll({ behavior: "wait" })
+
+  await send("DELETE")
+  await send("PUT", hello, { "Weir-Writer-Timeout": "5" })
+  await page.reload()
+  await shows(page, ["Hello world (interrupted)"], "output")
+  await Promise.all([page.close(), server.kill()])
+})
+
+test("the move from resumable-stream writes 15 lines in the backend, and only Stop in the page", () => {
+  const sources = {}
+  /** Takes a diff back out of its file, and returns the lines that it adds. */
+  function revert(diff) {
+    const [, file, hunks] = diff.match(/^\+\+\+ (\S+)\n(.*)/s)
+    sources[file] ??= readFileSync(join(home, file), "utf8")
+    for (const hunk of `${hunks}\n`.split("@@\n")) {
+      const before = hunk.replace(/^\+.*\n/gm, "").replace(/^./gm, "")
+      const after = hunk.replace(/^-.*\n/gm, "").replace(/^./gm, "")
+      assert.ok(sources[file].includes(after), `${file} lacks:\n${after}`)
+      sources[file] = sources[file].replace(after, () => before)
+    }
+    return hunks.match(/^\+.+/gm)
+  }
+
+  const [client, postRoute, streamRoute, page, ...additions] = blocks("nextjs.md", "diff", 4437)
+  additions.forEach(revert)
+  const lines = [client, postRoute, streamRoute].flatMap(revert).length
+  assert.ok(lines <= 15)
+  assert.match(readFileSync(new URL("nextjs.md", docs), "utf8"), new RegExp(`write ${lines} lines`))
+  assert.match(revert(page).join("\n"), /^\+ +const stop = .*$/)
+  for (const source of Object.values(sources)) assert.doesNotMatch(source, /weir/i, "the diffs leave out a change")
+})
+
+test("the other snippets are quoted from the chats, and no snippet is left unchecked", () => {
   const squeeze = (code) => code.replace(/\s+/g, " ")
-  const sources = globSync("{chat,smallest}/*", { cwd: home }).map((name) => squeeze(readFileSync(join(home, name), "utf8")))
-  for (const snippet of ["application.md", "../../README.md"].flatMap((page) => snippets(page, "ts"))) {
+  const files = globSync("{chat,smallest,nextjs,fastapi}/**/*.{ts,tsx,py}", { cwd: home })
+  const sources = files.map((name) => squeeze(readFileSync(join(home, name), "utf8")))
+  const typeScript = ["application.md", "nextjs.md", "../../README.md"].flatMap((page) => snippets(page, "ts"))
+  for (const snippet of [...typeScript, ...snippets("fastapi.md", "python")]) {
     assert.ok(sources.some((source) => source.includes(squeeze(snippet))), snippet)
   }
   for (const page of ["../../README.md", ...globSync(["*.md", "*/*.md"], { cwd: docs })]) {
@@ -100,6 +167,9 @@ test("the smallest chat has at most 50 lines, survives a reload, and stops", asy
   await shows(stale, ["count", first])
   await ask(page, "count")
   await replyGrows(page)
+  // A tab that stops a reply waits only briefly for the words that are still on their way.
+  model.calls[1].isPaused = true
+  await until(async () => (await texts(page)).at(-1) === model.calls[1].text)
   await click(page, "Stop")
   await until(() => model.calls[1].abortedAt)
   const { messages, reply } = (await stored(new URL(page.url()).pathname.slice(1))).at(-1)
@@ -136,10 +206,11 @@ test("the page starts over when its stream is deleted", async () => {
   await page.getByText("You asked: “again”").waitFor()
 })
 
-test("the page keeps reading after many tab switches, and has no connection while hidden", async () => {
+test("the page keeps reading after many tab switches, and follows only its reply while hidden", async () => {
   await page.getByText("New chat").click()
   const live = new Set()
-  page.on("request", (request) => request.url().includes("live=sse") && live.add(request))
+  const followsChat = (url) => url.includes("live=sse") && !url.includes("/replies/")
+  page.on("request", (request) => followsChat(request.url()) && live.add(request))
   for (const event of ["requestfinished", "requestfailed"]) page.on(event, (request) => live.delete(request))
   await ask(page, "away")
   await page.getByText("You asked: “away”").waitFor()

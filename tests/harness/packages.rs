@@ -70,6 +70,25 @@ fn virtual_environment(set: &str, interpreter: &Path, suffix: &str) -> (PathBuf,
     (directory, python)
 }
 
+/// A directory for `PYTHONPATH` with the requirements of `tests/{set}`, which must list every package.
+///
+/// For large packages this is much cheaper than [`python`], as only the modules that get imported are compiled.
+pub(crate) fn python_site(python: &Path, set: &str) -> PathBuf {
+    let directory = install(set, "requirements.txt", "", |directory| {
+        let site = directory.join("site");
+        if site.exists() {
+            fs::remove_dir_all(&site).unwrap();
+        }
+        run(Command::new(python)
+            .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"])
+            .args(["--no-compile", "--no-deps", "--requirement"])
+            .arg(directory.join("requirements.txt"))
+            .arg("--target")
+            .arg(site));
+    });
+    directory.join("site")
+}
+
 /// Deno or Bun. Their makers publish an npm package for each platform under `scope`, with the program at `path`.
 pub(crate) fn npm_runtime(scope: &str, path: &str) -> PathBuf {
     let platforms = fs::read_dir(npm("packages/runtimes").join("node_modules").join(scope)).unwrap();

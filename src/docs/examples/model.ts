@@ -9,8 +9,8 @@ and this page follows that stream.
 
 Try reloading now, or open the same address in a second tab. Stop works from either tab, and aborts the model.
 
-With three nodes, kill one. The backend repeats its unacknowledged appends on another node, and the page resumes from \
-its last offset. No word is lost, and none appears twice. Kill the backend instead, and the reply ends as interrupted.`
+With three nodes, kill one. The backend repeats its unacknowledged appends on another node, and reading resumes from \
+the last offset. No word is lost, and none appears twice. Kill the backend instead, and the reply ends as interrupted.`
 
 const scripted = new MockLanguageModelV4({
   async doStream({ prompt, abortSignal }) {

@@ -1,16 +1,24 @@
-// What both chats show. Nothing here concerns Weir.
+// What all chats show. Nothing here concerns Weir.
 import type { UIMessage } from "ai"
-import type { FormEvent, ReactNode } from "react"
+import { useSyncExternalStore, type FormEvent, type ReactNode } from "react"
 
 declare global {
   /** The URLs of the nodes, from serve.ts. */
   const NODES: string[]
 }
 
-export const chatId = location.pathname.replace("/chats/", "")
+/** Empty while Next.js renders on the server, which has no `location`. */
+export const chatId = globalThis.location?.pathname.replace("/chats/", "") ?? ""
 
 export function textOf(message: UIMessage): string {
   return message.parts.map((part) => (part.type === "text" ? part.text : "")).join("")
+}
+
+const neverChanges = () => () => {}
+
+/** False in a page from the server whose script has not run yet. Its form would lose the question. */
+function useIsHydrated(): boolean {
+  return useSyncExternalStore(neverChanges, () => true, () => false)
 }
 
 interface ConversationProps<Message> {
@@ -25,6 +33,7 @@ interface ConversationProps<Message> {
 
 export function Conversation<Message extends UIMessage>(props: ConversationProps<Message>) {
   const { messages, status, error } = props
+  const isHydrated = useIsHydrated()
   const isBusy = status === "submitted" || status === "streaming"
 
   function submit(event: FormEvent<HTMLFormElement>): void {
@@ -52,7 +61,9 @@ export function Conversation<Message extends UIMessage>(props: ConversationProps
         <button type="button" hidden={!isBusy} onClick={props.onStop}>
           Stop
         </button>
-        <button hidden={isBusy}>Send</button>
+        <button hidden={isBusy} disabled={!isHydrated}>
+          Send
+        </button>
       </form>
     </>
   )
