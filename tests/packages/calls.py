@@ -1,9 +1,11 @@
 """Lists, usage, trims, pages and webhooks. `Weir` runs each call of `AsyncWeir`, so these cover both."""
 
+import asyncio
 import inspect
 import queue
 import re
 import sys
+import time
 import uuid
 from datetime import UTC, datetime
 from unittest import mock
@@ -111,6 +113,17 @@ class Calls(Case):
         weir.request("PUT", f"/v1/stream/__ds/subscriptions/{subscription}", json=settings)
         weir.create(name, messages=[1])
         return received.get(timeout=120)
+
+    def test_webhooks_share_a_failed_request_for_the_keys(self):
+        async def verify_all():
+            headers = {"webhook-signature": f"t={int(time.time())},kid=a,ed25519={'a' * 86}"}
+            async with AsyncWeir(NODES) as client:
+                calls = [client.verify_webhook(b"{}", headers, subscription="s") for _ in range(3)]
+                return await asyncio.gather(*calls, return_exceptions=True)
+
+        error = OSError("from the test")
+        with mock.patch("weir_client._connection.Connection.call", side_effect=error) as call:
+            self.assertEqual((asyncio.run(verify_all()), call.call_count), ([error] * 3, 1))
 
     def test_only_a_signed_webhook_of_the_right_subscription_verifies(self):
         subscription = uuid.uuid4().hex

@@ -1,12 +1,14 @@
 // What a reply stores and sends, by the cases that both packages share, and what becomes of it when Weir is out of reach.
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
+import { setTimeout as sleep } from "node:timers/promises"
 import { Weir } from "weir-client"
 import { readReply, respond, resume, stop } from "weir-client/ai"
 import { application, asJson, script, textOf } from "./chat.mjs"
-import { describe, jwt, newName, nodes, stored, test, token, until, weir, withResolvers } from "./support.mjs"
+import { describe, jwt, newName, nodes, range, stored, test, token, until, weir, withResolvers } from "./support.mjs"
 
 const { cases } = JSON.parse(readFileSync("replies.json"))
+const isVersion6 = JSON.parse(readFileSync("node_modules/ai/package.json")).version.startsWith("6.")
 const BEGUN = [{ type: "start", messageId: "m" }, { type: "text-start", id: "t" }, { type: "text-delta", id: "t", delta: "one " }]
 const MORE = { type: "text-delta", id: "t", delta: "two" }
 const question = { text: "Count" }
@@ -129,6 +131,127 @@ await describe("replies", () => {
       })
     }
   }
+
+  for (const mode of ["relay", "direct"]) {
+    test(`${mode}: a stop that overtakes the create frees the page, and starts no model`, async () => {
+      const [name, ended] = [newName(), withResolvers()]
+      const client = faulty((url, init) => (init.method === "PUT" ? stop(weir, name).then(() => weir.fetch(url, init)) : undefined))
+      const earlier = { id: "m", role: "assistant", parts: [{ type: "text", text: "zero" }] }
+      const page = application({ mode, client, name, generate: () => assert.fail("started"), onEnd: ended.resolve }).open([earlier])
+      await page.sendMessage()
+      assert.deepEqual([page.status, page.reply], ["ready", "zero"])
+      assert.deepEqual(asJson(await ended.promise), { message: earlier, state: "stopped" })
+    })
+
+    test(`${mode}: a resume rebuilds the continued message`, async () => {
+      const denial = (id) => ({ approval: { id, approved: false, reason: "no" } })
+      const calls = [
+        { state: "output-available", output: null, preliminary: true },
+        { state: "output-error", errorText: "no money" },
+        { state: "approval-requested", approval: { id: "a" } },
+        { state: "output-denied", ...denial("b") },
+        ...(isVersion6 ? [] : [{ state: "approval-responded", ...denial("c") }]),
+      ]
+      const parts = calls.map((call, index) => ({ type: "tool-pay", toolCallId: `${index}`, input: { sum: null }, ...call }))
+      const app = application({ mode, generate: () => ReadableStream.from([]) })
+      await app.open([{ id: "m", role: "assistant", parts }]).sendMessage()
+      const called = []
+      const page = app.open([], { onToolCall: ({ toolCall }) => void called.push(toolCall.toolCallId) })
+      await page.resumeStream()
+      if (isVersion6) parts[3].approval = { id: "b" }
+      const normalized = (parts) => asJson(parts).map((part) => ({ providerExecuted: false, ...part }))
+      assert.deepEqual(normalized(page.lastMessage.parts), normalized(parts))
+      assert.deepEqual(called, isVersion6 ? ["2", "3"] : ["2"])
+    })
+  }
+
+  test("a stop mark expires, and is no reply", async () => {
+    const name = newName()
+    await stop(weir, name)
+    await stop(weir, name)
+    const saved = []
+    const { status } = await resume(weir, name, { onEnd: (reply) => saved.push(reply) })
+    assert.deepEqual([status, saved, await readReply(weir, name), (await weir.head(name)).ttlSeconds], [204, [], undefined, 360])
+  })
+
+  test("a stop repeats each request, and closes a stream that overtakes its mark", async () => {
+    const name = newName()
+    const lost = new Set()
+    function intercept(_, { method }) {
+      if (lost.has(method)) return undefined
+      lost.add(method)
+      return method === "PUT" ? weir.create(name, { messages: BEGUN }).then(refuse) : refuse()
+    }
+    await stop(faulty(intercept), name)
+    assert.deepEqual([[...lost], (await readReply(weir, name)).state], [["HEAD", "PUT", "POST"], "stopped"])
+  })
+
+  test("a stop needs no right to create", async () => {
+    assert.equal((await stop(new Weir({ nodes, token: jwt(600, "read+append:tests") }), newName())).status, 204)
+  })
+
+  test("a stop leaves the name of a reply that could not begin free", async () => {
+    const name = newName()
+    await assert.rejects(respond(weir, relayed({ name, generate: refuse })), /refused/)
+    await stop(weir, name)
+    await chunksOf(await respond(weir, relayed({ name })))
+    assert.equal((await readReply(weir, name)).state, "complete")
+  })
+
+  test("a model that ignores a stop runs no further step", async () => {
+    const [name, ended] = [newName(), withResolvers()]
+    async function* model(signal) {
+      let hasGoneOn = false
+      try {
+        await stop(weir, name)
+        await until(() => signal.aborted)
+        await sleep(20)
+        yield { type: "finish-step" }
+        hasGoneOn = true
+      } finally {
+        ended.resolve(hasGoneOn)
+      }
+    }
+    await chunksOf(await respond(weir, relayed({ name, generate: (signal) => ReadableStream.from(model(signal)) })))
+    assert.equal(await ended.promise, false)
+  })
+
+  test("an onError that fails changes no reply", async () => {
+    const failing = () => new ReadableStream({ pull: refuse })
+    for (const onError of [() => assert.fail("this is expected"), refuse]) {
+      for (const [options, last] of [[{ generate: failing }, "error"], [{ generate: () => ReadableStream.from([]), onEnd: refuse }, "finish"]]) {
+        assert.equal((await chunksOf(await respond(weir, relayed({ onError, ...options })))).at(-1).type, last)
+      }
+    }
+  })
+
+  test("resumes share their wait for the end", async () => {
+    const name = newName()
+    await weir.create(name, { messages: BEGUN })
+    let reads = 0
+    const client = faulty((url) => (isLive(url) ? (reads++, hang()) : undefined), { shareRequests: true })
+    for (let count = 0; count < 3; count++) await resume(client, name, { onEnd() {} })
+    assert.equal(await until(() => reads), 1)
+  })
+
+  // Only timers decide these two, and a stall does not change their order.
+  test("a reply waits for a Weir that serves other requests, but not for ever", async () => {
+    const client = faulty((_, { method }) => (method === "HEAD" ? Promise.resolve(new Response(null, { status: 204 })) : hang()))
+    const others = setInterval(() => client.fetch("/", { method: "HEAD" }), 100)
+    const events = []
+    setTimeout(() => events.push("two seconds"), 2000)
+    await respond(client, relayed({ onUnstored: () => events.push("unstored") }))
+    clearInterval(others)
+    assert.deepEqual(events, ["two seconds", "unstored"])
+  })
+
+  test("a burst repeats only a few creates", async () => {
+    let creates = 0
+    const client = faulty(() => (creates++, hang()))
+    const unstored = withResolvers()
+    await Promise.all(range(30).map(() => respond(client, relayed({ onUnstored: () => unstored.resolve(creates) }))))
+    assert.ok((await unstored.promise) < 60)
+  })
 
   test("a stream that is claimed too late is deleted", async () => {
     const [unstored, deleted] = [withResolvers(), withResolvers()]

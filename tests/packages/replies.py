@@ -8,6 +8,7 @@ import gc
 import json
 import re
 import threading
+import time
 from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
@@ -16,6 +17,8 @@ import anyio
 from gateway import Gateway
 from support import NODES, TOKEN, UNHURRIED, UnhurriedCase, new_name, weir
 from weir_client import AsyncWeir, WeirError, ai
+from weir_client._nodes import Detour
+from weir_client.ai import _claim
 from weir_client.ai._partial_json import parse_partial
 
 CASES = json.loads(Path(__file__).with_name("replies.json").read_bytes())["cases"]
@@ -83,7 +86,7 @@ class ReplyCase(UnhurriedCase):
     def setUp(self):
         super().setUp()
         # A timer fires only in the test that is about it.
-        for timer in ["_framer.HOLD", "_model.WIND_DOWN", "_claim.DEADLINE", "_claim.NEXT_NODE"]:
+        for timer in ["_framer.HOLD", "_model.WIND_DOWN", "_claim.TICK", "_claim.NEXT_NODE"]:
             self.set_timer(timer, 300)
         self.name = new_name()
         self.gate = asyncio.Event()
@@ -97,6 +100,7 @@ class ReplyCase(UnhurriedCase):
         defaults = {
             "name": self.name,
             "generate": lambda: model(*START, delta("one "), self.gate, delta("two"), *END),
+            "messages": [],
             "mode": "relay",
             "on_end": self.ended.append,
             "on_error": self.errors.append,
@@ -186,6 +190,7 @@ class Handlers(ReplyCase):
     async def test_name_is_taken_only_by_a_model_that_has_begun(self):
         with self.assertRaises(KeyError):
             await self.respond(generate=mock.AsyncMock(side_effect=KeyError))
+        await ai.stop(self.weir, self.name)
         response = await self.respond()
         await self.assert_refused("stream-exists", self.respond(on_unstored=self.errors.append))
         self.gate.set()
@@ -243,6 +248,67 @@ class Handlers(ReplyCase):
         self.assertEqual(
             [chunk["messageId"] for chunk in chunks if "messageId" in chunk], [self.ended[0].message["id"]]
         )
+
+    @with_client
+    async def test_stop_before_the_create_starts_no_model_and_leaves_no_reply(self):
+        await ai.stop(self.weir, self.name)
+        earlier = {"id": "m", "role": "assistant", "parts": [{"type": "text", "text": "zero"}]}
+        self.assertEqual(
+            await chunks_of(await self.respond(generate=self.fail, messages=[earlier])), [{"type": "abort"}]
+        )
+        self.assertEqual((await ai.resume(self.weir, self.name, on_end=self.ended.append)).status, 204)
+        self.assert_ended("stopped", "zero")
+        self.assertEqual(weir.head(self.name).ttl_seconds, 600)
+
+    @with_client
+    async def test_missing_messages_are_reported(self):
+        with self.assertLogs("weir_client", "WARNING"):
+            await ai.respond(self.weir, name=self.name, generate=model)
+
+    @with_client
+    async def test_nulls_survive_and_stand_in_for_what_json_lacks(self):
+        call = {"type": "tool-pay", "toolCallId": "1", "state": "output-available", "input": {}}
+
+        def model_dump(exclude_none=False, **_):
+            nulls = {} if exclude_none else {"output": None, "title": None}
+            return {"id": "m", "role": "assistant", "parts": [call | nulls]}
+
+        chunks = [
+            {"type": "tool-input-available", "toolCallId": "2", "toolName": "pay", "input": {"sum": [float("nan")]}},
+            {"type": "tool-output-available", "toolCallId": "2"},
+        ]
+        messages = [SimpleNamespace(model_dump=model_dump)]
+        await body_of(await self.respond(messages=messages, generate=lambda: model(*chunks)))
+        second = call | {"toolCallId": "2", "input": {"sum": [None]}}
+        self.assertEqual(self.ended[0].message["parts"], [part | {"output": None} for part in [call, second]])
+
+    @with_client
+    async def test_resume_rebuilds_the_continued_message(self):
+        call = {"type": "tool-pay", "input": {"sum": None}, "providerExecuted": False}
+        parts = [
+            {"type": "reasoning", "id": "r", "text": "Hm", "state": "done"},
+            call | {"toolCallId": "1", "state": "output-available", "output": None, "preliminary": True},
+            call | {"toolCallId": "2", "state": "output-error", "errorText": "no money"},
+            call | {"toolCallId": "3", "state": "approval-requested", "approval": {"id": "a"}},
+        ]
+        denied = call | {"toolCallId": "4", "state": "output-denied", "approval": {"id": "b", "approved": False}}
+        await body_of(
+            await self.respond(messages=[{"id": "m", "role": "assistant", "parts": [*parts, denied]}], generate=model)
+        )
+        for version, last in [(7, denied), (6, denied | {"approval": {"id": "b"}})]:
+            chunks = await chunks_of(await ai.resume(self.weir, self.name, mode="relay", sdk_version=version))
+            await self.weir.create(copy := new_name(), messages=chunks)
+            self.assertEqual((await ai.read_reply(self.weir, copy)).message["parts"], [*parts, last])
+
+    @with_client
+    async def test_resumes_share_their_wait_for_the_end(self):
+        await self.weir.create(self.name, messages=START)
+        with mock.patch.object(ai._handlers, "follow_reply", wraps=ai._handlers.follow_reply) as follow:
+            for _ in range(3):
+                await ai.resume(self.weir, self.name, on_end=self.ended.append)
+            await ai.stop(self.weir, self.name)
+            await ai.drain(self.weir)
+        self.assertEqual((follow.call_count, len(self.ended)), (1, 3))
 
     def test_partial_input_keeps_what_is_certain(self):
         for text, value in [
@@ -409,7 +475,7 @@ class Outages(ReplyCase):
 
         methods = []
         thawed = threading.Event()
-        self.set_timer("_claim.DEADLINE", 0)
+        self.set_timer("_claim.TICK", 0)
         self.gate.set()
         async with AsyncWeir(self.enterContext(Gateway(NODES[0], freeze)).url, **UNHURRIED) as client:
             response = await self.respond(client, mode="direct", on_unstored=self.errors.append)
@@ -447,3 +513,64 @@ class Outages(ReplyCase):
             await body_of(await self.respond(client, on_unstored=self.errors.append))
         self.assertEqual([await ai.read_reply(self.weir, self.name)], self.ended)
         self.assert_ended("complete", "one two")
+
+    @with_client
+    async def test_stop_repeats_each_request_and_closes_a_stream_that_overtakes_its_mark(self):
+        def lose_first(exchange):
+            if exchange.command not in lost:
+                lost.append(exchange.command)
+                if exchange.command == "PUT":
+                    weir.create(self.name, messages=START)
+                exchange.drop()
+
+        lost = []
+        async with AsyncWeir(self.enterContext(Gateway(NODES[0], lose_first)).url, **UNHURRIED) as client:
+            await ai.stop(client, self.name)
+        self.assertEqual((lost, weir.head(self.name).closed), (["HEAD", "PUT", "POST"], True))
+
+    @with_client
+    async def test_unstored_reply_stops_if_nobody_reads_its_response(self):
+        async with AsyncWeir(self.enterContext(Gateway(NODES[0], drop)).url, retry_for=0) as client:
+            handler = asyncio.create_task(self.respond(client, on_unstored=lambda _: handler.cancel()))
+            await asyncio.wait([handler])
+            await self.respond(client, on_unstored=lambda _: None)
+            await asyncio.sleep(0)
+            gc.collect()
+            await ai.drain(client)
+        self.assertEqual([reply.state for reply in self.ended], ["stopped", "stopped"])
+
+    @with_client
+    async def test_only_silence_with_a_running_loop_ends_the_wait_early(self):
+        async def count_turns(each_turn):
+            waiting = asyncio.create_task(_claim.wait_while_served(self.weir, asyncio.current_task()))
+            turns = 0
+            while not waiting.done():
+                each_turn()
+                turns += 1
+                await asyncio.sleep(0)
+            return turns
+
+        # Each tick takes the same number of the loop's turns.
+        self.set_timer("_claim.TICK", 0)
+        silent = await count_turns(lambda: None)
+        self.assertGreater(
+            await count_turns(lambda: self.weir._connection.nodes.note_served(NODES[0], Detour())), 3 * silent
+        )
+        self.set_timer("_claim.TICK", 0.001)
+        self.assertGreaterEqual(await count_turns(lambda: time.sleep(0.01)), _claim.SILENCE_TICKS)
+
+    @with_client
+    async def test_burst_repeats_only_a_few_creates(self):
+        async def refuse_later(*_):
+            await self.gate.wait()
+            raise WeirError("from the test", "forbidden")
+
+        self.set_timer("_claim.NEXT_NODE", 0)
+        with mock.patch.object(_claim, "open_writer", side_effect=refuse_later) as create:
+            calls = [self.respond(name=new_name(), on_unstored=self.errors.append) for _ in range(30)]
+            refused = asyncio.gather(*(self.assert_refused("forbidden", call) for call in calls))
+            for _ in range(100):
+                await asyncio.sleep(0)
+            self.assertEqual(create.call_count, 30 + 2 * _claim.MAX_HEDGED)
+            self.gate.set()
+            await refused

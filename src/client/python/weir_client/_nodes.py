@@ -45,6 +45,8 @@ class Nodes:
     def __init__(self, nodes: str | Sequence[str]) -> None:
         self.urls = parse_nodes(nodes)
         self.current = self.urls[0]
+        # How many requests any of them has served.
+        self.served_count = 0
         self._moves = 0
         self._served_at = -math.inf
         # Whether an attempt at the current node has failed, and that has served nothing since the attempt began.
@@ -69,6 +71,7 @@ class Nodes:
     def note_served(self, node: str, detour: Detour) -> None:
         """Notes a success, or a final refusal."""
         now = time.monotonic()
+        self.served_count += 1
         if node == detour.node:
             self.follow_if_failing(detour)
         if now > detour.ends_at:

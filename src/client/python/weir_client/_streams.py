@@ -230,7 +230,7 @@ async def delete(connection: Connection, name: str, conditions: Conditions) -> N
 
 
 async def incarnation_of(connection: Connection, name: str) -> str | None:
-    """With it, a delete can be repeated. A client that may only delete does without."""
+    """With it, a delete or a close can be repeated. A client that may not read does without."""
     try:
         return (await require_head(connection, name)).incarnation
     except WeirError as error:

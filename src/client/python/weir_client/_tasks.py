@@ -1,13 +1,14 @@
 """Tasks on the application's loop that outlive the call which has started them."""
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine, Hashable
 from typing import TypeVar
 
 T = TypeVar("T")
 
 # Each with its owner. An event loop refers to its tasks only weakly, and the application may drop its client.
 _owners: dict[asyncio.Task[object], object] = {}
+_shared: dict[Hashable, asyncio.Task[None]] = {}
 
 
 def start_task(work: Coroutine[object, None, T], owner: object = None) -> asyncio.Task[T]:
@@ -16,6 +17,15 @@ def start_task(work: Coroutine[object, None, T], owner: object = None) -> asynci
     _owners[task] = owner
     task.add_done_callback(_owners.pop)
     return task
+
+
+async def share(key: Hashable, work: Callable[[], Coroutine[object, None, None]], owner: object = None) -> None:
+    """Concurrent calls with one key wait for the same work, and all get its error. A cancelled call leaves it running."""
+    key = (asyncio.get_running_loop(), key)
+    if key not in _shared:
+        _shared[key] = start_task(work(), owner)
+        _shared[key].add_done_callback(lambda _: _shared.pop(key))
+    await asyncio.shield(_shared[key])
 
 
 def tasks_of(owner: object) -> list[asyncio.Task[object]]:

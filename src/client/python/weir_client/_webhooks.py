@@ -1,6 +1,5 @@
 """Verifies the webhooks of subscriptions."""
 
-import asyncio
 import base64
 import json
 import math
@@ -15,6 +14,7 @@ import httpx
 from ._connection import Call, Connection
 from ._errors import WeirError
 from ._messages import from_json
+from ._tasks import share
 
 MAX_SKEW_SECONDS = 300
 # Weir publishes a key six minutes before it signs with it, so this much caching misses none.
@@ -49,7 +49,6 @@ class Webhooks:
         self._connection = connection
         self._keys: dict[str, str] = {}
         self._keys_until = -math.inf
-        self._fetching = asyncio.Lock()
 
     async def verify(self, body: bytes, headers: Mapping[str, str], subscription: str, root: str | None) -> Wake:
         if not isinstance(body, bytes | bytearray):
@@ -76,12 +75,14 @@ class Webhooks:
             raise refusal("has a wrong signature")
 
     async def _current_keys(self) -> dict[str, str]:
-        async with self._fetching:
-            if time.monotonic() > self._keys_until:
-                response = await self._connection.call(Call("GET", "/v1/stream/__ds/jwks.json"))
-                self._keys = {key["kid"]: key["x"] for key in response.json()["keys"]}
-                self._keys_until = time.monotonic() + KEYS_MAX_AGE_SECONDS
+        if time.monotonic() > self._keys_until:
+            await share(self, self._fetch_keys)
         return self._keys
+
+    async def _fetch_keys(self) -> None:
+        response = await self._connection.call(Call("GET", "/v1/stream/__ds/jwks.json"))
+        self._keys = {key["kid"]: key["x"] for key in response.json()["keys"]}
+        self._keys_until = time.monotonic() + KEYS_MAX_AGE_SECONDS
 
 
 def is_signed(data: bytes, signature: bytes, key: bytes) -> bool:

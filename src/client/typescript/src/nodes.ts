@@ -16,6 +16,8 @@ export class Detour {
  * a detour over the next nodes. The client follows if its own node serves nothing.
  */
 export class Nodes {
+  /** How many requests any of them has served. */
+  servedCount = 0
   readonly #urls: string[]
   #current: string
   #moves = 0
@@ -62,6 +64,7 @@ export class Nodes {
   /** Notes a success, or a final refusal. */
   noteServed(node: string, detour: Detour): void {
     const now = performance.now()
+    this.servedCount++
     if (node === detour.node) this.followIfFailing(detour)
     if (now > detour.endsAt) detour.node = undefined
     if (node !== this.#current) return

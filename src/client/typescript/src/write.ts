@@ -141,8 +141,8 @@ export async function remove(connection: Connection, name: string, conditions: C
   }
 }
 
-/** With it, a delete can be repeated. A client that may only delete does without. */
-async function incarnationOf(connection: Connection, name: string, signal?: AbortSignal): Promise<string | undefined> {
+/** With it, a delete or a close can be repeated. A client that may not read does without. */
+export async function incarnationOf(connection: Connection, name: string, signal?: AbortSignal): Promise<string | undefined> {
   try {
     return (await requireHead(connection, name, { signal })).incarnation
   } catch (error) {

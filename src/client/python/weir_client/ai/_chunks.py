@@ -1,6 +1,7 @@
 """Turns a reply's stream into the chunks that the AI SDK reads."""
 
 from collections.abc import Callable
+from itertools import groupby
 from typing import Literal
 
 from .._streams import Batch
@@ -97,32 +98,37 @@ def has_id(chunk: Chunk) -> bool:
 def join_inputs(chunks: list[Chunk]) -> list[Chunk]:
     """The SDK parses all of a tool's input again for each delta. Those of several calls may alternate."""
     joined: list[Chunk] = []
-    deltas: dict[str, Chunk] = {}
+    current: dict[str, list[str]] = {}
+    # By the index of the first delta. Adding each to a string would take quadratic time.
+    texts: dict[int, list[str]] = {}
     for chunk in chunks:
         match chunk:
             case {"type": "tool-input-delta", "toolCallId": str(call), "inputTextDelta": str(text)}:
-                if call not in deltas:
-                    deltas[call] = chunk | {"inputTextDelta": ""}
-                    joined.append(deltas[call])
-                deltas[call]["inputTextDelta"] += text
-                continue
+                if call in current:
+                    current[call].append(text)
+                    continue
+                current[call] = texts[len(joined)] = [text]
             case {"type": "tool-input-start", "toolCallId": str(call)}:
-                deltas.pop(call, None)
+                current.pop(call, None)
         joined.append(chunk)
+    for index, pieces in texts.items():
+        joined[index] = joined[index] | {"inputTextDelta": "".join(pieces)}
     return joined
 
 
 def join_texts(chunks: list[Chunk]) -> list[Chunk]:
     """A reload would otherwise render the page once for each token so far."""
     joined: list[Chunk] = []
-    for chunk in chunks:
-        part = part_of_delta(chunk)
-        if part and joined and part == part_of_delta(joined[-1]):
-            earlier = joined[-1]
-            joined[-1] = pick(earlier, "providerMetadata") | chunk | {"delta": earlier["delta"] + chunk["delta"]}
-        else:
-            joined.append(chunk)
+    for part, group in groupby(chunks, part_of_delta):
+        run = list(group)
+        joined += [join_deltas(run)] if part else run
     return joined
+
+
+def join_deltas(deltas: list[Chunk]) -> Chunk:
+    with_metadata = next((chunk for chunk in reversed(deltas) if chunk.get("providerMetadata") is not None), {})
+    text = "".join(chunk["delta"] for chunk in deltas)
+    return deltas[-1] | pick(with_metadata, "providerMetadata") | {"delta": text}
 
 
 def part_of_delta(chunk: Chunk) -> tuple[str, object] | None:

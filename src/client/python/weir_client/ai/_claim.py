@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+from collections.abc import Awaitable, Callable
+from functools import partial
 
 import httpx
 
@@ -12,30 +14,43 @@ from .._tasks import start_task
 from .._writer import AsyncWriter
 from ._fields import Chunk
 from ._options import RespondOptions
-from ._reply import BEGINNING
+from ._reply import BEGINNING, is_stop_mark
+from ._state import state_of
 
+# Time is counted in ticks, so that it hardly passes while the event loop is blocked.
+TICK_SECONDS = 0.1
 # Leaves time to respond within a second.
-DEADLINE_SECONDS = 0.9
-# Under that deadline, the next node is asked too after so long.
+SILENCE_TICKS = 9
+# Weir may serve other requests while the reply's group has no leader.
+DEADLINE_TICKS = 40
+# The next node is asked too after so long.
 NEXT_NODE_SECONDS = 0.3
 MAX_ATTEMPTS = 3
+# Only so many replies at a time ask further nodes. In a burst all are slow, and further creates would add to that.
+MAX_HEDGED = 8
+MAX_WITHDRAWN = 1000
+
+Opener = Callable[[AsyncWeir, RespondOptions], Awaitable[AsyncWriter]]
 
 
-async def claim(weir: AsyncWeir, first: Chunk, options: RespondOptions) -> AsyncWriter | None:
+async def claim(
+    weir: AsyncWeir, first: Chunk, options: RespondOptions, opener: Opener | None = None
+) -> AsyncWriter | None:
     """
     Raises if another request has begun the reply. A repeated create could not tell, but a repeated append can. Returns nothing
     if a stop came first.
     """
     name = options["name"]
+    state_of(weir).withdrawn.pop(name, None)
     try:
-        writer = await (open_at_any_node(weir, options) if options.get("on_unstored") else open_writer(weir, options))
+        writer = await (opener or open_writer)(weir, options)
         writer.append(first)
         await writer.flush()
     except WeirError as cause:
         if cause.type not in ("offset-mismatch", "stream-closed", "stream-exists"):
             raise
-        stream = await weir.head(name) if cause.type == "stream-closed" else None
-        if stream and stream.offset == BEGINNING:
+        stream = None if cause.type == "offset-mismatch" else await weir.head(name)
+        if stream and stream.offset == BEGINNING and (cause.type == "stream-closed" or is_stop_mark(stream)):
             return None
         conflict = httpx.Response(httpx.codes.CONFLICT)
         raise WeirError(f"{name} is taken: each reply needs a new name", "stream-exists", conflict) from cause
@@ -43,13 +58,30 @@ async def claim(weir: AsyncWeir, first: Chunk, options: RespondOptions) -> Async
 
 
 async def claim_quickly(weir: AsyncWeir, first: Chunk, options: RespondOptions) -> AsyncWriter | None:
-    """Like `claim`, but raises `unavailable` within a second."""
-    claimed = start_task(claim(weir, first, options), weir)
-    await asyncio.wait([claimed], timeout=DEADLINE_SECONDS)
+    """Like `claim`, but raises `unavailable` once Weir is silent."""
+    given_up = asyncio.Event()
+    claimed = start_task(claim(weir, first, options, partial(open_at_any_node, given_up=given_up)), weir)
+    try:
+        await wait_while_served(weir, claimed)
+    finally:
+        given_up.set()
+        state_of(weir).hedged.discard(options["name"])
     if claimed.done():
         return claimed.result()
     start_task(withdraw_later(weir, options["name"], claimed), weir)
-    raise WeirError(f"{options['name']} is not stored: Weir has not begun it within a second", "unavailable")
+    raise WeirError(f"{options['name']} is not stored: Weir has not begun it in time", "unavailable")
+
+
+async def wait_while_served(weir: AsyncWeir, task: asyncio.Task[object]) -> None:
+    """Waits for a task while Weir serves any request of this client."""
+    nodes = weir._connection.nodes
+    silent_ticks = 0
+    for _ in range(DEADLINE_TICKS):
+        served_count = nodes.served_count
+        await asyncio.wait([task], timeout=TICK_SECONDS)
+        silent_ticks = silent_ticks + 1 if nodes.served_count == served_count else 0
+        if task.done() or silent_ticks >= SILENCE_TICKS:
+            return
 
 
 async def withdraw_later(weir: AsyncWeir, name: str, claimed: asyncio.Task[AsyncWriter | None]) -> None:
@@ -61,6 +93,10 @@ async def withdraw_later(weir: AsyncWeir, name: str, claimed: asyncio.Task[Async
 
 async def withdraw(weir: AsyncWeir, name: str, writer: AsyncWriter) -> None:
     """Frees the name of a reply that will not be written. If that fails, the writer timeout ends the reply."""
+    withdrawn = state_of(weir).withdrawn
+    withdrawn[name] = None
+    if len(withdrawn) > MAX_WITHDRAWN:
+        del withdrawn[next(iter(withdrawn))]
     with contextlib.suppress(WeirError):
         await writer.release()
     with contextlib.suppress(WeirError):
@@ -75,19 +111,24 @@ async def open_writer(weir: AsyncWeir, options: RespondOptions) -> AsyncWriter:
     return await weir.writer(options["name"], create=create, expected_offset="-1")
 
 
-async def open_at_any_node(weir: AsyncWeir, options: RespondOptions) -> AsyncWriter:
+async def open_at_any_node(weir: AsyncWeir, options: RespondOptions, given_up: asyncio.Event) -> AsyncWriter:
     """Does not wait for the timeout of a silent node. The earlier attempts go on, as the cluster may only be slow."""
     nodes = weir._connection.nodes
-    attempts: set[asyncio.Task[AsyncWriter]] = set()
+    hedged = state_of(weir).hedged
+    node = nodes.current
+    attempts = {start_task(open_writer(weir, options))}
     try:
-        while True:
-            node = nodes.current
-            attempts.add(start_task(open_writer(weir, options)))
-            patience = NEXT_NODE_SECONDS if len(attempts) < MAX_ATTEMPTS else None
-            done, _ = await asyncio.wait(attempts, timeout=patience, return_when=asyncio.FIRST_COMPLETED)
-            if done:
-                return done.pop().result()
-            nodes.leave(node)
+        while len(attempts) < MAX_ATTEMPTS:
+            done, _ = await asyncio.wait(attempts, timeout=NEXT_NODE_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+            if done or given_up.is_set():
+                break
+            if options["name"] in hedged or len(hedged) < MAX_HEDGED:
+                hedged.add(options["name"])
+                nodes.leave(node)
+                node = nodes.current
+                attempts.add(start_task(open_writer(weir, options)))
+        done, _ = await asyncio.wait(attempts, return_when=asyncio.FIRST_COMPLETED)
+        return done.pop().result()
     finally:
         # A second writer is released when it is dropped.
         for attempt in attempts:

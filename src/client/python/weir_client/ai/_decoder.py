@@ -1,12 +1,20 @@
 """Turns what a model yields into chunks."""
 
 import json
+import math
 
 from .._follow import EventParser
 from ._fields import Chunk, to_plain, without_nulls
 
 EVENT_FIELDS = (b"data:", b"event:", b"id:", b"retry:", b":")
 EXPECTED = 'generate must yield chunks such as {"type": "text-delta", "id": "1", "delta": "Hi"}, or their event stream'
+# The SDK refuses a chunk without its value, which an encoder that drops each `None` leaves out.
+REQUIRED_VALUES = {
+    "tool-input-available": "input",
+    "tool-input-error": "input",
+    "tool-output-available": "output",
+    "message-metadata": "messageMetadata",
+}
 
 
 class Decoder:
@@ -42,4 +50,17 @@ class Decoder:
 def as_chunk(value: object) -> Chunk:
     if not isinstance(value, dict) or not isinstance(value.get("type"), str):
         raise TypeError(f"{EXPECTED}, not this {type(value).__name__}")
-    return without_nulls(value)
+    chunk = without_nulls({name: finite(field) for name, field in value.items()})
+    required = "data" if chunk["type"].startswith("data-") else REQUIRED_VALUES.get(chunk["type"])
+    if required:
+        chunk.setdefault(required, None)
+    return chunk
+
+
+def finite(value: object) -> object:
+    """Replaces NaN and the infinities with `None`, as JavaScript does in JSON."""
+    if isinstance(value, dict):
+        return {name: finite(field) for name, field in value.items()}
+    if isinstance(value, list | tuple):
+        return [finite(item) for item in value]
+    return None if isinstance(value, float) and not math.isfinite(value) else value

@@ -41,9 +41,27 @@ def current_step(parts: list[Part]) -> int:
 
 def to_plain(value: object) -> object:
     """The JSON of a Pydantic model, and any other value as it is."""
-    if hasattr(value, "model_dump"):
-        return value.model_dump(mode="json", by_alias=True, exclude_none=True)
-    return value
+    if not hasattr(value, "model_dump"):
+        return value
+    plain = value.model_dump(mode="json", by_alias=True, exclude_none=True)
+    return with_given_nulls(plain, value.model_dump(mode="json", by_alias=True, exclude_unset=True))
+
+
+def with_given_nulls(plain: object, given: object) -> object:
+    """Puts back each `None` that was set explicitly. One that is only a field's default stays out."""
+    if isinstance(plain, dict) and isinstance(given, dict):
+        return plain | {name: with_given_nulls(plain.get(name), value) for name, value in given.items()}
+    if isinstance(plain, list) and isinstance(given, list) and len(plain) == len(given):
+        return list(map(with_given_nulls, plain, given))
+    return plain
+
+
+def message_without_nulls(message: Message) -> Message:
+    parts = [without_nulls(part) for part in message["parts"]]
+    for part in parts:
+        if "approval" in part:
+            part["approval"] = without_nulls(part["approval"])
+    return without_nulls(message) | {"parts": parts}
 
 
 def snapshot(source: dict[str, Any]) -> dict[str, Any]:

@@ -1,18 +1,20 @@
 """The handlers of a page's three requests, and of the backend's shutdown."""
 
 import asyncio
-from functools import partial
+from functools import cache, partial
 from typing import Unpack
 
 from .._client import AsyncWeir
-from .._connection import check_options
-from .._errors import MISSING, WeirError
-from .._tasks import start_task, tasks_of
+from .._connection import check_options, log
+from .._errors import WeirError
+from .._streams import StreamInfo
+from .._tasks import share, start_task, tasks_of
 from ._options import RespondOptions, ResumeOptions, check_mode
 from ._rebuild import chunks_for_version_6, chunks_of
 from ._relay import Relay
-from ._reply import check_client, follow_reply
+from ._reply import check_client, follow_reply, is_stop_mark
 from ._response import Response, no_content, ticket
+from ._stop import stop_reply
 from ._turn import Turn, report_end, start_work
 
 REBUILDS = {6: chunks_for_version_6, 7: chunks_of}
@@ -20,20 +22,37 @@ REBUILDS = {6: chunks_for_version_6, 7: chunks_of}
 
 async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Response:
     """
-    Handles `POST api`: begins a reply, and relays it or tells the page where to read it. The reply goes on without the page,
-    even if this call is cancelled.
+    Handles `POST api`: begins a reply, and relays it or tells the page where to read it. A stored reply goes on without the
+    page, even if this call is cancelled.
     """
     check_client(weir)
     check_options(options, RespondOptions)
     check_mode(options)
     if not isinstance(options.get("name"), str) or not callable(options.get("generate")):
         raise TypeError("respond needs a name, and as generate a function that returns the chunks")
+    if "messages" not in options:
+        warn_of_missing_messages()
     begun = start_task(Turn(weir, options).begin(), weir)
-    # Unlike awaiting the task, this does not pass a cancellation on.
-    await asyncio.wait([begun])
+    try:
+        # Unlike awaiting the task, this does not pass a cancellation on.
+        await asyncio.wait([begun])
+    except asyncio.CancelledError:
+        start_work(weir, partial(discard, begun), options)
+        raise
     if begun.cancelled():
         raise WeirError(f"{options['name']} has not begun: the client is disconnected", "unavailable")
     return begun.result()
+
+
+@cache
+def warn_of_missing_messages() -> None:
+    log.warning("respond has no messages: after an approval or a tool in the page, its reply becomes a second message")
+
+
+async def discard(begun: asyncio.Task[Response]) -> None:
+    """Ends a response that no page will read."""
+    response = await begun
+    await response.body.aclose()
 
 
 async def resume(weir: AsyncWeir, name: str | None, **options: Unpack[ResumeOptions]) -> Response:
@@ -44,34 +63,35 @@ async def resume(weir: AsyncWeir, name: str | None, **options: Unpack[ResumeOpti
     rebuild = REBUILDS.get(options.get("sdk_version", 6))
     if not rebuild:
         raise ValueError("sdk_version must be 6 or 7")
-    if not name or not (stream := await weir.head(name)):
+    if not name or not (stream := await weir.head(name)) or is_stop_mark(stream):
         return no_content()
-    work = start_work(weir, partial(report_end if stream.closed else report_end_later, weir, name, options), options)
+    work = start_work(weir, partial(report_when_closed, weir, name, stream, options), options)
     if stream.closed:
         await asyncio.wait([work])
         if not options.get("replay_ended", True):
             return no_content()
     if options.get("mode") != "relay":
         return await ticket(weir, name, ended=stream.closed and "replay_ended" not in options)
-    return Relay(weir, follow_reply(weir, name), work, options, rebuild).response()
+    return await Relay(weir, follow_reply(weir, name), work, options, rebuild).response()
 
 
-async def report_end_later(weir: AsyncWeir, name: str, options: ResumeOptions) -> None:
-    if options.get("on_end"):
-        async for _ in follow_reply(weir, name, "now"):
-            pass
-        await report_end(weir, name, options)
+async def report_when_closed(weir: AsyncWeir, name: str, stream: StreamInfo, options: ResumeOptions) -> None:
+    if options.get("on_end") and not stream.closed:
+        # The wait outlasts its page, so each reload would add a live read.
+        await share((weir, name, stream.incarnation), partial(until_closed, weir, name), weir)
+    await report_end(weir, name, options)
+
+
+async def until_closed(weir: AsyncWeir, name: str) -> None:
+    async for _ in follow_reply(weir, name, "now"):
+        pass
 
 
 async def stop(weir: AsyncWeir, name: str | None) -> Response:
     """Handles `DELETE api/ID/stream`: ends a reply in all tabs, and cancels its model on whichever backend it runs."""
     check_client(weir)
-    try:
-        if name:
-            await weir.close(name)
-    except WeirError as error:
-        if error.type not in MISSING and error.type != "incarnation-mismatch":
-            raise
+    if name:
+        await stop_reply(weir, name)
     return no_content()
 
 

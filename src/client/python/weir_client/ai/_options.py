@@ -6,7 +6,7 @@ from typing import Literal, Required, TypedDict, TypeVar, get_args
 
 from .._connection import log
 from .._errors import WeirError
-from ._fields import Message, snapshot, to_plain
+from ._fields import Message, message_without_nulls, snapshot, to_plain
 from ._reply import Reply
 
 T = TypeVar("T")
@@ -39,8 +39,8 @@ class RespondOptions(ReplyOptions, total=False):
     """The conversation so far, as dicts or Pydantic models. If its last message is the assistant's, the reply continues that."""
     on_unstored: Callable[[WeirError], object] | None
     """
-    Lets the reply go straight to the page if Weir has not begun it within a second, and is called before that. Such a reply
-    cannot be resumed, and stops when its page leaves. If this raises, so does `respond`.
+    Lets the reply go straight to the page if Weir is silent for a second instead of beginning it, and is called before that.
+    Such a reply cannot be resumed, and stops when its page leaves. If this raises, so does `respond`.
     """
     ttl_seconds: int
     """The stream is deleted after this long without a reader. A day by default."""
@@ -71,7 +71,7 @@ def continued(messages: Sequence[object]) -> Message | None:
         return None
     if "id" not in last or not isinstance(last.get("parts"), list):
         raise TypeError("the message that a reply continues must have an id and parts")
-    return snapshot(last)
+    return message_without_nulls(snapshot(last))
 
 
 async def call(callback: Callable[[T], object], argument: T) -> None:

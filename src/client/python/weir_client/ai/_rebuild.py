@@ -6,29 +6,30 @@ from .._messages import ENCODER
 from ._fields import Chunk, Message, Part, is_tool, omit, pick, without_nulls
 
 
-def chunks_of(message: Message) -> list[Chunk]:
+def chunks_of(message: Message, has_responses: bool = True) -> list[Chunk]:
+    """`has_responses` says whether the page knows the chunk for the response to an approval."""
     chunks = [{"type": "start", **pick(message, messageId="id", messageMetadata="metadata")}]
     for index, part in enumerate(message["parts"]):
-        chunks.extend(chunks_of_part(without_nulls(part), f"earlier-{index}"))
+        chunks.extend(chunks_of_part(without_nulls(part), part.get("id") or f"earlier-{index}", has_responses))
     return chunks
 
 
 def chunks_for_version_6(message: Message) -> list[Chunk]:
     """`ai` 6 refuses the response to an approval. A granted one is left out, as it is invalid without its response."""
     parts = [omit(part, "approval") if is_approved(part) else part for part in message["parts"]]
-    return [chunk for chunk in chunks_of(message | {"parts": parts}) if chunk["type"] != "tool-approval-response"]
+    return chunks_of(message | {"parts": parts}, has_responses=False)
 
 
 def is_approved(part: Part) -> bool:
     return bool(part.get("approval") and part["approval"].get("approved"))
 
 
-def chunks_of_part(part: Part, id: str) -> Iterator[Chunk]:
+def chunks_of_part(part: Part, id: str, has_responses: bool) -> Iterator[Chunk]:
     kind = part["type"]
     if kind == "step-start":
         yield {"type": "start-step"}
     elif is_tool(part):
-        yield from chunks_of_tool(part)
+        yield from chunks_of_tool(part, has_responses)
     elif kind in ("text", "reasoning"):
         yield {"type": f"{kind}-start", "id": id}
         yield {"type": f"{kind}-delta", "id": id, "delta": part["text"]}
@@ -38,40 +39,59 @@ def chunks_of_part(part: Part, id: str) -> Iterator[Chunk]:
         yield part
 
 
-def chunks_of_tool(part: Part) -> Iterator[Chunk]:
-    is_dynamic = part["type"] == "dynamic-tool"
-    call = pick(part, "toolCallId", "providerExecuted", "toolMetadata") | {"dynamic": is_dynamic}
-    named = call | pick(part, "title", providerMetadata="callProviderMetadata")
-    named["toolName"] = part["toolName"] if is_dynamic else part["type"].removeprefix("tool-")
-    if part["state"] == "input-available":
-        yield {"type": "tool-input-available", **named, **pick(part, "input")}
-        return
-    # That chunk would run the page's tool again, so the input of any other call comes as a delta.
-    yield {"type": "tool-input-start", **named}
-    given = pick(part, input="rawInput") | pick(part, "input")
-    yield input_delta(part, ENCODER.encode(given["input"]) if given else "")
+def chunks_of_tool(part: Part, has_responses: bool) -> Iterator[Chunk]:
+    yield from chunks_of_input(part, has_responses)
     if "approval" in part:
-        yield from chunks_of_approval(part)
-    result = call | pick(part, providerMetadata="resultProviderMetadata")
+        yield from chunks_of_approval(part, has_responses)
+    result = call_of(part) | pick(part, providerMetadata="resultProviderMetadata")
     match part["state"]:
         case "output-available":
-            yield {"type": "tool-output-available", **result, **pick(part, "output")}
+            yield {"type": "tool-output-available", **result, "output": part.get("output"), **pick(part, "preliminary")}
         case "output-error":
-            yield {"type": "tool-output-error", **result, **pick(part, "errorText")}
+            yield {"type": "tool-output-error", "providerExecuted": False, **result, **pick(part, "errorText")}
         case "output-denied":
             yield {"type": "tool-output-denied", **pick(part, "toolCallId")}
 
 
-def chunks_of_approval(part: Part) -> Iterator[Chunk]:
+def call_of(part: Part) -> Chunk:
+    return pick(part, "toolCallId", "providerExecuted", "toolMetadata") | {"dynamic": part["type"] == "dynamic-tool"}
+
+
+def chunks_of_input(part: Part, has_responses: bool) -> Iterator[Chunk]:
+    """
+    `tool-input-available` runs the page's `onToolCall` again, unless it names the provider as the executor, which a later chunk
+    must take back. A delta does not, but leaves a `rawInput` that only an output removes, and that a backend may refuse.
+    """
+    named = call_of(part) | pick(part, "title", providerMetadata="callProviderMetadata")
+    named["toolName"] = part["toolName"] if named["dynamic"] else part["type"].removeprefix("tool-")
+    state = part["state"]
+    approved = part.get("approval", {}).get("approved")
+    is_granted = state == "approval-responded" and approved is not False
+    if state in ("input-streaming", "output-available") or (is_granted and not has_responses):
+        yield {"type": "tool-input-start", **named, **pick(part, "inputEncoding")}
+        yield {"type": "tool-input-delta", "toolCallId": part["toolCallId"], "inputTextDelta": input_text(part)}
+        return
+    if state == "output-error" or (has_responses and approved is not None):
+        named["providerExecuted"] = True
+    yield {"type": "tool-input-available", **named, "input": part.get("input", part.get("rawInput"))}
+
+
+def input_text(part: Part) -> str:
+    if part["state"] == "input-streaming" and isinstance(text := part.get("rawInput"), str):
+        return text
+    return ENCODER.encode(part["input"]) if "input" in part else ""
+
+
+def chunks_of_approval(part: Part, has_responses: bool) -> Iterator[Chunk]:
     approval = without_nulls(part["approval"])
     rest = omit(approval, "id", "approved", "reason", "requestReason", "descriptor")
     request = pick(approval, approvalId="id", approvalDescriptor="descriptor", reason="requestReason")
     yield {**rest, **request, "type": "tool-approval-request", "toolCallId": part["toolCallId"]}
-    if "approved" in approval:
-        # Without the response, as in `ai` 6, the empty delta ends the request, so that the user is not asked twice.
-        yield input_delta(part, "")
-        yield {"type": "tool-approval-response", **pick(approval, "approved", "reason", approvalId="id")}
-
-
-def input_delta(part: Part, text: str) -> Chunk:
-    return {"type": "tool-input-delta", "toolCallId": part["toolCallId"], "inputTextDelta": text}
+    if "approved" not in approval:
+        return
+    if has_responses:
+        response = pick(approval, "approved", "reason", approvalId="id")
+        yield {"type": "tool-approval-response", **response, "providerExecuted": part.get("providerExecuted", False)}
+    else:
+        # Only a denial gets here. This ends its request, so that the user is not asked twice.
+        yield {"type": "tool-output-denied", **pick(part, "toolCallId")}

@@ -39,8 +39,11 @@ class Relay:
     rebuild: Rebuild | None = None
     on_leave: Callable[[], None] | None = None
 
-    def response(self) -> Response:
-        return Response(status=200, headers=dict(HEADERS), body=self._body())
+    async def response(self) -> Response:
+        body = self._body()
+        # Only a generator that has begun cleans up when it is closed or dropped.
+        await anext(body)
+        return Response(status=200, headers=dict(HEADERS), body=body)
 
     async def _body(self) -> AsyncGenerator[bytes, None]:
         """
@@ -52,6 +55,7 @@ class Relay:
         reader = start_task(self._read(reply, pieces.put_nowait), self.weir)
         reader.add_done_callback(lambda _: pieces.put_nowait(None))
         try:
+            yield b""
             yield COMMENT
             while piece := await next_piece(pieces):
                 yield piece

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from .._client import AsyncWeir
 from .._errors import MISSING, WeirError
 from .._follow import follow
-from .._streams import Batch, offset_at
+from .._streams import Batch, StreamInfo, offset_at
 from ._chunks import ReplyChunks, ReplyState, is_claim
 from ._fields import Message
 from ._message import MessageBuilder, empty_message
@@ -25,11 +25,17 @@ async def read_reply(weir: AsyncWeir, name: str) -> Reply | None:
     """A reply as far as it is stored, or `None` if it has expired or never began. Raises if it is trimmed."""
     check_client(weir)
     try:
-        return reply_of(name, await weir.read(name, offset=BEGINNING))
+        batch = await weir.read(name, offset=BEGINNING)
     except WeirError as error:
         if error.type in MISSING:
             return None
         raise
+    return None if is_stop_mark(batch) else reply_of(name, batch)
+
+
+def is_stop_mark(stream: Batch | StreamInfo) -> bool:
+    """Whether a stream was closed before any claim. It is no reply: one may have had its name, and have expired."""
+    return stream.offset == BEGINNING and stream.closed and not stream.abandoned
 
 
 def reply_of(name: str, batch: Batch) -> Reply:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 
 from .._client import AsyncWeir
@@ -52,14 +53,14 @@ class Turn:
         work = start_work(self._weir, partial(self._finish_stored, model, writer), self._options)
         if self._options.get("mode") != "relay":
             return await ticket(self._weir, self._name)
-        return Relay(self._weir, follow_reply(self._weir, self._name), work, self._options).response()
+        return await Relay(self._weir, follow_reply(self._weir, self._name), work, self._options).response()
 
     async def _begin_unstored(self) -> Response:
         stream = MemoryStream(self._name, claim_of(self._continues))
         model = await self._start_model(stream)
         work = start_work(self._weir, partial(self._finish_unstored, model, stream), self._options)
         # A page that leaves stops the reply, which no other request could reach.
-        return Relay(self._weir, stream.follow(), work, self._options, on_leave=stream.close).response()
+        return await Relay(self._weir, stream.follow(), work, self._options, on_leave=stream.close).response()
 
     async def _start_model(self, sink: Sink) -> Model:
         continued_id = self._continues["id"] if self._continues else None
@@ -72,7 +73,11 @@ class Turn:
         if model and writer:
             await self._finish_model(model, writer)
             await self._close(writer)
-        await report_end(self._weir, self._name, self._options)
+            await report_end(self._weir, self._name, self._options)
+        elif on_end := self._options.get("on_end"):
+            # Only the request that was to write the reply knows that a stop mark stands for one.
+            batch = await self._weir.read(self._name)
+            await call(on_end, reply_of(self._name, replace(batch, messages=[claim_of(self._continues)])))
 
     async def _finish_unstored(self, model: Model, stream: MemoryStream) -> None:
         with contextlib.closing(stream):

@@ -4,14 +4,14 @@ import { hasType, WeirError } from "../errors.ts"
 import { onAbort, settlesWithin, sleep } from "../time.ts"
 import { randomId } from "../write.ts"
 import type { Writer } from "../writer.ts"
-import { continued, type RespondOptions } from "./options.ts"
+import { continued, reporter, type RespondOptions } from "./options.ts"
 import { FAILURE } from "./reply.ts"
 import { warnOnce } from "./warn.ts"
 
 /** After an abort, the model's stream has so long to end by itself. The SDK's callbacks learn of the abort only that way. */
 const WIND_DOWN_MS = 1000
 /** A stream that never waits would keep that timer from firing. */
-const DISCARDS_PER_TURN = 100
+const DISCARDS_PER_TURN = 1000
 /** What an application writes before it merges the model's stream, whose `start` has the message's id. */
 const EARLY_TYPES = /^(data-|source-|file$|message-metadata$)/
 const HOLD_MS = 100
@@ -19,7 +19,6 @@ const MAX_HELD_CHUNKS = 100
 const LATE_ID = 'a reply has named its id only after its first part was sent. Write { type: "start" } before any other chunk.'
 
 export type Sink = Pick<Writer<UIMessageChunk>, "append" | "ready" | "signal">
-type Reader = ReadableStreamDefaultReader<UIMessageChunk>
 
 /** Starts the model. Returns nothing if a close of the stream has aborted that. */
 export async function begin(sink: Sink, options: Pick<RespondOptions, "generate">): Promise<ReadableStream<UIMessageChunk> | undefined> {
@@ -46,25 +45,55 @@ function asAbortError(reason: unknown): unknown {
 export async function copy<Message extends UIMessage>(
   chunks: ReadableStream<UIMessageChunk>,
   sink: Sink,
-  { messages, onEnd, onError = console.error }: RespondOptions<Message>,
+  { messages, onEnd, onError }: RespondOptions<Message>,
 ): Promise<void> {
   const framer = new Framer(sink, continued(messages)?.id, onEnd !== undefined)
   try {
-    const reader = chunks.getReader()
-    const cancel = () => void reader.cancel(sink.signal.reason).catch(() => {})
-    const copied = pump(reader, sink, framer).catch((error) => (sink.signal.aborted ? drain(reader) : Promise.reject(error)))
-    // The model may ignore its signal.
-    const stopListening = onAbort(sink.signal, () => void settlesWithin(WIND_DOWN_MS, copied).then(cancel))
-    await copied.finally(stopListening).finally(cancel)
+    const reader = new ModelReader(chunks, sink.signal)
+    await pump(reader, sink, framer)
+      .catch((error) => (sink.signal.aborted ? drain(reader) : Promise.reject(error)))
+      .finally(() => reader.cancel())
   } catch (error) {
     if (sink.signal.aborted) return
     framer.release()
     sink.append(FAILURE)
-    onError(error)
+    void reporter({ onError })(error)
   }
 }
 
-async function pump(reader: Reader, sink: Sink, framer: Framer): Promise<void> {
+/** After an abort, it reads on only for a model that heeds its signal. Each further read could run a step of any other. */
+class ModelReader {
+  readonly #reader: ReadableStreamDefaultReader<UIMessageChunk>
+  readonly #signal: AbortSignal
+  readonly #stopListening: () => void
+  /** Set a moment after the abort, when the chunks that were on their way have arrived. */
+  #expectsAbort = false
+  #hasAborted = false
+
+  constructor(chunks: ReadableStream<UIMessageChunk>, signal: AbortSignal) {
+    this.#reader = chunks.getReader()
+    this.#signal = signal
+    this.#stopListening = onAbort(signal, () => {
+      setTimeout(() => (this.#expectsAbort = true), 0)
+      void settlesWithin(WIND_DOWN_MS, this.#reader.closed).then(() => this.cancel())
+    })
+    if (signal.aborted) this.cancel()
+  }
+
+  async read(): Promise<ReadableStreamReadResult<UIMessageChunk>> {
+    const result = await this.#reader.read()
+    this.#hasAborted ||= result.value?.type === "abort"
+    if (this.#expectsAbort && !this.#hasAborted) this.cancel()
+    return result
+  }
+
+  cancel(): void {
+    this.#stopListening()
+    this.#reader.cancel(this.#signal.reason).catch(() => {})
+  }
+}
+
+async function pump(reader: ModelReader, sink: Sink, framer: Framer): Promise<void> {
   for (;;) {
     await sink.ready()
     const next = reader.read()
@@ -75,7 +104,7 @@ async function pump(reader: Reader, sink: Sink, framer: Framer): Promise<void> {
   }
 }
 
-async function drain(reader: Reader): Promise<void> {
+async function drain(reader: ModelReader): Promise<void> {
   for (let count = 1; !(await reader.read()).done; count++) {
     if (count % DISCARDS_PER_TURN === 0) await sleep(0)
   }

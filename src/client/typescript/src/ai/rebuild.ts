@@ -3,24 +3,26 @@ import type { UIMessage, UIMessageChunk } from "ai"
 
 /** A part or a chunk. Their fields differ between versions of the SDK. */
 type Loose = { type: string } & Record<string, unknown>
+type ToolPart = Loose & { approval?: Record<string, unknown> }
 
-export function chunksOf({ id, metadata, parts }: UIMessage): UIMessageChunk[] {
+/** `hasResponses` says whether the page knows the chunk for the response to an approval, which `ai` 6 does not. */
+export function chunksOf({ id, metadata, parts }: UIMessage, hasResponses = true): UIMessageChunk[] {
   const start = { type: "start", messageId: id, messageMetadata: metadata }
-  return [start, ...(parts as Loose[]).flatMap(chunksOfPart)] as UIMessageChunk[]
+  return [start, ...(parts as Loose[]).flatMap((part, index) => chunksOfPart(part, index, hasResponses))] as UIMessageChunk[]
 }
 
 /** The transport of `ai` 6 refuses the response to an approval. A granted one is left out, as it is invalid without its response. */
 export function chunksForVersion6(message: UIMessage): UIMessageChunk[] {
   const parts = message.parts.map((part) => ("approval" in part && part.approval?.approved ? { ...part, approval: undefined } : part))
-  return chunksOf({ ...message, parts } as UIMessage).filter(({ type }) => type !== "tool-approval-response")
+  return chunksOf({ ...message, parts } as UIMessage, false)
 }
 
-function chunksOfPart(part: Loose, index: number): Loose[] {
+function chunksOfPart(part: Loose, index: number, hasResponses: boolean): Loose[] {
   const { type, text, ...fields } = part
   if (type === "step-start") return [{ type: "start-step" }]
-  if (type === "dynamic-tool" || type.startsWith("tool-")) return chunksOfTool(part)
+  if (type === "dynamic-tool" || type.startsWith("tool-")) return chunksOfTool(part as ToolPart, hasResponses)
   if (type !== "text" && type !== "reasoning") return [part]
-  const id = `earlier-${index}`
+  const id = part.id ?? `earlier-${index}`
   return [
     { type: `${type}-start`, id },
     { type: `${type}-delta`, id, delta: text },
@@ -29,26 +31,44 @@ function chunksOfPart(part: Loose, index: number): Loose[] {
   ]
 }
 
-function chunksOfTool(part: Loose): Loose[] {
-  const { toolCallId, providerExecuted, toolMetadata, title, input, output, errorText, state } = part
-  const dynamic = part.type === "dynamic-tool"
-  const call = { toolCallId, providerExecuted, toolMetadata, dynamic }
-  const toolName = dynamic ? part.toolName : part.type.slice("tool-".length)
-  const named = { ...call, toolName, title, providerMetadata: part.callProviderMetadata }
-  if (state === "input-available") return [{ ...named, type: "tool-input-available", input }]
-  // That chunk would run the page's tool again, so the input of any other call comes as a delta.
-  const delta = (inputTextDelta = "") => ({ type: "tool-input-delta", toolCallId, inputTextDelta })
-  const chunks: Loose[] = [{ ...named, type: "tool-input-start" }, delta(JSON.stringify(input === undefined ? part.rawInput : input))]
-  if (part.approval) {
-    const { id: approvalId, approved, reason, requestReason, descriptor, ...rest } = part.approval as Loose
-    const request = { toolCallId, approvalId, approvalDescriptor: descriptor, reason: requestReason }
-    chunks.push({ ...rest, ...request, type: "tool-approval-request" })
-    // `ai` 6 ignores the response. There the empty delta ends the request, so that the user is not asked twice.
-    if (approved !== undefined) chunks.push(delta(), { type: "tool-approval-response", approvalId, approved, reason })
-  }
-  const result = { ...call, providerMetadata: part.resultProviderMetadata }
-  if (state === "output-available") chunks.push({ ...result, type: "tool-output-available", output })
-  if (state === "output-error") chunks.push({ ...result, type: "tool-output-error", errorText })
+function chunksOfTool(part: ToolPart, hasResponses: boolean): Loose[] {
+  const { toolCallId, output = null, preliminary, errorText, state } = part
+  const chunks = [...chunksOfInput(part, hasResponses), ...chunksOfApproval(part, hasResponses)]
+  const result = { ...callOf(part), providerMetadata: part.resultProviderMetadata }
+  if (state === "output-available") chunks.push({ ...result, type: "tool-output-available", output, preliminary })
+  if (state === "output-error") chunks.push({ ...result, type: "tool-output-error", errorText, providerExecuted: part.providerExecuted ?? false })
   if (state === "output-denied") chunks.push({ type: "tool-output-denied", toolCallId })
   return chunks
+}
+
+function callOf({ type, toolCallId, providerExecuted, toolMetadata }: ToolPart): Record<string, unknown> {
+  return { toolCallId, providerExecuted, toolMetadata, dynamic: type === "dynamic-tool" }
+}
+
+/**
+ * `tool-input-available` runs the page's `onToolCall` again, unless it names the provider as the executor, which a later chunk
+ * must take back. A delta does not, but leaves a `rawInput` that only an output removes, and that a backend may refuse.
+ */
+function chunksOfInput(part: ToolPart, hasResponses: boolean): Loose[] {
+  const { toolCallId, title, state, rawInput, inputEncoding, input = rawInput } = part
+  const toolName = part.type === "dynamic-tool" ? part.toolName : part.type.slice("tool-".length)
+  const named = { ...callOf(part), toolName, title, providerMetadata: part.callProviderMetadata }
+  const approved = part.approval?.approved
+  const isGranted = state === "approval-responded" && approved !== false
+  if (state === "input-streaming" || state === "output-available" || (!hasResponses && (approved || isGranted))) {
+    const inputTextDelta = state === "input-streaming" && typeof rawInput === "string" ? rawInput : (JSON.stringify(input) ?? "")
+    return [{ ...named, type: "tool-input-start", inputEncoding }, { type: "tool-input-delta", toolCallId, inputTextDelta }]
+  }
+  const isTakenBack = state === "output-error" || (hasResponses && approved !== undefined)
+  return [{ ...named, type: "tool-input-available", input: input ?? null, providerExecuted: isTakenBack || part.providerExecuted }]
+}
+
+function chunksOfApproval({ toolCallId, approval, providerExecuted = false }: ToolPart, hasResponses: boolean): Loose[] {
+  if (!approval) return []
+  const { id: approvalId, approved, reason, requestReason, descriptor, ...rest } = approval
+  const request = { ...rest, type: "tool-approval-request", toolCallId, approvalId, approvalDescriptor: descriptor, reason: requestReason }
+  if (approved === undefined) return [request]
+  if (hasResponses) return [request, { type: "tool-approval-response", approvalId, approved, reason, providerExecuted }]
+  // Either chunk ends the request, so that the user is not asked twice.
+  return [request, approved ? { type: "tool-input-delta", toolCallId, inputTextDelta: "" } : { type: "tool-output-denied", toolCallId }]
 }

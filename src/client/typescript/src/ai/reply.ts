@@ -16,6 +16,11 @@ export const FAILURE: UIMessageChunk = { type: "error", errorText: "An error occ
 /** Unlike `-1`, it is refused once a reply has lost its beginning. */
 export const BEGINNING = offsetAt(0)
 
+/** Whether a stream was closed before any claim. It is no reply: one may have had its name, and have expired. */
+export function isStopMark({ offset, closed, abandoned }: Pick<Batch<unknown>, "offset" | "closed" | "abandoned">): boolean {
+  return offset === BEGINNING && closed && !abandoned
+}
+
 /** What the backend tells the page of a reply. */
 export interface Ticket {
   name: string
@@ -102,6 +107,7 @@ export class ReplyChunks {
         return void this.openCalls.add(chunk.toolCallId)
       case "tool-approval-request":
       case "tool-output-available":
+      case "tool-output-denied":
       case "tool-output-error":
         return void this.openCalls.delete(chunk.toolCallId)
       case "finish-step":
@@ -162,7 +168,8 @@ export async function readReply<Message extends UIMessage = UIMessage>(
   { signal }: { signal?: AbortSignal } = {},
 ): Promise<Reply<Message> | undefined> {
   try {
-    return await replyOf(name, await weir.read(name, { offset: BEGINNING, signal }))
+    const batch = await weir.read<UIMessageChunk>(name, { offset: BEGINNING, signal })
+    return isStopMark(batch) ? undefined : await replyOf(name, batch)
   } catch (error) {
     if (isMissing(error)) return undefined
     throw error

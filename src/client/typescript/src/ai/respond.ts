@@ -2,15 +2,18 @@
 import type { UIMessage } from "ai"
 import { hasType, isMissing, isTransient, type WeirError } from "../errors.ts"
 import { signLink } from "../links.ts"
+import { isolatesRequests } from "../runtime.ts"
 import type { Weir } from "../weir.ts"
 import { claim, claimQuickly, withdraw, type ReplyWriter } from "./claim.ts"
 import { MemoryStream } from "./memory.ts"
 import { begin, copy } from "./model.ts"
-import { checkMode, continued, type RespondOptions, type ResumeOptions } from "./options.ts"
+import { checkMode, continued, reporter, type RespondOptions, type ResumeOptions } from "./options.ts"
 import { chunksForVersion6, chunksOf } from "./rebuild.ts"
 import { relay } from "./relay.ts"
-import { FAILURE, followReply, readReply, replyOf, type Ticket } from "./reply.ts"
+import { FAILURE, followReply, isStopMark, readReply, replyOf, type Claim, type Ticket } from "./reply.ts"
 import { acceptsApprovalResponses, replacesOnResume } from "./sdk.ts"
+import { stateOf } from "./state.ts"
+import { stopReply } from "./stop.ts"
 
 const LINK_SECONDS = 3600
 
@@ -36,7 +39,8 @@ async function respondStored<Message extends UIMessage>(
   writer: ReplyWriter | undefined,
   options: RespondOptions<Message>,
 ): Promise<Response> {
-  const { name, onError = console.error } = options
+  const { name } = options
+  const onError = reporter(options)
   const fail = async (error: unknown) => {
     // The page may send the same message again.
     if (writer) await withdraw(weir, name, writer)
@@ -44,13 +48,11 @@ async function respondStored<Message extends UIMessage>(
   }
   const chunks = writer && (await begin(writer, options).catch(fail))
   const finish = async () => {
-    if (writer && chunks) {
-      await copy(chunks, writer, options)
-      await close(weir, name, writer, onError)
-    }
+    if (!writer) return reportUnclaimed(weir, options)
+    if (chunks) await copy(chunks, writer, options).finally(() => close(weir, name, writer, onError))
     // Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
-    const failure: unknown = writer?.signal.reason
-    if (hasType(failure, "stream-closed") && failure.abandoned) onError(failure)
+    const failure: unknown = writer.signal.reason
+    if (hasType(failure, "stream-closed") && failure.abandoned) void onError(failure)
     await reportEnd(weir, name, options)
   }
   const work = finish().catch(onError)
@@ -60,7 +62,8 @@ async function respondStored<Message extends UIMessage>(
 }
 
 async function respondUnstored<Message extends UIMessage>(options: RespondOptions<Message>): Promise<Response> {
-  const { name, messages, onError = console.error } = options
+  const { name, messages } = options
+  const onError = reporter(options)
   const stream = new MemoryStream(name, { type: "start", continues: continued(messages) })
   const chunks = await begin(stream, options)
   const finish = async () => {
@@ -78,11 +81,12 @@ export async function resume<Message extends UIMessage = UIMessage>(
   name: string | null | undefined,
   options: ResumeOptions<Message> = {},
 ): Promise<Response> {
-  const { mode, replayEnded, onError = console.error } = options
+  const { mode, replayEnded } = options
+  const onError = reporter(options)
   checkMode(mode)
   const stream = name && (await weir.head(name, { signal: options.signal }))
-  if (!stream) return noContent()
-  const ended = options.onEnd && !stream.closed ? untilClosed(weir, name) : Promise.resolve()
+  if (!stream || isStopMark(stream)) return noContent()
+  const ended = options.onEnd && !stream.closed ? sharedEnding(weir, name, stream.incarnation) : Promise.resolve()
   const work = ended.then(() => reportEnd(weir, name, options)).catch(onError)
   options.waitUntil?.(work)
   if (stream.closed) await work
@@ -96,11 +100,7 @@ export async function resume<Message extends UIMessage = UIMessage>(
 
 /** Handles `DELETE api/ID/stream`: ends a reply in all tabs, and aborts its model on whichever backend it runs. */
 export async function stop(weir: Weir, name: string | null | undefined, { signal }: { signal?: AbortSignal } = {}): Promise<Response> {
-  try {
-    if (name) await weir.close(name, { signal })
-  } catch (error) {
-    if (!isMissing(error) && !hasType(error, "incarnation-mismatch")) throw error
-  }
+  if (name) await stopReply(weir, name, signal)
   return noContent()
 }
 
@@ -126,6 +126,16 @@ async function close(weir: Weir, name: string, writer: ReplyWriter, onError: (er
   }
 }
 
+/** The wait outlasts its page, so each reload would add a live read. It is shared wherever writers share requests. */
+function sharedEnding(weir: Weir, name: string, incarnation: string): Promise<void> {
+  if (!weir.connection.shareRequests || isolatesRequests()) return untilClosed(weir, name)
+  const { endings } = stateOf(weir)
+  const key = `${incarnation} ${name}`
+  const ending = endings.get(key) ?? untilClosed(weir, name).finally(() => endings.delete(key))
+  endings.set(key, ending)
+  return ending
+}
+
 async function untilClosed(weir: Weir, name: string): Promise<void> {
   for await (const { closed } of followReply(weir, name, { offset: "now" })) {
     if (closed) return
@@ -135,4 +145,12 @@ async function untilClosed(weir: Weir, name: string): Promise<void> {
 async function reportEnd<Message extends UIMessage>(weir: Weir, name: string, options: Pick<ResumeOptions<Message>, "onEnd">): Promise<void> {
   const reply = options.onEnd && (await readReply<Message>(weir, name))
   if (reply) await options.onEnd?.(reply)
+}
+
+/** Only the request that was to write the reply knows that a stop mark stands for one. */
+async function reportUnclaimed<Message extends UIMessage>(weir: Weir, options: RespondOptions<Message>): Promise<void> {
+  if (!options.onEnd) return
+  const first: Claim = { type: "start", continues: structuredClone(continued(options.messages)) }
+  const abandoned = (await weir.head(options.name))?.abandoned ?? false
+  await options.onEnd(await replyOf(options.name, { messages: [first], closed: true, abandoned }))
 }

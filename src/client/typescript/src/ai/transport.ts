@@ -7,7 +7,7 @@ import type { Weir } from "../weir.ts"
 import { Backend, discard, type Reconnect, type Send, type Source } from "./backend.ts"
 import { chunksOf } from "./rebuild.ts"
 import { followReply, ReplyChunks, type Ticket } from "./reply.ts"
-import { replacesOnResume } from "./sdk.ts"
+import { acceptsApprovalResponses, replacesOnResume } from "./sdk.ts"
 
 /** How long a message waits for an earlier stop, whose requests may never end. */
 const STOP_WAIT_MS = 3000
@@ -169,12 +169,14 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
       reading.abort()
       return null
     }
+    const hasResponses = await acceptsApprovalResponses()
+    const rebuild = (message: UIMessage) => chunksOf(message, hasResponses)
     const { ticket, chunks } = source
     const wasStoppedMeanwhile = chat.stopping !== stopping
     const turn = ticket && chat.turn.name === ticket.name ? chat.turn : { name: ticket?.name, isStopped: wasStoppedMeanwhile }
     if (!chat.turn.sending) chat.turn = turn
     if (!ticket) return readRelayed(chunks, turn, reading)
-    return this.#follow(ticket, options, new ReplyChunks(replaces ? chunksOf : undefined), turn, reading)
+    return this.#follow(ticket, options, new ReplyChunks(replaces ? rebuild : undefined), turn, reading)
   }
 
   /**

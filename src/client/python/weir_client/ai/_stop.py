@@ -1,0 +1,38 @@
+"""Stops a reply, even one whose stream does not exist yet."""
+
+import math
+
+from .._client import AsyncWeir
+from .._errors import MISSING, WeirError, is_transient
+from .._streams import incarnation_of
+from ._state import state_of
+
+MIN_MARK_SECONDS = 300
+MAX_MARK_SECONDS = 86_400
+
+
+async def stop_reply(weir: AsyncWeir, name: str) -> None:
+    """In place of a missing stream it leaves a stop mark, which outlasts the retries of the reply's create."""
+    if await close_if_exists(weir, name) or name in state_of(weir).withdrawn:
+        return
+    ttl_seconds = math.ceil(min(MIN_MARK_SECONDS + weir._connection.retry_for, MAX_MARK_SECONDS))
+    try:
+        await weir.create(name, closed=True, ttl_seconds=ttl_seconds)
+    except WeirError as error:
+        if is_transient(error) and error.type != "storage-full":
+            raise
+        # The reply's create came first, or the token or a quota allows no mark.
+        await close_if_exists(weir, name)
+
+
+async def close_if_exists(weir: AsyncWeir, name: str) -> bool:
+    """Returns whether there was a stream. A close can be repeated only with an incarnation, so a missing stream gets none."""
+    incarnation = None
+    try:
+        incarnation = await incarnation_of(weir._connection, name)
+        await (weir.close(name, incarnation=incarnation) if incarnation else weir.close(name))
+    except WeirError as error:
+        if error.type not in MISSING and error.type != "incarnation-mismatch":
+            raise
+        return incarnation is not None
+    return True

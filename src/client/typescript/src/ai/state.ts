@@ -1,0 +1,19 @@
+import type { Weir } from "../weir.ts"
+
+/** What the replies of one client have in common. */
+class ClientState {
+  /** The names whose create is repeated at another node. */
+  readonly hedged = new Set<string>()
+  /** The latest names that were given back, oldest first. No reply is about to begin under them. */
+  readonly withdrawn = new Set<string>()
+  /** The waits for the ends of replies, by incarnation and name. */
+  readonly endings = new Map<string, Promise<void>>()
+}
+
+const states = new WeakMap<Weir, ClientState>()
+
+export function stateOf(weir: Weir): ClientState {
+  const state = states.get(weir) ?? new ClientState()
+  states.set(weir, state)
+  return state
+}
