@@ -225,6 +225,15 @@ await describe("replies", () => {
     }
   })
 
+  test("onEnd gets no later reply under the same name", async () => {
+    const [name, saved] = [newName(), []]
+    await weir.create(name, { messages: BEGUN, closed: true })
+    const replace = () => weir.delete(name).then(() => weir.create(name, { messages: BEGUN }))
+    const client = faulty((url, init) => (init.method === "GET" ? replace().then(() => weir.fetch(url, init)) : undefined))
+    await resume(client, name, { onEnd: (reply) => saved.push(reply) })
+    assert.deepEqual([saved, (await readReply(weir, name)).state], [[], "streaming"])
+  })
+
   test("resumes share their wait for the end", async () => {
     const name = newName()
     await weir.create(name, { messages: BEGUN })

@@ -574,3 +574,15 @@ class Outages(ReplyCase):
             self.assertEqual(create.call_count, 30 + 2 * _claim.MAX_HEDGED)
             self.gate.set()
             await refused
+
+    @with_client
+    async def test_on_end_gets_no_later_reply_under_the_same_name(self):
+        def replace(exchange):
+            if exchange.command == "GET":
+                weir.delete(self.name)
+                weir.create(self.name, messages=START)
+
+        weir.create(self.name, messages=START, closed=True)
+        async with AsyncWeir(self.enterContext(Gateway(NODES[0], replace)).url, **UNHURRIED) as client:
+            await ai.resume(client, self.name, on_end=self.ended.append)
+        self.assertEqual((self.ended, weir.head(self.name).closed), ([], False))

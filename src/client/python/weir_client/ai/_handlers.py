@@ -79,7 +79,7 @@ async def report_when_closed(weir: AsyncWeir, name: str, stream: StreamInfo, opt
     if options.get("on_end") and not stream.closed:
         # The wait outlasts its page, so each reload would add a live read.
         await share((weir, name, stream.incarnation), partial(until_closed, weir, name), weir)
-    await report_end(weir, name, options)
+    await report_end(weir, name, stream.incarnation, options)
 
 
 async def until_closed(weir: AsyncWeir, name: str) -> None:

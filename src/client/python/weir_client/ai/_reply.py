@@ -24,13 +24,19 @@ class Reply:
 async def read_reply(weir: AsyncWeir, name: str) -> Reply | None:
     """A reply as far as it is stored, or `None` if it has expired or never began. Raises if it is trimmed."""
     check_client(weir)
+    return await read_incarnation(weir, name, None)
+
+
+async def read_incarnation(weir: AsyncWeir, name: str, incarnation: str | None) -> Reply | None:
+    """Like `read_reply`. With an incarnation, a later reply under the same name counts as missing."""
     try:
         batch = await weir.read(name, offset=BEGINNING)
     except WeirError as error:
         if error.type in MISSING:
             return None
         raise
-    return None if is_stop_mark(batch) else reply_of(name, batch)
+    is_replaced = incarnation not in (None, batch.incarnation)
+    return None if is_replaced or is_stop_mark(batch) else reply_of(name, batch)
 
 
 def is_stop_mark(stream: Batch | StreamInfo) -> bool:

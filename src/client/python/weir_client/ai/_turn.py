@@ -17,7 +17,7 @@ from ._memory import MemoryStream
 from ._model import Model, Sink
 from ._options import ReplyOptions, RespondOptions, call, continued, report
 from ._relay import Relay
-from ._reply import follow_reply, read_reply, reply_of
+from ._reply import follow_reply, read_incarnation, reply_of
 from ._response import Response, ticket
 
 
@@ -73,7 +73,7 @@ class Turn:
         if model and writer:
             await self._finish_model(model, writer)
             await self._close(writer)
-            await report_end(self._weir, self._name, self._options)
+            await report_end(self._weir, self._name, writer.position.incarnation, self._options)
         elif on_end := self._options.get("on_end"):
             # Only the request that was to write the reply knows that a stop mark stands for one.
             batch = await self._weir.read(self._name)
@@ -124,7 +124,7 @@ def start_work(weir: AsyncWeir, work: Callable[[], Awaitable[None]], options: Re
     return start_task(reporting(), weir)
 
 
-async def report_end(weir: AsyncWeir, name: str, options: ReplyOptions) -> None:
+async def report_end(weir: AsyncWeir, name: str, incarnation: str, options: ReplyOptions) -> None:
     on_end = options.get("on_end")
-    if on_end and (reply := await read_reply(weir, name)):
+    if on_end and (reply := await read_incarnation(weir, name, incarnation)):
         await call(on_end, reply)

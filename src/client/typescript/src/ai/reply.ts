@@ -167,9 +167,19 @@ export async function readReply<Message extends UIMessage = UIMessage>(
   name: string,
   { signal }: { signal?: AbortSignal } = {},
 ): Promise<Reply<Message> | undefined> {
+  return readIncarnation(weir, name, { signal })
+}
+
+/** Like `readReply`. With an incarnation, a later reply under the same name counts as missing. */
+export async function readIncarnation<Message extends UIMessage>(
+  weir: Weir,
+  name: string,
+  { incarnation, signal }: { incarnation?: string; signal?: AbortSignal },
+): Promise<Reply<Message> | undefined> {
   try {
     const batch = await weir.read<UIMessageChunk>(name, { offset: BEGINNING, signal })
-    return isStopMark(batch) ? undefined : await replyOf(name, batch)
+    const isReplaced = incarnation !== undefined && batch.incarnation !== incarnation
+    return isReplaced || isStopMark(batch) ? undefined : await replyOf(name, batch)
   } catch (error) {
     if (isMissing(error)) return undefined
     throw error

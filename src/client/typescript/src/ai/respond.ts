@@ -10,7 +10,7 @@ import { begin, copy } from "./model.ts"
 import { checkMode, continued, reporter, type RespondOptions, type ResumeOptions } from "./options.ts"
 import { chunksForVersion6, chunksOf } from "./rebuild.ts"
 import { relay } from "./relay.ts"
-import { FAILURE, followReply, isStopMark, readReply, replyOf, type Claim, type Ticket } from "./reply.ts"
+import { FAILURE, followReply, isStopMark, readIncarnation, replyOf, type Claim, type Ticket } from "./reply.ts"
 import { acceptsApprovalResponses, replacesOnResume } from "./sdk.ts"
 import { stateOf } from "./state.ts"
 import { stopReply } from "./stop.ts"
@@ -53,7 +53,7 @@ async function respondStored<Message extends UIMessage>(
     // Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
     const failure: unknown = writer.signal.reason
     if (hasType(failure, "stream-closed") && failure.abandoned) void onError(failure)
-    await reportEnd(weir, name, options)
+    await reportEnd(weir, name, writer.position.incarnation, options)
   }
   const work = finish().catch(onError)
   options.waitUntil?.(work)
@@ -87,7 +87,7 @@ export async function resume<Message extends UIMessage = UIMessage>(
   const stream = name && (await weir.head(name, { signal: options.signal }))
   if (!stream || isStopMark(stream)) return noContent()
   const ended = options.onEnd && !stream.closed ? sharedEnding(weir, name, stream.incarnation) : Promise.resolve()
-  const work = ended.then(() => reportEnd(weir, name, options)).catch(onError)
+  const work = ended.then(() => reportEnd(weir, name, stream.incarnation, options)).catch(onError)
   options.waitUntil?.(work)
   if (stream.closed) await work
   // A `WeirChatTransport` tests its own SDK. Any other page is taken to have the backend's version.
@@ -142,8 +142,13 @@ async function untilClosed(weir: Weir, name: string): Promise<void> {
   }
 }
 
-async function reportEnd<Message extends UIMessage>(weir: Weir, name: string, options: Pick<ResumeOptions<Message>, "onEnd">): Promise<void> {
-  const reply = options.onEnd && (await readReply<Message>(weir, name))
+async function reportEnd<Message extends UIMessage>(
+  weir: Weir,
+  name: string,
+  incarnation: string,
+  options: Pick<ResumeOptions<Message>, "onEnd">,
+): Promise<void> {
+  const reply = options.onEnd && (await readIncarnation<Message>(weir, name, { incarnation }))
   if (reply) await options.onEnd?.(reply)
 }
 
