@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 import argparse
-import importlib
+import importlib.util
 import json
 import subprocess
 import sys
@@ -22,6 +22,7 @@ FILE = HERE / "clients.txt"
 HEADING = "# See clients.py. What is gone from here breaks somebody's program, and so does a new `requires`."
 EXAMPLES = HERE.parents[1] / "src" / "docs" / "examples"
 PYTHON = HERE.parents[1] / "src" / "client" / "python"
+PYTHON_MODULES = ["weir_client", "weir_client.ai"]
 
 
 def typescript(project: Path) -> Parts:
@@ -33,7 +34,9 @@ def typescript(project: Path) -> Parts:
 def python(folder: Path) -> Parts:
     """The items of the package in a folder."""
     sys.path.insert(0, str(folder))
-    return listing.grouped(python_items.facts(importlib.import_module("weir_client")))
+    # An older release lacks some of them.
+    modules = [importlib.import_module(name) for name in PYTHON_MODULES if importlib.util.find_spec(name)]
+    return listing.grouped(fact for module in modules for fact in python_items.facts(module))
 
 
 def main() -> int:
