@@ -187,6 +187,17 @@ test("Stop in another tab aborts the model, and the chat goes on", () =>
     await goesOn(chat, partial)
   }))
 
+test("a Stop that fails says so", async () => {
+  const [chat] = chats
+  await beginStored(chat)
+  await chat.page.route(/\/stream$/, (route) => route.fulfill({ status: 500 }))
+  const shown = chat.page.waitForEvent("dialog").then((dialog) => dialog.accept().then(() => dialog.message()))
+  await click(chat.page, "Stop")
+  assert.match(await shown, /could not be stopped/)
+  await chat.page.unrouteAll({ behavior: "wait" })
+  await finish(chat)
+})
+
 test("the reply of a killed backend is saved by the next question, or by a reload", () =>
   inBoth(async (chat) => {
     const other = { ...chat, page: await chat.page.context().newPage() }

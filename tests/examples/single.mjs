@@ -90,8 +90,17 @@ test("the plain EventSource reconnects, and tells how a stream ends", async () =
   await page.reload()
   await shows(page, ["Hello world "], "output")
   await page.waitForRequest(/live=sse/)
+  // A proxy without a node ends each EventSource, and the page opens another.
+  let refusals = 0
+  await page.route(/\/replies\//, (route) => {
+    if (refusals >= 3) return route.continue()
+    if (route.request().url().includes("live=sse")) refusals++
+    return route.fulfill({ status: 502, headers: { "Access-Control-Allow-Origin": "*" } })
+  })
+  await until(() => refusals >= 3)
   await send("POST", { text: "again" }, { "Stream-Closed": "true" })
   await shows(page, ["Hello world again (complete)"], "output")
+  await page.unrouteAll({ behavior: "wait" })
 
   // A close between two responses reaches the browser as a 204, without an event.
   await send("DELETE")
@@ -129,7 +138,7 @@ test("the move from resumable-stream writes 15 lines in the backend, and only St
   const lines = [client, postRoute, streamRoute].flatMap(revert).length
   assert.ok(lines <= 15)
   assert.match(readFileSync(new URL("nextjs.md", docs), "utf8"), new RegExp(`write ${lines} lines`))
-  assert.match(revert(page).join("\n"), /^\+ +const stop = .*$/)
+  assert.match(revert(page).join("\n"), /^\+ {2}async function stop\(.*\n(\+ {4}.*\n)+\+ {2}}$/)
   for (const source of Object.values(sources)) assert.doesNotMatch(source, /weir/i, "the diffs leave out a change")
 })
 

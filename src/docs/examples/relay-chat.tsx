@@ -6,6 +6,10 @@ import { Conversation } from "./view.tsx"
 
 export function Chat({ id, messages }: { id: string; messages: UIMessage[] }) {
   const chat = useChat({ id, messages, resume: messages.at(-1)?.role === "user" })
-  const stop = () => Promise.all([chat.stop(), fetch(`/api/chat/${id}/stream`, { method: "DELETE" })])
+  async function stop(): Promise<void> {
+    void chat.stop()
+    const response = await fetch(`/api/chat/${id}/stream`, { method: "DELETE" }).catch(() => undefined)
+    if (!response?.ok) alert("The reply could not be stopped. Reload the page to try again.")
+  }
   return <Conversation {...chat} onStop={stop} />
 }

@@ -10,4 +10,5 @@ export async function post<T>(path: string, body?: object): Promise<T> {
 const session = () => post<{ user: string; jwt?: string }>("/session")
 
 export const { user } = await session()
-export const weir = new Weir({ nodes: NODES, token: async () => (await session()).jwt })
+// The page follows its chat through an outage of any length, and with this its reply too.
+export const weir = new Weir({ nodes: NODES, token: async () => (await session()).jwt, retryForMs: Infinity })

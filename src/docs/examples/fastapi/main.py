@@ -54,6 +54,7 @@ async def ask(body: SubmitMessage, tasks: BackgroundTasks) -> Response:
         weir,
         mode="relay",
         name=name,
+        messages=body.messages,
         generate=VercelAIAdapter(agent, body, sdk_version=7).run_stream,
         on_end=lambda reply: database.save_reply(name, reply.message),
         on_unstored=on_unstored,
@@ -66,7 +67,9 @@ async def resume(chat: str) -> Response:
     name = database.last_reply_name(chat)
     if not name:
         return Response(status_code=204)
-    response = await ai.resume(weir, name, mode="relay", on_end=lambda reply: database.save_reply(name, reply.message))
+    response = await ai.resume(
+        weir, name, mode="relay", sdk_version=7, on_end=lambda reply: database.save_reply(name, reply.message)
+    )
     return StreamingResponse(response.body, response.status, response.headers)
 
 

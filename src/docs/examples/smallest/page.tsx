@@ -10,7 +10,7 @@ const messages: UIMessage[] = await (await fetch(`/api/chat/${chatId}`)).json()
 
 function Chat() {
   const chat = useChat({ id: chatId, messages, transport, resume: true })
-  return <Conversation {...chat} onStop={() => transport.stop(chatId)} />
+  return <Conversation {...chat} onStop={() => transport.stop(chatId).catch(alert)} />
 }
 
 createRoot(document.querySelector("#app")!).render(<Chat />)
