@@ -139,11 +139,7 @@ await describe("the adapter", () => {
     let posted
     const fetch = async (url, init) => {
       if (init.method !== "POST") return app.fetch(url, init).finally(arrival.resolve)
-      posted = arrival.promise.then(() => {
-        // The first stop cannot know this name.
-        app.name = newName()
-        return app.fetch(url, init)
-      })
+      posted = arrival.promise.then(() => app.fetch(url, init))
       if (!init.signal) return posted
       return Promise.race([posted, once(init.signal, "abort").then(() => init.signal.throwIfAborted())])
     }
@@ -165,7 +161,6 @@ await describe("the adapter", () => {
     await until(() => posts === 1)
     const stopped = tab.stopReply()
     await Promise.all([tab.stop(), first])
-    app.name = newName()
     const second = tab.sendMessage({ text: "Again" })
     await until(() => tab.status === "streaming")
     hung.reject(new Error("timed out"))

@@ -11,6 +11,7 @@ const { cases } = JSON.parse(readFileSync("replies.json"))
 const isVersion6 = JSON.parse(readFileSync("node_modules/ai/package.json")).version.startsWith("6.")
 const BEGUN = [{ type: "start", messageId: "m" }, { type: "text-start", id: "t" }, { type: "text-delta", id: "t", delta: "one " }]
 const MORE = { type: "text-delta", id: "t", delta: "two" }
+const RELAY = { mode: "relay" }
 const question = { text: "Count" }
 
 const refuse = () => Promise.reject(new TypeError("connection refused"))
@@ -135,7 +136,7 @@ await describe("replies", () => {
   for (const mode of ["relay", "direct"]) {
     test(`${mode}: a stop that overtakes the create frees the page, and starts no model`, async () => {
       const [name, ended] = [newName(), withResolvers()]
-      const client = faulty((url, init) => (init.method === "PUT" ? stop(weir, name).then(() => weir.fetch(url, init)) : undefined))
+      const client = faulty((url, init) => (init.method === "PUT" ? stop(weir, name, RELAY).then(() => weir.fetch(url, init)) : undefined))
       const earlier = { id: "m", role: "assistant", parts: [{ type: "text", text: "zero" }] }
       const page = application({ mode, client, name, generate: () => assert.fail("started"), onEnd: ended.resolve }).open([earlier])
       await page.sendMessage()
@@ -143,14 +144,15 @@ await describe("replies", () => {
       assert.deepEqual(asJson(await ended.promise), { message: earlier, state: "stopped" })
     })
 
-    test(`${mode}: a resume rebuilds the continued message`, async () => {
+    test(`${mode}: a resume rebuilds the continued message, and runs no call that is denied or not yet approved`, async () => {
       const denial = (id) => ({ approval: { id, approved: false, reason: "no" } })
       const calls = [
         { state: "output-available", output: null, preliminary: true },
         { state: "output-error", errorText: "no money" },
         { state: "approval-requested", approval: { id: "a" } },
         { state: "output-denied", ...denial("b") },
-        ...(isVersion6 ? [] : [{ state: "approval-responded", ...denial("c") }]),
+        { state: "approval-responded", ...denial("c") },
+        { state: "input-available" },
       ]
       const parts = calls.map((call, index) => ({ type: "tool-pay", toolCallId: `${index}`, input: { sum: null }, ...call }))
       const app = application({ mode, generate: () => ReadableStream.from([]) })
@@ -158,17 +160,21 @@ await describe("replies", () => {
       const called = []
       const page = app.open([], { onToolCall: ({ toolCall }) => void called.push(toolCall.toolCallId) })
       await page.resumeStream()
-      if (isVersion6) parts[3].approval = { id: "b" }
+      assert.deepEqual(called, ["5"])
+      const rawInput = JSON.stringify(parts[2].input)
+      parts[2].rawInput = rawInput
+      for (const part of isVersion6 ? parts.slice(3, 5) : []) {
+        Object.assign(part, { state: "output-denied", approval: { id: part.approval.id }, rawInput })
+      }
       const normalized = (parts) => asJson(parts).map((part) => ({ providerExecuted: false, ...part }))
       assert.deepEqual(normalized(page.lastMessage.parts), normalized(parts))
-      assert.deepEqual(called, isVersion6 ? ["2", "3"] : ["2"])
     })
   }
 
   test("a stop mark expires, and is no reply", async () => {
     const name = newName()
-    await stop(weir, name)
-    await stop(weir, name)
+    await stop(weir, name, RELAY)
+    await stop(weir, name, RELAY)
     const saved = []
     const { status } = await resume(weir, name, { onEnd: (reply) => saved.push(reply) })
     assert.deepEqual([status, saved, await readReply(weir, name), (await weir.head(name)).ttlSeconds], [204, [], undefined, 360])
@@ -182,15 +188,23 @@ await describe("replies", () => {
       lost.add(method)
       return method === "PUT" ? weir.create(name, { messages: BEGUN }).then(refuse) : refuse()
     }
-    await stop(faulty(intercept), name)
+    await stop(faulty(intercept), name, RELAY)
     assert.deepEqual([[...lost], (await readReply(weir, name)).state], [["HEAD", "PUT", "POST"], "stopped"])
   })
 
   test("a stop needs no right to create", async () => {
-    assert.equal((await stop(new Weir({ nodes, token: jwt(600, "read+append:tests") }), newName())).status, 204)
+    assert.equal((await stop(new Weir({ nodes, token: jwt(600, "read+append:tests") }), newName(), RELAY)).status, 204)
   })
 
-  test("a stop leaves the name of a reply that could not begin free", async () => {
+  test("a reply that was stopped before its claim can be read, but replaces no saved message", async () => {
+    const [name, saved] = [newName(), []]
+    await weir.create(name)
+    await stop(weir, name)
+    const { status } = await resume(weir, name, { onEnd: (reply) => saved.push(reply) })
+    assert.deepEqual([status, saved, (await readReply(weir, name)).state], [200, [], "stopped"])
+  })
+
+  test("a plain stop leaves the name of a reply that could not begin free", async () => {
     const name = newName()
     await assert.rejects(respond(weir, relayed({ name, generate: refuse })), /refused/)
     await stop(weir, name)

@@ -251,7 +251,8 @@ class Handlers(ReplyCase):
 
     @with_client
     async def test_stop_before_the_create_starts_no_model_and_leaves_no_reply(self):
-        await ai.stop(self.weir, self.name)
+        await ai.stop(self.weir, self.name, mode="relay")
+        self.assertIsNone(await ai.read_reply(self.weir, self.name))
         earlier = {"id": "m", "role": "assistant", "parts": [{"type": "text", "text": "zero"}]}
         self.assertEqual(
             await chunks_of(await self.respond(generate=self.fail, messages=[earlier])), [{"type": "abort"}]
@@ -259,6 +260,13 @@ class Handlers(ReplyCase):
         self.assertEqual((await ai.resume(self.weir, self.name, on_end=self.ended.append)).status, 204)
         self.assert_ended("stopped", "zero")
         self.assertEqual(weir.head(self.name).ttl_seconds, 600)
+
+    @with_client
+    async def test_reply_without_a_claim_can_be_read_but_replaces_no_saved_message(self):
+        await self.weir.create(self.name, closed=True)
+        response = await ai.resume(self.weir, self.name, on_end=self.ended.append)
+        reply = await ai.read_reply(self.weir, self.name)
+        self.assertEqual((response.status, self.ended, reply.state), (200, [], "stopped"))
 
     @with_client
     async def test_missing_messages_are_reported(self):
@@ -283,7 +291,7 @@ class Handlers(ReplyCase):
         self.assertEqual(self.ended[0].message["parts"], [part | {"output": None} for part in [call, second]])
 
     @with_client
-    async def test_resume_rebuilds_the_continued_message(self):
+    async def test_resume_rebuilds_the_continued_message_and_runs_none_of_its_calls(self):
         call = {"type": "tool-pay", "input": {"sum": None}, "providerExecuted": False}
         parts = [
             {"type": "reasoning", "id": "r", "text": "Hm", "state": "done"},
@@ -295,8 +303,12 @@ class Handlers(ReplyCase):
         await body_of(
             await self.respond(messages=[{"id": "m", "role": "assistant", "parts": [*parts, denied]}], generate=model)
         )
-        for version, last in [(7, denied), (6, denied | {"approval": {"id": "b"}})]:
+        leftover = {"rawInput": '{"sum":null}'}
+        parts[3] |= leftover
+        for version, last in [(7, denied), (6, denied | leftover | {"approval": {"id": "b"}})]:
             chunks = await chunks_of(await ai.resume(self.weir, self.name, mode="relay", sdk_version=version))
+            inputs = [chunk for chunk in chunks if chunk["type"] == "tool-input-available"]
+            self.assertEqual({chunk["providerExecuted"] for chunk in inputs}, {True})
             await self.weir.create(copy := new_name(), messages=chunks)
             self.assertEqual((await ai.read_reply(self.weir, copy)).message["parts"], [*parts, last])
 
@@ -525,7 +537,7 @@ class Outages(ReplyCase):
 
         lost = []
         async with AsyncWeir(self.enterContext(Gateway(NODES[0], lose_first)).url, **UNHURRIED) as client:
-            await ai.stop(client, self.name)
+            await ai.stop(client, self.name, mode="relay")
         self.assertEqual((lost, weir.head(self.name).closed), (["HEAD", "PUT", "POST"], True))
 
     @with_client

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
+from weakref import WeakKeyDictionary
 
 import httpx
 
@@ -15,7 +16,6 @@ from .._writer import AsyncWriter
 from ._fields import Chunk
 from ._options import RespondOptions
 from ._reply import BEGINNING, is_stop_mark
-from ._state import state_of
 
 # Time is counted in ticks, so that it hardly passes while the event loop is blocked.
 TICK_SECONDS = 0.1
@@ -28,9 +28,11 @@ NEXT_NODE_SECONDS = 0.3
 MAX_ATTEMPTS = 3
 # Only so many replies at a time ask further nodes. In a burst all are slow, and further creates would add to that.
 MAX_HEDGED = 8
-MAX_WITHDRAWN = 1000
 
 Opener = Callable[[AsyncWeir, RespondOptions], Awaitable[AsyncWriter]]
+
+# For each client, the names whose create is repeated at another node.
+_hedged: WeakKeyDictionary[AsyncWeir, set[str]] = WeakKeyDictionary()
 
 
 async def claim(
@@ -41,7 +43,6 @@ async def claim(
     if a stop came first.
     """
     name = options["name"]
-    state_of(weir).withdrawn.pop(name, None)
     try:
         writer = await (opener or open_writer)(weir, options)
         writer.append(first)
@@ -65,7 +66,7 @@ async def claim_quickly(weir: AsyncWeir, first: Chunk, options: RespondOptions) 
         await wait_while_served(weir, claimed)
     finally:
         given_up.set()
-        state_of(weir).hedged.discard(options["name"])
+        _hedged.get(weir, set()).discard(options["name"])
     if claimed.done():
         return claimed.result()
     start_task(withdraw_later(weir, options["name"], claimed), weir)
@@ -93,10 +94,6 @@ async def withdraw_later(weir: AsyncWeir, name: str, claimed: asyncio.Task[Async
 
 async def withdraw(weir: AsyncWeir, name: str, writer: AsyncWriter) -> None:
     """Frees the name of a reply that will not be written. If that fails, the writer timeout ends the reply."""
-    withdrawn = state_of(weir).withdrawn
-    withdrawn[name] = None
-    if len(withdrawn) > MAX_WITHDRAWN:
-        del withdrawn[next(iter(withdrawn))]
     with contextlib.suppress(WeirError):
         await writer.release()
     with contextlib.suppress(WeirError):
@@ -114,7 +111,7 @@ async def open_writer(weir: AsyncWeir, options: RespondOptions) -> AsyncWriter:
 async def open_at_any_node(weir: AsyncWeir, options: RespondOptions, given_up: asyncio.Event) -> AsyncWriter:
     """Does not wait for the timeout of a silent node. The earlier attempts go on, as the cluster may only be slow."""
     nodes = weir._connection.nodes
-    hedged = state_of(weir).hedged
+    hedged = _hedged.setdefault(weir, set())
     node = nodes.current
     attempts = {start_task(open_writer(weir, options))}
     try:

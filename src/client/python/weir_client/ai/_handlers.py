@@ -9,12 +9,12 @@ from .._connection import check_options, log
 from .._errors import WeirError
 from .._streams import StreamInfo
 from .._tasks import share, start_task, tasks_of
-from ._options import RespondOptions, ResumeOptions, check_mode
+from ._options import ReplyMode, RespondOptions, ResumeOptions, check_mode
 from ._rebuild import chunks_for_version_6, chunks_of
 from ._relay import Relay
 from ._reply import check_client, follow_reply, is_stop_mark
 from ._response import Response, no_content, ticket
-from ._stop import stop_reply
+from ._stop import close_if_exists, leave_stop_mark
 from ._turn import Turn, report_end, start_work
 
 REBUILDS = {6: chunks_for_version_6, 7: chunks_of}
@@ -87,11 +87,19 @@ async def until_closed(weir: AsyncWeir, name: str) -> None:
         pass
 
 
-async def stop(weir: AsyncWeir, name: str | None) -> Response:
-    """Handles `DELETE api/ID/stream`: ends a reply in all tabs, and cancels its model on whichever backend it runs."""
+async def stop(weir: AsyncWeir, name: str | None, *, mode: ReplyMode = "direct") -> Response:
+    """
+    Handles `DELETE api/ID/stream`: ends a reply in all tabs, and cancels its model on whichever backend it runs. In relay mode
+    that also holds for a reply that has not begun, so that its name starts no model for some minutes.
+    """
     check_client(weir)
-    if name:
-        await stop_reply(weir, name)
+    check_mode({"mode": mode})
+    if not name:
+        return no_content()
+    existed = await close_if_exists(weir, name)
+    # A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.
+    if not existed and mode == "relay":
+        await leave_stop_mark(weir, name)
     return no_content()
 
 

@@ -61,19 +61,21 @@ def chunks_of_input(part: Part, has_responses: bool) -> Iterator[Chunk]:
     """
     `tool-input-available` runs the page's `onToolCall` again, unless it names the provider as the executor, which a later chunk
     must take back. A delta does not, but leaves a `rawInput` that only an output removes, and that a backend may refuse.
+    That is the lesser harm: only a call that waits for its result may run.
     """
     named = call_of(part) | pick(part, "title", providerMetadata="callProviderMetadata")
     named["toolName"] = part["toolName"] if named["dynamic"] else part["type"].removeprefix("tool-")
     state = part["state"]
-    approved = part.get("approval", {}).get("approved")
-    is_granted = state == "approval-responded" and approved is not False
-    if state in ("input-streaming", "output-available") or (is_granted and not has_responses):
+    available = {"type": "tool-input-available", **named, "input": part.get("input", part.get("rawInput"))}
+    is_answered = part.get("approval", {}).get("approved") is not None
+    is_taken_back = has_responses if is_answered else state == "output-error"
+    if state == "input-available":
+        yield available
+    elif is_taken_back and state != "output-available":
+        yield available | {"providerExecuted": True}
+    else:
         yield {"type": "tool-input-start", **named, **pick(part, "inputEncoding")}
         yield {"type": "tool-input-delta", "toolCallId": part["toolCallId"], "inputTextDelta": input_text(part)}
-        return
-    if state == "output-error" or (has_responses and approved is not None):
-        named["providerExecuted"] = True
-    yield {"type": "tool-input-available", **named, "input": part.get("input", part.get("rawInput"))}
 
 
 def input_text(part: Part) -> str:

@@ -13,6 +13,7 @@ from ._message import MessageBuilder, empty_message
 
 # Unlike `-1`, it is refused once a reply has lost its beginning.
 BEGINNING = offset_at(0)
+STOP_MARK_TYPE = "text/x.weir-stop-mark"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -24,24 +25,27 @@ class Reply:
 async def read_reply(weir: AsyncWeir, name: str) -> Reply | None:
     """A reply as far as it is stored, or `None` if it has expired or never began. Raises if it is trimmed."""
     check_client(weir)
-    return await read_incarnation(weir, name, None)
+    batch = await read_stored(weir, name)
+    if batch and batch.closed and not batch.messages:
+        stream = await weir.head(name)
+        if not stream or is_stop_mark(stream):
+            return None
+    return reply_of(name, batch) if batch else None
 
 
-async def read_incarnation(weir: AsyncWeir, name: str, incarnation: str | None) -> Reply | None:
-    """Like `read_reply`. With an incarnation, a later reply under the same name counts as missing."""
+async def read_stored(weir: AsyncWeir, name: str) -> Batch | None:
+    """All messages of a reply's stream, or `None` if that is missing."""
     try:
-        batch = await weir.read(name, offset=BEGINNING)
+        return await weir.read(name, offset=BEGINNING)
     except WeirError as error:
         if error.type in MISSING:
             return None
         raise
-    is_replaced = incarnation not in (None, batch.incarnation)
-    return None if is_replaced or is_stop_mark(batch) else reply_of(name, batch)
 
 
-def is_stop_mark(stream: Batch | StreamInfo) -> bool:
-    """Whether a stream was closed before any claim. It is no reply: one may have had its name, and have expired."""
-    return stream.offset == BEGINNING and stream.closed and not stream.abandoned
+def is_stop_mark(stream: StreamInfo) -> bool:
+    """A stop mark is no reply: one may have had its name, and have expired."""
+    return stream.content_type == STOP_MARK_TYPE
 
 
 def reply_of(name: str, batch: Batch) -> Reply:

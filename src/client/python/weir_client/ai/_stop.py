@@ -5,19 +5,17 @@ import math
 from .._client import AsyncWeir
 from .._errors import MISSING, WeirError, is_transient
 from .._streams import incarnation_of
-from ._state import state_of
+from ._reply import STOP_MARK_TYPE
 
 MIN_MARK_SECONDS = 300
 MAX_MARK_SECONDS = 86_400
 
 
-async def stop_reply(weir: AsyncWeir, name: str) -> None:
-    """In place of a missing stream it leaves a stop mark, which outlasts the retries of the reply's create."""
-    if await close_if_exists(weir, name) or name in state_of(weir).withdrawn:
-        return
+async def leave_stop_mark(weir: AsyncWeir, name: str) -> None:
+    """Takes the place of a missing stream. The mark outlasts the retries of the reply's create."""
     ttl_seconds = math.ceil(min(MIN_MARK_SECONDS + weir._connection.retry_for, MAX_MARK_SECONDS))
     try:
-        await weir.create(name, closed=True, ttl_seconds=ttl_seconds)
+        await weir.create(name, content_type=STOP_MARK_TYPE, closed=True, ttl_seconds=ttl_seconds)
     except WeirError as error:
         if is_transient(error) and error.type != "storage-full":
             raise

@@ -17,7 +17,7 @@ from ._memory import MemoryStream
 from ._model import Model, Sink
 from ._options import ReplyOptions, RespondOptions, call, continued, report
 from ._relay import Relay
-from ._reply import follow_reply, read_incarnation, reply_of
+from ._reply import follow_reply, read_stored, reply_of
 from ._response import Response, ticket
 
 
@@ -126,5 +126,9 @@ def start_work(weir: AsyncWeir, work: Callable[[], Awaitable[None]], options: Re
 
 async def report_end(weir: AsyncWeir, name: str, incarnation: str, options: ReplyOptions) -> None:
     on_end = options.get("on_end")
-    if on_end and (reply := await read_incarnation(weir, name, incarnation)):
-        await call(on_end, reply)
+    if not on_end:
+        return
+    batch = await read_stored(weir, name)
+    # Without a claim, the message that the reply continues is unknown, and an empty one must not be saved in its place.
+    if batch and batch.incarnation == incarnation and batch.messages:
+        await call(on_end, reply_of(name, batch))

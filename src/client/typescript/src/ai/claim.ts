@@ -19,7 +19,6 @@ const NEXT_NODE_MS = 300
 const MAX_ATTEMPTS = 3
 /** Only so many replies at a time ask further nodes. In a burst all are slow, and further creates would add to that. */
 const MAX_HEDGED = 8
-const MAX_WITHDRAWN = 1000
 
 export type ReplyWriter = Writer<UIMessageChunk>
 
@@ -33,7 +32,6 @@ export async function claim<Message extends UIMessage>(
   open = (options: WriterOptions): Promise<ReplyWriter> => weir.writer(name, options),
 ): Promise<ReplyWriter | undefined> {
   const first: Claim = { type: "start", continues: continued(messages) }
-  stateOf(weir).withdrawn.delete(name)
   try {
     const writer = await open({ create: { ttlSeconds, writerTimeoutSeconds }, expectedOffset: "-1" })
     writer.append(first)
@@ -74,10 +72,6 @@ async function settlesWhileServed({ connection: { nodes } }: Weir, promise: Prom
 
 /** Frees the name of a reply that will not be written. If that fails, the writer timeout ends the reply. */
 export async function withdraw(weir: Weir, name: string, writer: ReplyWriter): Promise<void> {
-  const { withdrawn } = stateOf(weir)
-  withdrawn.add(name)
-  const [oldest = name] = withdrawn
-  if (withdrawn.size > MAX_WITHDRAWN) withdrawn.delete(oldest)
   await writer.release().catch(() => {})
   await weir.delete(name, { incarnation: writer.position.incarnation }).catch(() => {})
 }

@@ -50,6 +50,13 @@ export interface ResumeOptions<Message extends UIMessage = UIMessage> {
   waitUntil?: (work: Promise<void>) => void
 }
 
+export interface StopOptions {
+  /** With `relay`, the stop also holds for a reply that has not begun, so that its name starts no model for some minutes. */
+  mode?: ReplyMode
+  /** Ends the attempt, which takes `retryForMs` while Weir is down. */
+  signal?: AbortSignal
+}
+
 export function checkMode(mode: ReplyMode = "direct"): void {
   if (mode !== "direct" && mode !== "relay") throw new TypeError(`mode must be "direct" or "relay", not ${JSON.stringify(mode)}`)
 }

@@ -48,19 +48,19 @@ function callOf({ type, toolCallId, providerExecuted, toolMetadata }: ToolPart):
 /**
  * `tool-input-available` runs the page's `onToolCall` again, unless it names the provider as the executor, which a later chunk
  * must take back. A delta does not, but leaves a `rawInput` that only an output removes, and that a backend may refuse.
+ * That is the lesser harm: only a call that waits for its result may run.
  */
 function chunksOfInput(part: ToolPart, hasResponses: boolean): Loose[] {
   const { toolCallId, title, state, rawInput, inputEncoding, input = rawInput } = part
   const toolName = part.type === "dynamic-tool" ? part.toolName : part.type.slice("tool-".length)
   const named = { ...callOf(part), toolName, title, providerMetadata: part.callProviderMetadata }
-  const approved = part.approval?.approved
-  const isGranted = state === "approval-responded" && approved !== false
-  if (state === "input-streaming" || state === "output-available" || (!hasResponses && (approved || isGranted))) {
-    const inputTextDelta = state === "input-streaming" && typeof rawInput === "string" ? rawInput : (JSON.stringify(input) ?? "")
-    return [{ ...named, type: "tool-input-start", inputEncoding }, { type: "tool-input-delta", toolCallId, inputTextDelta }]
-  }
-  const isTakenBack = state === "output-error" || (hasResponses && approved !== undefined)
-  return [{ ...named, type: "tool-input-available", input: input ?? null, providerExecuted: isTakenBack || part.providerExecuted }]
+  const available = { ...named, type: "tool-input-available", input: input ?? null }
+  if (state === "input-available") return [available]
+  const isAnswered = part.approval?.approved !== undefined
+  const isTakenBack = isAnswered ? hasResponses : state === "output-error"
+  if (isTakenBack && state !== "output-available") return [{ ...available, providerExecuted: true }]
+  const inputTextDelta = state === "input-streaming" && typeof rawInput === "string" ? rawInput : (JSON.stringify(input) ?? "")
+  return [{ ...named, type: "tool-input-start", inputEncoding }, { type: "tool-input-delta", toolCallId, inputTextDelta }]
 }
 
 function chunksOfApproval({ toolCallId, approval, providerExecuted = false }: ToolPart, hasResponses: boolean): Loose[] {

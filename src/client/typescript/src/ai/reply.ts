@@ -3,7 +3,7 @@ import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
 import { isMissing } from "../errors.ts"
 import { follow, type FollowOptions } from "../follow.ts"
 import { offsetAt } from "../names.ts"
-import type { Batch } from "../read.ts"
+import type { Batch, StreamInfo } from "../read.ts"
 import type { Weir } from "../weir.ts"
 import { chunksOf } from "./rebuild.ts"
 
@@ -16,9 +16,11 @@ export const FAILURE: UIMessageChunk = { type: "error", errorText: "An error occ
 /** Unlike `-1`, it is refused once a reply has lost its beginning. */
 export const BEGINNING = offsetAt(0)
 
-/** Whether a stream was closed before any claim. It is no reply: one may have had its name, and have expired. */
-export function isStopMark({ offset, closed, abandoned }: Pick<Batch<unknown>, "offset" | "closed" | "abandoned">): boolean {
-  return offset === BEGINNING && closed && !abandoned
+export const STOP_MARK_TYPE = "text/x.weir-stop-mark"
+
+/** A stop mark is no reply: one may have had its name, and have expired. */
+export function isStopMark({ contentType }: StreamInfo): boolean {
+  return contentType === STOP_MARK_TYPE
 }
 
 /** What the backend tells the page of a reply. */
@@ -167,19 +169,18 @@ export async function readReply<Message extends UIMessage = UIMessage>(
   name: string,
   { signal }: { signal?: AbortSignal } = {},
 ): Promise<Reply<Message> | undefined> {
-  return readIncarnation(weir, name, { signal })
+  const batch = await readStored(weir, name, signal)
+  if (batch?.closed && batch.messages.length === 0) {
+    const stream = await weir.head(name, { signal })
+    if (!stream || isStopMark(stream)) return undefined
+  }
+  return batch && replyOf(name, batch)
 }
 
-/** Like `readReply`. With an incarnation, a later reply under the same name counts as missing. */
-export async function readIncarnation<Message extends UIMessage>(
-  weir: Weir,
-  name: string,
-  { incarnation, signal }: { incarnation?: string; signal?: AbortSignal },
-): Promise<Reply<Message> | undefined> {
+/** All messages of a reply's stream, or `undefined` if that is missing. */
+export async function readStored(weir: Weir, name: string, signal?: AbortSignal): Promise<Batch<UIMessageChunk> | undefined> {
   try {
-    const batch = await weir.read<UIMessageChunk>(name, { offset: BEGINNING, signal })
-    const isReplaced = incarnation !== undefined && batch.incarnation !== incarnation
-    return isReplaced || isStopMark(batch) ? undefined : await replyOf(name, batch)
+    return await weir.read<UIMessageChunk>(name, { offset: BEGINNING, signal })
   } catch (error) {
     if (isMissing(error)) return undefined
     throw error

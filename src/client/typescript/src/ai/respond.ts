@@ -7,13 +7,13 @@ import type { Weir } from "../weir.ts"
 import { claim, claimQuickly, withdraw, type ReplyWriter } from "./claim.ts"
 import { MemoryStream } from "./memory.ts"
 import { begin, copy } from "./model.ts"
-import { checkMode, continued, reporter, type RespondOptions, type ResumeOptions } from "./options.ts"
+import { checkMode, continued, reporter, type RespondOptions, type ResumeOptions, type StopOptions } from "./options.ts"
 import { chunksForVersion6, chunksOf } from "./rebuild.ts"
 import { relay } from "./relay.ts"
-import { FAILURE, followReply, isStopMark, readIncarnation, replyOf, type Claim, type Ticket } from "./reply.ts"
+import { FAILURE, followReply, isStopMark, readStored, replyOf, type Claim, type Ticket } from "./reply.ts"
 import { acceptsApprovalResponses, replacesOnResume } from "./sdk.ts"
 import { stateOf } from "./state.ts"
-import { stopReply } from "./stop.ts"
+import { closeIfExists, leaveStopMark } from "./stop.ts"
 
 const LINK_SECONDS = 3600
 
@@ -99,8 +99,12 @@ export async function resume<Message extends UIMessage = UIMessage>(
 }
 
 /** Handles `DELETE api/ID/stream`: ends a reply in all tabs, and aborts its model on whichever backend it runs. */
-export async function stop(weir: Weir, name: string | null | undefined, { signal }: { signal?: AbortSignal } = {}): Promise<Response> {
-  if (name) await stopReply(weir, name, signal)
+export async function stop(weir: Weir, name: string | null | undefined, { mode, signal }: StopOptions = {}): Promise<Response> {
+  checkMode(mode)
+  if (!name) return noContent()
+  const existed = await closeIfExists(weir, name, signal)
+  // A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.
+  if (!existed && mode === "relay") await leaveStopMark(weir, name, signal)
   return noContent()
 }
 
@@ -148,8 +152,9 @@ async function reportEnd<Message extends UIMessage>(
   incarnation: string,
   options: Pick<ResumeOptions<Message>, "onEnd">,
 ): Promise<void> {
-  const reply = options.onEnd && (await readIncarnation<Message>(weir, name, { incarnation }))
-  if (reply) await options.onEnd?.(reply)
+  const batch = options.onEnd && (await readStored(weir, name))
+  // Without a claim, the message that the reply continues is unknown, and an empty one must not be saved in its place.
+  if (batch?.incarnation === incarnation && batch.messages.length > 0) await options.onEnd?.(await replyOf(name, batch))
 }
 
 /** Only the request that was to write the reply knows that a stop mark stands for one. */

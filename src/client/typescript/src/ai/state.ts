@@ -4,8 +4,6 @@ import type { Weir } from "../weir.ts"
 class ClientState {
   /** The names whose create is repeated at another node. */
   readonly hedged = new Set<string>()
-  /** The latest names that were given back, oldest first. No reply is about to begin under them. */
-  readonly withdrawn = new Set<string>()
   /** The waits for the ends of replies, by incarnation and name. */
   readonly endings = new Map<string, Promise<void>>()
 }

@@ -2,18 +2,16 @@
 import { hasType, isMissing, isTransient, WeirError } from "../errors.ts"
 import type { Weir } from "../weir.ts"
 import { incarnationOf } from "../write.ts"
-import { stateOf } from "./state.ts"
+import { STOP_MARK_TYPE } from "./reply.ts"
 
 const MIN_MARK_SECONDS = 300
 const MAX_MARK_SECONDS = 86_400
 
-/** In place of a missing stream it leaves a stop mark, which outlasts the retries of the reply's create. */
-export async function stopReply(weir: Weir, name: string, signal?: AbortSignal): Promise<void> {
-  if (await closeIfExists(weir, name, signal)) return
-  if (stateOf(weir).withdrawn.has(name)) return
+/** Takes the place of a missing stream. The mark outlasts the retries of the reply's create. */
+export async function leaveStopMark(weir: Weir, name: string, signal?: AbortSignal): Promise<void> {
   const ttlSeconds = Math.min(MIN_MARK_SECONDS + Math.ceil(weir.connection.retryForMs / 1000), MAX_MARK_SECONDS)
   try {
-    await weir.create(name, { closed: true, ttlSeconds, signal })
+    await weir.create(name, { contentType: STOP_MARK_TYPE, closed: true, ttlSeconds, signal })
   } catch (error) {
     const isRefusal = error instanceof WeirError && (error.type === "storage-full" || !isTransient(error))
     if (!isRefusal) throw error
@@ -23,7 +21,7 @@ export async function stopReply(weir: Weir, name: string, signal?: AbortSignal):
 }
 
 /** Returns whether there was a stream. The close can be repeated only with an incarnation, so a missing stream gets none. */
-async function closeIfExists(weir: Weir, name: string, signal?: AbortSignal): Promise<boolean> {
+export async function closeIfExists(weir: Weir, name: string, signal?: AbortSignal): Promise<boolean> {
   let incarnation: string | undefined
   try {
     incarnation = await incarnationOf(weir.connection, name, signal)
