@@ -14,6 +14,9 @@ const MORE = { type: "text-delta", id: "t", delta: "two" }
 const RELAY = { mode: "relay" }
 const question = { text: "Count" }
 
+const warnings = []
+console.warn = (warning) => warnings.push(warning)
+
 const refuse = () => Promise.reject(new TypeError("connection refused"))
 const hang = () => new Promise(() => {})
 const isLive = (url) => url.includes("live=sse")
@@ -230,6 +233,31 @@ await describe("replies", () => {
     assert.equal(await ended.promise, false)
   })
 
+  test("onEnd gets a reply that fills a quota", async () => {
+    const [name, events] = [newName(), []]
+    const problem = { type: "urn:weir:problem:quota-exceeded" }
+    const overQuota = async () => Response.json(problem, { status: 413, headers: { "content-type": "application/problem+json" } })
+    let isFull = false
+    const client = faulty((_, { method }) => (isFull && method === "POST" ? overQuota() : undefined))
+    function generate() {
+      isFull = true
+      return ReadableStream.from(BEGUN)
+    }
+    function onError({ type }) {
+      events.push(type)
+      // This stands for the writer timeout.
+      return weir.close(name)
+    }
+    await chunksOf(await respond(client, relayed({ name, generate, onError, onEnd: ({ state }) => events.push(state) })))
+    assert.deepEqual(events, ["quota-exceeded", "stopped"])
+  })
+
+  test("a stop without a mode warns a client that relays", async () => {
+    await chunksOf(await respond(weir, relayed()))
+    await stop(weir, null)
+    assert.equal(warnings.filter((warning) => warning.includes("stop needs mode")).length, 1)
+  })
+
   test("an onError that fails changes no reply", async () => {
     const failing = () => new ReadableStream({ pull: refuse })
     for (const onError of [() => assert.fail("this is expected"), refuse]) {
@@ -274,6 +302,15 @@ await describe("replies", () => {
     const unstored = withResolvers()
     await Promise.all(range(30).map(() => respond(client, relayed({ onUnstored: () => unstored.resolve(creates) }))))
     assert.ok((await unstored.promise) < 60)
+  })
+
+  test("a page that leaves before its response stops only an unstored reply", async () => {
+    const [requestSignal, ended] = [AbortSignal.abort(), withResolvers()]
+    const generate = () => assert.fail("started")
+    await respond(faulty(refuse, { retryForMs: 0 }), relayed({ requestSignal, generate, onUnstored() {}, onEnd: ended.resolve }))
+    assert.equal((await ended.promise).state, "stopped")
+    const chunks = await chunksOf(await respond(weir, relayed({ requestSignal })))
+    assert.ok(chunks.some(({ type }) => type === "finish"))
   })
 
   test("a stream that is claimed too late is deleted", async () => {

@@ -269,6 +269,14 @@ class Handlers(ReplyCase):
         self.assertEqual((response.status, self.ended, reply.state), (200, [], "stopped"))
 
     @with_client
+    async def test_stop_without_a_mode_warns_a_client_that_relays(self):
+        await body_of(await self.respond(generate=model))
+        with mock.patch.object(ai._handlers, "warn_once") as warn:
+            await ai.stop(self.weir, None, mode="direct")
+            await ai.stop(self.weir, None)
+        warn.assert_called_once()
+
+    @with_client
     async def test_missing_messages_are_reported(self):
         with self.assertLogs("weir_client", "WARNING"):
             await ai.respond(self.weir, name=self.name, generate=model)
@@ -315,7 +323,7 @@ class Handlers(ReplyCase):
     @with_client
     async def test_resumes_share_their_wait_for_the_end(self):
         await self.weir.create(self.name, messages=START)
-        with mock.patch.object(ai._handlers, "follow_reply", wraps=ai._handlers.follow_reply) as follow:
+        with mock.patch.object(ai._reply, "follow_reply", wraps=ai._reply.follow_reply) as follow:
             for _ in range(3):
                 await ai.resume(self.weir, self.name, on_end=self.ended.append)
             await ai.stop(self.weir, self.name)
@@ -598,3 +606,21 @@ class Outages(ReplyCase):
         async with AsyncWeir(self.enterContext(Gateway(NODES[0], replace)).url, **UNHURRIED) as client:
             await ai.resume(client, self.name, on_end=self.ended.append)
         self.assertEqual((self.ended, weir.head(self.name).closed), ([], False))
+
+    @with_client
+    async def test_on_end_gets_a_reply_that_fills_a_quota(self):
+        def limit(exchange):
+            if generate.called and exchange.command == "POST":
+                exchange.refuse(413, "quota-exceeded")
+
+        async def on_error(error):
+            errors.append(error.type)
+            # This stands for the writer timeout.
+            await self.weir.close(self.name)
+
+        errors = []
+        generate = mock.Mock(side_effect=lambda: model(*START))
+        async with AsyncWeir(self.enterContext(Gateway(NODES[0], limit)).url, **UNHURRIED) as client:
+            await body_of(await self.respond(client, generate=generate, on_error=on_error))
+        self.assertEqual(errors, ["quota-exceeded"])
+        self.assert_ended("stopped", "")

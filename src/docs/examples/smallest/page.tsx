@@ -6,7 +6,7 @@ import { WeirChatTransport } from "weir-client/ai"
 import { chatId, Conversation } from "../view.tsx"
 
 const transport = new WeirChatTransport({ weir: new Weir({ nodes: NODES }) })
-const messages: UIMessage[] = await (await fetch(`/api/chat/${chatId}`)).json()
+const messages: UIMessage[] = await (await fetch(`/api/chat/${chatId}`, { cache: "no-store" })).json()
 
 function Chat() {
   const chat = useChat({ id: chatId, messages, transport, resume: true })

@@ -3,6 +3,7 @@
 import asyncio
 from functools import cache, partial
 from typing import Unpack
+from weakref import WeakSet
 
 from .._client import AsyncWeir
 from .._connection import check_options, log
@@ -12,12 +13,14 @@ from .._tasks import share, start_task, tasks_of
 from ._options import ReplyMode, RespondOptions, ResumeOptions, check_mode
 from ._rebuild import chunks_for_version_6, chunks_of
 from ._relay import Relay
-from ._reply import check_client, follow_reply, is_stop_mark
+from ._reply import check_client, follow_reply, is_stop_mark, until_closed
 from ._response import Response, no_content, ticket
 from ._stop import close_if_exists, leave_stop_mark
 from ._turn import Turn, report_end, start_work
 
 REBUILDS = {6: chunks_for_version_6, 7: chunks_of}
+
+_relaying_clients: WeakSet[AsyncWeir] = WeakSet()
 
 
 async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Response:
@@ -31,7 +34,9 @@ async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Respons
     if not isinstance(options.get("name"), str) or not callable(options.get("generate")):
         raise TypeError("respond needs a name, and as generate a function that returns the chunks")
     if "messages" not in options:
-        warn_of_missing_messages()
+        warn_once("respond has no messages: after an approval or a tool in the page, it begins a second message")
+    if options.get("mode") == "relay":
+        _relaying_clients.add(weir)
     begun = start_task(Turn(weir, options).begin(), weir)
     try:
         # Unlike awaiting the task, this does not pass a cancellation on.
@@ -45,8 +50,8 @@ async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Respons
 
 
 @cache
-def warn_of_missing_messages() -> None:
-    log.warning("respond has no messages: after an approval or a tool in the page, its reply becomes a second message")
+def warn_once(warning: str) -> None:
+    log.warning(warning)
 
 
 async def discard(begun: asyncio.Task[Response]) -> None:
@@ -82,18 +87,16 @@ async def report_when_closed(weir: AsyncWeir, name: str, stream: StreamInfo, opt
     await report_end(weir, name, stream.incarnation, options)
 
 
-async def until_closed(weir: AsyncWeir, name: str) -> None:
-    async for _ in follow_reply(weir, name, "now"):
-        pass
-
-
-async def stop(weir: AsyncWeir, name: str | None, *, mode: ReplyMode = "direct") -> Response:
+async def stop(weir: AsyncWeir, name: str | None, *, mode: ReplyMode | None = None) -> Response:
     """
     Handles `DELETE api/ID/stream`: ends a reply in all tabs, and cancels its model on whichever backend it runs. In relay mode
     that also holds for a reply that has not begun, so that its name starts no model for some minutes.
     """
     check_client(weir)
-    check_mode({"mode": mode})
+    if mode is not None:
+        check_mode({"mode": mode})
+    elif weir in _relaying_clients:
+        warn_once('stop needs mode="relay" too, or it misses a reply that has not begun')
     if not name:
         return no_content()
     existed = await close_if_exists(weir, name)

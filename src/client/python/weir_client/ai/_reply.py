@@ -70,6 +70,11 @@ def follow_reply(weir: AsyncWeir, name: str, offset: str = BEGINNING) -> AsyncGe
     return follow(weir._connection, name, {"offset": offset}, weir._connection.retry_for)
 
 
+async def until_closed(weir: AsyncWeir, name: str) -> None:
+    async for _ in follow_reply(weir, name, "now"):
+        pass
+
+
 def check_client(weir: object) -> None:
     if not isinstance(weir, AsyncWeir):
         raise TypeError(f"weir_client.ai needs an AsyncWeir, not a {type(weir).__name__}")

@@ -17,7 +17,7 @@ from ._memory import MemoryStream
 from ._model import Model, Sink
 from ._options import ReplyOptions, RespondOptions, call, continued, report
 from ._relay import Relay
-from ._reply import follow_reply, read_stored, reply_of
+from ._reply import follow_reply, read_stored, reply_of, until_closed
 from ._response import Response, ticket
 
 
@@ -99,17 +99,21 @@ class Turn:
             if error.type in MISSING or (error.type == "stream-closed" and not error.abandoned):
                 return
             # Unlike a stop, the writer timeout is a fault: the backend was cut off for that long.
-            if not error.abandoned and not await self._close_as_failed(writer):
+            refusal = None if error.abandoned else await self._close_as_failed(writer)
+            if refusal not in (None, "stream-closed", "quota-exceeded"):
                 raise
             await report(error, self._options)
+            if refusal == "quota-exceeded":
+                # A bare close would fit, but would pass the reply off as stopped.
+                await until_closed(self._weir, self._name)
 
-    async def _close_as_failed(self, writer: AsyncWriter) -> bool:
-        """Returns whether the stream is closed. If it is not, pages wait for the writer timeout."""
+    async def _close_as_failed(self, writer: AsyncWriter) -> str | None:
+        """Returns the type of a refusal. If the stream stays open, pages wait for the writer timeout."""
         try:
             await self._weir.append(self._name, [FAILURE], incarnation=writer.position.incarnation, close=True)
         except WeirError as refusal:
-            return refusal.type == "stream-closed"
-        return True
+            return refusal.type
+        return None
 
 
 def start_work(weir: AsyncWeir, work: Callable[[], Awaitable[None]], options: ReplyOptions) -> asyncio.Task[None]:

@@ -38,9 +38,13 @@ export class MemoryStream implements Sink {
     return { messages: this.#messages.slice(from).map((text) => JSON.parse(text)), closed: this.#isClosed, abandoned: false }
   }
 
-  /** A follower that leaves stops the reply, which no other request could reach. */
-  async *follow(signal: AbortSignal): AsyncGenerator<ReplyBatch> {
+  /** A page that leaves stops the reply, which no other request could reach. */
+  stopOnAbort(signal: AbortSignal | undefined): void {
     onAbort(signal, () => this.#isClosed || this.#stopped.abort(closedError(this.#name, false)))
+  }
+
+  async *follow(signal: AbortSignal): AsyncGenerator<ReplyBatch> {
+    this.stopOnAbort(signal)
     for (let count = 0; ; ) {
       const changed = new Promise<void>((resolve) => (this.#wakeFollower = resolve))
       const batch = this.read(count)

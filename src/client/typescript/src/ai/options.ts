@@ -23,6 +23,8 @@ export interface RespondOptions<Message extends UIMessage = UIMessage> {
    * cannot be resumed, and stops when its page leaves. If this throws, so does `respond`.
    */
   onUnstored?: (error: WeirError) => unknown
+  /** The request's `signal`. It stops only an unstored reply, whose page may leave before there is a response to cancel. */
+  requestSignal?: AbortSignal
   /** Gets the reply as it was stored, once it has ended. */
   onEnd?: (reply: Reply<Message>) => unknown
   /** Gets the errors that occur after the response, also a `stream-closed` that is `abandoned`. By default they are logged. */

@@ -14,6 +14,7 @@ import { FAILURE, followReply, isStopMark, readStored, replyOf, type Claim, type
 import { acceptsApprovalResponses, replacesOnResume } from "./sdk.ts"
 import { stateOf } from "./state.ts"
 import { closeIfExists, leaveStopMark } from "./stop.ts"
+import { warnOnce } from "./warn.ts"
 
 const LINK_SECONDS = 3600
 
@@ -23,6 +24,7 @@ export async function respond<Message extends UIMessage = UIMessage>(
   options: RespondOptions<Message>,
 ): Promise<Response> {
   checkMode(options.mode)
+  stateOf(weir).hasRelayed ||= options.mode === "relay"
   let writer: ReplyWriter | undefined
   try {
     writer = await (options.onUnstored ? claimQuickly(weir, options) : claim(weir, options))
@@ -65,9 +67,11 @@ async function respondUnstored<Message extends UIMessage>(options: RespondOption
   const { name, messages } = options
   const onError = reporter(options)
   const stream = new MemoryStream(name, { type: "start", continues: continued(messages) })
-  const chunks = await begin(stream, options)
+  stream.stopOnAbort(options.requestSignal)
+  const chunks = stream.signal.aborted ? undefined : await begin(stream, options)
   const finish = async () => {
     if (chunks) await copy(chunks, stream, options).finally(() => stream.close())
+    else stream.close()
     await options.onEnd?.(await replyOf(name, stream.read()))
   }
   const work = finish().catch(onError)
@@ -101,6 +105,7 @@ export async function resume<Message extends UIMessage = UIMessage>(
 /** Handles `DELETE api/ID/stream`: ends a reply in all tabs, and aborts its model on whichever backend it runs. */
 export async function stop(weir: Weir, name: string | null | undefined, { mode, signal }: StopOptions = {}): Promise<Response> {
   checkMode(mode)
+  if (!mode && stateOf(weir).hasRelayed) warnOnce('stop needs mode: "relay" too, or it misses a reply that has not begun.')
   if (!name) return noContent()
   const existed = await closeIfExists(weir, name, signal)
   // A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.
@@ -122,11 +127,17 @@ async function close(weir: Weir, name: string, writer: ReplyWriter, onError: (er
     await writer.close()
   } catch (error) {
     if (isMissing(error) || hasType(error, "stream-closed")) return
-    // Pages would otherwise wait for the writer timeout. If this fails too, they do.
-    await weir.append(name, [FAILURE], { incarnation: writer.position.incarnation, close: true }).catch((refusal) => {
-      if (!hasType(refusal, "stream-closed")) throw error
-    })
+    let isOverQuota = false
+    try {
+      // Pages would otherwise wait for the writer timeout. If this fails too, they do.
+      await weir.append(name, [FAILURE], { incarnation: writer.position.incarnation, close: true })
+    } catch (refusal) {
+      isOverQuota = hasType(refusal, "quota-exceeded")
+      if (!isOverQuota && !hasType(refusal, "stream-closed")) throw error
+    }
     onError(error)
+    // A bare close would fit, but would pass the reply off as stopped.
+    if (isOverQuota) await untilClosed(weir, name)
   }
 }
 

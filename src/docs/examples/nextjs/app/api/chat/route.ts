@@ -22,5 +22,6 @@ export async function POST(request: Request): Promise<Response> {
     console.warn(String(error))
     database.markUnstored(name)
   }
-  return respond(weir, { mode: "relay", name, messages, generate, onEnd, onUnstored, waitUntil: after })
+  const requestSignal = request.signal
+  return respond(weir, { mode: "relay", name, messages, generate, onEnd, onUnstored, requestSignal, waitUntil: after })
 }
