@@ -19,7 +19,7 @@ from weir_client import AsyncWeir, ai
 
 logger = logging.getLogger(__name__)
 weir = AsyncWeir(
-    os.environ.get("WEIR_URLS", "http://127.0.0.1:4437").split(","),
+    os.environ.get("NODE_URLS", "http://127.0.0.1:4437").split(","),
     token=os.environ.get("WEIR_TOKEN"),
     ssl_context=ssl.create_default_context(cafile=os.environ.get("WEIR_CA")),
 )
