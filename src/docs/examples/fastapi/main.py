@@ -5,6 +5,7 @@ import os
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from uuid import uuid4
 
 import database
@@ -38,6 +39,10 @@ app = FastAPI(lifespan=lifespan, openapi_url=None)
 app.include_router(pages.router)
 
 
+def save(name: str, reply: ai.Reply) -> None:
+    database.save_reply(name, reply.message)
+
+
 @app.post("/api/chat")
 async def ask(body: SubmitMessage, tasks: BackgroundTasks) -> Response:
     if not body.messages or body.messages[-1].role != "user":
@@ -56,7 +61,7 @@ async def ask(body: SubmitMessage, tasks: BackgroundTasks) -> Response:
         name=name,
         messages=body.messages,
         generate=VercelAIAdapter(agent, body, sdk_version=7).run_stream,
-        on_end=lambda reply: database.save_reply(name, reply.message),
+        on_end=partial(save, name),
         on_unstored=on_unstored,
     )
     return StreamingResponse(response.body, response.status, response.headers)
@@ -68,7 +73,7 @@ async def resume(chat: str) -> Response:
     if not name:
         return Response(status_code=204)
     response = await ai.resume(
-        weir, name, mode="relay", sdk_version=7, on_end=lambda reply: database.save_reply(name, reply.message)
+        weir, name, mode="relay", sdk_version=7, on_end=partial(save, name)
     )
     return StreamingResponse(response.body, response.status, response.headers)
 
@@ -88,5 +93,4 @@ async def recover_replies(chat: str) -> None:
     """Ends and saves the replies that a new question has left behind, such as that of a killed backend."""
     for name in database.unsaved_reply_names(chat):
         await ai.stop(weir, name, mode="relay")
-        if reply := await ai.read_reply(weir, name):
-            database.save_reply(name, reply.message)
+        await ai.resume(weir, name, on_end=partial(save, name))

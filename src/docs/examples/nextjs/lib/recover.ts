@@ -1,4 +1,4 @@
-import { readReply, stop } from "weir-client/ai"
+import { resume, stop } from "weir-client/ai"
 import * as database from "./database"
 import { weir } from "./weir"
 
@@ -6,7 +6,6 @@ import { weir } from "./weir"
 export async function recoverReplies(chat: string): Promise<void> {
   for (const name of database.unsavedReplyNames(chat)) {
     await stop(weir, name, { mode: "relay" })
-    const reply = await readReply(weir, name)
-    if (reply) database.saveReply(name, reply.message)
+    await resume(weir, name, { onEnd: ({ message }) => database.saveReply(name, message) })
   }
 }
