@@ -72,9 +72,7 @@ async def resume(chat: str) -> Response:
     name = database.last_reply_name(chat)
     if not name:
         return Response(status_code=204)
-    response = await ai.resume(
-        weir, name, mode="relay", sdk_version=7, on_end=partial(save, name)
-    )
+    response = await ai.resume(weir, name, mode="relay", sdk_version=7, on_end=partial(save, name))
     return StreamingResponse(response.body, response.status, response.headers)
 
 
