@@ -59,7 +59,8 @@ def typescript(home: Path, items: Mapping[str, str]) -> Parts:
 
 def python(home: Path, items: Mapping[str, str]) -> Parts:
     lines = ["from typing import Literal, TypedDict", f"__all__ = {list(items)}", *items.values()]
-    (home / "weir_client.py").write_text("\n".join(lines))
+    (home / "weir_client").mkdir()
+    (home / "weir_client/__init__.py").write_text("\n".join(lines))
     sys.modules.pop("weir_client", None)
     return clients.python(home)
 
