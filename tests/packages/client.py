@@ -200,9 +200,16 @@ def tokens():
 def breaks():
     with weir:
         next(tokens())
+def exit_while_loop_closes():
+    import asyncio, atexit, time
+    closing = threading.Event()
+    scope = {"closing": closing, "sleep": time.sleep, "close": asyncio.SelectorEventLoop.close}
+    # With globals of its own, so that it does not keep the program's file alive.
+    asyncio.SelectorEventLoop.close = eval("lambda loop: (closing.set(), sleep(0.5), close(loop))", scope)
+    atexit.register(closing.wait)
 weir = connect()
 """
-        for run in ["job()", "in_child(job)", "exits()", "breaks()"]:
+        for run in ["job()", "in_child(job)", "exits()", "breaks()", "exit_while_loop_closes(); breaks()"]:
             with self.subTest(run), tempfile.NamedTemporaryFile("r") as file:
                 ended = run_program(new_name(), f"{code}own = open({file.name!r}, 'w'); own.write('kept'); {run}")
                 self.assertEqual((ended.returncode, "closed" in ended.stderr, file.read()), (1, True, "kept"))

@@ -5,6 +5,7 @@ import atexit
 import contextlib
 import os
 import sys
+import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import CancelledError
 from typing import TypeVar
@@ -18,6 +19,9 @@ PACED_REQUESTS = 4
 PACE_SECONDS = 0.01
 
 _runners: dict[asyncio.AbstractEventLoop, "Runner"] = {}
+# It also has those whose threads are about to end. Python's exit would freeze such a thread, and never free what that refers
+# to. Through an error's traceback, this may include the application's unflushed files.
+_stopped_at_exit: set[weakref.ref["Runner"]] = set()
 # The runner that all instances of `AsyncWeir` share, by process id.
 _shared: dict[int, "Runner"] = {}
 
@@ -68,9 +72,10 @@ async def paced() -> AsyncIterator[None]:
 @atexit.register
 def _stop_runners() -> None:
     """A daemon thread or a suspended generator may never leave its `with` block. The runner's thread prints a loss."""
-    for runner in list(_runners.values()):
+    for reference in _stopped_at_exit.copy():
+        runner = reference()
         # The shared runner has nothing to finish, and a later exit handler may need it.
-        if runner not in _shared.values():
+        if runner and runner not in _shared.values():
             runner.stop()
 
 
@@ -87,6 +92,7 @@ class Runner:
         self._stop = asyncio.Event()
         self.loop, self._join = self.threads.start(self._run_loop)
         _runners[self.loop] = self
+        _stopped_at_exit.add(weakref.ref(self, _stopped_at_exit.discard))
 
     def is_running(self) -> bool:
         # The thread neither survives a fork, nor runs while the interpreter is finalized.
