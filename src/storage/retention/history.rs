@@ -162,7 +162,8 @@ impl History {
     }
 
     fn add_mark(&mut self, mark: (u64, u64), now: u64) {
-        let (count, last) = (1..).zip(unpack(&self.marks)).last().unwrap_or_default();
+        let numbered = (1..).zip(unpack(&self.marks));
+        let (count, last) = numbered.last().unwrap_or_default();
         if count < MAX_MARKS {
             self.marks = push(&self.marks, last, mark);
             return;
@@ -242,7 +243,8 @@ fn pack(pairs: impl Iterator<Item = (u64, u64)>) -> Bytes {
 
 /// Adds a pair to packed ones that end with `last`.
 fn push(packed: &[u8], last: (u64, u64), pair: (u64, u64)) -> Bytes {
-    let (first, second) = (pair.0 - last.0, pair.1 - last.1);
+    let first = pair.0 - last.0;
+    let second = pair.1 - last.1;
     let mut longer = Vec::with_capacity(packed.len() + encoded_len_varint(first) + encoded_len_varint(second));
     longer.extend_from_slice(packed);
     encode_varint(first, &mut longer);
