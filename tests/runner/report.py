@@ -15,6 +15,8 @@ SLOWEST = 15
 # The summary repeats so much of each failure, as a long log may be shown without its middle.
 EXCERPT_LINES = 12
 EXCERPT_COLUMNS = 240
+# Those of Node.js and Python come first, as the panic of the test that runs them says less.
+FAILURE_MARKS = ("✖ failing tests", "\nFAIL: ", "\nERROR: ", "panicked at")
 
 
 def times(results: Iterable[Result], name: str) -> str:
@@ -23,9 +25,10 @@ def times(results: Iterable[Result], name: str) -> str:
 
 
 def excerpt(output: str) -> list[str]:
-    """The lines from the first panic on."""
-    lines = output[max(output.find("panicked at"), 0) :].splitlines()
-    return [line[:EXCERPT_COLUMNS] for line in lines if line.strip() and "✔" not in line][:EXCERPT_LINES]
+    """The lines with which the report of a failure begins."""
+    start = next((output.index(mark) for mark in FAILURE_MARKS if mark in output), 0)
+    lines = output[start:].splitlines()
+    return [line[:EXCERPT_COLUMNS] for line in lines if line.strip()][:EXCERPT_LINES]
 
 
 class Report:
