@@ -11,6 +11,7 @@ use super::failure::maybe_offset;
 use super::fork::{
     fork_from_pb, fork_to_pb, reference_from_pb, reference_to_pb, resolved_origin_from_pb, retain_from_pb, retain_to_pb,
 };
+use super::import::{import_from_pb, import_to_pb};
 use super::read::{incarnation_from_pb, incarnation_to_pb};
 use super::{
     Malformed, content_type, lifetime_from_pb, lifetime_to_pb, name, offset, payload_from_pb, payload_to_pb,
@@ -74,6 +75,11 @@ fn op_to_pb(op: &ExtendedOp) -> Option<PbOp> {
             reference: Some(reference_to_pb(reference)),
             detaches: true,
             ..pb::Relink::default()
+        })),
+        ExtendedOp::Import(name, part) => Some(PbOp::Import(Box::new(import_to_pb(name, part)))),
+        ExtendedOp::CancelImport(name, id) => Some(PbOp::CancelImport(pb::CancelImport {
+            name: name.to_string(),
+            id: id.to_string(),
         })),
         // The crates are released together. A leader refuses a proposal without an operation.
         _ => None,
@@ -244,6 +250,8 @@ fn op_from_pb(op: PbOp) -> Result<ExtendedOp, Malformed> {
             fork.must_be_known = relink.must_be_known;
             return Ok(ExtendedOp::Attach(Box::new(fork)));
         }
+        PbOp::Import(import) => return import_from_pb(*import),
+        PbOp::CancelImport(cancel) => return Ok(ExtendedOp::CancelImport(name(&cancel.name)?, cancel.id.into())),
         PbOp::Release(release) => Op::Release(reference_from_pb(release.reference)?),
         PbOp::Acknowledge(acknowledge) => Op::Acknowledge {
             fork_id: acknowledge.fork_id,

@@ -42,12 +42,13 @@ fn with_numbers(code: u32, a: u64, b: u64) -> pb::Failure {
 ///
 /// Outcomes of proposals are replicated state. A decoded outcome must be encoded as before, or a replica that was restarted
 /// or got a snapshot would differ from the others.
-const UNAVAILABLE: [&str; 5] = [
+const UNAVAILABLE: [&str; 6] = [
     "the node that serves this stream cannot take requests now",
     weir_storage::LATE_FORK,
     weir_storage::UNSETTLED_END,
     weir_storage::split::TEXTS[0],
     weir_storage::split::TEXTS[1],
+    weir_storage::BEING_IMPORTED,
 ];
 
 fn unavailable(why: &str) -> &'static str {
@@ -97,7 +98,15 @@ pub(crate) fn fault_from_pb(failure: &pb::Failure) -> Result<Fault, Malformed> {
 }
 
 /// The settings that a mismatch can name. The text is part of the response, so it must be one of these.
-const MISMATCHES: [&str; 5] = ["content type", "lifetime", "closed state", "fork origin", "retention"];
+const MISMATCHES: [&str; 7] = [
+    "content type",
+    "lifetime",
+    "closed state",
+    "fork origin",
+    "retention",
+    "writer timeout",
+    "unfinished import",
+];
 
 impl Failure for CreateError {
     fn to_pb(&self) -> pb::Failure {
@@ -282,7 +291,15 @@ mod tests {
             let again = fault_to_pb(&fault_from_pb(&first).unwrap());
             assert_eq!(again, first, "{why:?}");
         }
-        for what in ["content type", "lifetime", "closed state", "fork origin", "another"] {
+        for what in [
+            "content type",
+            "lifetime",
+            "closed state",
+            "fork origin",
+            "writer timeout",
+            "unfinished import",
+            "another",
+        ] {
             let first = CreateError::ConfigMismatch(what).to_pb();
             let decoded = CreateError::from_pb(&first).unwrap();
             assert!(what == "another" || decoded.to_pb() == first, "{what:?}");

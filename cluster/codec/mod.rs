@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `command`, `outcome` | proposals in the log, and their outcomes |
+//! | `import` | the parts of an import |
 //! | `read` | reads between nodes |
 //! | `fork` | messages between groups about forks |
 //! | `failure` | errors, as numbers that never change |
@@ -12,6 +13,7 @@
 mod command;
 mod failure;
 mod fork;
+mod import;
 mod outcome;
 mod read;
 

@@ -197,7 +197,7 @@ fn needs_room(proposal: &pb::Proposal) -> bool {
     use weir_proto::entry::proposal::Op;
     match &proposal.op {
         Some(Op::Conditional(conditional)) => conditional.write.as_deref().is_some_and(needs_room),
-        Some(Op::Create(_) | Op::Retain(_)) => true,
+        Some(Op::Create(_) | Op::Retain(_) | Op::Import(_)) => true,
         // A keep-alive is a renewal, and a close is all that a writer can still do.
         Some(Op::Append(append)) => append.payload.as_ref().is_some_and(|payload| !payload.data.is_empty()),
         Some(Op::Subscription(command)) => !weir_subscription::Command::is_essential(command),
@@ -215,7 +215,8 @@ fn needs_room(proposal: &pb::Proposal) -> bool {
             | Op::Bucket(_)
             | Op::Split(_)
             | Op::Install(_)
-            | Op::Relink(_),
+            | Op::Relink(_)
+            | Op::CancelImport(_),
         )
         | None => false,
     }
@@ -226,6 +227,7 @@ pub(super) fn encoded_bytes(op: &ExtendedOp) -> u64 {
     match op {
         ExtendedOp::Install(policies, _) => policies.encoded_len() as u64,
         ExtendedOp::Bucket(update) => update.encoded_len() as u64,
+        ExtendedOp::Import(_, part) => payload_bytes(&part.payload),
         op => op.write().map_or(0, basic_bytes),
     }
 }

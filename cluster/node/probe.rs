@@ -236,7 +236,7 @@ fn decode_proposals(command: Bytes, outcomes: Vec<Option<Outcome>>) -> io::Resul
         let op = match op {
             weir_storage::ExtendedOp::WriterTimeout(_, create) => create.write().cloned(),
             weir_storage::ExtendedOp::Snapshot(_, op) => Some(*op),
-            // The other later operations change no stream.
+            // The other later operations change no producer's state.
             op => op.into_basic(),
         };
         if let Some(op) = op {

@@ -84,16 +84,35 @@ impl Router {
         let slot = slot::of_name(name.as_str());
         async move {
             supported.map_err(WriteError::Unmet)?;
-            match self.propose_to(slot, &op).await.map_err(E::from)? {
-                Outcome::If(Ok(written)) => Ok(Written {
-                    result: unpack(*written.result)?,
-                    incarnation: written.incarnation,
-                }),
-                Outcome::If(Err(Unmet::Unsupported)) => Err(E::from(SWITCHING).into()),
-                Outcome::If(Err(unmet)) => Err(WriteError::Unmet(unmet)),
-                outcome => Ok(Written::unidentified(unpack(outcome)?)),
-            }
+            written(self.propose_to(slot, &op).await, unpack)
         }
+    }
+
+    /// Proposes a step of an import.
+    pub(crate) async fn import<T>(
+        &self,
+        name: &StreamName,
+        op: ExtendedOp,
+        unpack: fn(Outcome) -> Result<T, CreateError>,
+    ) -> WriteResult<T, CreateError> {
+        self.context().require(Feature::Imports).map_err(CreateError::from)?;
+        let slot = slot::of_name(name.as_str());
+        written(self.propose_to(slot, &op).await, unpack)
+    }
+}
+
+fn written<T, E: From<Fault>>(
+    outcome: Result<Outcome, Fault>,
+    unpack: fn(Outcome) -> Result<T, E>,
+) -> WriteResult<T, E> {
+    match outcome.map_err(E::from)? {
+        Outcome::If(Ok(written)) => Ok(Written {
+            result: unpack(*written.result)?,
+            incarnation: written.incarnation,
+        }),
+        Outcome::If(Err(Unmet::Unsupported)) => Err(E::from(SWITCHING).into()),
+        Outcome::If(Err(unmet)) => Err(WriteError::Unmet(unmet)),
+        outcome => Ok(Written::unidentified(unpack(outcome)?)),
     }
 }
 

@@ -11,6 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::Either;
 use tokio::sync::watch;
 use weir_meta::{EPOCH_OF_COPY, MetaCommand, MetaState};
+use weir_protocol::import::{Imported, Part};
 use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
@@ -118,6 +119,18 @@ impl StreamService for EpochStreams {
         let options = self.with_stored_incarnation(options);
         let result = self.streams.trim(name, before, options).await;
         self.with_public_incarnation(result)
+    }
+
+    async fn import(&self, name: &StreamName, mut part: Part) -> WriteResult<Imported, CreateError> {
+        self.require_serving().map_err(refused)?;
+        part.incarnation = part.incarnation.map(|incarnation| self.stored_incarnation(incarnation));
+        let result = self.streams.import(name, part).await;
+        self.with_public_incarnation(result)
+    }
+
+    async fn cancel_import(&self, name: &StreamName, id: &str) -> Result<(), CreateError> {
+        self.require_serving()?;
+        self.streams.cancel_import(name, id).await
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {

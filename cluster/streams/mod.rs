@@ -25,6 +25,7 @@ use futures_util::future::Either;
 use prost::Message as _;
 use weir_consensus::peer::{MemoryPermit, Status};
 use weir_proto::entry as pb;
+use weir_protocol::import::{Imported, Part};
 use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::usage::PrefixUsage;
 use weir_protocol::{
@@ -32,8 +33,8 @@ use weir_protocol::{
     HeadError, Incarnation, ListError, ListFilter, ListPage, ListRequest, Offset, Precondition, Read, ReadError,
     ReadFrom, ReadResult, StreamMetadata, StreamName, TailWatch, TrimError, WriteResult,
 };
-use weir_storage::Op;
 use weir_storage::tier::{BoundaryQuery, LocalBoundary};
+use weir_storage::{ExtendedOp, Op, Outcome};
 
 use self::quota::Adds;
 use self::quota::Quotas;
@@ -195,6 +196,22 @@ impl StreamService for ClusterStreams {
 
     async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
         trim::trim(self, name, before, options.precondition).await
+    }
+
+    async fn import(&self, name: &StreamName, part: Part) -> WriteResult<Imported, CreateError> {
+        let may_create = part.incarnation.is_none() && part.offset == part.start;
+        if may_create || !part.payload.is_empty() {
+            let adds = if may_create { Adds::Stream } else { Adds::Bytes };
+            self.quotas.admit(name, adds).await.map_err(CreateError::from)?;
+        }
+        let op = ExtendedOp::Import(name.clone(), Box::new(part));
+        self.router.import(name, op, Outcome::into_imported).await
+    }
+
+    async fn cancel_import(&self, name: &StreamName, id: &str) -> Result<(), CreateError> {
+        let op = ExtendedOp::CancelImport(name.clone(), id.into());
+        let cancelled = self.router.import(name, op, Outcome::into_cancelled).await;
+        cancelled.map(drop).map_err(write::unconditional)
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {

@@ -53,7 +53,7 @@ pub struct Proposal {
     pub writer_timeout: ::core::option::Option<u64>,
     #[prost(
         oneof = "proposal::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
     )]
     pub op: ::core::option::Option<proposal::Op>,
 }
@@ -107,7 +107,50 @@ pub mod proposal {
         /// From cluster version 7 on.
         #[prost(message, tag = "27")]
         Relink(super::Relink),
+        /// From cluster version 8 on.
+        #[prost(message, tag = "28")]
+        Import(::prost::alloc::boxed::Box<super::Import>),
+        #[prost(message, tag = "29")]
+        CancelImport(super::CancelImport),
     }
+}
+/// A part of an import.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Import {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Where the import begins, and a new stream's limits.
+    #[prost(message, optional, tag = "3")]
+    pub window: ::core::option::Option<Window>,
+    /// Present if it completes an existing stream.
+    #[prost(message, optional, tag = "4")]
+    pub incarnation: ::core::option::Option<Incarnation>,
+    #[prost(string, tag = "5")]
+    pub content_type: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "6")]
+    pub lifetime: ::core::option::Option<Lifetime>,
+    #[prost(uint64, optional, tag = "7")]
+    pub writer_timeout: ::core::option::Option<u64>,
+    /// Where this part begins.
+    #[prost(uint64, tag = "8")]
+    pub offset: u64,
+    #[prost(message, optional, tag = "9")]
+    pub payload: ::core::option::Option<Payload>,
+    #[prost(bool, tag = "10")]
+    pub is_snapshot: bool,
+    #[prost(bool, tag = "11")]
+    pub is_last: bool,
+    #[prost(bool, tag = "12")]
+    pub close: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelImport {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
 }
 /// Joins a fork and its source again after a recovery, or parts them.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

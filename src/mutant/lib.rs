@@ -95,10 +95,12 @@ pub enum Mutant {
     IgnoreProgress,
     /// A node sends heartbeats to live readers without confirming that they have missed nothing.
     HeartbeatWithoutConfirming,
+    /// Each part of an import becomes visible as soon as it is stored.
+    PublishEachPart,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 34] = [
+pub const MUTANTS: [(Mutant, &str); 35] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -133,6 +135,7 @@ pub const MUTANTS: [(Mutant, &str); 34] = [
     (Mutant::SkipRangeInPoint, "skip-range-in-point"),
     (Mutant::IgnoreProgress, "ignore-progress"),
     (Mutant::HeartbeatWithoutConfirming, "heartbeat-without-confirming"),
+    (Mutant::PublishEachPart, "publish-each-part"),
 ];
 
 impl Mutant {

@@ -150,6 +150,8 @@ features! {
         Cordons = "cordon and uncordon need",
         /// The meta group records an operator's transfers of leadership, so that the balancer does not revert them.
         PinnedLeaders,
+        /// Writes that arrive in parts, and become visible all at once.
+        Imports = "imports need",
     }
 }
 

@@ -62,3 +62,11 @@ pub const WEIR_CONTENT_TYPE: &str = "weir-content-type";
 pub const WEIR_RETAIN_BYTES: &str = "weir-retain-bytes";
 /// Weir's own: retention by age.
 pub const WEIR_RETAIN_SECONDS: &str = "weir-retain-seconds";
+/// Weir's own: names the source of an import's bytes.
+pub const WEIR_IMPORT_ID: &str = "weir-import-id";
+/// Weir's own: the offset at which an import begins.
+pub const WEIR_IMPORT_START: &str = "weir-import-start";
+/// Weir's own: the offset at which a part of an import begins.
+pub const WEIR_IMPORT_OFFSET: &str = "weir-import-offset";
+/// Weir's own: `true` on the part that finishes an import.
+pub const WEIR_IMPORT_LAST: &str = "weir-import-last";

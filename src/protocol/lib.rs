@@ -7,6 +7,7 @@
 //! | `operation`, `error` | its requests, results and errors |
 //! | `feature` | the cluster version that each feature needs |
 //! | `precondition` | conditional writes |
+//! | `import` | writes that arrive in parts, and become visible all at once |
 //! | `retention` | the readable part of a trimmed stream, and its limits |
 //! | `described` | a result with the stream's window and snapshot |
 //! | `usage` | what the streams below a prefix store |
@@ -44,6 +45,7 @@ pub mod error;
 pub mod etag;
 pub mod feature;
 pub mod headers;
+pub mod import;
 pub mod input;
 pub mod json;
 pub mod lengths;

@@ -5,6 +5,7 @@ use std::pin::Pin;
 
 use async_trait::async_trait;
 
+use crate::import::{self, Imported, Part};
 use crate::usage::PrefixUsage;
 use crate::{
     Append, AppendError, Appended, Consistency, Create, CreateError, Created, DeleteError, Described, Fault, HeadError,
@@ -70,6 +71,20 @@ pub trait StreamService: Send + Sync + 'static {
         before: ReadFrom,
         options: WriteOptions,
     ) -> impl Future<Output = WriteResult<Offset, TrimError>> + Send;
+
+    /// See [`Streams::import`].
+    fn import(
+        &self,
+        _name: &StreamName,
+        _part: Part,
+    ) -> impl Future<Output = WriteResult<Imported, CreateError>> + Send {
+        std::future::ready(Err(CreateError::Fault(import::UNSUPPORTED).into()))
+    }
+
+    /// See [`Streams::cancel_import`].
+    fn cancel_import(&self, _name: &StreamName, _id: &str) -> impl Future<Output = Result<(), CreateError>> + Send {
+        std::future::ready(Err(import::UNSUPPORTED.into()))
+    }
 
     /// See [`Streams::head_described`].
     fn head(
@@ -190,6 +205,14 @@ impl<S: StreamService> Streams for S {
         precondition: Precondition,
     ) -> WriteResult<Offset, TrimError> {
         StreamService::trim(self, name, before, precondition.into()).await
+    }
+
+    async fn import(&self, name: &StreamName, part: Part) -> WriteResult<Imported, CreateError> {
+        StreamService::import(self, name, part).await
+    }
+
+    async fn cancel_import(&self, name: &StreamName, id: &str) -> Result<(), CreateError> {
+        StreamService::cancel_import(self, name, id).await
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<StreamMetadata, HeadError> {

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use crate::described::Described;
 use crate::error::{AppendError, CreateError, DeleteError, Fault, HeadError, ListError, ReadError, TrimError};
 use crate::etag::Incarnation;
+use crate::import::{self, Imported, Part};
 use crate::list_filter::ListFilter;
 use crate::name::StreamName;
 use crate::offset::{Offset, ReadFrom};
@@ -102,6 +103,17 @@ pub trait Streams: Send + Sync + 'static {
         _precondition: Precondition,
     ) -> WriteResult<Offset, TrimError> {
         Err(TrimError::Fault(NO_RETENTION).into())
+    }
+
+    /// Adds a part to an import. Nobody sees any part before the last, and no other write comes between them. Unsupported by
+    /// default.
+    async fn import(&self, _name: &StreamName, _part: Part) -> WriteResult<Imported, CreateError> {
+        Err(CreateError::Fault(import::UNSUPPORTED).into())
+    }
+
+    /// Discards the unfinished import with this id, if there is one. Unsupported by default.
+    async fn cancel_import(&self, _name: &StreamName, _id: &str) -> Result<(), CreateError> {
+        Err(import::UNSUPPORTED.into())
     }
 
     /// Returns a stream's metadata. Does not renew its TTL.

@@ -38,6 +38,10 @@ pub enum ExtendedOp {
     Detach(Box<crate::Reference>),
     /// A create whose stream closes itself after so many seconds without an append. The outcome is the operation's.
     WriterTimeout(u64, Box<ExtendedOp>),
+    /// Adds a part to an import. See [`crate::Outcome::into_imported`].
+    Import(weir_protocol::StreamName, Box<weir_protocol::import::Part>),
+    /// Discards the import with this id. See [`crate::Outcome::into_cancelled`].
+    CancelImport(weir_protocol::StreamName, Box<str>),
 }
 
 impl ExtendedOp {
@@ -54,6 +58,8 @@ impl ExtendedOp {
             | Self::Install(..)
             | Self::Attach(_)
             | Self::Detach(_)
+            | Self::Import(..)
+            | Self::CancelImport(..)
             | Self::WriterTimeout(..) => None,
         }
     }
@@ -70,7 +76,9 @@ impl ExtendedOp {
             | Self::Split(_)
             | Self::Install(..)
             | Self::Attach(_)
-            | Self::Detach(_) => None,
+            | Self::Detach(_)
+            | Self::Import(..)
+            | Self::CancelImport(..) => None,
         }
     }
 }

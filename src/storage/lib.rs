@@ -7,6 +7,7 @@
 //! | `provided`, `deprecated` | bodies of the contract's provided methods; forwards for released methods that have moved |
 //! | `command` | commands, batches and their outcomes |
 //! | `extended` | commands and batches from version 6 of the rules on, in types that can grow |
+//! | `import_outcome` | the results of imports, in the released type of outcomes |
 //! | `error` | errors of a backend |
 //! | `damage` | reports of damage, and the scrub that looks for it |
 //! | `disk_usage` | the disk space that a store takes and returns |
@@ -55,6 +56,7 @@ mod erasure;
 mod error;
 mod extended;
 mod file;
+mod import_outcome;
 mod limits;
 mod memory;
 mod memtable_budget;
@@ -85,7 +87,7 @@ pub use erasure::{Dropped, Erasure};
 pub use error::StorageError;
 pub use extended::{ExtendedBatch, ExtendedOp};
 pub use file::{FileOptions, FileStorage};
-pub use limits::{LATE_FORK, MAX_FORK_DEPTH, UNSETTLED_END};
+pub use limits::{BEING_IMPORTED, LATE_FORK, MAX_FORK_DEPTH, UNSETTLED_END};
 pub use memory::MemoryStorage;
 pub use memtable_budget::MemtableBudget;
 pub use moment::Moment;

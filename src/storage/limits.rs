@@ -16,6 +16,13 @@ pub(crate) const MAX_PART_BYTES: u64 = 1 << 20;
 /// Error text for a fork that is created after its source's retention ran out ([`crate::RETAINED_FOR_MS`]).
 pub const LATE_FORK: &str = "the fork's source was kept for it for too long";
 
+/// Error text for a write that would come between the parts of an import.
+pub const BEING_IMPORTED: &str =
+    "the stream is being restored or copied; if that was interrupted, repeating it lets writes continue";
+
+/// An import is discarded this long after its last part. That outlasts a failover, and leaves time to repeat a killed command.
+pub(crate) const IMPORT_IDLE_SECONDS: u64 = 300;
+
 /// Error text for a create whose name belongs to a stream that may not have expired: a clock may be wrong.
 pub const UNSETTLED_END: &str =
     "whether the stream of this name has expired is not certain yet: the clock may be wrong";

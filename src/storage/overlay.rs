@@ -141,6 +141,14 @@ impl<'a, R: Rows> Overlay<'a, R> {
         }
     }
 
+    /// Stores a record, and moves its entry in the expiry index to its next deadline.
+    pub(crate) fn put_with_deadline(&mut self, name: &StreamName, mut record: StreamRecord, at: Moment) {
+        let deadline = record.deadline(self.rules, at);
+        self.set_deadline(name, record.indexed_deadline, deadline);
+        record.indexed_deadline = deadline;
+        self.put_stream(name, record);
+    }
+
     /// Removes a stream: its record, its entry in the expiry index, its rows and producers.
     pub(crate) fn remove_stream(&mut self, name: &StreamName, record: &StreamRecord) {
         self.set_deadline(name, record.indexed_deadline, None);

@@ -28,7 +28,7 @@ pub(crate) fn deleted(outcome: Result<Outcome, StorageError>) -> Result<(), Dele
     }
 }
 
-fn unexpected(outcome: Result<Outcome, StorageError>) -> Fault {
+pub(crate) fn unexpected(outcome: Result<Outcome, StorageError>) -> Fault {
     match outcome {
         Ok(outcome) => Fault::Storage(format!("unexpected outcome of a command: {outcome:?}")),
         Err(error) => error.into(),

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use weir_mutant::Mutant;
 use weir_protocol::{ContentType, Described, Feature, Incarnation, Lifetime, Offset, StreamName, Timestamp};
 
 use crate::error::StorageError;
@@ -29,6 +30,7 @@ pub(crate) struct StreamRecord {
     pub(crate) touched_at: Timestamp,
     /// Where its own bytes begin: 0, or a fork's boundary.
     pub(crate) base: Offset,
+    /// Where its stored bytes end. Clients see [`Self::visible_tail`].
     pub(crate) tail: Offset,
     /// How many messages it has of its own.
     pub(crate) message_count: u64,
@@ -47,6 +49,25 @@ pub(crate) struct StreamRecord {
     pub(crate) producer_cursor: String,
     pub(crate) history: History,
     pub(crate) writer: Option<WriterTimeout>,
+    pub(crate) import: Option<Box<PendingImport>>,
+}
+
+/// An unfinished import. Its parts are the stream's bytes from `start` to the tail.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct PendingImport {
+    #[prost(string, tag = "1")]
+    pub(crate) id: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) start: u64,
+    /// The messages of its parts.
+    #[prost(uint64, tag = "3")]
+    pub(crate) message_count: u64,
+    /// Where the last part begins that was marked as a snapshot.
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) snapshot: Option<u64>,
+    /// When it is given up, in milliseconds of the steady clock. `None` if that has turned out to be impossible.
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) discard_at: Option<u64>,
 }
 
 /// Closes a stream whose writer is gone.
@@ -62,6 +83,16 @@ pub(crate) struct WriterTimeout {
     pub(crate) has_fired: bool,
 }
 
+impl WriterTimeout {
+    pub(crate) fn new(seconds: u64, at: Moment) -> Self {
+        Self {
+            seconds,
+            renewed_at: at.steady.as_millis(),
+            has_fired: false,
+        }
+    }
+}
+
 /// Whether clients see the stream. One that is deleted or expired but has forks is a tombstone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
@@ -71,6 +102,8 @@ pub(crate) enum State {
     Deleted,
     /// A tombstone after expiry; clients get 404.
     Expired,
+    /// An unfinished import has created it; clients get 404.
+    Importing,
 }
 
 /// The write that closed a stream.
@@ -120,6 +153,53 @@ pub(crate) fn due_ranges(cutoff: Moment) -> [(Timestamp, Timestamp); 2] {
 }
 
 impl StreamRecord {
+    /// The record of an empty, open stream.
+    pub(crate) fn new(id: u64, content_type: ContentType, lifetime: Lifetime, at: Moment) -> Self {
+        Self {
+            id,
+            state: State::Live,
+            content_type,
+            lifetime,
+            created_at: at.wall,
+            updated_at: at.wall,
+            touched_at: at.steady,
+            base: Offset::ZERO,
+            tail: Offset::ZERO,
+            message_count: 0,
+            closed: false,
+            closed_by: None,
+            last_stream_seq: None,
+            indexed_deadline: None,
+            fork: None,
+            is_watched: false,
+            producers: 0,
+            producer_cursor: String::new(),
+            history: History::default(),
+            writer: None,
+            import: None,
+        }
+    }
+
+    /// Whether clients see the stream.
+    pub(crate) fn is_visible(&self, now: Moment) -> bool {
+        self.state == State::Live && !self.is_expired(now)
+    }
+
+    /// The tail without the parts of an unfinished import.
+    pub(crate) fn visible_tail(&self) -> Offset {
+        match &self.import {
+            // Decoding a record checks that the start is at most the tail.
+            Some(import) if !weir_mutant::is(Mutant::PublishEachPart) => Offset::new(import.start).unwrap_or(self.tail),
+            _ => self.tail,
+        }
+    }
+
+    /// The record as readers see it, which must not be stored.
+    pub(crate) fn for_readers(mut self) -> Self {
+        self.tail = self.visible_tail();
+        self
+    }
+
     /// The reference by which another group keeps this stream's source. `name` is this stream's name.
     pub(crate) fn reference(&self, name: &StreamName) -> Option<Reference> {
         let fork = self.fork.as_ref()?;
@@ -175,7 +255,7 @@ impl StreamRecord {
         match self.state {
             State::Live => self.lifetime.deadline(self.touched_at).is_some_and(has_passed),
             State::Deleted => false,
-            State::Expired => true,
+            State::Expired | State::Importing => true,
         }
     }
 
@@ -195,7 +275,7 @@ impl StreamRecord {
     /// When the writer timeout closes the stream, on the steady clock.
     pub(crate) fn writer_deadline(&self) -> Option<Timestamp> {
         match self.writer {
-            Some(writer) if !self.closed && self.state == State::Live => {
+            Some(writer) if !self.closed && self.state == State::Live && self.import.is_none() => {
                 Some(Timestamp::from_millis(writer.renewed_at).plus_seconds(writer.seconds))
             }
             _ => None,
@@ -204,15 +284,18 @@ impl StreamRecord {
 
     /// The stream's next deadline, as the expiry index stores it.
     pub(crate) fn deadline(&self, rules: RulesVersion, now: Moment) -> Option<Timestamp> {
-        let Some(writer) = self.writer_deadline() else {
+        let discard_at = self.import.as_ref().and_then(|import| import.discard_at);
+        let Some(timeout) = discard_at.map(Timestamp::from_millis).or(self.writer_deadline()) else {
             return self.expiry_deadline(rules);
         };
         let expiry = match self.lifetime {
+            // Its life begins when it is published.
+            _ if self.state == State::Importing => None,
             Lifetime::Forever | Lifetime::Ttl(_) => self.lifetime.deadline(self.touched_at),
             // A stream has one entry in the index, and so one clock. If this estimate is early, the sweep makes another.
             Lifetime::ExpiresAt(end) => Some(now.steady_at(end)),
         };
-        let first = expiry.map_or(writer, |expiry| expiry.min(writer));
+        let first = expiry.map_or(timeout, |expiry| expiry.min(timeout));
         Some(Timestamp::from_millis(first.as_millis().min(!STEADY) | STEADY))
     }
 
@@ -328,6 +411,8 @@ struct Encoded {
     history: Option<History>,
     #[prost(message, optional, tag = "21")]
     writer: Option<WriterTimeout>,
+    #[prost(message, optional, boxed, tag = "22")]
+    import: Option<Box<PendingImport>>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -361,6 +446,7 @@ impl From<&StreamRecord> for Encoded {
                 State::Live => 0,
                 State::Deleted => 1,
                 State::Expired => 2,
+                State::Importing => 3,
             },
             content_type: record.content_type.as_str().to_owned(),
             ttl_seconds,
@@ -389,6 +475,7 @@ impl From<&StreamRecord> for Encoded {
             producer_cursor: record.producer_cursor.clone(),
             history: (record.history != History::default()).then(|| record.history.clone()),
             writer: record.writer,
+            import: record.import.clone(),
         }
     }
 }
@@ -406,6 +493,7 @@ impl Encoded {
         let history = self.history.unwrap_or_default();
         if base > tail
             || history.earliest.max(history.tiered_until) > self.tail
+            || self.import.as_ref().is_some_and(|import| import.start > self.tail)
             || history.freed_bytes > self.tail - self.base
         {
             return None;
@@ -416,6 +504,7 @@ impl Encoded {
                 0 => State::Live,
                 1 => State::Deleted,
                 2 => State::Expired,
+                3 => State::Importing,
                 _ => return None,
             },
             content_type: ContentType::parse(&self.content_type).ok()?,
@@ -439,6 +528,7 @@ impl Encoded {
             producer_cursor: self.producer_cursor,
             history,
             writer: self.writer,
+            import: self.import,
         })
     }
 }
@@ -514,7 +604,7 @@ mod tests {
     }
 
     fn record() -> impl Strategy<Value = StreamRecord> {
-        let state = prop::sample::select(vec![State::Live, State::Deleted, State::Expired]);
+        let state = prop::sample::select(vec![State::Live, State::Deleted, State::Expired, State::Importing]);
         let content_type = prop::sample::select(vec!["text/plain", "application/json; a=\"b;c\"", "x/y; q=A"]);
         let content_type = content_type.prop_map(|text| ContentType::parse(text).unwrap());
         let what = (any::<u64>(), state, content_type, lifetime(), option::of(fork()));
@@ -556,6 +646,15 @@ mod tests {
                     seconds: message_count,
                     renewed_at: id,
                     has_fired: is_watched,
+                }),
+                import: is_watched.then(|| {
+                    Box::new(PendingImport {
+                        id: id.to_string(),
+                        start: one.position(),
+                        message_count,
+                        snapshot: Some(other.position()),
+                        discard_at: Some(id),
+                    })
                 }),
             },
         )

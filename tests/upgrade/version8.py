@@ -1,11 +1,13 @@
-"""Cordons. An older node could not decode their commands, so they wait for the cluster version."""
+"""Cordons and imports. An older node could not decode their commands, so they wait for the cluster version."""
 
 from __future__ import annotations
 
 import json
 
 from launcher import Failure
-from nodes import Node, run
+from nodes import Node, Request, run, send
+from story import ROOT, TEXT
+from tokens import OPERATOR, login
 from version7 import REFUSED
 
 
@@ -19,13 +21,24 @@ def own_id(node: Node) -> str:
     return str(json.loads(node.operate("cluster", "status", "--json").stdout)["answered_by"])
 
 
+def check_import(node: Node, status: int) -> None:
+    """Imports a stream, and leaves nothing behind."""
+    headers = {**TEXT, **login(OPERATOR), "Weir-Import-Id": "id", "Weir-Import-Last": "true"}
+    answer = send(node.client, Request("POST", "/v1/import/version-8", headers, b"ab"))
+    if answer.status != status:
+        raise Failure(f"an import got {answer.status} instead of {status}: {answer.body!r}")
+    send(node.client, Request("DELETE", f"{ROOT}version-8", login(OPERATOR)))
+
+
 def check_refused(node: Node) -> None:
     """Before the upgrade."""
     done = node.operate("cluster", "cordon", own_id(node))
     if done.returncode != REFUSED or "cluster version 8" not in done.stderr:
         raise Failure(f"weir cluster cordon ended with {done.returncode}: {done.stdout}{done.stderr}")
+    check_import(node, 400)
 
 
 def check_accepted(node: Node) -> None:
     """After the upgrade. A sole node cannot be cordoned, but the opposite command needs the same version."""
     node.require("cluster", "uncordon", own_id(node))
+    check_import(node, 200)

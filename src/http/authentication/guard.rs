@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use weir_auth::{LiveRead, Range, Right, Use};
+use weir_protocol::import::{Imported, Part};
 use weir_protocol::list_filter::{by_update, merge_by_update};
 use weir_protocol::service::{StreamService, WriteOptions};
 use weir_protocol::usage::PrefixUsage;
@@ -37,6 +38,12 @@ pub(crate) fn check_create(session: &Session, name: &StreamName, create: &Create
 
 /// Whether a session may append to this stream.
 pub(crate) fn check_append(session: &Session, name: &StreamName) -> Result<(), Fault> {
+    session.require(Right::Append, name.as_str())
+}
+
+/// Whether a session may import into this stream.
+pub(crate) fn check_import(session: &Session, name: &StreamName) -> Result<(), Fault> {
+    session.require(Right::Create, name.as_str())?;
     session.require(Right::Append, name.as_str())
 }
 
@@ -75,6 +82,19 @@ impl StreamService for Guard {
     async fn trim(&self, name: &StreamName, before: ReadFrom, options: WriteOptions) -> WriteResult<Offset, TrimError> {
         check_delete(&self.session, name).map_err(TrimError::from)?;
         self.streams.trim(name, before, options.precondition).await
+    }
+
+    async fn import(&self, name: &StreamName, part: Part) -> WriteResult<Imported, CreateError> {
+        check_import(&self.session, name).map_err(CreateError::from)?;
+        if part.offset == part.start {
+            self.session.spend(Use::Create).map_err(CreateError::from)?;
+        }
+        self.streams.import(name, part).await
+    }
+
+    async fn cancel_import(&self, name: &StreamName, id: &str) -> Result<(), CreateError> {
+        check_import(&self.session, name)?;
+        self.streams.cancel_import(name, id).await
     }
 
     async fn head(&self, name: &StreamName, consistency: Consistency) -> Result<Described<StreamMetadata>, HeadError> {

@@ -23,11 +23,17 @@ use weir_protocol::{Consistency, StreamName, headers};
 
 use crate::response::problem::{Code, Problem};
 
-/// The stream that the path names. It takes the raw path, as only [`StreamName`] knows how to decode it.
+/// The stream that the path names.
 pub(crate) fn stream_name(uri: &Uri) -> Result<StreamName, Problem> {
+    name_below(STREAM_ROOT, uri)
+}
+
+/// The name that follows `root` in the path. It takes the raw path, as only [`StreamName`] knows how to decode it.
+#[inline]
+pub(crate) fn name_below(root: &str, uri: &Uri) -> Result<StreamName, Problem> {
     let raw = uri
         .path()
-        .strip_prefix(STREAM_ROOT)
+        .strip_prefix(root)
         .and_then(|rest| rest.strip_prefix('/'))
         .unwrap_or_default();
     Ok(StreamName::from_url_path(raw)?)

@@ -4,6 +4,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::Method;
 use http::header::ACCEPT;
 use http::request::Parts;
+use weir_protocol::import::IMPORT_ROOT;
 use weir_protocol::name::{NameError, STREAM_ROOT};
 use weir_subscription::Root;
 
@@ -30,6 +31,9 @@ pub(crate) enum Route {
     Head,
     Create,
     Delete,
+    /// A part of an import.
+    Import,
+    CancelImport,
     /// The list of streams.
     List,
     /// What the streams below a path store.
@@ -104,8 +108,21 @@ impl Route {
             None if path == SUBSCRIPTIONS_PATH => Self::Control(Resource::List, None),
             None if path == OPENAPI_PATH => Self::OpenApi,
             None if wants_welcome_page(request) => Self::Welcome,
-            None => Self::UnknownPath,
+            None => Self::of_import(request, roots).unwrap_or(Self::UnknownPath),
         }
+    }
+
+    fn of_import(request: &Parts, roots: Option<&Roots>) -> Option<Self> {
+        let name = request.uri.path().strip_prefix(IMPORT_ROOT)?.strip_prefix('/')?;
+        // No request could reach a stream with the name of a control path.
+        if reserved::has(name) || roots.is_some_and(|roots| roots.control_path(name).is_some()) {
+            return Some(Self::InvalidName(NameError::Reserved));
+        }
+        Some(match request.method {
+            Method::POST => Self::Import,
+            Method::DELETE => Self::CancelImport,
+            _ => Self::WrongMethod("POST, DELETE, OPTIONS"),
+        })
     }
 
     fn if_read(self, method: &Method) -> Self {

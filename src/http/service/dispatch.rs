@@ -10,7 +10,7 @@ use super::bulk;
 use super::front_end::FrontEnd;
 use super::pipeline::Call;
 use crate::admission::body::Incoming;
-use crate::handlers::write::{append, create, delete};
+use crate::handlers::write::{append, create, delete, import};
 use crate::handlers::{head, list, openapi, read, subscriptions, usage, welcome};
 use crate::request::route::Route;
 use crate::response::problem::{Code, Problem};
@@ -41,6 +41,8 @@ pub(super) async fn dispatch(front_end: &FrontEnd, app: &Shared, call: &mut Call
         Route::Head => Box::pin(head::handle(app, parts)).await.into_response(),
         Route::Create => Box::pin(create::handle(app, parts, body)).await,
         Route::Delete => Box::pin(delete::handle(app, parts)).await.into_response(),
+        Route::Import => Box::pin(import::handle(app, parts, body)).await,
+        Route::CancelImport => Box::pin(import::cancel(app, parts)).await.into_response(),
         Route::Control(resource, root) => {
             Box::pin(subscriptions::handle(app, root.as_ref(), resource, parts, body)).await
         }

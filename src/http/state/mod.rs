@@ -195,6 +195,14 @@ impl App {
         }
     }
 
+    /// Checks the permissions for a part of an import before its body arrives.
+    pub(crate) fn check_import(&self, name: &StreamName) -> Result<(), Fault> {
+        match self.session() {
+            Some(session) => guard::check_import(session, name),
+            None => Ok(()),
+        }
+    }
+
     /// Checks the permission for a trim before its body arrives.
     pub(crate) fn check_delete(&self, name: &StreamName) -> Result<(), Fault> {
         match self.session() {

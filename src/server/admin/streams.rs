@@ -24,7 +24,7 @@ const INERT_TYPES: [&str; 5] = [
 pub(super) const USAGE: &str = "/v1/usage";
 
 pub(super) fn serves(path: &str) -> bool {
-    path == "/v1/streams" || path.starts_with("/v1/stream/")
+    path == "/v1/streams" || path.starts_with("/v1/stream/") || path.starts_with("/v1/import/")
 }
 
 /// Passes the paths of the client API to the front end.

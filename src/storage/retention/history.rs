@@ -102,6 +102,12 @@ impl History {
         self.own_limits.or(self.policy_limits).unwrap_or_default()
     }
 
+    /// The limits that the stream was created with, without those of a policy.
+    pub(crate) fn own_retention(&self) -> Retention {
+        let Limits { bytes, seconds } = self.own_limits.unwrap_or_default();
+        Retention { bytes, seconds }
+    }
+
     pub(crate) fn window(&self) -> Window {
         let Limits { bytes, seconds } = self.limits();
         Window {
@@ -137,6 +143,12 @@ impl History {
         let freed = ranges::normalized([&self.freed(), more].concat());
         self.freed_bytes = ranges::size(&freed);
         self.freed = pack(freed.into_iter().map(|range| (range.start, range.end)));
+    }
+
+    /// Lets a new stream begin at a position, as if all before it had been trimmed.
+    pub(crate) fn skip(&mut self, before: u64) {
+        self.trim(before);
+        self.free(std::slice::from_ref(&(0..before)));
     }
 
     /// Hides the bytes before a position.

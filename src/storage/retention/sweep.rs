@@ -57,6 +57,13 @@ pub(super) fn sweep(overlay: &mut Overlay<'_, impl Rows>, sweep: &Sweep, now: u6
         return Ok(());
     }
     policy::refresh(overlay, &name, &mut record, now)?;
+    if record.import.is_some() {
+        // Limits wait for the import, as they would count its hidden parts.
+        pins::free_unpinned(overlay, &name, &mut record)?;
+        enqueue(overlay, &name, &mut record, now.saturating_add(LAZY_SWEEP_MS));
+        overlay.put_stream(&name, record);
+        return Ok(());
+    }
     if record.state == State::Live && record.history.deletion_time(record.tail).is_some_and(|at| at < now) {
         if !is_wake_stream(overlay, &record)? {
             overlay.begin_command();

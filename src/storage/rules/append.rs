@@ -2,10 +2,11 @@
 
 use weir_protocol::producer::{self, ProducerCheck, ProducerState};
 use weir_protocol::{
-    Append, AppendError, Appended, ContentType, Feature, ProducerAck, ProducerHeaders, StreamName, TailEvent,
+    Append, AppendError, Appended, ContentType, Fault, Feature, ProducerAck, ProducerHeaders, StreamName, TailEvent,
 };
 
 use crate::error::StorageError;
+use crate::limits::BEING_IMPORTED;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{ClosedBy, State, StreamRecord};
@@ -25,6 +26,9 @@ pub(crate) fn append<R: Rows>(
     let mut record = record.ok_or(Stop::Refused(AppendError::NotFound))?.clone();
     if record.state == State::Deleted {
         return Err(Stop::Refused(AppendError::Gone));
+    }
+    if record.import.is_some() {
+        return Err(Stop::Refused(Fault::Unavailable(BEING_IMPORTED).into()));
     }
     if record.closed {
         let producer = repeated_close(&record, &append).map_err(Stop::Refused)?;
@@ -109,6 +113,9 @@ pub(super) fn is_duplicate_or_refused<R: Rows>(
     record: &StreamRecord,
     append: &Append,
 ) -> Result<bool, StorageError> {
+    if record.import.is_some() {
+        return Ok(true);
+    }
     if record.closed {
         return Ok(repeated_close(record, append) != Ok(None));
     }

@@ -5,13 +5,13 @@ use weir_protocol::{
     TailEvent, Window,
 };
 
-use crate::limits::UNSETTLED_END;
+use crate::error::StorageError;
+use crate::limits::{BEING_IMPORTED, UNSETTLED_END};
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{State, StreamRecord};
 use crate::reference::{ForkKey, ResolvedOrigin};
 use crate::retention;
-use crate::retention::history::History;
 use crate::rows::Rows;
 use crate::rules::fork::{self, Origin};
 use crate::rules::{Stop, delete, remote, snapshot, watch};
@@ -25,6 +25,9 @@ pub(crate) fn create<R: Rows>(
     at: Moment,
 ) -> Result<Created, Stop<CreateError>> {
     if let Some(mut record) = overlay.load(name)? {
+        if record.state == State::Importing {
+            return Err(Stop::Refused(Fault::Unavailable(BEING_IMPORTED).into()));
+        }
         if is_retried_create(&record, name, resolved.as_ref()) {
             return Ok(response(CreateStreamResult::Created, &record));
         }
@@ -68,26 +71,12 @@ pub(crate) fn create<R: Rows>(
     let too_long = Stop::Refused(CreateError::TooLong);
     let tail = origin.base.checked_add(create.payload.stored_bytes()).ok_or(too_long)?;
     let mut record = StreamRecord {
-        id: overlay.allocate_id()?,
-        state: State::Live,
-        content_type: origin.content_type,
-        lifetime: origin.lifetime,
-        created_at: at.wall,
-        updated_at: at.wall,
-        touched_at: at.steady,
         base: origin.base,
         tail,
         message_count: create.payload.lengths().len() as u64,
         closed: create.closed,
-        closed_by: None,
-        last_stream_seq: None,
-        indexed_deadline: None,
         fork: origin.fork,
-        is_watched: false,
-        producers: 0,
-        producer_cursor: String::new(),
-        history: History::default(),
-        writer: None,
+        ..StreamRecord::new(overlay.allocate_id()?, origin.content_type, origin.lifetime, at)
     };
     let earliest = origin.earliest;
     retention::created(overlay, name, &mut record, Window { earliest, ..window }, at)?;
@@ -104,17 +93,24 @@ pub(crate) fn create<R: Rows>(
     }
     crate::split::created(overlay, name, &mut record, at)?;
     overlay.append(record.id, record.base.position(), create.payload);
-    overlay.notify(
-        name,
-        TailEvent::Tail {
-            next_offset: record.tail,
-            closed: record.closed,
-        },
-    );
-    watch::created(overlay, name, &record)?;
+    announce(overlay, name, &record)?;
     let response = response(CreateStreamResult::Created, &record);
     overlay.put_stream(name, record);
     Ok(response)
+}
+
+/// Tells watchers and subscriptions of a new stream.
+pub(super) fn announce<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    name: &StreamName,
+    record: &StreamRecord,
+) -> Result<(), StorageError> {
+    let event = TailEvent::Tail {
+        next_offset: record.tail,
+        closed: record.closed,
+    };
+    overlay.notify(name, event);
+    watch::created(overlay, name, record)
 }
 
 /// Whether this same command, now retried, created `record`.
@@ -208,7 +204,7 @@ fn response(status: CreateStreamResult, record: &StreamRecord) -> Created {
     Created {
         status,
         content_type: record.content_type.clone(),
-        next_offset: record.tail,
+        next_offset: record.visible_tail(),
         closed: record.closed,
     }
 }

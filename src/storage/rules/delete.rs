@@ -50,6 +50,7 @@ pub(crate) fn make_tombstone<R: Rows>(
     record.indexed_deadline = None;
     watch::gone(overlay, name, &mut record);
     record.state = state;
+    record.import = None;
     overlay.put_stream(name, record);
 }
 

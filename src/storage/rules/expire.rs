@@ -1,4 +1,4 @@
-//! Removes expired streams (protocol section 5.1), and closes those whose writer is gone.
+//! Removes expired streams (protocol section 5.1), closes those whose writer is gone, and discards idle imports.
 
 use weir_mutant::Mutant;
 use weir_protocol::{Feature, TailEvent, Timestamp};
@@ -10,7 +10,7 @@ use crate::overlay::Overlay;
 use crate::record::State;
 use crate::rows::Rows;
 use crate::rules::delete::{make_tombstone, remove};
-use crate::rules::writer_timeout;
+use crate::rules::{import, writer_timeout};
 
 /// The index has the deadline from when the stream was created or last swept, so that a renewal costs no write to the
 /// index. The sweep gives a stream that was renewed since then its new deadline.
@@ -56,17 +56,15 @@ pub(crate) fn expire<R: Rows>(
             continue;
         };
         if record.state != State::Live && !overlay.has_forks(record.id)? {
-            // A delete's cascade stopped at this tombstone.
+            // A delete's cascade stopped at this tombstone, or the import that created the stream is idle.
             expired.removed += 1;
             remove(overlay, &name, record)?;
             continue;
         }
+        import::discard_if_idle(overlay, &name, &mut record, cutoff, at)?;
         let is_abandoned = writer_timeout::close_if_due(overlay, &name, &mut record, cutoff);
         if is_abandoned || !record.is_expired(latest_cutoff) {
-            let deadline = record.deadline(overlay.rules(), at);
-            overlay.set_deadline(&name, Some(indexed), deadline);
-            record.indexed_deadline = deadline;
-            overlay.put_stream(&name, record);
+            overlay.put_with_deadline(&name, record, at);
             continue;
         }
         if !record.has_surely_expired(certain) {

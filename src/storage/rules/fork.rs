@@ -42,6 +42,7 @@ pub(crate) fn resolve<R: Rows>(
     let Some(source) = overlay.load(&request.source)?.filter(|source| !source.is_expired(at)) else {
         return refused(CreateError::SourceNotFound);
     };
+    let source = source.for_readers();
     if source.state == State::Deleted {
         return refused(CreateError::SourceGone);
     }

@@ -17,12 +17,13 @@ pub(crate) fn head<L: Lookup>(
         .ok_or(HeadError::NotFound)?;
     match record.state {
         State::Live => Ok(record.describe().with(describe(record, now))),
-        State::Deleted | State::Expired => Err(HeadError::Gone),
+        State::Deleted | State::Expired | State::Importing => Err(HeadError::Gone),
     }
 }
 
 /// The metadata that clients see.
 pub(crate) fn describe(record: StreamRecord, now: Moment) -> StreamMetadata {
+    let record = record.for_readers();
     StreamMetadata {
         incarnation: record.incarnation(),
         lifetime: record.lifetime,

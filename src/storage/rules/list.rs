@@ -7,7 +7,6 @@ use weir_protocol::{Fault, ListError, ListPage, ListRequest, StreamName, StreamS
 
 use crate::error::StorageError;
 use crate::moment::Moment;
-use crate::record::State;
 use crate::reference::ForkKey;
 use crate::rows::Rows;
 use crate::rules::head::describe;
@@ -21,7 +20,7 @@ pub(crate) fn list<R: Rows>(
 ) -> Result<ListPage, ListError> {
     let mut page = ListPage::default();
     rows.streams(&request.prefix, request.after.as_deref(), &mut |name, record| {
-        if record.state != State::Live || record.is_expired(now) || !ownership.owns(name.as_str()) {
+        if !record.is_visible(now) || !ownership.owns(name.as_str()) {
             return ControlFlow::Continue(());
         }
         if page.streams.len() == request.limit {

@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `create`, `append`, `trim`, `delete`, `touch`, `expire` | writes |
+//! | `import` | writes that arrive in parts, and become visible all at once |
 //! | `precondition` | conditional writes |
 //! | `snapshot` | the pointer to a stream's snapshot |
 //! | `writer_timeout` | streams that close themselves |
@@ -23,6 +24,7 @@ mod delete;
 mod expire;
 mod fork;
 mod head;
+mod import;
 mod list;
 mod precondition;
 mod producers;
@@ -167,7 +169,15 @@ fn apply<R: Rows>(overlay: &mut Overlay<'_, R>, op: ExtendedOp, at: Moment) -> R
         ExtendedOp::WriterTimeout(seconds, create) if overlay.rules().has(Feature::WriterTimeouts) => {
             writer_timeout::apply(overlay, seconds, *create, at)?
         }
+        ExtendedOp::Import(name, part) if overlay.rules().has(Feature::Imports) => {
+            Outcome::of_import(import::import(overlay, &name, *part, at)?)
+        }
+        ExtendedOp::CancelImport(name, id) if overlay.rules().has(Feature::Imports) => {
+            Outcome::of_cancel_import(import::cancel(overlay, &name, &id, at)?)
+        }
         ExtendedOp::If(..)
+        | ExtendedOp::Import(..)
+        | ExtendedOp::CancelImport(..)
         | ExtendedOp::WriterTimeout(..)
         | ExtendedOp::Attach(_)
         | ExtendedOp::Detach(_)

@@ -5,7 +5,7 @@ use weir_protocol::{Feature, Precondition, StreamName, Unmet, Written};
 use crate::command::{Command, Op, Outcome};
 use crate::moment::Moment;
 use crate::overlay::Overlay;
-use crate::record::{State, StreamRecord};
+use crate::record::StreamRecord;
 use crate::rows::Rows;
 use crate::rules::{Stop, append, step, to_outcome};
 
@@ -24,9 +24,7 @@ pub(crate) fn apply_if<R: Rows>(
         }
     };
     let stored = overlay.load_shared(&name)?;
-    let record = stored
-        .as_deref()
-        .filter(|record| record.state == State::Live && !record.is_expired(at));
+    let record = stored.as_deref().filter(|record| record.is_visible(at));
     let is_create = matches!(*op, Op::Create(..) | Op::Fork(..) | Op::Windowed(..));
     match record {
         Some(record) => check(overlay, precondition, record, &op)?,
@@ -71,11 +69,14 @@ fn check<R: Rows>(
     if precondition.incarnation.is_some_and(|expected| expected != incarnation) {
         return Err(Stop::Refused(Unmet::Incarnation(Some(incarnation))));
     }
-    if precondition.tail.is_none_or(|expected| expected == record.tail) {
+    if precondition
+        .tail
+        .is_none_or(|expected| expected == record.visible_tail())
+    {
         return Ok(());
     }
     match op {
         Op::Append(_, append) if append::is_duplicate_or_refused(overlay, record, append)? => Ok(()),
-        _ => Err(Stop::Refused(Unmet::Tail(record.tail))),
+        _ => Err(Stop::Refused(Unmet::Tail(record.visible_tail()))),
     }
 }

@@ -64,6 +64,7 @@ fn read_record<L: Lookup>(
 ) -> Result<Described<ReadResult>, ReadError> {
     let record = record
         .filter(|record| !record.is_expired(now))
+        .map(StreamRecord::for_readers)
         .ok_or(ReadError::NotFound)?;
     if record.state == State::Deleted {
         return Err(ReadError::Gone);
@@ -99,6 +100,7 @@ pub(crate) fn inherited<L: Lookup>(
     let record = lookup.stream(name).map_err(Fault::from)?;
     let record = record
         .filter(|record| !record.is_expired(now))
+        .map(StreamRecord::for_readers)
         .ok_or(ReadError::NotFound)?;
     if record.state == State::Deleted {
         return Err(ReadError::Gone);

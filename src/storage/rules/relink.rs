@@ -42,7 +42,8 @@ pub(crate) fn attach(overlay: &mut Overlay<'_, impl Rows>, fork: Inheritance) ->
     };
     let mut freed = source.history.freed().into_iter();
     let is_freed = !range.is_empty() && freed.any(|freed| freed.start < range.end && range.start < freed.end);
-    let Some(boundary) = Offset::new(range.end).filter(|boundary| *boundary <= source.tail && !is_freed) else {
+    let Some(boundary) = Offset::new(range.end).filter(|boundary| *boundary <= source.visible_tail() && !is_freed)
+    else {
         return Ok(false);
     };
     let fork = ForkId::Remote(reference.fork_id);

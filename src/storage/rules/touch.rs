@@ -5,15 +5,14 @@ use weir_protocol::StreamName;
 use crate::error::StorageError;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
-use crate::record::State;
 use crate::rows::Rows;
 
 pub(crate) fn touch<R: Rows>(overlay: &mut Overlay<'_, R>, name: &StreamName, at: Moment) -> Result<(), StorageError> {
-    if let Some(mut record) = overlay.load(name)? {
-        let is_live = record.state == State::Live && !record.is_expired(at);
-        if is_live && record.touch(at) {
-            overlay.put_stream(name, record);
-        }
+    if let Some(mut record) = overlay.load(name)?
+        && record.is_visible(at)
+        && record.touch(at)
+    {
+        overlay.put_stream(name, record);
     }
     Ok(())
 }

@@ -1,7 +1,8 @@
 //! Drops the beginning of a stream. That is maintenance, not use, so it does not renew a TTL.
 
-use weir_protocol::{Offset, StreamName, TrimError};
+use weir_protocol::{Fault, Offset, StreamName, TrimError};
 
+use crate::limits::BEING_IMPORTED;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::State;
@@ -19,6 +20,9 @@ pub(crate) fn trim<R: Rows>(
     let mut record = record.ok_or(Stop::Refused(TrimError::NotFound))?;
     if record.state == State::Deleted {
         return Err(Stop::Refused(TrimError::Gone));
+    }
+    if record.import.is_some() {
+        return Err(Stop::Refused(Fault::Unavailable(BEING_IMPORTED).into()));
     }
     if before > record.tail {
         return Err(Stop::Refused(TrimError::OffsetBeyondTail));

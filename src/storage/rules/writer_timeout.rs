@@ -7,7 +7,7 @@ use crate::error::StorageError;
 use crate::extended::ExtendedOp;
 use crate::moment::Moment;
 use crate::overlay::Overlay;
-use crate::record::{State, StreamRecord, WriterTimeout};
+use crate::record::{StreamRecord, WriterTimeout};
 use crate::rows::Rows;
 use crate::rules::precondition::target;
 
@@ -23,8 +23,7 @@ pub(super) fn apply<R: Rows>(
     };
     let before = overlay.load_shared(&name)?;
     if let Some(existing) = &before
-        && existing.state == State::Live
-        && !existing.is_expired(at)
+        && existing.is_visible(at)
         && existing.writer.map(|writer| writer.seconds) != Some(seconds)
     {
         return Ok(Outcome::Create(Err(CreateError::ConfigMismatch("writer timeout"))));
@@ -33,15 +32,8 @@ pub(super) fn apply<R: Rows>(
     if let Some(mut record) = overlay.load(&name)?
         && before.is_none_or(|before| before.id != record.id)
     {
-        record.writer = Some(WriterTimeout {
-            seconds,
-            renewed_at: at.steady.as_millis(),
-            has_fired: false,
-        });
-        let deadline = record.deadline(overlay.rules(), at);
-        overlay.set_deadline(&name, record.indexed_deadline, deadline);
-        record.indexed_deadline = deadline;
-        overlay.put_stream(&name, record);
+        record.writer = Some(WriterTimeout::new(seconds, at));
+        overlay.put_with_deadline(&name, record, at);
     }
     Ok(outcome)
 }

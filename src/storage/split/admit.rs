@@ -16,6 +16,7 @@ impl Ownership {
             ExtendedOp::Retain(retain, _) => self.owns(retain.request.source.as_str()),
             ExtendedOp::Attach(fork) => self.owns(fork.reference.source.as_str()),
             ExtendedOp::Detach(reference) => self.owns(reference.fork.as_str()),
+            ExtendedOp::Import(name, _) | ExtendedOp::CancelImport(name, _) => self.owns(name.as_str()),
             ExtendedOp::Bucket(_) => self.admits_tier(),
             ExtendedOp::Install(..) => self.admits_group_command(),
             ExtendedOp::WriterTimeout(_, create) => self.admits(create),

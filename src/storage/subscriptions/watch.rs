@@ -21,7 +21,7 @@ pub(crate) fn done() -> Response {
 fn position_of(record: &StreamRecord) -> StreamPosition {
     StreamPosition {
         incarnation: record.id,
-        tail: record.tail.position(),
+        tail: record.visible_tail().position(),
         gone: false,
         base: record.base.max(record.earliest()).position(),
     }

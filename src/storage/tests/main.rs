@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `example` | the three backends as a library |
 //! | `released` | programs that call or override the deprecated methods of `Storage` |
-//! | `create`, `append`, `producers`, `deletes`, `expiry`, `writer_timeouts`, `forks` | writes, with every backend |
+//! | `create`, `append`, `producers`, `deletes`, `expiry`, `writer_timeouts`, `forks`, `imports` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `trims` | what trims free and keep, and the precision of age limits |
 //! | `tier` | the cold tier's index, compared with a store that has none |
@@ -41,6 +41,7 @@ mod example;
 mod expiry;
 mod forks;
 mod healthy;
+mod imports;
 mod indexed_links;
 mod keeping;
 mod lists;

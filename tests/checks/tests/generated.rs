@@ -22,8 +22,9 @@ fn the_protobuf_code_matches_its_sources() {
     let (generated, scratch) = (proto.join("generated"), tempfile::tempdir().unwrap());
     let descriptors = protox::compile(SOURCES, [&proto]).unwrap();
     let compiler = tonic_prost_build::configure().bytes(".").out_dir(scratch.path());
-    // It would double the size of every proposal.
+    // These would double the size of every proposal.
     let compiler = compiler.boxed(".weir.entry.Proposal.op.create");
+    let compiler = compiler.boxed(".weir.entry.Proposal.op.import");
     compiler.compile_fds(descriptors).unwrap();
     let wanted = files(scratch.path());
     if wanted != files(&generated) {

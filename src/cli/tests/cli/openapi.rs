@@ -136,7 +136,7 @@ fn strings_after<'a>(source: &'a str, marker: &'a str) -> impl Iterator<Item = &
 /// The paths of the client port, from the source: `Route` cannot list them.
 fn client_routes() -> BTreeSet<String> {
     let source = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../http/request/route.rs")).unwrap();
-    let mut routes = BTreeSet::from(["/v1/stream/999".to_owned()]);
+    let mut routes = BTreeSet::from(["/v1/stream/999".to_owned(), "/v1/import/999".to_owned()]);
     routes.extend(strings_after(&source, "_PATH: &str").map(ToOwned::to_owned));
     for line in source.lines().map(str::trim) {
         if let Some((pattern, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] =>")) {

@@ -86,7 +86,7 @@ async fn create_at(
 }
 
 /// Parses everything but the body.
-fn parse(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<Create, Problem> {
+pub(super) fn parse(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<Create, Problem> {
     request::refuse_content_encoding(headers)?;
     let content_type = request::header(headers, "content-type")?
         .filter(|text| !text.is_empty())

@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `create`, `append`, `trim`, `delete` | one file per operation |
+//! | `create`, `append`, `trim`, `delete`, `import` | one file per operation |
 //! | `framing` | a body as messages of its content type |
 //! | `retention`, `writer_timeout` | the headers with a stream's own limits |
 
@@ -10,6 +10,7 @@ pub(crate) mod append;
 pub(crate) mod create;
 pub(crate) mod delete;
 mod framing;
+pub(crate) mod import;
 mod retention;
 mod trim;
 pub(crate) mod writer_timeout;

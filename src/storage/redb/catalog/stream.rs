@@ -5,7 +5,7 @@ use std::ops::Range;
 use weir_protocol::{ContentType, Incarnation, Lifetime, Retention, StreamName};
 
 use crate::moment::Moment;
-use crate::record::{State, StreamRecord};
+use crate::record::StreamRecord;
 use crate::retention::ranges;
 
 /// A stream or a tombstone.
@@ -31,7 +31,7 @@ impl Stream {
     /// Whether clients see it at this moment.
     #[must_use]
     pub fn is_visible(&self, now: Moment) -> bool {
-        self.record.state == State::Live && !self.record.is_expired(now)
+        self.record.is_visible(now)
     }
 
     /// The positions of its own bytes that are kept, in rows or in the cold tier.
@@ -49,7 +49,7 @@ impl Stream {
     /// The positions that clients can read, with inherited ones.
     #[must_use]
     pub fn readable(&self) -> Range<u64> {
-        self.record.earliest().position()..self.record.tail.position()
+        self.record.earliest().position()..self.record.visible_tail().position()
     }
 
     /// Where its own bytes begin.
@@ -79,11 +79,7 @@ impl Stream {
     /// The limits that it was created with, without those of a policy.
     #[must_use]
     pub fn own_retention(&self) -> Retention {
-        let limits = self.record.history.own_limits.unwrap_or_default();
-        Retention {
-            bytes: limits.bytes,
-            seconds: limits.seconds,
-        }
+        self.record.history.own_retention()
     }
 
     /// Its writer timeout in seconds.

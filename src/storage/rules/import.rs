@@ -1,0 +1,304 @@
+//! Imports: parts are stored like appends, but stay hidden until the last one.
+//!
+//! The parts are the stream's own rows, so snapshots, splits, backups, quotas and the cold tier need not know about imports.
+//! Stored bytes never change, however. So parts can be discarded only together with their incarnation, which is possible if
+//! that had no messages before. Any other import holds off writers until it is finished.
+
+use weir_mutant::Mutant;
+use weir_protocol::import::{Imported, Part};
+use weir_protocol::{
+    CreateError, Fault, Offset, Retention, StreamName, TailEvent, Unmet, Window, WriteError, WriteResult, Written,
+};
+
+use crate::error::StorageError;
+use crate::limits::{IMPORT_IDLE_SECONDS, UNSETTLED_END};
+use crate::moment::Moment;
+use crate::overlay::Overlay;
+use crate::record::{PendingImport, State, StreamRecord, WriterTimeout};
+use crate::retention;
+use crate::rows::Rows;
+use crate::rules::{Stop, create, delete, to_outcome, watch};
+
+type Refusal = Stop<WriteError<CreateError>>;
+
+const CANNOT_DISCARD: CreateError = CreateError::ConfigMismatch("unfinished import");
+
+fn refuse<T>(error: CreateError) -> Result<T, Refusal> {
+    Err(Stop::Refused(error.into()))
+}
+
+fn unmet<T>(unmet: Unmet) -> Result<T, Refusal> {
+    Err(Stop::Refused(WriteError::Unmet(unmet)))
+}
+
+/// See [`crate::ExtendedOp::Import`].
+pub(super) fn import(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    part: Part,
+    at: Moment,
+) -> Result<WriteResult<Imported, CreateError>, StorageError> {
+    overlay.begin_command();
+    to_outcome(add_part(overlay, name, part, at))
+}
+
+fn add_part(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    part: Part,
+    at: Moment,
+) -> Result<Written<Imported>, Refusal> {
+    let Some(end) = part.offset.checked_add(part.payload.stored_bytes()) else {
+        return refuse(CreateError::TooLong);
+    };
+    let mut record = match overlay.load(name)? {
+        Some(record) if is_importing(&record, &part, at) => {
+            check_content_type(&record, &part)?;
+            record
+        }
+        stored => begin(overlay, name, stored, &part, at)?,
+    };
+    let is_next = part.offset == record.tail;
+    let is_finished = is_next && part.is_last;
+    record.touch(at);
+    if is_next {
+        store_part(overlay, name, &mut record, part, end, at)?;
+    }
+    if let Some(import) = &mut record.import {
+        import.discard_at = Some(at.steady.plus_seconds(IMPORT_IDLE_SECONDS).as_millis());
+    }
+    let written = Written {
+        result: Imported::new(record.tail, is_finished),
+        incarnation: Some(record.incarnation()),
+    };
+    overlay.put_with_deadline(name, record, at);
+    Ok(written)
+}
+
+/// Whether the part belongs to the stream's unfinished import.
+fn is_importing(record: &StreamRecord, part: &Part, at: Moment) -> bool {
+    let Some(import) = &record.import else { return false };
+    let has_expired = record.state == State::Live && record.is_expired(at);
+    !has_expired && import.id == part.id && import.start == part.start.position()
+}
+
+fn check_content_type(record: &StreamRecord, part: &Part) -> Result<(), Refusal> {
+    if record.content_type.same_media_type(&part.content_type) {
+        Ok(())
+    } else {
+        refuse(CreateError::ConfigMismatch("content type"))
+    }
+}
+
+/// Returns the record that takes the first part. It supersedes any other import that can be discarded.
+fn begin(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    stored: Option<StreamRecord>,
+    part: &Part,
+    at: Moment,
+) -> Result<StreamRecord, Refusal> {
+    let visible = stored.as_ref().filter(|record| record.is_visible(at));
+    let incarnation = visible.map(StreamRecord::incarnation);
+    if incarnation != part.incarnation || part.offset != part.start {
+        return unmet(Unmet::Incarnation(incarnation));
+    }
+    let mut record = match stored {
+        Some(record) if incarnation.is_some() => begin_in_existing(overlay, name, record, part, at)?,
+        stored => begin_in_new(overlay, name, stored, part, at)?,
+    };
+    record.import = Some(Box::new(PendingImport {
+        id: part.id.clone(),
+        start: part.start.position(),
+        ..PendingImport::default()
+    }));
+    Ok(record)
+}
+
+fn begin_in_new(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    hidden: Option<StreamRecord>,
+    part: &Part,
+    at: Moment,
+) -> Result<StreamRecord, Refusal> {
+    if let Some(hidden) = hidden {
+        if !hidden.has_surely_expired(at) {
+            return refuse(Fault::Unavailable(UNSETTLED_END).into());
+        }
+        if overlay.has_forks(hidden.id)? {
+            return refuse(CreateError::NameHeld);
+        }
+        delete::delete_live(overlay, name, hidden)?;
+    }
+    let mut record = StreamRecord::new(overlay.allocate_id()?, part.content_type.clone(), part.lifetime, at);
+    record.state = weir_mutant::instead(Mutant::PublishEachPart, State::Importing, || State::Live);
+    record.writer = part.writer_timeout.map(|seconds| WriterTimeout::new(seconds, at));
+    start_at(overlay, name, &mut record, part.retention, part.start, at)?;
+    Ok(record)
+}
+
+fn begin_in_existing(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    mut record: StreamRecord,
+    part: &Part,
+    at: Moment,
+) -> Result<StreamRecord, Refusal> {
+    check_content_type(&record, part)?;
+    if record.closed {
+        return refuse(CreateError::ConfigMismatch("closed state"));
+    }
+    if reset(overlay, name, &mut record, part.start, at)? {
+        Ok(record)
+    } else if record.import.is_some() {
+        refuse(CANNOT_DISCARD)
+    } else {
+        unmet(Unmet::Tail(record.tail))
+    }
+}
+
+/// Gives a new record its limits, and the state of a stream that is trimmed up to `start`.
+fn start_at(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    retention: Retention,
+    start: Offset,
+    at: Moment,
+) -> Result<(), StorageError> {
+    let window = Window {
+        earliest: Offset::ZERO,
+        retention,
+    };
+    retention::created(overlay, name, record, window, at)?;
+    record.tail = start;
+    record.history.skip(start.position());
+    Ok(())
+}
+
+/// Makes a visible stream end at `tail`, without an import. Returns `false`, and changes nothing, if that would lose something.
+fn reset(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    tail: Offset,
+    at: Moment,
+) -> Result<bool, StorageError> {
+    if record.tail == tail && record.visible_tail() == tail {
+        end_import(record, at);
+        return Ok(true);
+    }
+    if record.message_count > 0 || record.fork.is_some() || overlay.has_forks(record.id)? {
+        return Ok(false);
+    }
+    let mut empty = StreamRecord::new(overlay.allocate_id()?, record.content_type.clone(), record.lifetime, at);
+    empty.writer = record.writer.map(|writer| WriterTimeout::new(writer.seconds, at));
+    let retention = record.history.own_retention();
+    let replaced = std::mem::replace(record, empty);
+    delete::delete_live(overlay, name, replaced)?;
+    start_at(overlay, name, record, retention, tail, at)?;
+    create::announce(overlay, name, record)?;
+    Ok(true)
+}
+
+/// Lets writers in again. Their timeout restarts, as they could not renew it.
+fn end_import(record: &mut StreamRecord, at: Moment) -> Option<Box<PendingImport>> {
+    record.touch_by_writer(at);
+    record.import.take()
+}
+
+fn store_part(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    part: Part,
+    end: Offset,
+    at: Moment,
+) -> Result<(), StorageError> {
+    let start = part.offset.position();
+    if let Some(import) = &mut record.import {
+        import.message_count += part.payload.lengths().len() as u64;
+        if part.is_snapshot && end > part.offset {
+            import.snapshot = Some(start);
+        }
+    }
+    record.tail = end;
+    overlay.append(record.id, start, part.payload);
+    if part.is_last {
+        publish(overlay, name, record, part.close, at)?;
+    }
+    retention::appended(overlay, name, record, start, at)
+}
+
+/// Shows all parts, as one create or one append.
+fn publish(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    close: bool,
+    at: Moment,
+) -> Result<(), StorageError> {
+    let import = end_import(record, at).unwrap_or_default();
+    record.message_count = record.message_count.saturating_add(import.message_count);
+    record.history.snapshot = import.snapshot.or(record.history.snapshot);
+    record.updated_at = at.wall;
+    record.closed = close;
+    if record.state == State::Importing {
+        record.state = State::Live;
+        return create::announce(overlay, name, record);
+    }
+    if import.message_count > 0 {
+        watch::appended(overlay, name, record);
+    }
+    let event = TailEvent::Tail {
+        next_offset: record.tail,
+        closed: close,
+    };
+    overlay.notify(name, event);
+    Ok(())
+}
+
+/// See [`crate::ExtendedOp::CancelImport`].
+pub(super) fn cancel(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    id: &str,
+    at: Moment,
+) -> Result<Result<(), CreateError>, StorageError> {
+    overlay.begin_command();
+    let has_import = |record: &StreamRecord| record.import.as_ref().is_some_and(|import| import.id == id);
+    let Some(mut record) = overlay.load(name)?.filter(has_import) else {
+        return Ok(Ok(()));
+    };
+    if record.state == State::Importing {
+        delete::delete_live(overlay, name, record)?;
+    } else if record.is_visible(at) {
+        let start = record.visible_tail();
+        if !reset(overlay, name, &mut record, start, at)? {
+            return Ok(Err(CANNOT_DISCARD));
+        }
+        overlay.put_with_deadline(name, record, at);
+    }
+    Ok(Ok(()))
+}
+
+/// Discards a visible stream's import if no part has come until `cutoff`, and if that is possible. The caller stores the record.
+/// A stream that only its import has created needs no such step: it counts as expired.
+pub(super) fn discard_if_idle(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    cutoff: Moment,
+    at: Moment,
+) -> Result<(), StorageError> {
+    let Some(import) = &mut record.import else {
+        return Ok(());
+    };
+    let idle = import.discard_at.take_if(|time| *time <= cutoff.steady.as_millis());
+    if idle.is_some() && record.is_visible(at) {
+        let start = record.visible_tail();
+        reset(overlay, name, record, start, at)?;
+    }
+    Ok(())
+}
