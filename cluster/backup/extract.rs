@@ -3,22 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use prost::Message as _;
 use tempfile::SpooledTempFile;
 use weir_bucket::Folder;
-use weir_proto::raft as pb;
-use weir_protocol::{Incarnation, StreamName, Timestamp};
+use weir_protocol::Incarnation;
+use weir_storage::StorageError;
 use weir_storage::catalog::{self, Content, Piece, Record, Stream};
 use weir_storage::tier::{Extent, ObjectId};
-use weir_storage::{Moment, StorageError};
+use xxhash_rust::xxh3::xxh3_128;
 
-use super::manifest::{GroupReader, failed};
-use super::points::{Point, Sorted, SortedBuilder, Wanted};
-use super::{BackupError, Manifest, objects};
+use super::manifest::GroupReader;
+use super::points::{Point, Wanted};
+use super::records::{GroupRecords, Records, Selector};
+use super::{BackupError, Manifest, failed, objects};
 
 /// Payload beyond this size goes to a temporary file.
 const SPOOL_MEMORY_BYTES: usize = 64 << 20;
@@ -38,6 +38,8 @@ pub struct BackedUpStream {
     pub stream: Stream,
     /// The incarnation that clients saw, if the backup knows it.
     pub incarnation: Option<Incarnation>,
+    /// Streams with the same fingerprint have the same bytes at the same positions, in whichever backup they are.
+    pub fingerprint: u128,
     /// Where its readable bytes are, in order. `None` for a fork whose source the backup lacks.
     segments: Option<Vec<Segment>>,
 }
@@ -56,12 +58,6 @@ struct Segment {
     group: u64,
     stream_id: u64,
     positions: Range<u64>,
-}
-
-/// The records of a group's streams, and the group's time when they were copied.
-struct GroupStreams {
-    records: Sorted,
-    now: Moment,
 }
 
 impl Extractor {
@@ -86,96 +82,125 @@ impl Extractor {
     /// # Errors
     /// [`BackupError`].
     pub fn select(&self, is_selected: impl Fn(&str) -> bool) -> Result<Vec<BackedUpStream>, BackupError> {
-        let ids = 1..=self.manifest.groups.len() as u64;
-        let groups = ids
-            .map(|group| self.read_streams(group))
-            .collect::<Result<Vec<_>, _>>()?;
-        let mut known = self.find(&groups, &is_selected)?;
-        let mut selected = Vec::new();
-        for (group, stream) in known.values() {
-            if stream.is_visible(groups[*group as usize - 1].now) {
-                selected.push(stream.name().clone());
+        let records = self.records(&Records::default(), &is_selected)?;
+        let mut selected = BTreeMap::new();
+        for (id, group) in (1..).zip(&records.groups) {
+            let now = group.moment(self.begun_at());
+            for (record, _) in group.changes(&GroupRecords::default()) {
+                let stream = self.decode(record)?;
+                if stream.is_visible(now) {
+                    selected.insert(stream.name().clone(), self.describe(id, stream, &[&records])?);
+                }
             }
         }
-        let mut searched = BTreeSet::new();
-        loop {
-            let sources = known.values().filter_map(|(_, stream)| stream.source());
-            let unknown = sources.filter(|(name, _)| !known.contains_key(*name) && searched.insert((*name).clone()));
-            let unknown: BTreeSet<String> = unknown.map(|(name, _)| name.as_str().to_owned()).collect();
-            if unknown.is_empty() {
+        Ok(selected.into_values().collect())
+    }
+
+    /// Goes on to another point, and can still download the streams of the earlier ones. `false` if it is not of this chain.
+    pub(super) fn advance(&mut self, folder: &Folder) -> Result<bool, BackupError> {
+        let Some(point) = &mut self.point else { return Ok(false) };
+        let Some(manifest) = point.advance(folder)? else {
+            return Ok(false);
+        };
+        self.folder = folder.clone();
+        self.manifest = manifest;
+        Ok(true)
+    }
+
+    pub(super) fn begun_at(&self) -> SystemTime {
+        humantime::parse_rfc3339(&self.manifest.begun_at).unwrap_or(UNIX_EPOCH)
+    }
+
+    /// `earlier` must be from this extractor, or empty.
+    pub(super) fn records(&self, earlier: &Records, is_selected: Selector<'_>) -> Result<Records, BackupError> {
+        match &self.point {
+            Some(point) => Records::of_point(point, earlier, is_selected),
+            None => Records::of_full_backup(&self.folder, &self.manifest, is_selected),
+        }
+    }
+
+    pub(super) fn decode(&self, record: &Record) -> Result<Stream, BackupError> {
+        match record.content().map_err(|error| self.invalid(error))? {
+            Content::Stream(stream) => Ok(*stream),
+            _ => Err(BackupError::Damaged {
+                path: self.folder.path().to_owned(),
+                what: "a stream's record is of another kind".to_owned(),
+            }),
+        }
+    }
+
+    /// A fork's sources are taken from the first of `records` that has them.
+    pub(super) fn describe(
+        &self,
+        group: u64,
+        stream: Stream,
+        records: &[&Records],
+    ) -> Result<BackedUpStream, BackupError> {
+        let stored = stream.incarnation();
+        let epoch = self.point.as_ref().and_then(Point::epoch);
+        // Between two chains or full backups, the cluster may have gone back and written other bytes.
+        let history = self
+            .point
+            .as_ref()
+            .and_then(Point::first_pack)
+            .unwrap_or(&self.manifest.begun_at);
+        let identity = format!("{} {history} {stored} {}", self.manifest.cluster, stream.name());
+        let mut found = records
+            .iter()
+            .filter_map(|records| self.segments(group, stream.clone(), records).transpose());
+        let segments = found.next().transpose()?;
+        Ok(BackedUpStream {
+            stream,
+            incarnation: epoch.map(|epoch| Incarnation {
+                id: stored.id.wrapping_add(epoch),
+                ..stored
+            }),
+            fingerprint: xxh3_128(identity.as_bytes()),
+            segments,
+        })
+    }
+
+    /// Follows a stream's sources back to its first readable byte.
+    fn segments(
+        &self,
+        mut group: u64,
+        mut stream: Stream,
+        records: &Records,
+    ) -> Result<Option<Vec<Segment>>, BackupError> {
+        let mut rest = stream.readable();
+        let mut segments = Vec::new();
+        // Groups are copied at different times, so nothing else rules out a cycle.
+        let mut visited = BTreeSet::new();
+        while visited.insert((group, stream.incarnation().id)) {
+            let own = rest.start.max(stream.base())..rest.end;
+            if !own.is_empty() {
+                if !catalog::without(own.clone(), &stream.stored()).is_empty() {
+                    break;
+                }
+                rest.end = own.start;
+                segments.push(Segment {
+                    group,
+                    stream_id: stream.incarnation().id,
+                    positions: own,
+                });
+            }
+            if rest.is_empty() {
+                segments.reverse();
+                return Ok(Some(segments));
+            }
+            let Some((source, source_id)) = stream.source() else {
+                break;
+            };
+            let Some((source_group, record)) = records.find(source.as_str()) else {
+                break;
+            };
+            group = source_group;
+            stream = self.decode(record)?;
+            if stream.incarnation().id != source_id {
                 break;
             }
-            known.extend(self.find(&groups, &|name| unknown.contains(name))?);
         }
-        let epoch = self.point.as_ref().and_then(Point::epoch);
-        let describe = |name: &StreamName| {
-            let (_, stream) = known.get(name)?;
-            let stored = stream.incarnation();
-            Some(BackedUpStream {
-                stream: stream.clone(),
-                incarnation: epoch.map(|epoch| Incarnation {
-                    id: stored.id.wrapping_add(epoch),
-                    ..stored
-                }),
-                segments: segments(&known, name),
-            })
-        };
-        Ok(selected.iter().filter_map(describe).collect())
-    }
-
-    fn find(
-        &self,
-        groups: &[GroupStreams],
-        is_wanted: &dyn Fn(&str) -> bool,
-    ) -> Result<BTreeMap<StreamName, (u64, Stream)>, BackupError> {
-        let mut found = BTreeMap::new();
-        for (id, group) in (1..).zip(groups) {
-            for record in group
-                .records
-                .records()
-                .filter(|record| record.stream_name().is_some_and(is_wanted))
-            {
-                if let Content::Stream(stream) = record.content().map_err(|error| self.invalid(error))? {
-                    found.insert(stream.name().clone(), (id, *stream));
-                }
-            }
-        }
-        Ok(found)
-    }
-
-    fn read_streams(&self, group: u64) -> Result<GroupStreams, BackupError> {
-        let begun_at = humantime::parse_rfc3339(&self.manifest.begun_at).unwrap_or(UNIX_EPOCH);
-        let wall_ms = begun_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-        let mut now = Moment {
-            wall: Timestamp::from_millis(wall_ms),
-            ..Moment::default()
-        };
-        let mut records = SortedBuilder::default();
-        let mut visit = |record: Record| {
-            if record.stream_name().is_some() {
-                records.push(&record);
-            } else if record.is_log_position()
-                && let Ok(Content::Applied(applied)) = record.content()
-            {
-                now.steady = Timestamp::from_millis(pb::Applied::decode(applied).unwrap_or_default().last_at);
-            }
-            Ok(())
-        };
-        if let Some(point) = &self.point {
-            point.visit_catalog(group, visit)?;
-        } else {
-            let mut file = GroupReader::open(&self.folder, &self.manifest.cluster, group)?;
-            'file: while let Some(mut chunk) = file.next_chunk()? {
-                while let Some(record) = Record::take(&mut chunk).map_err(|error| self.invalid(error))? {
-                    if record.follows_streams() {
-                        break 'file;
-                    }
-                    visit(record)?;
-                }
-            }
-        }
-        let records = records.finish();
-        Ok(GroupStreams { records, now })
+        Ok(None)
     }
 
     /// Downloads the bytes of some streams. `progress` gets the size of each part.
@@ -264,38 +289,6 @@ impl Extractor {
         }
         Err(file.damaged("it belongs to another backup".to_owned()))
     }
-}
-
-/// Follows a stream's sources back to its first readable byte.
-fn segments(known: &BTreeMap<StreamName, (u64, Stream)>, name: &StreamName) -> Option<Vec<Segment>> {
-    let mut owner = known.get(name)?;
-    let mut rest = owner.1.readable();
-    let mut segments = Vec::new();
-    // Groups are copied at different times, so only the number of streams bounds a chain for certain.
-    for _ in 0..=known.len() {
-        let (group, stream) = owner;
-        let own = rest.start.max(stream.base())..rest.end;
-        if !own.is_empty() {
-            if !catalog::without(own.clone(), &stream.stored()).is_empty() {
-                return None;
-            }
-            rest.end = own.start;
-            segments.push(Segment {
-                group: *group,
-                stream_id: stream.incarnation().id,
-                positions: own,
-            });
-        }
-        if rest.is_empty() {
-            segments.reverse();
-            return Some(segments);
-        }
-        let (source, source_id) = stream.source()?;
-        owner = known
-            .get(source)
-            .filter(|(_, source)| source.incarnation().id == source_id)?;
-    }
-    None
 }
 
 fn spool_failed(source: io::Error) -> BackupError {

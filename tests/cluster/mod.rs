@@ -15,6 +15,7 @@
 //! | `full_follower` | One disk that is smaller than the data |
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
 //! | `points` | Backup points: restores by time, damage, two jobs at once, and `restore-streams` |
+//! | `undelete` | `restore-streams` over several points, and beside what applications and earlier releases have left |
 //! | `retention` | Trims, limits, policies and quotas, with forks, subscriptions, a killed node and a backup |
 //! | `bucket_backup`, `tier` | Backups and the cold tier in an S3 server that fails |
 //! | `bad_network` | Backups and restores through proxies that fail, and backups that race |
@@ -58,10 +59,12 @@ mod readers;
 mod rejoin;
 mod repair;
 mod retention;
+mod series;
 mod settings;
 mod splits;
 mod tier;
 mod tier_location;
 mod tier_loss;
 mod tier_owner;
+mod undelete;
 mod writer_timeouts;

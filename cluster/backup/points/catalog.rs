@@ -27,7 +27,7 @@ impl Sorted {
         Some(Self(frames))
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(in super::super) fn bytes(&self) -> u64 {
         self.0.iter().map(|frame| frame.len() as u64).sum()
     }
 

@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 use weir_bucket::Folder;
 use weir_storage::catalog::{Content, Piece, Record};
 
-use super::super::BackupError;
 use super::super::frames::body_of;
-use super::super::manifest::failed;
+use super::super::{BackupError, failed};
 use super::catalog::Sorted;
 use super::manifest::Span;
 use super::{PACKS, PARALLEL_REQUESTS, damaged, in_parallel, subfolder, unreadable};
@@ -110,6 +109,20 @@ impl Packs {
             files,
             sizes: sizes.collect(),
         })
+    }
+
+    /// Adds those of `files` that it lacks. Returns the number of each among its own.
+    pub(super) fn include(&mut self, files: Vec<PackFile>) -> Vec<usize> {
+        let known: HashMap<String, usize> = self.files.iter().map(|file| file.name.clone()).zip(0..).collect();
+        let mut numbers = Vec::new();
+        for file in files {
+            let number = known.get(&file.name).copied();
+            numbers.push(number.unwrap_or(self.files.len()));
+            if number.is_none() {
+                self.files.push(file);
+            }
+        }
+        numbers
     }
 
     /// Fails for the first pack that is missing, or has another size.

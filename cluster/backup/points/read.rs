@@ -8,9 +8,9 @@ use weir_bucket::Folder;
 use weir_storage::catalog::{Assembled, Assembler, Content, Piece, Record};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::super::BackupError;
+use super::super::{BackupError, Manifest};
 use super::catalog::{Catalog, Sorted};
-use super::manifest::{GroupPoint, PointManifest};
+use super::manifest::{GroupPoint, PointManifest, Span};
 use super::pack::{Frame, Packs};
 use super::{PARALLEL_REQUESTS, chain_of, in_parallel};
 
@@ -24,6 +24,10 @@ pub(in super::super) struct Point {
     groups: Vec<GroupPoint>,
     index: OnceLock<Index>,
 }
+
+/// Where each group's whole catalog is.
+#[derive(Default)]
+pub(in super::super) struct WholeCatalogs(Vec<Span>);
 
 /// The indexes of all packs. A damaged pack matters only if it had bytes that are still needed.
 struct Index {
@@ -60,6 +64,55 @@ impl Point {
             groups: manifest.groups,
             index: OnceLock::new(),
         }))
+    }
+
+    /// Goes on to another point, and keeps the packs of this one. `None` if `location` is not in the same chain.
+    pub(in super::super) fn advance(&mut self, location: &Folder) -> Result<Option<Manifest>, BackupError> {
+        let mut manifest = match chain_of(location) {
+            Some((chain, point)) if location.path().parent() == self.location.path().parent() => {
+                PointManifest::read(&chain, &point)?
+            }
+            _ => return Ok(None),
+        };
+        // The points of two jobs at once number their packs differently.
+        let numbers = self.packs.include(manifest.packs);
+        for group in &mut manifest.groups {
+            for span in group.difference.iter_mut().chain([&mut group.whole]) {
+                // Reading a pack that is not listed reports the damage.
+                span.pack = numbers.get(span.pack).copied().unwrap_or(usize::MAX);
+            }
+        }
+        self.location = location.clone();
+        self.groups = manifest.groups;
+        self.index = OnceLock::new();
+        Ok(Some(manifest.backup))
+    }
+
+    /// A name that identifies the chain, wherever its folder is.
+    pub(in super::super) fn first_pack(&self) -> Option<&str> {
+        self.packs.files.first().map(|file| file.name.as_str())
+    }
+
+    pub(in super::super) fn whole_catalogs(&self) -> WholeCatalogs {
+        WholeCatalogs(self.groups.iter().map(|group| group.whole.clone()).collect())
+    }
+
+    /// For each group, the whole catalog unless it is known, and the difference from it.
+    pub(in super::super) fn read_catalogs(
+        &self,
+        known: &WholeCatalogs,
+    ) -> Result<Vec<(Option<Sorted>, Sorted)>, BackupError> {
+        let read = |&(index, group): &(usize, &GroupPoint)| {
+            if known.0.get(index) == Some(&group.whole) {
+                return Ok((None, read_difference(&self.packs, group)?));
+            }
+            read_catalog(&self.packs, group).map(|catalog| (Some(catalog.whole), catalog.difference))
+        };
+        let groups = Vec::from_iter(self.groups.iter().enumerate());
+        groups
+            .chunks(PARALLEL_REQUESTS)
+            .flat_map(|batch| in_parallel(batch, read))
+            .collect()
     }
 
     /// The cluster's epoch at this point.

@@ -8,7 +8,8 @@ use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 use weir_auth::secret::{Redacted, Secret};
-use weir_protocol::{StreamName, headers};
+use weir_protocol::import::IMPORT_ROOT;
+use weir_protocol::{Offset, StreamName, headers};
 use weir_server::is_this_machine;
 use weir_server::text::{self, Place};
 use weir_subscription::Root;
@@ -143,6 +144,12 @@ impl Client {
     /// A request for a stream.
     pub(crate) fn stream(&self, method: Method, name: &StreamName) -> RequestBuilder {
         self.http.request(method, self.stream_url(name))
+    }
+
+    /// A request for the import of a stream.
+    pub(crate) fn import(&self, method: Method, name: &StreamName) -> RequestBuilder {
+        let url = self.resource(&format!("{IMPORT_ROOT}/{}", name.to_url_path()));
+        self.http.request(method, url)
     }
 
     /// A request for a URL that need not follow Weir's layout.
@@ -348,6 +355,14 @@ impl FullResponse {
         self.header(headers::STREAM_NEXT_OFFSET)
             .map(ToOwned::to_owned)
             .ok_or(ClientError::NoStreamServer("Stream-Next-Offset"))
+    }
+
+    /// The position of [`Self::next_offset`], which only Weir's offsets have.
+    pub(crate) fn next_position(&self) -> Result<u64, ClientError> {
+        match Offset::parse(&self.next_offset()?) {
+            Ok(offset) => Ok(offset.position()),
+            Err(_) => Err(ClientError::NoStreamServer("Stream-Next-Offset")),
+        }
     }
 
     /// The stream's incarnation, which only Weir reports.

@@ -125,7 +125,7 @@ pub(super) async fn names(client: &Client, prefix: &str) -> Result<Vec<StreamNam
 }
 
 /// The names of all streams that begin with `prefix`. Retries each request for `retry_for`.
-pub(super) async fn names_within(
+pub(crate) async fn names_within(
     client: &Client,
     prefix: &str,
     retry_for: Duration,

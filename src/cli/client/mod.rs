@@ -13,6 +13,7 @@
 //! | `input` | an argument, a file or standard input |
 //! | `split` | splitting input of any length into appends of limited size |
 //! | `json_input` | finding the messages in JSON input |
+//! | `import` | sending a stream to the server's importer |
 //! | `pages` | reading a stream page by page |
 //! | `create`, `append`, `read`, `tail`, `close`, `fork`, `trim`, `delete`, `list`, `info`, `copy/` | one per operation |
 
@@ -24,6 +25,7 @@ mod delete;
 mod error;
 mod fork;
 mod http;
+mod import;
 mod info;
 mod input;
 mod json_input;
@@ -46,11 +48,12 @@ use weir_server::text::{self, Place};
 
 use crate::trust::TrustArgs;
 
-pub(crate) use copy::is_same_json;
+pub(crate) use copy::{earliest, has_retention, is_same_json};
 pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
 pub(crate) use http::{Client, FullResponse, in_incarnation, server_address, without_login};
-pub(crate) use list::{Listing, each_page, print_lines};
+pub(crate) use import::{Import, ImportError, Part, offset_at};
+pub(crate) use list::{Listing, each_page, names_within as stream_names, print_lines};
 pub(crate) use output::{page as print_page, print_stderr, report};
 pub(crate) use pages::Pages;
 pub(crate) use retry::{delays, retry, send as send_with_retries};

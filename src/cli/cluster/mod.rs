@@ -124,7 +124,7 @@ enum Operation {
     /// Create the data directory of a new cluster from a backup; needs no server
     Restore(RestoreArgs),
     /// Bring streams of a backup back into the running cluster
-    RestoreStreams(restore_streams::RestoreStreamsArgs),
+    RestoreStreams(Box<restore_streams::RestoreStreamsArgs>),
     /// Show or repair the cold tier, or bring its data back from the bucket
     Tier(TierArgs),
     /// Write the status, settings, metrics and versions of all nodes into one file, without secrets or payload

@@ -5,6 +5,7 @@
 //! | `source` | the source server, and which of its streams are copied |
 //! | `transfer` | brings one target stream up to date |
 //! | `target` | compares with a target stream, and appends to it |
+//! | `whole` | imports a closed stream of Weir, so that its copy appears whole |
 //! | `proof` | the final comparison of both streams |
 //! | `page` | splits a response into messages while it arrives |
 //! | `error` | why a stream was not copied |
@@ -19,6 +20,7 @@ mod proof;
 mod source;
 mod target;
 mod transfer;
+mod whole;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,7 +28,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
-use tokio::sync::oneshot;
+use tokio::sync::{OnceCell, oneshot};
 use tokio::time::{sleep, timeout};
 use weir_protocol::StreamName;
 use weir_server::config;
@@ -42,7 +44,7 @@ use crate::format::{count, size};
 use crate::progress::Progress;
 use error::CopyError;
 use source::{Source, SourceArgs};
-pub(crate) use target::is_same_json;
+pub(crate) use target::{earliest, has_retention, is_same_json};
 use transfer::{Pass, State, Transfer};
 
 /// The pause between passes. Polling needs no connection per stream, and HEAD does not renew the source's TTL.
@@ -85,6 +87,7 @@ struct Context<'a> {
     args: &'a CopyArgs,
     source: Source<'a>,
     target: &'a Client,
+    has_importer: OnceCell<bool>,
     progress: RefCell<Progress>,
     streams: Cell<u64>,
     streams_done: Cell<u64>,
@@ -100,6 +103,7 @@ pub(crate) async fn run(target: &Client, args: &CopyArgs) -> Result<(), ClientEr
         args,
         source: Source::new(&args.source, args.name.as_deref(), target)?,
         target,
+        has_importer: OnceCell::new(),
         progress: RefCell::new(Progress::new()),
         streams: Cell::default(),
         streams_done: Cell::default(),

@@ -27,6 +27,16 @@ pub(super) enum Framing {
     Bytes(usize),
 }
 
+impl Framing {
+    pub(super) fn of(stream: &FullResponse, append_bytes: u32) -> Self {
+        if stream.is_json() {
+            Self::Json
+        } else {
+            Self::Bytes(append_bytes as usize)
+        }
+    }
+}
+
 /// One response to a read.
 pub(super) struct Page<'a> {
     pub(super) head: FullResponse,

@@ -14,7 +14,7 @@ use super::page::{Framing, Page};
 use crate::client::create::DEFAULT_TYPE;
 use crate::client::error::ClientError;
 use crate::client::http::FullResponse;
-use crate::client::retry;
+use crate::client::{import, retry};
 
 const MARKED_SOURCE_BYTES: usize = 128;
 
@@ -38,9 +38,9 @@ pub(super) struct Target<'a> {
     page: Option<Page<'a>>,
     /// The part of the current stored message that is not compared yet.
     stored: Bytes,
-    /// The body of the next append.
-    batch: Vec<u8>,
-    batch_messages: usize,
+    /// The messages of the next append, and their stored size.
+    batch: Vec<Bytes>,
+    batch_bytes: usize,
     /// The `Producer-Id` that the first append to an empty stream must have: see [`Target::align`].
     mark: Option<String>,
     /// Whether a policy or the stream's own limits trim it. Known after [`Target::seek`].
@@ -55,12 +55,8 @@ impl<'a> Target<'a> {
         source: &'a FullResponse,
     ) -> Result<Self, CopyError> {
         let client = context.target;
-        let content_type = source.header(CONTENT_TYPE.as_str()).unwrap_or(DEFAULT_TYPE);
-        // A server may also report when a TTL runs out, but a PUT takes only one of them.
-        let lifetimes = [headers::STREAM_TTL, headers::STREAM_EXPIRES_AT];
-        let lifetime = lifetimes
-            .into_iter()
-            .find_map(|name| Some((name, source.header(name)?)));
+        let content_type = content_type(source);
+        let lifetime = lifetime(source);
         let create = |lifetime: Option<(&str, &str)>, is_closed: bool| {
             let mut request = client.stream(Method::PUT, name).header(CONTENT_TYPE, content_type);
             if let Some((name, value)) = lifetime {
@@ -95,11 +91,7 @@ impl<'a> Target<'a> {
             context,
             name,
             content_type,
-            framing: if response.is_json() {
-                Framing::Json
-            } else {
-                Framing::Bytes(context.args.append_bytes as usize)
-            },
+            framing: Framing::of(&response, context.args.append_bytes),
             incarnation: incarnation.to_owned(),
             tail: next_offset(&response)?,
             copied_bytes: 0,
@@ -110,7 +102,7 @@ impl<'a> Target<'a> {
             page: None,
             stored: Bytes::new(),
             batch: Vec::new(),
-            batch_messages: 0,
+            batch_bytes: 0,
             mark: None,
             has_retention: false,
         })
@@ -190,16 +182,13 @@ impl<'a> Target<'a> {
         if self.is_closed {
             return Err(CopyError::Differs("by being closed before the source's end".to_owned()));
         }
-        if self.batch.len() + message.len() + ",]".len() > self.context.args.append_bytes as usize {
+        if self.batch_bytes + message.len() + ",]".len() > self.context.args.append_bytes as usize {
             self.flush().await?;
         }
-        if self.framing == Framing::Json {
-            self.batch.push(if self.batch.is_empty() { b'[' } else { b',' });
-            self.position += 1;
-        }
-        self.batch.extend_from_slice(&message);
-        self.batch_messages += 1;
-        self.position += message.len() as u64;
+        let bytes = message.len() + usize::from(self.framing == Framing::Json);
+        self.batch.push(message);
+        self.batch_bytes += bytes;
+        self.position += bytes as u64;
         Ok(())
     }
 
@@ -270,10 +259,8 @@ impl<'a> Target<'a> {
         if self.batch.is_empty() {
             return Ok(());
         }
-        let bytes = self.batch.len() as u64;
-        let batch = std::mem::take(&mut self.batch);
-        let body = body(self.framing, batch, self.batch_messages);
-        self.batch_messages = 0;
+        let bytes = std::mem::take(&mut self.batch_bytes) as u64;
+        let body = import::body(self.framing == Framing::Json, &std::mem::take(&mut self.batch));
         let mark = self.mark.take();
         let append = || {
             let request = self.write().header(CONTENT_TYPE, self.content_type).body(body.clone());
@@ -315,16 +302,14 @@ impl<'a> Target<'a> {
     }
 }
 
-/// Completes a batch. A single JSON message goes without brackets, as it may have the size of the largest body.
-fn body(framing: Framing, mut batch: Vec<u8>, messages: usize) -> Bytes {
-    match framing {
-        Framing::Json if messages == 1 && !batch.starts_with(b"[[") => Bytes::from(batch).slice(1..),
-        Framing::Json => {
-            batch.push(b']');
-            batch.into()
-        }
-        Framing::Bytes(_) => batch.into(),
-    }
+pub(super) fn content_type(source: &FullResponse) -> &str {
+    source.header(CONTENT_TYPE.as_str()).unwrap_or(DEFAULT_TYPE)
+}
+
+/// A server may also report when a TTL runs out, but a create takes only one of the two headers.
+pub(super) fn lifetime(source: &FullResponse) -> Option<(&'static str, &str)> {
+    let names = [headers::STREAM_TTL, headers::STREAM_EXPIRES_AT];
+    names.into_iter().find_map(|name| Some((name, source.header(name)?)))
 }
 
 fn marked(request: RequestBuilder, mark: &str) -> RequestBuilder {
@@ -344,12 +329,12 @@ pub(super) fn ttl_may_count_down(head: &FullResponse) -> bool {
     head.header(headers::STREAM_TTL).is_some() && head.incarnation().is_none()
 }
 
-pub(super) fn has_retention(head: &FullResponse) -> bool {
+pub(crate) fn has_retention(head: &FullResponse) -> bool {
     let limits = [headers::WEIR_RETAIN_BYTES, headers::WEIR_RETAIN_SECONDS];
     limits.iter().any(|limit| head.header(limit).is_some())
 }
 
-pub(super) fn earliest(head: &FullResponse) -> Offset {
+pub(crate) fn earliest(head: &FullResponse) -> Offset {
     offset_in(head, headers::STREAM_EARLIEST_OFFSET).unwrap_or_default()
 }
 

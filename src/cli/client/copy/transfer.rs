@@ -14,6 +14,7 @@ use super::page::Page;
 use super::proof::{self, Checkpoint};
 use super::source::name_in;
 use super::target::{Target, earliest, ttl_may_count_down};
+use super::whole;
 use crate::client::error::ClientError;
 use crate::client::http::{FullResponse, in_incarnation};
 use crate::client::output;
@@ -256,6 +257,13 @@ impl Transfer {
             return Ok(state);
         }
         let name = self.name.clone();
+        if self.checkpoint.is_none()
+            && let Some(checkpoint) = whole::import(context, &self.url, &head, &name).await
+        {
+            self.copied_bytes += checkpoint.target.position();
+            self.checkpoint = Some(checkpoint);
+            return Ok(state);
+        }
         let mut target = Target::open(context, &name, &head).await?;
         // Behind a proxy, the path may not contain the source's name.
         let may_have_name =

@@ -1,391 +1,272 @@
-//! Creates one stream, or finishes one that an interrupted run has begun.
+//! Finds the facts about one stream, and carries out the decision.
 
-use std::collections::BTreeSet;
-use std::io;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::SystemTime;
 
-use bytes::Bytes;
-use reqwest::header::{CONTENT_TYPE, IF_NONE_MATCH};
-use reqwest::{Method, RequestBuilder, StatusCode};
-use weir_cluster::points::{BackedUpStream, Spool};
-use weir_protocol::{Lifetime, StreamName, headers};
+use reqwest::StatusCode;
+use weir_cluster::points::{LastSeen, Spool};
+use weir_protocol::{ContentType, Lifetime, StreamName};
 use weir_server::exit::Exit;
 
-use super::batch::{Batch, Batches};
-use super::compare::{Existing, offset};
-use super::mark::Mark;
-use crate::client::{Client, ClientError, FullResponse, in_incarnation, send_with_retries};
+use super::RestoreStreamsArgs;
+use super::choose::timestamp;
+use super::compare::Messages;
+use super::decide::{Facts, Outcome, Shape, Step, decide};
+use super::target::{Found, Target, affects_all, created_at};
+use super::write::Write;
+use crate::client::{ClientError, FullResponse, ImportError, earliest, has_retention};
 
-/// How long a request is retried while the cluster is unavailable.
-pub(super) const RETRY_TIME: Duration = Duration::from_secs(30);
-
-/// How often a stream is looked at again after a precondition has failed, as after a lost response or beside another run.
+/// How often a stream is looked at again after it has changed, as after a lost response or beside another run.
 const MAX_ATTEMPTS: usize = 20;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Outcome {
-    /// It was missing or unfinished.
-    Created,
-    Unchanged,
-    /// It has all that the backup has, and more.
-    Grown(String),
-    /// Its expiry time has passed.
-    Expired(String),
-    /// It lacks something that the backup has.
-    Different(String),
-    Failed(String, Exit),
-}
-
-impl Outcome {
-    pub(super) const KINDS: [&str; 6] = ["created", "unchanged", "grown", "expired", "different", "failed"];
-
-    pub(super) fn kind(&self) -> &'static str {
-        match self {
-            Self::Created => "created",
-            Self::Unchanged => "unchanged",
-            Self::Grown(_) => "grown",
-            Self::Expired(_) => "expired",
-            Self::Different(_) => "different",
-            Self::Failed(..) => "failed",
-        }
-    }
-
-    pub(super) fn reason(&self) -> Option<&str> {
-        match self {
-            Self::Created | Self::Unchanged => None,
-            Self::Grown(reason) | Self::Expired(reason) | Self::Different(reason) | Self::Failed(reason, _) => {
-                Some(reason)
-            }
-        }
-    }
-
-    /// The code with which the command fails because of it.
-    pub(super) fn exit(&self) -> Option<Exit> {
-        match self {
-            Self::Different(_) => Some(Exit::Conflict),
-            Self::Failed(_, exit) => Some(*exit),
-            _ => None,
-        }
-    }
-}
-
-pub(super) fn spool_failed(cause: io::Error) -> ClientError {
-    ClientError::BadInput(format!("its downloaded messages cannot be read: {cause}"))
-}
-
-/// What a name in the cluster stands for.
-enum Found {
-    Nothing,
-    Stream(Box<Existing>),
-    /// The stream's bytes do not matter.
-    Decided(Outcome),
-}
-
-/// The cluster that gets the streams.
-#[derive(Clone, Copy)]
-pub(super) struct Target<'a> {
-    pub(super) client: &'a Client,
-    pub(super) max_body_bytes: usize,
-    pub(super) dry_run: bool,
-    /// The streams of which its cold tier has lost data. `None` if it cannot tell.
-    pub(super) lost_streams: Option<&'a BTreeSet<String>>,
-}
+/// The downloaded bytes. Before the download, whatever needs them stays undecided.
+type Spools<'a> = Option<&'a [Spool]>;
 
 pub(super) struct Transfer<'a> {
-    target: Target<'a>,
-    pub(super) source: &'a BackedUpStream,
+    target: &'a Target<'a>,
+    args: &'a RestoreStreamsArgs,
+    pub(super) source: &'a LastSeen,
     pub(super) name: StreamName,
+    /// Whether an earlier deleted stream of the same name gets that name.
+    pub(super) is_displaced: bool,
     /// `None` while it is undecided.
     pub(super) outcome: Option<Outcome>,
+    /// Why it is put aside under another name.
+    pub(super) divergence: Option<String>,
+    /// How much lower its offsets are than the backup's.
+    pub(super) shift: u64,
+    /// Saves a second look after the download.
     is_missing: bool,
+    /// The outcome of a write whose response may have been lost.
+    attempted: Option<Outcome>,
 }
 
 impl<'a> Transfer<'a> {
-    pub(super) fn new(target: Target<'a>, source: &'a BackedUpStream, name: StreamName) -> Self {
-        Self {
+    pub(super) fn new(
+        target: &'a Target<'a>,
+        args: &'a RestoreStreamsArgs,
+        source: &'a LastSeen,
+    ) -> Result<Self, ClientError> {
+        let stream = &source.backed_up.stream;
+        let mut transfer = Self {
             target,
+            args,
             source,
-            name,
+            name: args.target(stream.name())?,
+            is_displaced: false,
             outcome: None,
+            divergence: None,
+            shift: 0,
             is_missing: false,
+            attempted: None,
+        };
+        if args.deleted_since.is_some() {
+            transfer.outcome = transfer.expired();
+        }
+        Ok(transfer)
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        let readable = self.source.backed_up.stream.readable();
+        readable.end - readable.start
+    }
+
+    fn expired(&self) -> Option<Outcome> {
+        match self.source.backed_up.stream.lifetime() {
+            Lifetime::ExpiresAt(end) if end <= timestamp(SystemTime::now()) => {
+                Some(Outcome::Expired(format!("it has expired at {}", end.to_rfc3339())))
+            }
+            Lifetime::Ttl(_) if self.args.deleted_since.is_some() && self.source.may_have_expired => Some(
+                Outcome::Expired("its TTL ran out, unless it was renewed after its last point".to_owned()),
+            ),
+            _ => None,
         }
     }
 
-    /// Decides what needs no bytes of the backup. Fails only with an error that affects all streams.
-    pub(super) async fn examine(&mut self) -> Result<(), ClientError> {
-        match self.find().await {
-            Ok(Found::Decided(outcome)) => self.outcome = Some(outcome),
-            Ok(Found::Nothing) if self.target.dry_run => self.outcome = Some(Outcome::Created),
-            Ok(Found::Nothing) => self.is_missing = true,
-            Ok(Found::Stream(_)) => {}
-            Err(error) => self.fail(error)?,
-        }
-        Ok(())
-    }
-
-    /// Decides the rest. Fails only with an error that affects all streams.
-    pub(super) async fn finish(&mut self, spool: &Spool) -> Result<(), ClientError> {
+    /// Fails only with an error that affects all streams.
+    pub(super) async fn run(&mut self, spools: Spools<'_>) -> Result<(), ClientError> {
         if self.outcome.is_some() {
             return Ok(());
         }
-        let mut attempts = 1;
-        let result = loop {
-            match self.attempt(spool).await {
-                Err(error) if is_race(&error) && attempts < MAX_ATTEMPTS => attempts += 1,
-                result => break result,
+        self.outcome = match self.settle(spools).await {
+            Ok(outcome) => outcome,
+            Err(ClientError::Cancelled) => None,
+            Err(error) if affects_all(&error) => {
+                return Err(ClientError::Incomplete {
+                    summary: format!("{error}; the same command continues"),
+                    exit: error.exit(),
+                });
             }
+            Err(error) => Some(Outcome::Failed(error.to_string(), error.exit())),
         };
-        match result {
-            // An attempt whose response was lost has created it.
-            Ok(Outcome::Unchanged) if attempts > 1 => self.outcome = Some(Outcome::Created),
-            Ok(outcome) => self.outcome = Some(outcome),
-            Err(error) => self.fail(error)?,
-        }
         Ok(())
     }
 
-    fn fail(&mut self, error: ClientError) -> Result<(), ClientError> {
-        let affects_all = match error.status() {
-            Some(StatusCode::UNAUTHORIZED) => true,
-            // One stream may be damaged, or above a quota.
-            Some(StatusCode::INTERNAL_SERVER_ERROR | StatusCode::INSUFFICIENT_STORAGE) => false,
-            _ => error.is_transient(),
-        };
-        if affects_all {
-            return Err(ClientError::Incomplete {
-                summary: format!("{error}; the same command continues"),
-                exit: error.exit(),
-            });
+    async fn settle(&mut self, spools: Spools<'_>) -> Result<Option<Outcome>, ClientError> {
+        let mut outcome = self.retry(spools).await?;
+        if let Some(Outcome::Diverged(reason)) = &outcome
+            && let Some(prefix) = self.args.diverged_to()
+            && self.divergence.is_none()
+        {
+            self.put_aside(prefix)?;
+            self.divergence = Some(reason.clone());
+            outcome = self.retry(spools).await?;
         }
-        self.outcome = Some(Outcome::Failed(error.to_string(), error.exit()));
+        if !self.args.dry_run && outcome.as_ref().is_some_and(|outcome| outcome.exit().is_none()) {
+            self.target.unmark(&self.name).await?;
+        }
+        Ok(outcome)
+    }
+
+    fn put_aside(&mut self, prefix: &str) -> Result<(), ClientError> {
+        let mut name = format!("{prefix}{}", self.name);
+        if std::mem::take(&mut self.is_displaced) {
+            let created_at = self.source.backed_up.stream.incarnation().created_at;
+            name.push_str(&format!("-{}", created_at.as_millis()));
+        }
+        self.name = StreamName::new(&name)
+            .map_err(|error| ClientError::Argument(format!("--diverged-to gives the name {name:?}: {error}")))?;
+        self.attempted = None;
         Ok(())
     }
 
-    async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {
-        send_with_retries(self.target.client, RETRY_TIME, request).await
-    }
-
-    /// Only a read shows that such a stream has its bytes. A fork may have inherited any loss.
-    fn may_have_lost_data(&self) -> bool {
-        let is_fork = self.source.stream.source().is_some();
-        let is_affected = |lost: &BTreeSet<String>| lost.contains(self.name.as_str()) || (is_fork && !lost.is_empty());
-        self.target.lost_streams.is_none_or(is_affected)
-    }
-
-    async fn find(&self) -> Result<Found, ClientError> {
-        let source = &self.source.stream;
-        let found = match self.send(|| self.target.client.stream(Method::HEAD, &self.name)).await {
-            Ok(head) => Found::Stream(Box::new(Existing::new(head, source)?)),
-            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Found::Nothing,
-            Err(error) if error.status() == Some(StatusCode::GONE) => Found::Decided(Outcome::Different(
-                "it is deleted, but its forks still hold its name".to_owned(),
-            )),
-            Err(error) => return Err(error),
+    async fn retry(&mut self, spools: Spools<'_>) -> Result<Option<Outcome>, ClientError> {
+        let mut last_error = ClientError::Incomplete {
+            summary: "it keeps changing, as if another command were bringing it back from another point".to_owned(),
+            exit: Exit::Conflict,
         };
-        let incarnation = self.source.incarnation.map(|incarnation| incarnation.to_string());
-        let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        let outcome = match (&found, source.lifetime()) {
-            (Found::Stream(existing), _) if !existing.has_type_of(source) => {
-                Outcome::Different("it has another content type".to_owned())
+        for _ in 0..MAX_ATTEMPTS {
+            match self.attempt(spools).await {
+                Ok(found @ Some(Outcome::Unchanged | Outcome::Grown(_))) => return Ok(self.attempted.take().or(found)),
+                Ok(outcome) => return Ok(outcome),
+                Err(ImportError::Raced) => {}
+                Err(ImportError::Failed(error)) => match error.status() {
+                    Some(StatusCode::CONFLICT | StatusCode::GONE | StatusCode::NOT_FOUND) => last_error = error,
+                    _ => return Err(error),
+                },
             }
-            // Within an incarnation, the same positions have the same bytes.
-            (Found::Stream(existing), _)
-                if !self.may_have_lost_data()
-                    && self.name == *source.name()
-                    && incarnation.as_ref() == Some(&existing.incarnation) =>
-            {
-                existing.compare_ends(source)
-            }
-            (Found::Nothing, Lifetime::ExpiresAt(end)) if u128::from(end.as_millis()) <= now_ms => {
-                Outcome::Expired(format!("it has expired at {}", end.to_rfc3339()))
-            }
-            (Found::Nothing | Found::Stream(_), _) if !self.source.is_complete() => Outcome::Failed(
-                "the backup lacks the source of this fork; try a later point".to_owned(),
-                Exit::Failed,
-            ),
-            _ => return Ok(found),
-        };
-        Ok(Found::Decided(outcome))
+        }
+        Err(last_error)
     }
 
-    async fn attempt(&mut self, spool: &Spool) -> Result<Outcome, ClientError> {
+    async fn attempt(&mut self, spools: Spools<'_>) -> Result<Option<Outcome>, ImportError> {
+        self.shift = 0;
         let found = if std::mem::take(&mut self.is_missing) {
             Found::Nothing
         } else {
-            self.find().await?
+            self.target.find(&self.name).await?
         };
-        let source = &self.source.stream;
-        let is_json = source.content_type().is_json();
-        let mut batches = Batches::new(
-            spool.messages(self.source),
-            is_json,
-            self.target.max_body_bytes,
-            self.snapshot(),
-        );
-        let incarnation = match found {
-            Found::Decided(outcome) => return Ok(outcome),
-            Found::Nothing if self.target.dry_run => return Ok(Outcome::Created),
-            Found::Nothing => self.create(&mut batches).await?,
-            Found::Stream(existing) => {
-                let messages = spool.messages(self.source);
-                if let Some(position) = existing
-                    .first_difference(self.target.client, &self.name, source, messages)
-                    .await?
-                {
-                    return Ok(Outcome::Different(format!(
-                        "it has other messages from byte {position} on"
-                    )));
-                }
-                let outcome = existing.compare_ends(source);
-                if existing.is_original || !self.mark().exists().await? {
-                    return Ok(outcome);
-                }
-                if outcome.exit().is_none() {
-                    self.unmark().await?;
-                    return Ok(outcome);
-                }
-                if existing.is_closed() || !self.skip_finished_batches(&existing, &mut batches)? {
-                    let reason =
-                        "an interrupted run has begun it, and it was closed or changed since: delete it, and repeat";
-                    return Ok(Outcome::Different(reason.to_owned()));
-                }
-                existing.incarnation
+        match found {
+            Found::Stream(head) => self.reconcile(&head, spools).await,
+            Found::Nothing if self.expired().is_some() => Ok(self.expired()),
+            Found::Nothing => {
+                self.is_missing = spools.is_none();
+                self.write(None, self.source.backed_up.stream.readable().start, spools)
+                    .await
             }
-        };
-        while !self.target.dry_run
-            && let Some(batch) = batches.next().map_err(spool_failed)?
-        {
-            self.send(|| self.append(&batch, &incarnation)).await?;
-            if batch.is_last {
-                self.unmark().await?;
-            }
+            Found::Held => match self.target.wait_for_release(&self.name).await? {
+                Some(forks) => Ok(Some(Outcome::Diverged(format!(
+                    "it is deleted, but its forks still hold its name ({forks}): delete them first, or give it another name"
+                )))),
+                None => Err(ImportError::Raced),
+            },
         }
-        Ok(Outcome::Created)
     }
 
-    fn mark(&self) -> Mark<'_> {
-        Mark::of_stream(self.target.client, &self.name)
-    }
-
-    async fn unmark(&self) -> Result<(), ClientError> {
-        if !self.target.dry_run {
-            self.mark().delete().await?;
-        }
-        Ok(())
-    }
-
-    /// The position of the snapshot in the new stream.
-    fn snapshot(&self) -> Option<u64> {
-        let source = &self.source.stream;
-        source.snapshot()?.checked_sub(source.readable().start)
-    }
-
-    /// Skips the batches that a stream with the backup's first bytes has. Returns whether it ends where one of them does.
-    fn skip_finished_batches(
-        &self,
-        existing: &Existing,
-        batches: &mut Batches<impl Iterator<Item = io::Result<Bytes>>>,
-    ) -> Result<bool, ClientError> {
-        let wanted = self.source.stream.readable();
-        let is_beginning = existing.readable.start == wanted.start && existing.readable.end < wanted.end;
-        if !is_beginning {
-            return Ok(false);
-        }
-        let end = existing.readable.end - wanted.start;
-        while let Some(batch) = batches.next().map_err(spool_failed)? {
-            if batch.positions.end >= end {
-                return Ok(batch.positions.end == end);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Creates the stream with its first batch, and returns its incarnation.
-    async fn create(
-        &self,
-        batches: &mut Batches<impl Iterator<Item = io::Result<Bytes>>>,
-    ) -> Result<String, ClientError> {
-        let source = &self.source.stream;
-        let batch = batches.next().map_err(spool_failed)?;
-        let has_steps = batch.as_ref().is_some_and(|batch| !batch.is_last);
-        if has_steps {
-            self.mark().create().await?;
-        }
-        let retention = source.own_retention();
-        let mut settings = vec![
-            (
-                headers::WEIR_RETAIN_BYTES,
-                retention.bytes.map(|bytes| bytes.to_string()),
-            ),
-            (
-                headers::WEIR_RETAIN_SECONDS,
-                retention.seconds.map(|seconds| seconds.to_string()),
-            ),
-        ];
-        match source.lifetime() {
-            Lifetime::Forever => {}
-            Lifetime::Ttl(seconds) => settings.push((headers::STREAM_TTL, Some(seconds.to_string()))),
-            Lifetime::ExpiresAt(end) => settings.push((headers::STREAM_EXPIRES_AT, Some(end.to_rfc3339()))),
-        }
-        if !source.is_closed() {
-            settings.push((
-                headers::WEIR_WRITER_TIMEOUT,
-                source.writer_timeout().map(|seconds| seconds.to_string()),
-            ));
-        }
-        let request = || {
-            let mut request = self.write(Method::PUT, batch.as_ref()).header(IF_NONE_MATCH, "*");
-            for (name, value) in &settings {
-                if let Some(value) = value {
-                    request = request.header(*name, value);
-                }
-            }
-            request
-        };
-        let created = match self.send(request).await {
-            Err(error) if has_steps && is_refusal(&error) => {
-                self.unmark().await?;
-                return Err(error);
-            }
-            created => created?,
-        };
-        let incarnation = created
+    async fn reconcile(&mut self, head: &FullResponse, spools: Spools<'_>) -> Result<Option<Outcome>, ImportError> {
+        let incarnation = head
             .incarnation()
             .ok_or(ClientError::NoStreamServer("Stream-Incarnation"))?;
-        Ok(incarnation.to_owned())
-    }
-
-    fn append(&self, batch: &Batch, incarnation: &str) -> RequestBuilder {
-        let mut request = self.write(Method::POST, Some(batch));
-        if self.snapshot() == Some(batch.positions.start) {
-            request = request.header(headers::WEIR_SNAPSHOT, "true");
+        let mut facts = self.facts(head)?;
+        loop {
+            match decide(&facts) {
+                Step::Compare { positions, shift } => {
+                    self.require_bytes()?;
+                    let Some(spools) = spools else { return Ok(None) };
+                    let messages = Messages::new(spools, self.source, positions.start)?;
+                    let own = positions.start - shift..positions.end - shift;
+                    let difference = messages.first_difference(self.target.client, &self.name, incarnation, own);
+                    facts.differences.push(difference.await?);
+                }
+                Step::Complete { from, shift } => {
+                    self.shift = shift;
+                    return self.write(Some(head), from, spools).await;
+                }
+                Step::Done { outcome, shift } => {
+                    self.shift = shift;
+                    return Ok(Some(outcome));
+                }
+            }
         }
-        let request = request.header(headers::STREAM_EXPECTED_OFFSET, offset(batch.positions.start));
-        in_incarnation(request, Some(incarnation))
     }
 
-    fn write(&self, method: Method, batch: Option<&Batch>) -> RequestBuilder {
-        let source = &self.source.stream;
-        let mut request = self.target.client.stream(method, &self.name);
-        request = request.header(CONTENT_TYPE, source.content_type().as_str());
-        let Some(batch) = batch else { return request };
-        if batch.is_last && source.is_closed() {
-            request = request.header(headers::STREAM_CLOSED, "true");
+    fn facts(&self, head: &FullResponse) -> Result<Facts, ClientError> {
+        let stream = &self.source.backed_up.stream;
+        let content_type = head.content_type().and_then(|text| ContentType::parse(&text).ok());
+        let is_original = self.name == *stream.name() && created_at(head) == Some(stream.incarnation().created_at);
+        let incarnation = self
+            .source
+            .backed_up
+            .incarnation
+            .map(|incarnation| incarnation.to_string());
+        let is_same_incarnation = is_original && incarnation.as_deref() == head.incarnation();
+        Ok(Facts {
+            wanted: Shape {
+                readable: stream.readable(),
+                is_closed: stream.is_closed(),
+            },
+            existing: Shape {
+                readable: earliest(head).position()..head.next_position()?,
+                is_closed: head.closed(),
+            },
+            has_other_type: !content_type.is_some_and(|own| own.same_media_type(stream.content_type())),
+            is_original,
+            has_same_bytes: is_same_incarnation && !self.target.may_have_lost_data(stream),
+            has_retention: has_retention(head),
+            is_marked: self.target.mark_of(&self.name).is_some(),
+            accepts_trims: self.args.deleted_since.is_some(),
+            differences: Vec::new(),
+        })
+    }
+
+    fn require_bytes(&self) -> Result<(), ClientError> {
+        if self.source.backed_up.is_complete() {
+            return Ok(());
         }
-        batch.add_to(request)
+        Err(ClientError::BadInput(
+            "the backup lacks the source of this fork; try another point".to_owned(),
+        ))
     }
-}
 
-/// Whether a create has certainly had no effect, and no other run's has.
-fn is_refusal(error: &ClientError) -> bool {
-    let is_final = |status: StatusCode| status.is_client_error() || status == StatusCode::INSUFFICIENT_STORAGE;
-    error.status().is_some_and(is_final) && !is_race(error)
-}
-
-/// Whether the stream has changed during an attempt, perhaps by that attempt's own request.
-fn is_race(error: &ClientError) -> bool {
-    matches!(
-        error.status(),
-        Some(StatusCode::PRECONDITION_FAILED | StatusCode::CONFLICT | StatusCode::GONE)
-    )
+    async fn write(
+        &mut self,
+        existing: Option<&FullResponse>,
+        from: u64,
+        spools: Spools<'_>,
+    ) -> Result<Option<Outcome>, ImportError> {
+        if self.is_displaced {
+            let reason = "it was deleted more than once, and the first stream gets the name";
+            return Ok(Some(Outcome::Diverged(reason.to_owned())));
+        }
+        self.require_bytes()?;
+        let write = Write {
+            target: self.target,
+            source: self.source,
+            name: &self.name,
+            incarnation: existing.and_then(FullResponse::incarnation),
+            tail: existing.map_or(Ok(0), FullResponse::next_position)?,
+            from,
+            shift: self.shift,
+        };
+        write.check()?;
+        let outcome = match existing {
+            Some(_) => Outcome::Completed,
+            None => Outcome::Created,
+        };
+        if !self.args.dry_run {
+            let Some(spools) = spools else { return Ok(None) };
+            self.attempted = Some(outcome.clone());
+            write.run(spools).await?;
+        }
+        Ok(Some(outcome))
+    }
 }

@@ -107,6 +107,23 @@ fn killed_and_concurrent_copies_store_every_message_once() {
 }
 
 #[test]
+fn copy_of_closed_stream_appears_whole() {
+    let server = Server::start();
+    let messages = serde_json::to_string(&Vec::from_iter(0..300)).unwrap();
+    server.send("PUT", "closed", &[("stream-closed", "true")], &messages);
+    let from = url(&server, "closed");
+    let copy = |bytes| Running::start(server.command(&["copy", &from, "copy", "--append-bytes", bytes]));
+    let copies = [copy("3"), copy("10")];
+    eventually("the copy appears", || {
+        server.send("HEAD", "copy", &[], "").status() == 200
+    });
+    assert_eq!(server.text("copy"), messages);
+    for mut running in copies {
+        assert_eq!(running.wait(), 0);
+    }
+}
+
+#[test]
 fn copy_leaves_differing_target_and_continues() {
     let home = tempfile::tempdir().unwrap();
     let (source, target) = (

@@ -1,0 +1,168 @@
+//! Follows streams through consecutive backups, and finds the last one that has each of them.
+//!
+//! A point costs its file and its differences. Packs are listed, and their indexes read, once for each chain.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use weir_bucket::Folder;
+use weir_protocol::{StreamName, Timestamp};
+use weir_storage::Moment;
+use weir_storage::catalog::{Record, Stream};
+
+use super::records::{GroupRecords, Records, Selector};
+use super::{BackedUpStream, BackupError, Extractor};
+
+/// A stream in the last backup that has it. One that was created again under the same name is another stream.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct LastSeen {
+    /// The stream.
+    pub backed_up: BackedUpStream,
+    /// How many backups were added before that one.
+    pub backup: usize,
+    /// When that backup began. It has all that was written before.
+    pub begun_at: SystemTime,
+    /// The index in [`Scan::extractors`] of the one that has its bytes.
+    pub extractor: usize,
+    /// Whether its lifetime had run out by the next backup, or has by now if there is none. A renewal in between is unknown.
+    pub may_have_expired: bool,
+}
+
+/// By name and time of creation, which a split, a recovery and a restore all keep.
+type Streams = BTreeMap<(StreamName, Timestamp), LastSeen>;
+
+/// A backup that was added.
+struct Added {
+    records: Records,
+    number: usize,
+    begun_at: SystemTime,
+    extractor: usize,
+}
+
+/// Reads backups from the oldest to the latest.
+pub struct Scan<'a> {
+    is_selected: Selector<'a>,
+    extractors: Vec<Extractor>,
+    last: Option<Added>,
+    /// Of the point before the last, if both are in one chain. A source and its fork may be deleted while a point is between
+    /// their groups.
+    earlier: Records,
+    /// The streams that have left a group.
+    ended: Streams,
+    read_bytes: u64,
+}
+
+impl<'a> Scan<'a> {
+    /// Follows the streams whose names are selected.
+    pub fn new(is_selected: &'a dyn Fn(&str) -> bool) -> Self {
+        Self {
+            is_selected,
+            extractors: Vec::new(),
+            last: None,
+            earlier: Records::default(),
+            ended: Streams::new(),
+            read_bytes: 0,
+        }
+    }
+
+    /// One for each chain and each full backup.
+    #[must_use]
+    pub fn extractors(&self) -> &[Extractor] {
+        &self.extractors
+    }
+
+    /// About how many bytes of catalogs it has downloaded.
+    #[must_use]
+    pub fn read_bytes(&self) -> u64 {
+        self.read_bytes
+    }
+
+    /// Reads the next backup or point.
+    ///
+    /// # Errors
+    /// [`BackupError`]. The scan can go on without this backup.
+    pub fn add(&mut self, folder: &Folder) -> Result<(), BackupError> {
+        let is_same_chain = match self.extractors.last_mut() {
+            Some(extractor) => extractor.advance(folder)?,
+            None => false,
+        };
+        if !is_same_chain {
+            self.extractors.push(Extractor::open(folder)?);
+        }
+        let extractor = self.extractors.len() - 1;
+        let shared = match &self.last {
+            Some(last) if last.extractor == extractor => &last.records,
+            _ => &Records::default(),
+        };
+        let next = Added {
+            records: self.extractors[extractor].records(shared, self.is_selected)?,
+            number: self.last.as_ref().map_or(0, |last| last.number + 1),
+            begun_at: self.extractors[extractor].begun_at(),
+            extractor,
+        };
+        self.read_bytes += next.records.read_bytes;
+        let ended = self.missing_in(&next.records, next.begun_at)?;
+        self.ended.extend(ended);
+        self.earlier = match self.last.replace(next) {
+            Some(last) if last.extractor == extractor => last.records,
+            _ => Records::default(),
+        };
+        Ok(())
+    }
+
+    /// The streams that clients could see in any of the backups, by name and then from the oldest to the latest.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn streams(&self) -> Result<Vec<LastSeen>, BackupError> {
+        let mut streams = self.ended.clone();
+        streams.extend(self.missing_in(&Records::default(), SystemTime::now())?);
+        let mut streams = Vec::from_iter(streams.into_values());
+        streams.sort_by_cached_key(|seen| (seen.backed_up.stream.name().clone(), seen.backup));
+        Ok(streams)
+    }
+
+    /// The streams of the last backup that are not in their groups in `next`, which is from the time `next_at`.
+    fn missing_in(&self, next: &Records, next_at: SystemTime) -> Result<Streams, BackupError> {
+        let mut missing = Streams::new();
+        let Some(last) = &self.last else { return Ok(missing) };
+        let extractor = &self.extractors[last.extractor];
+        let elapsed = next_at.duration_since(last.begun_at).unwrap_or_default();
+        let no_group = GroupRecords::default();
+        for (index, group) in last.records.groups.iter().enumerate() {
+            let next_group = next.groups.get(index).unwrap_or(&no_group);
+            let then = group.moment(last.begun_at);
+            let mut later = next_group.moment(next_at);
+            // The clock in a catalog stands still while its group is idle.
+            later.steady = later.steady.max(then.steady.plus_seconds(elapsed.as_secs()));
+            for (old, new) in group.changes(next_group) {
+                let stream = extractor.decode(old)?;
+                if !stream.is_visible(then) || is_same_stream(extractor, &stream, new, then)? {
+                    continue;
+                }
+                let key = (stream.name().clone(), stream.incarnation().created_at);
+                let seen = LastSeen {
+                    may_have_expired: !stream.is_visible(later),
+                    backed_up: extractor.describe(index as u64 + 1, stream, &[&last.records, &self.earlier])?,
+                    backup: last.number,
+                    begun_at: last.begun_at,
+                    extractor: last.extractor,
+                };
+                missing.insert(key, seen);
+            }
+        }
+        Ok(missing)
+    }
+}
+
+fn is_same_stream(
+    extractor: &Extractor,
+    stream: &Stream,
+    record: Option<&Record>,
+    now: Moment,
+) -> Result<bool, BackupError> {
+    let Some(record) = record else { return Ok(false) };
+    let other = extractor.decode(record)?;
+    Ok(other.is_visible(now) && other.incarnation() == stream.incarnation())
+}

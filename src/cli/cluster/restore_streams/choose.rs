@@ -1,0 +1,261 @@
+//! Chooses the streams: those of one point, or those that were deleted since a time.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use weir_cluster::LatestBackup;
+use weir_cluster::points::{LastSeen, Restorable, Scan, Timeline};
+use weir_protocol::{StreamName, Timestamp};
+use weir_server::exit::Exit;
+
+use super::super::backups;
+use super::args::{RestoreStreamsArgs, Time};
+use super::decide::is_deleted_since;
+use super::jobs;
+use super::mark::{is_mark, mark_name};
+use super::target::{Found, Target, affects_all, created_at};
+use crate::client::{ClientError, print_stderr};
+use crate::format::count;
+use crate::progress::Progress;
+
+/// The look at later points ends at either limit, as it must not cost more than the restore.
+const MAX_LATER_POINTS: usize = 60;
+const MAX_LATER_BYTES: u64 = 4 << 20;
+
+pub(super) struct Choice {
+    /// The point, or the first of those that were read.
+    pub(super) backup: LatestBackup,
+    /// The flag that makes the same choice at any later time.
+    pub(super) flag: String,
+    /// The value of `--at` for each backup that was read.
+    pub(super) times: Vec<SystemTime>,
+    /// By name, and then from the oldest to the latest.
+    pub(super) streams: Vec<LastSeen>,
+    pub(super) marks: Vec<LastSeen>,
+    /// The selected names that any of the backups has.
+    pub(super) known: BTreeSet<String>,
+    /// Why points are missing from the choice.
+    pub(super) gaps: Vec<String>,
+    /// The points after `--at`, or why they are unknown.
+    later: Option<Result<Timeline, ClientError>>,
+}
+
+/// What the points after `--at` have.
+#[derive(Default)]
+pub(super) struct Later {
+    /// The deleted streams of which they have more.
+    pub(super) streams: BTreeSet<StreamName>,
+    /// Whether some of them were not read.
+    pub(super) is_partial: bool,
+}
+
+pub(super) fn timestamp(time: SystemTime) -> Timestamp {
+    Timestamp::from_millis(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
+}
+
+pub(super) fn show(time: SystemTime) -> String {
+    humantime::format_rfc3339_millis(time).to_string().replace(".000Z", "Z")
+}
+
+pub(super) fn name_of(seen: &LastSeen) -> &StreamName {
+    seen.backed_up.stream.name()
+}
+
+fn creation_of(seen: &LastSeen) -> Timestamp {
+    seen.backed_up.stream.incarnation().created_at
+}
+
+/// The value of `--at` that chooses a backup.
+fn time_of(backup: &LatestBackup) -> SystemTime {
+    match backup.completed_at {
+        Some(time) if backup.is_point => time,
+        Some(time) => time + Duration::from_millis(1),
+        None => humantime::parse_rfc3339(&backup.manifest.begun_at).unwrap_or(UNIX_EPOCH),
+    }
+}
+
+/// Whether a time chooses the same backup at any later time. A point's own time may be ahead of this machine's clock.
+fn is_fixed(time: Time, backup: &LatestBackup) -> bool {
+    !time.is_relative && (time.time <= SystemTime::now() || Some(time.time) == backup.completed_at)
+}
+
+impl Choice {
+    fn new(scan: &Scan<'_>, backup: LatestBackup, flag: String, times: Vec<SystemTime>) -> Result<Self, ClientError> {
+        let mut streams = scan.streams()?;
+        let marks = Vec::from_iter(streams.extract_if(.., |seen| is_mark(name_of(seen).as_str())));
+        Ok(Self {
+            backup,
+            flag,
+            times,
+            known: streams.iter().map(|seen| name_of(seen).to_string()).collect(),
+            streams,
+            marks,
+            gaps: Vec::new(),
+            later: None,
+        })
+    }
+
+    pub(super) fn at(target: &Target<'_>, args: &RestoreStreamsArgs, scan: &mut Scan<'_>) -> Result<Self, ClientError> {
+        let at = args.at.map(|at| at.time);
+        let backup = backups::select(&args.backup, at, Some(&target.cluster), "reading")?;
+        // The scan lists the packs once, so the points must be listed before.
+        let later = at.map(|at| backups::timeline(&args.backup, at, Some(&target.cluster)));
+        scan.add(&backup.folder)?;
+        let is_fixed = backup.folder.path() == args.backup || args.at.is_some_and(|at| is_fixed(at, &backup));
+        let time = time_of(&backup);
+        let choice = Self::new(scan, backup, format!("--at {}", show(time)), vec![time])?;
+        // After an interruption, the same command would take a point from after the delete, and find nothing missing.
+        if !args.dry_run && !is_fixed && !choice.streams.is_empty() {
+            return Err(ClientError::Argument(format!(
+                "give --at a date in the past, so that the command can be repeated. For this point, which has {}, it is {}",
+                count(choice.streams.len() as u64, "such stream"),
+                choice.flag
+            )));
+        }
+        Ok(Self { later, ..choice })
+    }
+
+    pub(super) async fn deleted_since(
+        target: &Target<'_>,
+        args: &RestoreStreamsArgs,
+        since: Time,
+        scan: &mut Scan<'_>,
+    ) -> Result<Self, ClientError> {
+        let timeline = backups::timeline(&args.backup, since.time, Some(&target.cluster))?;
+        let first = match timeline.backups.iter().find_map(|backup| backup.read().ok()) {
+            Some(first) => first,
+            // This explains why there is none.
+            None => backups::select(&args.backup, Some(since.time), Some(&target.cluster), "reading")?,
+        };
+        let is_fixed = is_fixed(since, &first);
+        let since = if is_fixed {
+            since.time
+        } else {
+            since.time.min(SystemTime::now())
+        };
+        let flag = format!("--deleted-since {}", show(since));
+        if !args.dry_run && !is_fixed {
+            return Err(ClientError::Argument(format!(
+                "give a date in the past, so that the command can be repeated: {flag}"
+            )));
+        }
+        for warning in &timeline.warnings {
+            print_stderr(format_args!("weir: {warning}"));
+        }
+        if first.completed_at.is_some_and(|time| time > since) {
+            print_stderr(format_args!(
+                "weir: the first point is from {}; streams that were deleted before it cannot come back",
+                first.manifest.begun_at
+            ));
+        }
+        let mut gaps = Vec::from_iter(timeline.gaps.iter().map(ToString::to_string));
+        gaps.extend(timeline.unreadable);
+        let times = add_all(scan, &timeline.backups, &mut gaps)?;
+        let mut choice = Self::new(scan, first, flag, times)?;
+        choice.streams = deleted(target, &choice.streams, since, |_| true).await?;
+        choice.gaps = gaps;
+        Ok(choice)
+    }
+
+    /// Whether an earlier release was bringing the stream back when its backup was made.
+    pub(super) fn was_unfinished(&self, seen: &LastSeen) -> bool {
+        let is_early_enough = |mark| seen.backup == 0 || creation_of(mark) <= timestamp(self.times[seen.backup]);
+        let mut marks = self
+            .marks
+            .iter()
+            .filter(|mark| name_of(mark).as_str() == mark_name(name_of(seen)));
+        marks.any(|mark| mark.backup >= seen.backup && is_early_enough(mark))
+    }
+
+    /// Looks for deleted streams of which the points after `--at` have more.
+    pub(super) async fn look_ahead(&self, target: &Target<'_>, scan: &mut Scan<'_>) -> Result<Later, ClientError> {
+        let mut later = Later::default();
+        let Some(Ok(timeline)) = &self.later else {
+            later.is_partial = self.later.is_some();
+            return Ok(later);
+        };
+        let points = timeline.backups.get(1..).unwrap_or_default();
+        let max_bytes = scan.read_bytes() + MAX_LATER_BYTES;
+        let mut read = 0;
+        for point in points.iter().take(MAX_LATER_POINTS) {
+            if scan.read_bytes() < max_bytes && scan.add(&point.folder).is_ok() {
+                read += 1;
+            }
+        }
+        later.is_partial = read < points.len() || !timeline.gaps.is_empty() || !timeline.unreadable.is_empty();
+        let state = |seen: &LastSeen| {
+            (
+                creation_of(seen),
+                seen.backed_up.stream.readable().end,
+                seen.backed_up.stream.is_closed(),
+            )
+        };
+        let chosen = BTreeMap::from_iter(self.streams.iter().map(|seen| (name_of(seen), state(seen))));
+        let has_more = |seen: &LastSeen| match chosen.get(name_of(seen)) {
+            _ if seen.may_have_expired => false,
+            Some(chosen) => *chosen != state(seen) && !seen.backed_up.stream.readable().is_empty(),
+            None => !is_mark(name_of(seen).as_str()),
+        };
+        let deleted = deleted(target, &scan.streams()?, self.times[0], has_more).await?;
+        later.streams = deleted.iter().map(name_of).cloned().collect();
+        Ok(later)
+    }
+}
+
+/// Returns the times of the backups that can be read, and adds the others to `gaps`. Fails if none can.
+fn add_all(
+    scan: &mut Scan<'_>,
+    backups: &[Restorable],
+    gaps: &mut Vec<String>,
+) -> Result<Vec<SystemTime>, ClientError> {
+    let mut progress = Progress::new();
+    let mut times = Vec::new();
+    for (number, backup) in (1..).zip(backups) {
+        progress.show(format!("reading point {number} of {}", backups.len()));
+        let time = match backup.completed_at {
+            Some(time) if backup.is_point => Ok(time),
+            _ => backup.read().map(|backup| time_of(&backup)),
+        };
+        match time.and_then(|time| scan.add(&backup.folder).map(|()| time)) {
+            Ok(time) => times.push(time),
+            Err(error) if times.is_empty() && number == backups.len() => return Err(error.into()),
+            Err(error) => gaps.push(format!("a point cannot be read: {error}")),
+        }
+    }
+    if times.is_empty() {
+        let summary = "there is no complete backup".to_owned();
+        return Err(ClientError::Incomplete {
+            summary,
+            exit: Exit::NotFound,
+        });
+    }
+    Ok(times)
+}
+
+/// Those of the wanted streams that were deleted since a time, in the same order.
+async fn deleted(
+    target: &Target<'_>,
+    streams: &[LastSeen],
+    since: SystemTime,
+    is_wanted: impl Fn(&LastSeen) -> bool,
+) -> Result<Vec<LastSeen>, ClientError> {
+    let deleted = RefCell::new(BTreeSet::new());
+    let look = async |index: usize| {
+        let seen = &streams[index];
+        let current = match target.find(name_of(seen)).await {
+            Ok(Found::Stream(head)) => created_at(&head),
+            Err(error) if affects_all(&error) => return Err(error),
+            // The stream's transfer reports an error.
+            Ok(Found::Nothing | Found::Held) | Err(_) => None,
+        };
+        let successor = streams.get(index + 1).filter(|next| name_of(next) == name_of(seen));
+        if is_deleted_since(timestamp(since), creation_of(seen), successor.map(creation_of), current) {
+            deleted.borrow_mut().insert(index);
+        }
+        Ok(())
+    };
+    let wanted = (0..streams.len()).filter(|index| is_wanted(&streams[*index]));
+    jobs::each(target, wanted, "looked for", look).await?;
+    Ok(deleted.take().into_iter().map(|index| streams[index].clone()).collect())
+}

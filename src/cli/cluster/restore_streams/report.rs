@@ -1,0 +1,276 @@
+//! Prints a summary and what needs attention, and chooses the exit code.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use weir_protocol::{Lifetime, StreamName};
+use weir_server::exit::Exit;
+use weir_server::text::shown_lines;
+
+use super::super::backups;
+use super::RestoreStreamsArgs;
+use super::choose::{Choice, Later, name_of, show};
+use super::decide::Outcome;
+use super::transfer::Transfer;
+use crate::client::{Client, ClientError, print_stderr, report};
+use crate::format::{count, size};
+
+/// How many lines of each kind the text has.
+const MAX_LINES: usize = 10;
+
+pub(super) struct Report<'a> {
+    pub(super) client: &'a Client,
+    pub(super) args: &'a RestoreStreamsArgs,
+    pub(super) choice: &'a Choice,
+    pub(super) transfers: &'a [Transfer<'a>],
+    pub(super) later: &'a Later,
+    /// The given names that no point has.
+    pub(super) not_found: Vec<&'a String>,
+}
+
+fn bounded(mut lines: impl Iterator<Item = String>) -> Vec<String> {
+    let mut shown = Vec::from_iter(lines.by_ref().take(MAX_LINES));
+    let rest = lines.count();
+    if rest > 0 {
+        shown.push(format!("and {rest} more, which the JSON output lists"));
+    }
+    shown
+}
+
+impl Report<'_> {
+    /// Fails if the cluster may still lack any of the data.
+    pub(super) fn print(&self, json: bool) -> Result<(), ClientError> {
+        let lines = [self.attention(), self.summary()].concat();
+        let printed = report(json, &self.json(), &shown_lines(&lines.join("\n")));
+        self.warn();
+        match self.failure() {
+            Some((summary, exit)) => Err(ClientError::Incomplete { summary, exit }),
+            None => printed,
+        }
+    }
+
+    fn decided(&self) -> impl Iterator<Item = (&Transfer<'_>, &Outcome)> {
+        self.transfers
+            .iter()
+            .filter_map(|transfer| Some((transfer, transfer.outcome.as_ref()?)))
+    }
+
+    fn total(&self, is_counted: impl Fn(&Outcome) -> bool) -> u64 {
+        self.decided().filter(|(_, outcome)| is_counted(outcome)).count() as u64
+    }
+
+    fn not_deleted(&self) -> usize {
+        self.choice.known.len() - BTreeSet::from_iter(self.choice.streams.iter().map(name_of)).len()
+    }
+
+    fn unfinished(&self) -> impl Iterator<Item = &StreamName> {
+        let sources = self.transfers.iter().map(|transfer| transfer.source);
+        sources.filter(|source| self.choice.was_unfinished(source)).map(name_of)
+    }
+
+    fn point_of(&self, transfer: &Transfer<'_>) -> String {
+        show(self.choice.times[transfer.source.backup])
+    }
+
+    fn json(&self) -> Value {
+        let describe = |(transfer, outcome): (&Transfer<'_>, &Outcome)| {
+            json!({
+                "stream": transfer.name.as_str(), "source": name_of(transfer.source).as_str(), "result": outcome.kind(),
+                "reason": outcome.reason(), "bytes": transfer.bytes(), "offset_shift": transfer.shift,
+                "completed": *outcome == Outcome::Completed, "diverged": transfer.divergence,
+                "at": self.point_of(transfer), "data_until": show(transfer.source.begun_at),
+            })
+        };
+        let mut value = json!({
+            "backup": backups::describe_selected(&self.choice.backup),
+            "dry_run": self.args.dry_run,
+            "streams": Vec::from_iter(self.decided().map(describe)),
+            "not_found": self.not_found,
+            "unfinished": Vec::from_iter(self.unfinished().map(StreamName::as_str)),
+        });
+        if self.args.deleted_since.is_some() {
+            value["not_deleted"] = json!(self.not_deleted());
+            value["gaps"] = json!(self.choice.gaps);
+            value["last_point"] = json!(self.choice.times.last().copied().map(show));
+        } else {
+            let streams = Vec::from_iter(self.later.streams.iter().map(StreamName::as_str));
+            value["later"] = json!({ "streams": streams, "partial": self.later.is_partial });
+        }
+        for kind in Outcome::KINDS {
+            value[kind] = json!(self.total(|outcome| outcome.kind() == kind));
+        }
+        value
+    }
+
+    /// What is said about a stream, unless all is as expected.
+    fn note(&self, transfer: &Transfer<'_>, outcome: &Outcome) -> Option<String> {
+        let name = &transfer.name;
+        let source = &transfer.source.backed_up.stream;
+        let reason = outcome.reason().unwrap_or_default();
+        Some(match (outcome, &transfer.divergence) {
+            _ if outcome.exit().is_some() => format!("{name}: {reason}"),
+            (Outcome::Expired(_), _) if matches!(source.lifetime(), Lifetime::Ttl(_)) => {
+                format!("{name}: {reason}; --at {} has it", self.point_of(transfer))
+            }
+            _ if !outcome.is_written() => return None,
+            (_, Some(divergence)) => format!("{} goes to {name}, as {divergence}", source.name()),
+            _ if transfer.shift > 0 => {
+                format!(
+                    "{name}: its offsets are {} lower than they were, as it was begun at 0",
+                    transfer.shift
+                )
+            }
+            (Outcome::Created, _) if self.args.dry_run => format!("{name}: missing, {}", size(transfer.bytes())),
+            _ if self.args.dry_run => format!("{name}: has at most a beginning of its {}", size(transfer.bytes())),
+            _ => return None,
+        })
+    }
+
+    fn attention(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for kind in Outcome::KINDS {
+            let of_kind = self.decided().filter(|(_, outcome)| outcome.kind() == kind);
+            lines.extend(bounded(
+                of_kind.filter_map(|(transfer, outcome)| self.note(transfer, outcome)),
+            ));
+        }
+        lines.extend(bounded(
+            self.not_found.iter().map(|name| format!("{name}: not in the backup")),
+        ));
+        lines
+    }
+
+    fn totals(&self) -> String {
+        let written = self.decided().filter(|(_, outcome)| outcome.is_written());
+        let bytes = size(written.map(|(transfer, _)| transfer.bytes()).sum());
+        let verb = if self.args.dry_run { "would create" } else { "created" };
+        let mut text = format!(
+            "{verb} {} with {bytes}",
+            count(self.total(Outcome::is_written), "stream")
+        );
+        let mut totals = vec![(
+            self.total(|outcome| *outcome == Outcome::Completed),
+            "of them by completing what was there",
+        )];
+        for kind in &Outcome::KINDS[1..] {
+            totals.push((self.total(|outcome| outcome.kind() == *kind), kind));
+        }
+        totals.push((self.not_deleted() as u64, "not deleted"));
+        totals.push((self.transfers.len() as u64 - self.total(|_| true), "still to do"));
+        for (total, label) in totals.into_iter().filter(|(total, _)| *total > 0) {
+            text.push_str(&format!(", {total} {label}"));
+        }
+        text
+    }
+
+    fn summary(&self) -> Vec<String> {
+        let origin = match self.choice.times[..] {
+            [first, .., last] => format!("{} points, {} to {}", self.choice.times.len(), show(first), show(last)),
+            _ => self.choice.backup.to_string(),
+        };
+        let mut lines = vec![format!("{}; from {origin}", self.totals())];
+        let written = self.decided().filter(|(_, outcome)| outcome.is_written());
+        let times = BTreeSet::from_iter(written.map(|(transfer, _)| transfer.source.begun_at));
+        if let (Some(first), Some(last)) = (times.first(), times.last()) {
+            let reach = if first == last {
+                show(*last)
+            } else {
+                format!("each stream's last point, between {} and {}", show(*first), show(*last))
+            };
+            lines.push(format!(
+                "the data reaches up to {reach}; what was written after that may be missing"
+            ));
+        }
+        if self.args.dry_run {
+            lines.push(format!("{} chooses the same point later", self.choice.flag));
+        }
+        if self.total(|outcome| matches!(outcome, Outcome::Unchanged | Outcome::Grown(_)))
+            == self.transfers.len() as u64
+        {
+            let first = &self.choice.backup.manifest.begun_at;
+            lines.push(format!("streams that were deleted before {first} need an earlier time"));
+        }
+        lines
+    }
+
+    /// Prints the reasons for which streams may have come back short.
+    pub(super) fn warn(&self) {
+        let mut lines = bounded(self.choice.gaps.iter().cloned());
+        // Groups are copied one after the other, so a stream may also lack its mark.
+        if !self.choice.marks.is_empty() {
+            lines.push(
+                "an earlier restore-streams was unfinished at this point, which may have only part of its streams"
+                    .to_owned(),
+            );
+        }
+        lines.extend(bounded(self.unfinished().map(|name| format!("{name} was unfinished"))));
+        let undo = self
+            .args
+            .command_with(self.client, &format!("--deleted-since {}", show(self.choice.times[0])));
+        if let Some(example) = self.later.streams.first() {
+            let streams = count(self.later.streams.len() as u64, "deleted stream");
+            let at_least = if self.later.is_partial { "at least " } else { "" };
+            lines.push(format!(
+                "later points have more of {at_least}{streams}, such as {example}. To get it, run: {undo}"
+            ));
+        } else if self.later.is_partial {
+            lines.push(format!(
+                "not every later point was read, and they may have more. To get it, run: {undo}"
+            ));
+        }
+        for line in lines {
+            print_stderr(format_args!("weir: {line}"));
+        }
+    }
+
+    fn failure(&self) -> Option<(String, Exit)> {
+        // Such a stream is brought back all the same, as an application may have gone on with it.
+        let unfinished = self.unfinished().count() as u64;
+        if unfinished > 0 {
+            let summary = format!(
+                "{} may lack messages: a run had begun to bring them back, and this point is from after that. To get all, give a \
+                 time before they were first deleted",
+                count(unfinished, "stream")
+            );
+            return Some((summary, Exit::Failed));
+        }
+        if let Some(exit) = self.decided().find_map(|(_, outcome)| outcome.exit()) {
+            let lacking = self.total(|outcome| outcome.exit().is_some());
+            let all = count(self.transfers.len() as u64, "stream");
+            return Some((
+                format!("{lacking} of {all} cannot be brought back{}", self.advice()),
+                exit,
+            ));
+        }
+        if !self.choice.gaps.is_empty() {
+            let summary =
+                "points are lost or unreadable, so streams that were deleted just after them may be short or missing";
+            return Some((summary.to_owned(), Exit::Failed));
+        }
+        if !self.not_found.is_empty() {
+            let streams = count(self.not_found.len() as u64, "stream");
+            return Some((
+                format!("the backup lacks {streams}: check the names, and that the time is before the deletes"),
+                Exit::NotFound,
+            ));
+        }
+        None
+    }
+
+    fn advice(&self) -> String {
+        let flag = &self.choice.flag;
+        let mut advice = String::new();
+        if self.total(|outcome| matches!(outcome, Outcome::Trimmed(_))) > 0 {
+            advice.push_str(&format!(". With --to and {flag}, a trimmed stream gets another name"));
+        }
+        if self.args.diverged_to().is_none() && self.total(|outcome| matches!(outcome, Outcome::Diverged(_))) > 0 {
+            let command = self
+                .args
+                .command_with(self.client, &format!("{flag} --diverged-to diverged/"));
+            advice.push_str(&format!(
+                ". To get those that have diverged under other names, run: {command}"
+            ));
+        }
+        advice
+    }
+}

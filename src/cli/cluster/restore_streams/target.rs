@@ -1,0 +1,148 @@
+//! The cluster that gets the streams.
+
+use std::cell::{Cell, OnceCell};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use reqwest::{Method, RequestBuilder, StatusCode};
+use serde_json::Value;
+use weir_cluster::points::Stream;
+use weir_protocol::{Feature, Incarnation, StreamName, Timestamp};
+use weir_server::config;
+
+use super::super::api::{self, Status};
+use super::super::{point, tier_repair};
+use super::mark::{self, mark_name};
+use crate::client::{Client, ClientError, FullResponse, send_with_retries, stream_names};
+
+/// How long a request is retried while the cluster is unavailable.
+pub(super) const RETRY_TIME: Duration = Duration::from_secs(30);
+
+/// How often a deleted source is looked at while its deleted forks release it.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How many forks of a deleted source are named.
+const NAMED_FORKS: &str = "5";
+
+/// What a name stands for.
+pub(super) enum Found {
+    Nothing,
+    /// A deleted stream whose forks hold its name.
+    Held,
+    Stream(Box<FullResponse>),
+}
+
+/// A recovery or a restore changes only the rest of the incarnation.
+pub(super) fn created_at(head: &FullResponse) -> Option<Timestamp> {
+    Some(Incarnation::parse(head.incarnation()?)?.created_at)
+}
+
+pub(super) struct Target<'a> {
+    pub(super) client: &'a Client,
+    pub(super) cluster: String,
+    pub(super) has_importer: bool,
+    pub(super) max_body_bytes: usize,
+    /// Set after a signal, or an error that affects all streams.
+    pub(super) is_stopping: Cell<bool>,
+    /// The streams of which its cold tier has lost data. `None` if it cannot tell.
+    lost_streams: Option<BTreeSet<String>>,
+    marks: Vec<StreamName>,
+    /// All deleted sources share one wait, as they are released at the same time.
+    waiting_since: OnceCell<Instant>,
+}
+
+impl<'a> Target<'a> {
+    pub(super) async fn open(client: &'a Client) -> Result<Self, ClientError> {
+        let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
+        point::require_points(&status)?;
+        let (node, _): (Value, Value) = api::get(client, "/v1/node").await?;
+        let max_body_bytes = node["settings"]["max_body_bytes"].as_str();
+        let max_body_bytes = max_body_bytes.and_then(|text| usize::try_from(config::bytes(text).ok()?).ok());
+        let lost_streams = match status.tier {
+            Some(_) => tier_repair::recorded_losses(client).await.ok(),
+            None => Some(BTreeSet::new()),
+        };
+        Ok(Self {
+            client,
+            has_importer: Feature::Imports.is_in(status.cluster_version.unwrap_or(1)),
+            cluster: status.cluster,
+            max_body_bytes: max_body_bytes.unwrap_or(usize::MAX),
+            is_stopping: Cell::new(false),
+            lost_streams,
+            // The list needs a permission and all groups. A stream is completed without its mark too, which then expires.
+            marks: stream_names(client, mark::PREFIX, Duration::ZERO)
+                .await
+                .unwrap_or_default(),
+            waiting_since: OnceCell::new(),
+        })
+    }
+
+    pub(super) async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {
+        send_with_retries(self.client, RETRY_TIME, request).await
+    }
+
+    pub(super) async fn find(&self, name: &StreamName) -> Result<Found, ClientError> {
+        match self.send(|| self.client.stream(Method::HEAD, name)).await {
+            Ok(head) => Ok(Found::Stream(Box::new(head))),
+            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(Found::Nothing),
+            Err(error) if error.status() == Some(StatusCode::GONE) => Ok(Found::Held),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Waits until deleted forks have released a name. If it stays held, returns by which forks.
+    pub(super) async fn wait_for_release(&self, name: &StreamName) -> Result<Option<String>, ClientError> {
+        let query = [("forked_from", name.as_str()), ("limit", NAMED_FORKS)];
+        let page = match self.send(|| self.client.list("/v1/streams", &query)).await {
+            Ok(page) => serde_json::from_slice(&page.body).unwrap_or_default(),
+            Err(error) if error.is_transient() => return Err(error),
+            Err(_) => Value::Null,
+        };
+        let forks = page["streams"].as_array().into_iter().flatten();
+        let forks = Vec::from_iter(forks.filter_map(|fork| fork["name"].as_str()));
+        if !forks.is_empty() {
+            let more = if page["more"] == true { " and more" } else { "" };
+            return Ok(Some(format!("{}{more}", forks.join(", "))));
+        }
+        while matches!(self.find(name).await?, Found::Held) {
+            if self.waiting_since.get_or_init(Instant::now).elapsed() > RETRY_TIME || self.is_stopping.get() {
+                return Ok(Some(
+                    "those of its deleted forks, or ones that the token cannot read".to_owned(),
+                ));
+            }
+            tokio::time::sleep(RELEASE_INTERVAL).await;
+        }
+        Ok(None)
+    }
+
+    /// Only a read shows that such a stream has its bytes. A fork may have inherited any loss.
+    pub(super) fn may_have_lost_data(&self, stream: &Stream) -> bool {
+        let is_fork = stream.source().is_some();
+        let is_affected =
+            |lost: &BTreeSet<String>| lost.contains(stream.name().as_str()) || (is_fork && !lost.is_empty());
+        self.lost_streams.as_ref().is_none_or(is_affected)
+    }
+
+    pub(super) fn mark_of(&self, name: &StreamName) -> Option<&StreamName> {
+        self.marks.iter().find(|mark| mark.as_str() == mark_name(name))
+    }
+
+    pub(super) async fn unmark(&self, name: &StreamName) -> Result<(), ClientError> {
+        let Some(mark) = self.mark_of(name) else { return Ok(()) };
+        match self.send(|| self.client.stream(Method::DELETE, mark)).await {
+            Err(error) if error.is_transient() => Err(error),
+            // It is gone, or the token leaves it to expire.
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Whether an error concerns the cluster rather than one stream.
+pub(super) fn affects_all(error: &ClientError) -> bool {
+    match error.status() {
+        Some(StatusCode::UNAUTHORIZED) => true,
+        // One stream may be damaged, or above a quota.
+        Some(StatusCode::INTERNAL_SERVER_ERROR | StatusCode::INSUFFICIENT_STORAGE) => false,
+        _ => error.is_transient(),
+    }
+}

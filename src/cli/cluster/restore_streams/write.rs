@@ -1,0 +1,148 @@
+//! Creates or completes one stream atomically.
+
+use reqwest::Method;
+use reqwest::header::IF_NONE_MATCH;
+use weir_cluster::points::{LastSeen, Spool, Stream};
+use weir_protocol::{Feature, Lifetime, StreamName, headers};
+use weir_server::exit::Exit;
+
+use super::compare::Messages;
+use super::target::{RETRY_TIME, Target};
+use crate::client::{ClientError, Import, ImportError, Part, offset_at, print_stderr};
+
+const PART_BYTES: usize = 1 << 20;
+
+pub(super) struct Write<'a> {
+    pub(super) target: &'a Target<'a>,
+    pub(super) source: &'a LastSeen,
+    pub(super) name: &'a StreamName,
+    /// Of the stream to complete. `None` creates one.
+    pub(super) incarnation: Option<&'a str>,
+    /// Where that stream ends.
+    pub(super) tail: u64,
+    /// See [`super::decide::Step`].
+    pub(super) from: u64,
+    pub(super) shift: u64,
+}
+
+impl Write<'_> {
+    /// Parts after a stream's own messages cannot be discarded.
+    fn is_irrevocable(&self) -> bool {
+        self.tail > 0
+    }
+
+    /// Fails if the stream's record shows that the cluster cannot take it.
+    pub(super) fn check(&self) -> Result<(), ClientError> {
+        let stream = &self.source.backed_up.stream;
+        // An append can begin a snapshot, but a create cannot.
+        let needs_part = |snapshot| snapshot > self.from || self.incarnation.is_none();
+        if self.target.has_importer {
+            Ok(())
+        } else if self.from - self.shift != self.tail {
+            Err(needs_importer("it was trimmed"))
+        } else if stream.snapshot().is_some_and(needs_part) {
+            Err(needs_importer("it has a snapshot"))
+        } else if (stream.readable().end - self.from).saturating_sub(1) > self.target.max_body_bytes as u64 {
+            Err(needs_importer("it is larger than max_body_bytes"))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) async fn run(&self, spools: &[Spool]) -> Result<(), ImportError> {
+        let messages = Messages::new(spools, self.source, self.from)?;
+        let mut import = self.import();
+        if !self.target.has_importer {
+            return Ok(self.send_plain(import, messages).await?);
+        }
+        let result = self.send_parts(&mut import, messages).await;
+        if matches!(result, Err(ImportError::Failed(_))) && !import.cancel().await && self.is_irrevocable() {
+            print_stderr(format_args!(
+                "weir: {} may be left unfinished. It then refuses writers until the same command finishes it, or it is deleted",
+                self.name
+            ));
+        }
+        result
+    }
+
+    fn import(&self) -> Import<'_> {
+        let backed_up = &self.source.backed_up;
+        let stream = &backed_up.stream;
+        let mut settings = vec![("content-type", stream.content_type().as_str().to_owned())];
+        if self.incarnation.is_none() {
+            settings.extend(settings_of(stream));
+        }
+        let mut max_body_bytes = self.target.max_body_bytes;
+        if self.target.has_importer && !self.is_irrevocable() {
+            max_body_bytes = max_body_bytes.min(PART_BYTES);
+        }
+        let snapshot = stream.snapshot().and_then(|position| position.checked_sub(self.shift));
+        Import {
+            client: self.target.client,
+            name: self.name,
+            id: format!("restore-{:032x}-{}", backed_up.fingerprint, self.shift),
+            incarnation: self.incarnation,
+            settings,
+            closes: stream.is_closed(),
+            retry_for: RETRY_TIME,
+            part: Part::first(
+                self.from - self.shift,
+                stream.content_type().is_json(),
+                max_body_bytes,
+                snapshot,
+            ),
+        }
+    }
+
+    async fn send_parts(&self, import: &mut Import<'_>, mut messages: Messages<'_>) -> Result<(), ImportError> {
+        while let Some(message) = messages.next()? {
+            if self.target.is_stopping.get() && !self.is_irrevocable() {
+                return Err(ClientError::Cancelled.into());
+            }
+            import.push(message).await?;
+        }
+        import.finish().await.map(drop)
+    }
+
+    /// A single create or append is atomic without the importer.
+    async fn send_plain(&self, mut import: Import<'_>, mut messages: Messages<'_>) -> Result<(), ClientError> {
+        while let Some(message) = messages.next()? {
+            if !import.part.has_room_for(&message) {
+                return Err(needs_importer("it has too many messages for one request"));
+            }
+            import.part.push(message);
+        }
+        let stream = |method| self.target.client.stream(method, self.name);
+        let request = || match self.incarnation {
+            None => stream(Method::PUT).header(IF_NONE_MATCH, "*"),
+            Some(_) => stream(Method::POST).header(headers::STREAM_EXPECTED_OFFSET, offset_at(self.tail)),
+        };
+        self.target.send(|| import.add_to(request(), true)).await.map(drop)
+    }
+}
+
+fn needs_importer(reason: &str) -> ClientError {
+    ClientError::Incomplete {
+        summary: format!(
+            "{reason}, so it needs cluster version {} to come back as it was. Finish the upgrade, and repeat",
+            Feature::Imports.version()
+        ),
+        exit: Exit::Conflict,
+    }
+}
+
+/// The headers that create a stream with the same lifetime and limits.
+fn settings_of(stream: &Stream) -> Vec<(&'static str, String)> {
+    let mut settings = match stream.lifetime() {
+        Lifetime::Forever => Vec::new(),
+        Lifetime::Ttl(seconds) => vec![(headers::STREAM_TTL, seconds.to_string())],
+        Lifetime::ExpiresAt(end) => vec![(headers::STREAM_EXPIRES_AT, end.to_rfc3339())],
+    };
+    let mut add = |name, number: Option<u64>| settings.extend(number.map(|number| (name, number.to_string())));
+    add(headers::WEIR_RETAIN_BYTES, stream.own_retention().bytes);
+    add(headers::WEIR_RETAIN_SECONDS, stream.own_retention().seconds);
+    if !stream.is_closed() {
+        add(headers::WEIR_WRITER_TIMEOUT, stream.writer_timeout());
+    }
+    settings
+}
