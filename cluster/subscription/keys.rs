@@ -11,9 +11,16 @@ use weir_subscription::{Action, Code, Refusal, Secrets, Seed, TokenKey};
 use super::{Service, ops};
 use crate::limits::KEYS_REREAD_AFTER;
 
-/// Cached secrets. The token key never changes; the signing keys are read again when the cache is stale.
+/// Cached secrets. Within one history, the token key never changes; the signing keys are read again when the cache is stale.
 #[derive(Default)]
-pub(super) struct SecretsCache(Mutex<Option<(Arc<Secrets>, Instant)>>);
+pub(super) struct SecretsCache(Mutex<Option<Cached>>);
+
+struct Cached {
+    secrets: Arc<Secrets>,
+    read_at: Instant,
+    /// The history in which they were read. A recovery may lose them, and the cluster then generates others.
+    history: u64,
+}
 
 /// A new webhook signing key that is published but not yet in use.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,20 +39,30 @@ fn random_key() -> Result<[u8; 32], Refusal> {
 }
 
 impl SecretsCache {
-    fn get(&self) -> Option<(Arc<Secrets>, Instant)> {
-        self.0.lock().clone()
+    fn get(&self, history: u64) -> Option<(Arc<Secrets>, Instant)> {
+        match &*self.0.lock() {
+            Some(cached) if cached.history == history => Some((Arc::clone(&cached.secrets), cached.read_at)),
+            _ => None,
+        }
     }
 
-    fn set(&self, secrets: &Arc<Secrets>) {
-        let cached = (Arc::clone(secrets), Instant::now());
-        *self.0.lock() = Some(cached);
+    fn set(&self, history: u64, secrets: &Arc<Secrets>) {
+        *self.0.lock() = Some(Cached {
+            secrets: Arc::clone(secrets),
+            read_at: Instant::now(),
+            history,
+        });
     }
 }
 
 impl Service {
+    fn history(&self) -> u64 {
+        self.router().context().standing.history().unwrap_or_default()
+    }
+
     /// The key that signs and verifies wake tokens.
     pub(super) async fn token_key(&self) -> Result<TokenKey, Refusal> {
-        let secrets = match self.secrets.get() {
+        let secrets = match self.secrets.get(self.history()) {
             Some((secrets, _)) => secrets,
             None => self.read_secrets().await?,
         };
@@ -55,14 +72,15 @@ impl Service {
     /// Returns the secrets with the current signing keys. Falls back to the cache while their group is unavailable, as
     /// no key can be rotated then.
     pub(super) async fn current_secrets(&self) -> Result<Arc<Secrets>, Refusal> {
-        let cached = match self.secrets.get() {
+        let history = self.history();
+        let cached = match self.secrets.get(history) {
             Some((secrets, read_at)) if read_at.elapsed() < KEYS_REREAD_AFTER => return Ok(secrets),
             cached => cached,
         };
         match (self.read_secrets().await, cached) {
             (Err(_), Some((secrets, _))) => {
                 // Refresh the timestamp, so that the next request does not wait for the group as well.
-                self.secrets.set(&secrets);
+                self.secrets.set(history, &secrets);
                 Ok(secrets)
             }
             (read, _) => read,
@@ -71,6 +89,7 @@ impl Service {
 
     /// Reads the secrets, and generates them on first use.
     async fn read_secrets(&self) -> Result<Arc<Secrets>, Refusal> {
+        let history = self.history();
         let slot = weir_protocol::slot::of_control_path("");
         let read = || {
             self.router()
@@ -85,7 +104,7 @@ impl Service {
         }
         let missing = || Refusal::new(Code::Unavailable, "the cluster's keys have not been generated yet");
         let secrets = Arc::new(stored.ok_or_else(missing)?);
-        self.secrets.set(&secrets);
+        self.secrets.set(history, &secrets);
         Ok(secrets)
     }
 

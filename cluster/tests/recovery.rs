@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use weir_cluster::meta::Slot;
 use weir_cluster::meta::plan::Loss;
 use weir_cluster::{AdminError, Node, RecoveryReport, RecoveryRequest};
 use weir_protocol::Consistency;
 
+use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
 use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, scattered, until};
 
 const STREAMS: usize = 30;
@@ -45,6 +47,22 @@ async fn plan(node: &Node) -> RecoveryReport {
     let mut request = RecoveryRequest::default();
     request.dry_run = true;
     node.admin().recover(request).await.unwrap()
+}
+
+fn stores_keys(node: &Node) -> bool {
+    let slot = Slot::new(weir_protocol::slot::of_control_path("")).unwrap();
+    let group = node.admin().states().borrow().cluster().unwrap().slots.group(slot);
+    let replicas = node.admin().report().replicas;
+    replicas.iter().any(|replica| replica.group == group.0)
+}
+
+async fn assert_wake_token_is_shared(issuer: &Node, verifier: &Node) {
+    issuer.streams().create(&name("wakes"), create_json()).await.unwrap();
+    let subscriptions = issuer.subscriptions();
+    subscriptions.create("s", pull("in/*"), BASE_URL).await.unwrap();
+    write(issuer, "in/a").await;
+    let claimed = subscriptions.claim("s", "w".to_owned()).await.unwrap();
+    assert_eq!(finish(verifier, &claimed).await, Ok(false));
 }
 
 async fn until_recovered(nodes: &[Node]) {
@@ -102,9 +120,15 @@ async fn two_survivors_of_five_keep_every_group_that_either_has() {
 async fn group_without_replica_is_dropped_only_with_consent() {
     let (mut places, mut nodes) = scattered().await;
     write_streams(&nodes[0]).await;
+    // The subscriptions' keys are lost, and one survivor has cached them.
+    let holder = nodes.iter().position(stores_keys).unwrap();
+    nodes.swap(holder, 2);
+    places.swap(holder, 2);
+    nodes[0].subscriptions().keys().await.unwrap();
     lose(&mut places, &mut nodes, 2).await;
     let planned = plan(&nodes[0]).await;
     assert_eq!(planned.dropped_groups.len(), 2);
+    assert!(planned.plan.drops.concat().contains("sign webhooks"));
     let mut request = RecoveryRequest::default();
     request.lost_nodes = planned.plan.lost_nodes;
     let refusal = nodes[0].admin().recover(request.clone()).await.unwrap_err();
@@ -121,6 +145,7 @@ async fn group_without_replica_is_dropped_only_with_consent() {
         created += usize::from(read_all(&nodes[0], &stream, Consistency::Linearizable).await.is_empty());
     }
     assert!((1..STREAMS * 2 / 3).contains(&created), "{created}");
+    assert_wake_token_is_shared(&nodes[0], &nodes[1]).await;
 
     // A later recovery does not forget them.
     nodes[1].admin().recover(RecoveryRequest::default()).await.unwrap();
