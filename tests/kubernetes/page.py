@@ -22,28 +22,24 @@ NOT_RUN = {
 
 @dataclass
 class Block:
-    """A code block. Comment lines split a script into parts, as they stand for something that the reader does."""
+    """A code block, and whether a step has used it."""
 
     heading: str
     index: int
     text: str
     functions: str
-    parts_run: int = 0
-
-    @property
-    def parts(self) -> list[str]:
-        return [part for part in re.split(r"^#.*\n", self.text, flags=re.MULTILINE) if part]
+    has_run: bool = False
 
     def take(self) -> str:
-        """The next part, which the caller must carry out. After the last one, it begins again."""
-        self.parts_run += 1
-        return self.parts[(self.parts_run - 1) % len(self.parts)]
+        """The block's text, which the caller must carry out."""
+        self.has_run = True
+        return self.text
 
     def values(self) -> Values:
         return dict(yaml.safe_load(self.take()))
 
     def run(self, placeholders: Mapping[str, str] | None = None, typed: str = "") -> str:
-        """Runs the next part, with the functions that this block and the earlier ones below its heading define."""
+        """Runs the block, with the functions that it and the earlier ones below its heading define."""
         script = self.functions + self.take()
         for placeholder, value in (placeholders or {}).items():
             expect(placeholder in script, f"{self.heading}: {placeholder} is not in {script}")
@@ -70,7 +66,7 @@ _returned: list[Block] = []
 
 
 def skipped(headings: Collection[str]) -> list[str]:
-    """The blocks below these headings that have not run to their end, and have no reason not to."""
-    done = {(block.heading, block.index) for block in _returned if block.parts_run >= len(block.parts)} | set(NOT_RUN)
+    """The blocks below these headings that have not run, and have no reason not to."""
+    done = {(block.heading, block.index) for block in _returned if block.has_run} | set(NOT_RUN)
     left = [block for block in blocks() if block.heading in headings and (block.heading, block.index) not in done]
     return [f"kubernetes.md, {block.heading}: nothing runs this block:\n{block.text}" for block in left]

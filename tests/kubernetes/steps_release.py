@@ -77,14 +77,14 @@ def scale(release: Release) -> None:
         release.apply({"replicas": 6})
     after = release.status()["groups"]
     expect(before < 6 <= after, f"{before} groups have become {after}")
-    (shrink,) = blocks("Scale")
+    decommission, remove = blocks("Scale")
     with release.under_load("from 6 to 3 pods"):
         for last in (5, 4, 3):
             (node,) = release.node_ids(f"weir-{last}")
-            shrink.run({"NODE": node})
+            decommission.run({"NODE": node})
             release.apply({"replicas": last})
             kubectl("wait", "--for=delete", f"pod/weir-{last}", "--timeout=2m")
-            shrink.run({"NODE": node, "weir-4": f"weir-{last}"})
+            remove.run({"NODE": node, "weir-4": f"weir-{last}"})
     expect(release.uids() == uids, "scaling has restarted a pod")
 
 

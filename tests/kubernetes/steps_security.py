@@ -81,11 +81,11 @@ def change_ca(release: Release) -> None:
 
 
 def authentication(release: Release) -> None:
-    values, commands = blocks("Authentication")
+    create_secret, values, create_token = blocks("Authentication")
     with release.under_load("with anonymous access, then without"):
-        commands.run()
+        create_secret.run()
         release.apply(values.values() | {"config": {"auth_anonymous": "all:/"}})
-        release.access.token = commands.run().strip()
+        release.access.token = create_token.run().strip()
         release.apply({"config": {"auth_anonymous": None}})
     with refused(": 401 "):
         Client(replace(release.access, token="")).request("GET", release.load.streams[0].path)
@@ -124,14 +124,14 @@ def kustomize(release: Release) -> None:
     create_certificates()
     files = [f"--from-literal={key}={secret('weir-tls', key)}" for key in ("ca.crt", "tls.crt", "tls.key")]
     kubectl("create", "secret", "generic", "weir-peer-tls", *files)
-    _, commands = blocks("Authentication")
-    commands.run()
+    create_secret, _, create_token = blocks("Authentication")
+    create_secret.run()
     image = {"name": "weir", "newName": release.values["image"]["repository"]}
     Path("overlay").mkdir(exist_ok=True)
     overlay = {"resources": ["../deploy/overlays/logins"], "images": [image]}
     Path("overlay/kustomization.yaml").write_text(json.dumps(overlay))
     kubectl("apply", "-k", "overlay")
     release.settle()
-    with Load(Access(tls=trusting("ca.crt"), token=commands.run().strip())).running("a pod is deleted"):
+    with Load(Access(tls=trusting("ca.crt"), token=create_token.run().strip())).running("a pod is deleted"):
         kubectl("delete", "pod", "weir-1")
         release.settle()
