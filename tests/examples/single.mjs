@@ -144,7 +144,7 @@ test("the move from resumable-stream writes 15 lines in the backend, and only St
 
 test("the other snippets are quoted from the chats, and no snippet is left unchecked", () => {
   const squeeze = (code) => code.replace(/\s+/g, " ")
-  const files = globSync("{chat,smallest,nextjs,fastapi}/**/*.{ts,tsx,py}", { cwd: home })
+  const files = globSync(["{chat,smallest,nextjs,fastapi}/**/*.{ts,tsx,py}", "relay-routes.ts"], { cwd: home })
   const sources = files.map((name) => squeeze(readFileSync(join(home, name), "utf8")))
   const typeScript = ["application.md", "nextjs.md", "../../README.md"].flatMap((page) => snippets(page, "ts"))
   for (const snippet of [...typeScript, ...snippets("fastapi.md", "python")]) {
