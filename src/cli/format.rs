@@ -52,8 +52,8 @@ impl<'a, const N: usize> Table<'a, N> {
 
 /// Quotes the text, if necessary, so that a shell takes it as one argument.
 pub(crate) fn shell_quote(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_=.,:/[]".contains(&byte);
-    if text.bytes().all(plain) {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_=.,:/".contains(&byte);
+    if !text.is_empty() && text.bytes().all(plain) {
         text.to_owned()
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))
@@ -76,6 +76,14 @@ mod tests {
         let mut table = Table::new(["A", "B"]);
         assert_eq!(table.lines(&[["long".into(), "1".into()]]), ["A     B", "long  1"]);
         assert_eq!(table.lines(&[["x".into(), "2".into()]]), ["x     2"]);
+    }
+
+    #[test]
+    fn shell_quote_protects_patterns_and_empty_text() {
+        assert_eq!(
+            ["a:1,b:2", "[::1]:4436", ""].map(shell_quote),
+            ["a:1,b:2", "'[::1]:4436'", "''"]
+        );
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! | `help`, `examples.txt` | help pages, `weir completions` and `weir man` |
 //! | `confirm` | the confirmation prompt before data is dropped |
 //! | `format` | sizes, counts and tables |
+//! | `time` | the parser for flags that take a time |
 //! | `progress` | progress of long commands |
 //! | `dev/` | `weir dev`: one node, or several as child processes |
 //! | `serve` | `weir serve` |
@@ -19,12 +20,16 @@
 //! | `subscription/` | `weir subscription`, one file per operation |
 //! | `bench/` | `weir bench`, a load generator with one file per workload |
 //! | `cert` | `weir cert`: a CA, and certificates that it signs |
+//! | `tests/advice/` | a check that every printed command parses, and has a test |
 //! | `tests/cli/` | tests that run the binary |
 //!
 //! Invariants:
 //! - stdout has only the results of a command; logs and errors go to stderr, without secrets.
 //! - The process always ends with a documented exit code. If that is not 0, the last line on stderr says why.
 
+#[cfg(test)]
+#[path = "tests/advice/mod.rs"]
+mod advice;
 mod allocator;
 mod arguments;
 mod bench;
@@ -40,6 +45,7 @@ mod policy;
 mod progress;
 mod serve;
 mod subscription;
+mod time;
 mod token;
 mod trust;
 mod usage;

@@ -92,7 +92,8 @@ fn explain_verification(error: &webpki::Error) -> String {
         Error::UnknownIssuer => "is not from a trusted, unexpired CA, or an intermediate certificate is missing",
         Error::InvalidSignatureForPublicKey => "is from another CA with the same name as a trusted one",
         Error::CaUsedAsEndEntity => {
-            "is a CA certificate (CA:TRUE), as self-signed ones often are; `weir cert` creates suitable ones"
+            "is a CA certificate (CA:TRUE), as self-signed ones often are; `weir cert ca` and then \
+             `weir cert node HOST` create a suitable one"
         }
         Error::UnsupportedCertVersion => "is X.509 version 1; issue it with a subjectAltName",
         Error::UnsupportedCriticalExtension => "has a critical extension that is not supported",

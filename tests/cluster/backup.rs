@@ -10,10 +10,13 @@ use weir_cluster::meta::placement::assign_slots;
 use weir_cluster::meta::slot_of;
 
 use super::history::copy_dir;
-use super::operator::{admin, append, assert_holds, client, command, create, delete, noise, status, stores, stream};
+use super::operator::{
+    admin, append, assert_holds, client, command, create, delete, follow, noise, status, stores, stream,
+};
 use super::tier::{fork, wait_until_tiered};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::{eventually, program};
 use crate::harness::proxy::{Fate, Proxy};
 use crate::harness::s3::S3;
@@ -237,6 +240,9 @@ fn backup_of_survivors_realigns_splits_and_names_lost_group() {
     eventually("it is isolated", || {
         admin(&cluster, behind, "/readyz").1.contains("went back")
     });
+    let advice = Printed::find(&admin(&cluster, behind, "/readyz").1, "weir cluster status");
+    let shown = follow(&cluster, behind, &advice).unwrap();
+    assert!(shown.contains("It rejoins once"), "{shown}");
 
     let backup = home.path().join("backup");
     let backup = backup.to_str().unwrap();

@@ -7,10 +7,13 @@ use std::path::{Path, PathBuf};
 use weir_storage::compression::decompress;
 use weir_storage::tier::{self, Block, ObjectId};
 
-use super::operator::{append, assert_holds, client, command, create, delete, metric, noise, status, stream, text};
+use super::operator::{
+    append, assert_holds, client, command, create, delete, follow, metric, noise, status, stream, text,
+};
 use super::tier::{fork, offset, wait_until_tiered};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::eventually;
 use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
@@ -231,7 +234,7 @@ fn erasure_waits_for_running_backup() {
     let mut download = client().get(backup_url).send().unwrap();
 
     delete(&url);
-    command(&cluster, node, &["erase"]).unwrap();
+    let begun = command(&cluster, node, &["erase"]).unwrap();
     let other = (node + 1) % NODES;
     eventually("the erasure waits for the backup", || {
         let waits = status(&cluster, other)["waits"].clone();
@@ -244,7 +247,7 @@ fn erasure_waits_for_running_backup() {
     download.copy_to(&mut file).unwrap();
     let id = status(&cluster, node)["cluster"].as_str().unwrap().to_owned();
     weir_cluster::verify_group(backup.path(), &id, 1, |_| {}).unwrap();
-    command(&cluster, node, &["erase", "--wait"]).unwrap();
+    follow(&cluster, node, &Printed::find(&begun, "weir cluster erase")).unwrap();
     assert!(s3.keys("tier").is_empty());
     eventually("nothing waits", || {
         status(&cluster, other)["waits"] == serde_json::json!([])

@@ -6,9 +6,12 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::operator::{admin, append, assert_holds, client, command, create, metric, read_from, status, stream};
+use super::operator::{
+    admin, append, assert_holds, client, command, create, follow, metric, read_from, status, stream,
+};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::eventually;
 use crate::harness::scratch;
 
@@ -63,6 +66,14 @@ fn node_that_went_back_rejoins_by_itself() {
 
     declare(Injected::Damage);
     cluster.spawn(2);
+    eventually("it restarts", || log_of(&cluster, 2).contains("this node restarts"));
+    eventually("a plan has it under its new id", || {
+        let Ok(plan) = command(&cluster, 0, &["recover", "--dry-run"]) else {
+            return false;
+        };
+        assert!(plan.contains("survivors     1, 2, 4\n"), "{plan}");
+        true
+    });
     eventually("it is replaced", || {
         status(&cluster, 0)["nodes"][2]["state"] == "removed"
     });
@@ -129,12 +140,14 @@ fn replica_with_writes_that_its_leader_lacks_stops_and_can_be_preferred() {
     let problem = wait_for_problem(&cluster, 1, "diverged");
     // Either side may win the next election.
     let diverged = problem["node"].as_u64().unwrap() as usize - 1;
-    assert!(problem["cause"].as_str().unwrap().contains("weir cluster recover"));
+    let advice = Printed::find(problem["cause"].as_str().unwrap(), "weir cluster recover");
     assert_eq!(wait_for_problem(&cluster, 1, "rolled-back")["node"], 3);
     assert_eq!(admin(&cluster, diverged, "/readyz").0, 503);
     assert!(command(&cluster, 1, &["scrub"]).is_err());
 
-    let said = command(&cluster, 1, &["recover", "--prefer", "1", "--yes"]).unwrap();
+    let plan = follow(&cluster, 1, &advice).unwrap();
+    let prefer = Printed::flag(&plan, "--prefer", 1).fill("NODE", "1");
+    let said = command(&cluster, 1, &[vec!["recover", "--yes"], prefer.args()].concat()).unwrap();
     assert!(said.contains("what only node 2 has"), "{said}");
     cluster.wait_until_serving(0);
     cluster.wait_until_settled();
@@ -149,7 +162,7 @@ fn replica_with_writes_that_its_leader_lacks_stops_and_can_be_preferred() {
 
 #[test]
 fn recovery_after_snapshots_gives_new_incarnations() {
-    let cluster = start_with_orders();
+    let mut cluster = start_with_orders();
     let url = stream(&cluster, 1, "orders");
     let before = client().get(&url).send().unwrap().headers().clone();
     let plan = command(&cluster, 0, &["recover", "--dry-run", "--json"]).unwrap();
@@ -162,12 +175,25 @@ fn recovery_after_snapshots_gives_new_incarnations() {
     assert!(refusal.contains("node 2 is not lost"), "{refusal}");
     assert_eq!(status(&cluster, 0)["recovery"], Value::Null);
 
-    command(&cluster, 0, &["recover", "--yes"]).unwrap();
+    cluster.stop(2);
+    declare(Injected::Fault);
+    assert_eq!(cluster.start_with(2, &["--force-new-cluster", "yes"]), Some(15));
+    let advice = Printed::find(&log_of(&cluster, 2), "weir cluster recover");
+    cluster.start_all();
+    follow(&cluster, 0, &advice.with(&["--yes"])).unwrap();
     cluster.wait_until_settled();
     let read = |name: &str, saved: &str| client().get(&url).header(name, &before[saved]).send().unwrap().status();
     assert_eq!(read("stream-incarnation", "stream-incarnation"), 412);
     assert_eq!(read("if-none-match", "etag"), 200);
     assert_holds(&url, "early ");
+
+    // The loss of a minority needs no recovery.
+    cluster.stop(2);
+    let plan = command(&cluster, 0, &["recover", "--dry-run"]).unwrap();
+    follow(&cluster, 0, &Printed::find(&plan, "weir cluster decommission")).unwrap();
+    eventually("it is leaving", || {
+        status(&cluster, 0)["nodes"][2]["state"] == "draining"
+    });
 }
 
 #[test]
@@ -218,7 +244,14 @@ fn thawed_old_majority_stops_and_says_that_it_has_more() {
     // Its writes can still be had, but not under the same id.
     let refusal = command(&cluster, 1, &["recover", "--yes"]).unwrap_err();
     assert!(refusal.contains("--as-copy"), "{refusal}");
-    command(&cluster, 1, &["recover", "--as-copy", "--yes"]).unwrap();
+    let log = log_of(&cluster, 1);
+    let advice_after = |event: &str| Printed::find(log.split_once(event).unwrap().1, "weir cluster recover");
+    let advice = advice_after("It has MORE");
+    assert_eq!(
+        advice.args(),
+        advice_after("recovered without this node. To get").args()
+    );
+    follow(&cluster, 1, &advice.with(&["--yes"])).unwrap();
     eventually("it serves", || admin(&cluster, 1, "/readyz").0 == 200);
     assert_holds(
         &stream(&cluster, 1, "orders"),

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::http;
+use crate::harness::printed::Printed;
 use crate::harness::process::program;
 
 pub(super) fn client() -> Client {
@@ -25,6 +26,11 @@ pub(super) fn command(cluster: &Cluster, node: usize, args: &[&str]) -> Result<S
         .unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+/// Like [`command`], for a `weir cluster` command that Weir has printed.
+pub(super) fn follow(cluster: &Cluster, node: usize, advice: &Printed) -> Result<String, String> {
+    command(cluster, node, advice.args().strip_prefix(&["cluster"]).unwrap())
 }
 
 pub(super) fn admin(cluster: &Cluster, node: usize, path: &str) -> (u16, String) {

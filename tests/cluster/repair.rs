@@ -5,10 +5,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
 use super::operator::{
-    admin, append, assert_holds, client, command, create, delete, read_from, status, stores, stream,
+    admin, append, assert_holds, client, command, create, delete, follow, read_from, status, stores, stream,
 };
 use crate::harness::alarms::Injected;
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::eventually;
 use crate::harness::s3::S3;
 use crate::harness::tests::failure;
@@ -233,6 +234,11 @@ fn range_without_intact_copy_fails_and_is_reported() {
     let series = format!(r#"weir_replica_problem{{group="1",kind="damaged",file="{file}",stream="the\"ledger"}} 1"#);
     assert!(admin(&cluster, 0, "/metrics").1.contains(&series));
     assert!(command(&cluster, 0, &["groups", "--hash"]).unwrap_err().contains(&file));
+    let (_, refusal) = admin(&cluster, 0, "/v1/cluster/groups/1/backup");
+    for advice in [refusal, command(&cluster, 0, &["split", "1"]).unwrap_err()] {
+        let shown = follow(&cluster, 0, &Printed::find(&advice, "weir cluster status")).unwrap();
+        assert!(shown.contains("ledger"), "{shown}");
+    }
     let backup = scratch();
     let refusal = command(&cluster, 0, &["backup", backup.path().to_str().unwrap()]).unwrap_err();
     assert!(refusal.contains("ledger"), "{refusal}");
@@ -300,8 +306,14 @@ fn recovery_goes_on_without_replica_that_turns_out_damaged() {
 
     let said = command(&cluster, 0, &["recover", "--yes"]).unwrap_err();
     assert!(said.contains("the recovery cannot finish"), "{said}");
-    let said = command(&cluster, 0, &["recover", "--yes", "--drop-lost-groups"]).unwrap();
-    assert!(said.contains("ALL STREAMS"), "{said}");
+    let warned = command(&cluster, 0, &["status"]).unwrap();
+    let repeat = Printed::find(&warned, "weir cluster recover`").with(&["--yes"]);
+    let refusal = follow(&cluster, 0, &repeat).unwrap_err();
+    let consent = Printed::flag(&refusal, "--drop-lost-groups", 0);
+    let said = follow(&cluster, 0, &repeat.with(&consent.args())).unwrap();
+    for dropped in ["ALL STREAMS", "all subscriptions", "sign webhooks", "all policies"] {
+        assert!(said.contains(dropped), "{said}");
+    }
     create(&stream(&cluster, 0, "new"), "data");
     assert!(status(&cluster, 0)["warnings"].to_string().contains("keeps the files"));
 }

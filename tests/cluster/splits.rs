@@ -11,11 +11,12 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 
 use super::load::Load;
-use super::operator::{admin, assert_holds, client, command, create, delete, metric, status, stream};
+use super::operator::{admin, assert_holds, client, command, create, delete, follow, metric, status, stream};
 use super::tier::{fork, tier, usage, wait_until_tiered};
 use super::tier_loss::{change_objects, content};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::eventually;
 use crate::harness::proxy::Fate;
 use crate::harness::s3::S3;
@@ -134,12 +135,9 @@ fn tiered_streams_quotas_and_backups_follow_their_slots() {
         delete(&stream(&cluster, 0, &name(number)));
         delete(&stream(&cluster, 0, &format!("fork/{number}")));
     }
-    assert!(
-        command(&cluster, 0, &["erase", "--wait"])
-            .unwrap_err()
-            .contains("tier prune")
-    );
-    command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap();
+    let refusal = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
+    let prune = Printed::find(&refusal, "weir cluster tier prune");
+    follow(&cluster, 0, &prune.with(&["--yes"])).unwrap();
     command(&cluster, 0, &["erase", "--wait"]).unwrap();
     assert!(!s3.bucket().objects.values().any(|object| has_data(object)));
 
@@ -214,24 +212,41 @@ fn forced_survivor_finds_objects_after_missed_split() {
 
     declare(Injected::Damage);
     assert_eq!(cluster.start_with(0, &["--force-new-cluster", "yes"]), None);
-    assert!(
-        command(&cluster, 0, &["split", "2"])
-            .unwrap_err()
-            .contains("tier prune")
-    );
+    let refusal = command(&cluster, 0, &["split", "2"]).unwrap_err();
+    let prune = Printed::find(&refusal, "weir cluster tier prune");
     let in_childs_folder = || s3.keys("tier").iter().filter(|key| key.contains("/3/")).count();
     assert!(in_childs_folder() > 0);
-    command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap();
+    follow(&cluster, 0, &prune.with(&["--yes"])).unwrap();
     assert_eq!(in_childs_folder(), 0);
     assert_written(&cluster, 0);
 
     // The backup has some of the streams in a group that this cluster does not know.
     change_objects(&s3, "<team/", |_, _| None);
-    command(&cluster, 0, &["tier", "repair", "--from", &backup]).unwrap();
+    let said = command(&cluster, 0, &["tier", "repair", "--from", &backup]).unwrap();
+    follow(&cluster, 0, &Printed::find(&said, "weir cluster scrub")).unwrap();
     assert_written(&cluster, 0);
     eventually("the split is accepted", || {
         command(&cluster, 0, &["split", "2", "--wait"]).is_ok()
     });
+}
+
+#[test]
+fn scrub_and_split_lead_to_list_of_lost_streams() {
+    let s3 = S3::start();
+    let flags = ["--groups", "1", "--tier-url", &s3.url("tier"), "--tier-after", "1s"];
+    let cluster = Cluster::start_with_variables(&flags, s3.variables());
+    write(&cluster);
+    wait_until_tiered(&cluster);
+    change_objects(&s3, "<team/", |_, _| None);
+    let scrubbed = command(&cluster, 0, &["scrub"]).unwrap_err();
+    eventually("every node knows of the loss", || {
+        (0..NODES).all(|node| status(&cluster, node)["tier"]["lost_bytes"].as_u64() > Some(0))
+    });
+    let refusal = command(&cluster, 0, &["split", "1"]).unwrap_err();
+    for advice in [scrubbed, refusal] {
+        let listed = follow(&cluster, 0, &Printed::find(&advice, "weir cluster tier lost")).unwrap();
+        assert!((0..STREAMS).all(|number| listed.contains(&name(number))), "{listed}");
+    }
 }
 
 /// Its copies of objects are deleted only when nothing needs them.

@@ -10,8 +10,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::operator::{admin, append, assert_holds, client, command, create, delete, metric, status, stream, text};
+use super::operator::{
+    admin, append, assert_holds, client, command, create, delete, follow, metric, status, stream, text,
+};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::eventually;
 use crate::harness::proxy::Fate;
 use crate::harness::s3::{Fault, S3};
@@ -182,7 +185,8 @@ fn responses_are_identical_from_bucket_and_after_recall() {
     );
 
     restart_all(&mut cluster, &["--tier-url", &tier_url, "--tier-after", "1s"]);
-    command(&cluster, 2, &["tier", "recall"]).unwrap();
+    let begun = command(&cluster, 2, &["tier", "recall"]).unwrap();
+    follow(&cluster, 2, &Printed::find(&begun, "weir cluster tier")).unwrap();
     let leader = cluster.leader_of(1);
     cluster.kill(leader);
     cluster.start_all();

@@ -5,11 +5,14 @@ use std::fs;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::operator::{append, assert_holds, client, command, create, delete, metric, read_from, status, stream};
+use super::operator::{
+    append, assert_holds, client, command, create, delete, follow, metric, read_from, status, stream,
+};
 use super::tier::{offset, restart_all, tier, usage, wait_until_tiered};
 use super::tier_loss::content;
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::eventually;
 use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
@@ -19,10 +22,14 @@ pub(super) fn objects(s3: &S3, path: &str) -> BTreeSet<String> {
     s3.keys(path).into_iter().filter(|key| !key.contains("/0/")).collect()
 }
 
-pub(super) fn wait_for_warning(cluster: &Cluster, node: usize, text: &str) {
+/// Returns all of the tier's warnings.
+pub(super) fn wait_for_warning(cluster: &Cluster, node: usize, text: &str) -> String {
+    let mut warnings = String::new();
     eventually(text, || {
-        status(cluster, node)["tier_warnings"].to_string().contains(text)
+        warnings = status(cluster, node)["tier_warnings"].to_string();
+        warnings.contains(text)
     });
+    warnings
 }
 
 /// Restarts a node with these flags beside the cluster's, and makes it lead group 1.
@@ -90,7 +97,8 @@ fn node_with_wrong_url_uploads_nothing() {
         &mut cluster,
         &["--groups", "1", "--tier-after", "1s", "--tier-url", &typo],
     );
-    wait_for_warning(&cluster, 0, "run `weir cluster tier relocate`");
+    let warning = wait_for_warning(&cluster, 0, "run `weir cluster tier relocate`");
+    let relocate = Printed::find(&warning, "weir cluster tier relocate");
     assert!(
         read_from(&stream(&cluster, 0, "old"), "-1")
             .1
@@ -102,14 +110,11 @@ fn node_with_wrong_url_uploads_nothing() {
             .unwrap_err()
             .contains("could not verify the bucket")
     );
-    assert!(
-        command(&cluster, 0, &["tier", "relocate"])
-            .unwrap_err()
-            .contains("--yes")
-    );
+    assert!(follow(&cluster, 0, &relocate).unwrap_err().contains("--yes"));
     declare(Injected::Damage);
-    command(&cluster, 0, &["tier", "relocate", "--yes"]).unwrap();
-    assert!(command(&cluster, 0, &["tier", "lost"]).unwrap().contains("old"));
+    let said = follow(&cluster, 0, &relocate.with(&["--yes"])).unwrap();
+    let listed = follow(&cluster, 0, &Printed::find(&said, "weir cluster tier lost")).unwrap();
+    assert!(listed.contains("old"), "{listed}");
 }
 
 /// This holds even for a group without objects.
@@ -179,7 +184,8 @@ fn forced_cluster_reads_and_keeps_old_objects() {
             data == content(name, 50_000)
         });
     }
-    wait_for_warning(&cluster, 0, "`weir cluster tier prune` deletes them");
+    let warning = wait_for_warning(&cluster, 0, "`weir cluster tier prune` deletes them");
+    let prune = Printed::find(&warning, "weir cluster tier prune");
     assert!(!fs::read_to_string(cluster.log_path(0)).unwrap().contains("is lost"));
     // While data is lost, the unknown objects may be its last copy.
     let (key, object) = (s3.bucket().objects.clone().into_iter())
@@ -188,6 +194,8 @@ fn forced_cluster_reads_and_keeps_old_objects() {
     s3.bucket().objects.remove(&key);
     let said = command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap_err();
     assert!(said.contains("last copy"), "{said}");
+    let listed = follow(&cluster, 0, &Printed::find(&said, "weir cluster tier lost")).unwrap();
+    assert!(listed.contains("large"), "{listed}");
     s3.bucket().objects.insert(key, object);
     // It deletes its own objects, after a grace period that also lets the first sweep pass.
     ["large", "s0", "s1", "s2"]
@@ -198,9 +206,9 @@ fn forced_cluster_reads_and_keeps_old_objects() {
     });
     assert_eq!(objects(&s3, "tier"), inherited);
 
-    assert!(command(&cluster, 0, &["tier", "prune"]).unwrap_err().contains("--yes"));
+    assert!(follow(&cluster, 0, &prune).unwrap_err().contains("--yes"));
     assert_eq!(objects(&s3, "tier"), inherited);
-    let said = command(&cluster, 0, &["tier", "prune", "--yes"]).unwrap();
+    let said = follow(&cluster, 0, &prune.with(&["--yes"])).unwrap();
     assert!(said.contains(&format!("deleted {} object", inherited.len())), "{said}");
     assert_eq!(objects(&s3, "tier").len(), 0);
     eventually("the warning is gone", || {
@@ -267,7 +275,12 @@ fn waiting_node_is_not_said_to_lack_the_url() {
     });
     assert_eq!(status(&cluster, 0)["tier_warnings"], serde_json::json!([]));
 
-    command(&cluster, 0, &["recover", "--yes"]).unwrap();
+    let log = || fs::read_to_string(cluster.log_path(1)).unwrap();
+    eventually("it says what it waits for", || {
+        log().contains("a node that has its data")
+    });
+    let advice = Printed::find(&log(), "weir cluster recover");
+    follow(&cluster, 0, &advice.with(&["--yes"])).unwrap();
     [1, 2].into_iter().for_each(|node| cluster.wait_until_serving(node));
     cluster.wait_until_settled();
 }

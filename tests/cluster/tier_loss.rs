@@ -6,11 +6,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::operator::{
-    append, assert_holds, client, command, create, delete, metric, noise, read_from, status, stream,
+    append, assert_holds, client, command, create, delete, follow, metric, noise, read_from, status, stream,
 };
 use super::tier::{fork, offset, restart_all, tier, usage, wait_until_tiered};
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::eventually;
 use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
@@ -101,6 +102,9 @@ fn scrub_reports_lost_objects_and_backup_restores_them() {
         let lost_bytes = (0..NODES).map(|node| metric(&cluster, node, "weir_tier_lost_bytes"));
         lost_bytes.sum::<u64>() == usage(&cluster).0 && command(&cluster, 1, &["status"]).unwrap().contains(&range)
     });
+    let warning = command(&cluster, 1, &["status"]).unwrap();
+    let listed = follow(&cluster, 1, &Printed::find(&warning, "weir cluster tier lost")).unwrap();
+    assert!(names.iter().all(|name| listed.contains(name)), "{listed}");
     let said = command(&cluster, 0, &["backup", &backup("failed")]).unwrap_err();
     assert!(
         said.contains("have lost data") && said.contains("tier repair"),
@@ -111,9 +115,12 @@ fn scrub_reports_lost_objects_and_backup_restores_them() {
     let (_, error) = read_from(&url(&cluster, "late"), "-1");
     assert!(error.unwrap().contains("data-damaged"));
 
-    let said = command(&cluster, 0, &["tier", "repair", "--from", &backup("rows")]).unwrap_err();
+    let repair = Printed::find(&said, "weir cluster tier repair").fill("BACKUP", backup("rows"));
+    let said = follow(&cluster, 0, &repair).unwrap_err();
     assert!(said.contains("of 2 streams are still lost"), "{said}");
     assert_eq!(lost(&cluster), ["late", "unsaved"]);
+    let listed = follow(&cluster, 0, &Printed::find(&said, "weir cluster tier lost")).unwrap();
+    assert!(listed.contains("unsaved") && !listed.contains("early"), "{listed}");
     command(&cluster, 1, &["tier", "repair", "--from", &backup("objects")]).unwrap_err();
     assert_eq!(lost(&cluster), ["unsaved"]);
     for (node, name) in (0..NODES).cycle().zip(&names[..4]) {
@@ -122,8 +129,9 @@ fn scrub_reports_lost_objects_and_backup_restores_them() {
 
     delete(&url(&cluster, "unsaved"));
     command(&cluster, 0, &["backup", &backup("healed")]).unwrap();
-    command(&cluster, 0, &["tier", "repair", "--from", &backup("rows")]).unwrap();
-    command(&cluster, 0, &["scrub"]).unwrap();
+    for advice in [follow(&cluster, 0, &repair), command(&cluster, 0, &["tier", "lost"])] {
+        follow(&cluster, 0, &Printed::find(&advice.unwrap(), "weir cluster scrub")).unwrap();
+    }
     create(&url(&cluster, "new"), "new");
     wait_until_tiered(&cluster);
     wait_until_healthy(&cluster);

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::history::copy_dir;
-use super::operator::{assert_holds, command, create, delete, metric, status, stream};
+use super::operator::{assert_holds, command, create, delete, follow, metric, status, stream};
 use super::tier::wait_until_tiered;
 use super::tier_location::{objects, wait_for_warning};
 use super::tier_loss::content;
 use crate::harness::alarms::{Injected, declare};
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::eventually;
 use crate::harness::s3::{Fault, S3};
 
@@ -50,7 +51,8 @@ fn copy_and_original_stop_deleting_until_the_copy_leaves() {
     let refusal = command(&copy, 0, &["tier", "prune", "--yes"]).unwrap_err();
     assert!(refusal.contains("another cluster"), "{refusal}");
 
-    command(&copy, 0, &["recover", "--as-copy", "--yes"]).unwrap();
+    let leave = Printed::find(&wait_for_warning(&copy, 0, "--as-copy"), "weir cluster recover");
+    follow(&copy, 0, &leave.with(&["--yes"])).unwrap();
     copy.wait_until_settled();
     assert_ne!(status(&copy, 0)["cluster"], status(&original, 0)["cluster"]);
     eventually("the original has its folder back", || !is_contested(&original));
@@ -86,6 +88,50 @@ fn copy_reports_objects_that_it_cannot_take_along() {
     s3.bucket().objects = objects;
     let said = refusal(&copy);
     assert!(said.contains("is recovered, but its bucket lacks"), "{said}");
+    let lost = follow(&copy, 0, &Printed::find(&said, "weir cluster tier lost"));
+    let lost = lost.unwrap_or_else(|listed| listed);
+    assert!(
+        lost.split_whitespace().any(|word| ["old", "new"].contains(&word)),
+        "{lost}"
+    );
+}
+
+/// Without a majority, the copy cannot record the other URL before its recovery.
+#[test]
+fn copy_takes_its_objects_from_another_tier_url() {
+    let s3 = S3::start();
+    let [original, staging] = ["tier", "staging"].map(|path| s3.url(path));
+    let flags = ["--groups", "1", "--tier-url", &original, "--tier-after", "1s"];
+    let mut copy = Cluster::start_with_variables(&flags, s3.variables());
+    create(&stream(&copy, 0, "old"), "tiered");
+    wait_until_tiered(&copy);
+    copy.assert_replicas_equal();
+    let id = status(&copy, 0)["cluster"].as_str().unwrap().to_owned();
+    declare(Injected::Fault);
+    copy.stop_all();
+    let before = s3.bucket().objects.clone();
+    copy.set_flags(&["--tier-url", &staging, "--tier-after", "1s"]);
+    assert_eq!(copy.start_with(0, &[]), None);
+
+    let recover = || command(&copy, 0, &["recover", "--as-copy", "--yes"]);
+    let refusal = recover().unwrap_err();
+    assert!(
+        refusal.contains(&format!("copy {original}/{id} to {staging}/{id},")),
+        "{refusal}"
+    );
+    for (key, object) in before.clone() {
+        s3.bucket().objects.insert(key.replace("/tier/", "/staging/"), object);
+    }
+    recover().unwrap();
+    copy.wait_until_serving(0);
+    assert_holds(&stream(&copy, 0, "old"), "tiered");
+    eventually("the tier is at the new URL", || {
+        let status = status(&copy, 0);
+        status["tier"]["url"] == staging && status["tier_warnings"] == serde_json::json!([])
+    });
+    let mut after = s3.bucket().objects.clone();
+    after.retain(|key, _| key.contains("/tier/"));
+    assert_eq!(after, before);
 }
 
 #[test]
@@ -100,9 +146,13 @@ fn original_claims_its_folder_and_prunes_what_the_copy_has_left() {
     delete(&stream(&copy, 0, "old"));
     let refusal = command(&copy, 0, &["erase", "--wait"]).unwrap_err();
     assert!(refusal.contains("another cluster"), "{refusal}");
+    let claim = Printed::find(
+        &wait_for_warning(&original, 0, "If it is gone"),
+        "weir cluster tier claim",
+    );
     copy.stop_all();
 
-    command(&original, 0, &["tier", "claim", "--yes"]).unwrap();
+    follow(&original, 0, &claim.with(&["--yes"])).unwrap();
     let refusal = command(&original, 0, &["erase", "--wait"]).unwrap_err();
     assert!(refusal.contains("tier prune"), "{refusal}");
     assert_eq!(objects(&s3, "tier"), &own | &foreign);

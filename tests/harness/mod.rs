@@ -7,6 +7,7 @@
 //! | `weir` | One `weir dev` process |
 //! | `cluster` | A cluster of three nodes |
 //! | `alarms` | Fails a test whose nodes report damage, repairs or errors without a cause |
+//! | `printed` | Runs the commands that Weir advises, as it prints them |
 //! | `certificates` | A CA, and certificates that it signs |
 //! | `wire` | HTTP as raw bytes on a socket |
 //! | `nginx` | nginx as a proxy and as a cache |
@@ -27,6 +28,7 @@ pub(crate) mod nginx;
 pub(crate) mod node_ports;
 pub(crate) mod packages;
 pub(crate) mod ports;
+pub(crate) mod printed;
 pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod proxy;

@@ -20,7 +20,7 @@ use crate::client::json_input::Arrays;
 use crate::client::split::{Piece, Pieces, Split, SplitError};
 use crate::client::stream_name::{self, StreamArg};
 use crate::client::{output, retry};
-use crate::format::size;
+use crate::format::{shell_quote, size};
 
 /// Append an argument, a file or standard input.
 ///
@@ -76,7 +76,8 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
     } = input::open(args.data.as_deref(), args.file.as_deref())?;
     if let Some(data) = args.data.as_deref().filter(|data| Path::new(data).is_file()) {
         output::print_stderr(format!(
-            "weir: this appends the text '{data}'; --file {data} appends the file"
+            "weir: this appends the text '{data}'; --file {} appends the file",
+            shell_quote(data)
         ));
     }
     let split = Split::of(&content_type);

@@ -1,6 +1,6 @@
 //! `weir stream create`.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use reqwest::header::CONTENT_TYPE;
@@ -49,8 +49,8 @@ pub(crate) struct LifetimeArgs {
     #[arg(help_heading = "Lifetime")]
     ttl: Option<u64>,
     /// Delete it at this time, such as 2030-01-01T00:00:00Z
-    #[arg(long, value_name = "TIME", help_heading = "Lifetime")]
-    expires_at: Option<String>,
+    #[arg(long, value_name = "TIME", value_parser = crate::time::parse, help_heading = "Lifetime")]
+    expires_at: Option<SystemTime>,
     /// Close it after this long without an append, in whole seconds: 30 or 5m
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds, help_heading = "Lifetime")]
     writer_timeout: Option<u64>,
@@ -62,7 +62,8 @@ impl LifetimeArgs {
         if let Some(seconds) = self.ttl {
             request = request.header(headers::STREAM_TTL, seconds);
         }
-        if let Some(time) = &self.expires_at {
+        if let Some(time) = self.expires_at {
+            let time = humantime::format_rfc3339_millis(time).to_string();
             request = request.header(headers::STREAM_EXPIRES_AT, time);
         }
         if let Some(seconds) = self.writer_timeout {

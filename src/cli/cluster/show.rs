@@ -311,7 +311,7 @@ pub(super) async fn add(client: &Client, json: bool) -> Result<(), ClientError> 
     let (_, nodes) = api::nodes(client).await?;
     let active = nodes.iter().filter(|node| node.state == "active");
     let peers: Vec<&str> = active.map(|node| node.peer_address.as_str()).collect();
-    let join = peers.join(",");
+    let join = shell_quote(&peers.join(","));
     let shared = shared_settings(client).await?;
     let flag = |(key, value): (&String, &String)| format!(" --{} {}", key.replace('_', "-"), shell_quote(value));
     let flags: String = shared.iter().map(flag).collect();

@@ -6,6 +6,7 @@ use clap::Args;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use weir_auth::secret::Redacted;
+use weir_http::STREAM_ROOT;
 use weir_server::config;
 use weir_server::exit::Exit;
 use weir_subscription::{Headers, Root};
@@ -13,6 +14,7 @@ use weir_subscription::{Headers, Root};
 use super::api::{self, Subscription};
 use super::update::headers_file;
 use crate::client::{Client, ClientError, StreamArg, existing_stream, print_stderr, report};
+use crate::format::shell_quote;
 
 /// Create a subscription, or confirm that it exists as described.
 ///
@@ -121,8 +123,10 @@ pub(super) async fn run(client: &Client, args: &CreateArgs) -> Result<(), Client
     if let Err(error) = client.send(client.stream(Method::HEAD, &stream)).await
         && matches!(error.exit(), Exit::NotFound)
     {
+        // A URL names the server too, and works for names that look like a flag or like percent-encoding.
+        let url = shell_quote(&format!("{}{STREAM_ROOT}/{}", client.url(), stream.to_url_path()));
         print_stderr(format!(
-            "weir: the wake stream does not exist yet: weir stream create {stream} --content-type application/json"
+            "weir: the wake stream does not exist yet: weir stream create {url} --content-type application/json"
         ));
     }
     Ok(())

@@ -46,7 +46,8 @@ pub(super) async fn run(admin: &AdminArgs, args: &LinkArgs, json: bool) -> Resul
     let credentials = admin.login.find(false)?;
     let token = credentials.token.as_ref().map_or("", |token| token.expose());
     let Some(name) = token::name_of(token) else {
-        let wrong_kind = "a link must be signed with a token of `weir token create`, not the operator's: give its file with --token-file";
+        let wrong_kind = "a link must be signed with a token of `weir token create NAME --allow read:PREFIX`, not the \
+                          operator's: give its file with --token-file";
         return Err(ClientError::BadInput(
             credentials.unreadable.unwrap_or_else(|| wrong_kind.to_owned()),
         ));

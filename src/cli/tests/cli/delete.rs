@@ -1,5 +1,6 @@
 //! `weir stream delete --prefix`.
 
+use crate::printed::Printed;
 use crate::support::{Server, on_terminal};
 
 #[test]
@@ -29,9 +30,7 @@ fn delete_prefix_requires_confirmation() {
     );
     assert_eq!(count(), 2);
     assert_eq!(server.stream(&["delete", "--prefix", "chat/"]).ok(), "");
-    assert_eq!(
-        server.stream(&["delete", "--prefix", "chat", "--yes"]).ok(),
-        "chatter: deleted\n"
-    );
+    let confirmed = Printed::flag(&piped, "--yes", 0).after(&["delete", "--prefix", "chat"]);
+    assert_eq!(server.stream(&confirmed.args()).ok(), "chatter: deleted\n");
     assert_eq!(server.stream(&["read", "fork"]).ok(), "kept");
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::http::send;
 use crate::logins::{OPERATOR, get, sign, token_file, with_token};
 use crate::many::{Ports, three};
+use crate::printed::Printed;
 use crate::support::{Done, LONG, Server, Signal, eventually, run};
 
 const LIMITS: [&str; 4] = ["max-requests", "max-bytes", "max-live-reads", "max-creates"];
@@ -169,6 +170,8 @@ fn token_limit_replaces_all_limits_and_keeps_grants() {
     assert!(unknown.starts_with("error: there is no token 'wbe'"), "{unknown}");
     let secret = operate(&format!("token limit {token}"));
     assert!(secret.code != 0 && !secret.err.contains(&token), "{}", secret.err);
+    let advice = Printed::find(&secret.err, "weir token list");
+    assert!(operate(&advice.args().join(" ")).ok().contains("web"));
     let url = format!("{}/v1/tokens/web/limits", server.admin);
     for body in [r#"{"max_request": 1}"#, r#"{"max_requests": -1}"#, "[1, 2, 3, 4]", "{"] {
         assert_eq!(request("POST", &url, OPERATOR, body).status(), 400, "{body}");

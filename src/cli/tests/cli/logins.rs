@@ -13,6 +13,7 @@ use weir_auth::token::SecretHash;
 
 use crate::alarms::{Injected, declare};
 use crate::many::{Ports, process, three};
+use crate::printed::Printed;
 use crate::support::{ANY, Done, LONG, Server, Signal, command, eventually, kill, own_address, run, weir};
 
 pub(crate) const OPERATOR: &str = "an operator's token of this test";
@@ -450,15 +451,30 @@ fn revoke_takes_only_the_current_value() {
 
     let new = create(&server.admin, "web", "read:/");
     eventually("its successor works", || get(&list, &new) == 200);
-    assert!(revoke(&old).refused(4).contains("nothing was revoked"));
+    let outdated = revoke(&old).refused(4);
+    assert!(outdated.contains("nothing was revoked"));
     assert_eq!(get(&list, &new), 200);
-    assert!(revoke("wbe").refused(4).starts_with("error: there is no token 'wbe'"));
+    let unknown = revoke("wbe").refused(4);
+    assert!(unknown.starts_with("error: there is no token 'wbe'"));
+
+    let follow = |advice: Printed| with_token(OPERATOR, &advice.with(&["--admin-url", &server.admin]).args()).ok();
+    assert!(follow(Printed::find(&unknown, "weir token list")).contains("web"));
+    follow(Printed::find(&outdated, "weir token revoke"));
+    eventually("its successor is revoked", || get(&list, &new) == 401);
 }
 
 #[test]
 fn link_is_printed_unless_server_refuses() {
     let home = tempfile::tempdir().unwrap();
     let server = start_with_auth(home.path());
+    let sign = ["token", "link", "news/1", "--url", &server.url];
+    let refusal = with_token(OPERATOR, &sign).refused(1);
+    let advice = Printed::find(&refusal, "weir token create")
+        .fill("NAME", "signer")
+        .fill("PREFIX", "news");
+    let signer = with_token(OPERATOR, &advice.with(&["--admin-url", &server.admin]).args()).ok();
+    assert_eq!(get(with_token(signer.trim(), &sign).ok().trim(), ""), 404);
+
     let token = create(&server.admin, "web", "read:chat,append:log");
     let link = |stream: &str, url: &str| with_token(&token, &["token", "link", stream, "--url", url]);
     let printed = link("chat/a b", &format!("{}/v1/stream", server.url)).ok();

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 
+mod advice;
 #[path = "../../../../tests/harness/alarms.rs"]
 mod alarms;
 mod backup;
@@ -20,6 +21,7 @@ mod expose;
 mod grow;
 mod help;
 mod http;
+mod import;
 mod late;
 mod limits;
 mod logins;
@@ -33,6 +35,8 @@ mod policy;
 #[path = "../../../../tests/harness/ports.rs"]
 mod ports;
 mod preconditions;
+#[path = "../../../../tests/harness/printed.rs"]
+mod printed;
 #[path = "../../../../tests/harness/process.rs"]
 mod process;
 mod readme;

@@ -5,8 +5,9 @@ use std::path::Path;
 
 use rustix::process::Pid;
 
+use crate::printed::Printed;
 use crate::support::{
-    Done, LONG, Running, Server, Signal, cluster, cluster_json, eventually, kill, replicas_are_equal, run, weir,
+    ANY, Done, LONG, Running, Server, Signal, cluster, cluster_json, eventually, kill, replicas_are_equal, run, weir,
 };
 
 /// The addresses of the nodes 1 to 3, as URLs where commands take those.
@@ -114,8 +115,7 @@ fn dev_starts_three_nodes_and_survives_losing_one() {
     });
 
     // The printed command restarts the node.
-    let args: Vec<&str> = command.split_whitespace().skip(1).collect();
-    let mut again = Running::start(weir(&args));
+    let mut again = Running::start(Printed::find(&command, "weir serve").command());
     let first_line = again.out().recv_timeout(LONG * 2).unwrap();
     assert_eq!(first_line, format!("weir: listening on {}", ports.client(2)));
     eventually("it is read", || {
@@ -142,8 +142,12 @@ fn nodes_exit_with_parent_process() {
     eventually("all nodes ended", || {
         !processes.iter().any(|process| is_there(*process))
     });
-    // The cluster still has all its data.
-    let nodes = three(&ports, home.path(), &[]);
+    // The cluster still has all its data, and a start without `--nodes` says how to get at it.
+    let mut single = weir(&["dev", "--listen", ANY, "--admin-listen", ANY, "--peer-listen", ANY]);
+    let refusal = Done::of(single.arg("--data-dir").arg(home.path()).output().unwrap()).refused(11);
+    let advice = Printed::find(&refusal, "weir dev").fill("N", "3");
+    let nodes = Running::start(advice.with(&["--base-port", &ports.base().to_string()]).command());
+    nodes.urls().expect("the nodes start");
     let status = cluster_json(&ports.admin(2), &["status", "--wait", "--json"]);
     assert_eq!(status["nodes"].as_array().unwrap().len(), 3);
     replicas_are_equal(&ports.admin(3));
@@ -226,6 +230,11 @@ fn dev_refuses_mixing_single_and_multi_node_data() {
         complaint.contains("holds the streams of one node: start it without --nodes"),
         "{complaint}"
     );
+    let server = server.start_again(&[]);
+    let steps = Printed::find(&complaint, "weir cluster add")
+        .run(&server.admin)
+        .unwrap();
+    assert!(steps.contains("weir serve --join"), "{steps}");
 
     let below = tempfile::tempdir().unwrap();
     Server::start_with(&below.path().join("node-1"), &[]).kill();

@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::alarms::{Injected, declare};
 use crate::logins::OPERATOR;
 use crate::many::{Ports, process, three};
+use crate::printed::Printed;
 use crate::support::{Server, Signal, cluster, cluster_json, eventually, kill};
 
 fn groups(admin: &str) -> Vec<Value> {
@@ -112,12 +113,8 @@ fn cordon_takes_all_leadership_until_undone() {
     assert_eq!(cordoned["cordoned_nodes"][0], node);
     assert_eq!(cluster(&admin, &["nodes"]).ok().matches("cordoned").count(), 1);
     let complaint = cluster(&ports.admin(3), &transfer).refused(5);
-    assert!(
-        complaint.contains(&format!("weir cluster uncordon {id}")),
-        "{complaint}"
-    );
 
-    cluster(&admin, &["uncordon", &id]).ok();
+    Printed::find(&complaint, "weir cluster uncordon").run(&admin).unwrap();
     assert_eq!(waiting(&admin, &transfer), format!("node {id} leads group 1\n"));
 }
 
@@ -140,21 +137,26 @@ fn replace_decommission_and_remove_nodes() {
     assert!(groups(&first).iter().all(|group| !nodes_of(group).contains(&2)));
     kill(Signal::TERM, process(&dir, 2));
     nodes.until_it_says("weir: node 2 ended (exit status: 0)");
-    cluster(&first, &["remove", "2"]).ok();
+    Printed::find(&said, "weir cluster remove").run(&first).unwrap();
     eventually("node 2 is removed", || state(&fourth.admin, 2) == "removed");
     waiting(&first, &["status"]);
     assert_eq!(fourth.stream(&["read", "log"]).ok(), "kept");
 
     // With three nodes, none can leave until there is a fourth.
-    cluster(&first, &["decommission", "3"]).ok();
+    let begun = cluster(&first, &["decommission", "3"]).ok();
     eventually("node 3 drains", || state(&first, 3) == "draining");
     assert_eq!(cluster(&first, &["remove", "3"]).code, 5);
     let fifth = Server::serve(&home.path().join("5"), &["--join", &ports.peer(3)]);
-    let said = waiting(&fifth.admin, &["decommission", "3"]);
+    let repeated = Printed::flag(&begun, "--wait", 0).after(&["decommission", "3"]);
+    let said = cluster(&fifth.admin, &repeated.args()).ok();
     assert_eq!(
         said,
         "node 3 may be removed: stop it, then run `weir cluster remove 3`\n"
     );
+    let list = Printed::find(&begun, "weir cluster nodes");
+    eventually("the list says so too", || {
+        list.run(&fifth.admin).unwrap().contains("may be removed")
+    });
     kill(Signal::KILL, process(&dir, 3));
     cluster(&fifth.admin, &["remove", "3"]).ok();
     waiting(&fifth.admin, &["status"]);

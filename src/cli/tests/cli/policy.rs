@@ -1,5 +1,6 @@
 //! `weir stream trim`, `weir policy` and `weir usage`.
 
+use crate::printed::Printed;
 use crate::support::{Done, Server, eventually, on_terminal, run};
 
 fn admin(server: &Server, args: &str) -> Done {
@@ -219,9 +220,12 @@ fn usage_and_reached_quota_are_shown() {
     assert_eq!(admin(&server, "usage t/a&b --json").json()["bytes"], 5);
     let set = admin(&server, "policy set t --max-bytes 7");
     assert!(set.code == 0 && set.err.contains("already reached"), "{}", set.err);
+    let mut refusal = String::new();
     eventually("appends are refused", || {
         let append = server.stream(&["append", "t/c/1", "x"]);
-        append.code == 6 && append.err.contains("weir policy list")
+        refusal = append.err;
+        append.code == 6
     });
-    assert!(admin(&server, "policy list").ok().contains(" of 7 B"));
+    let quotas = Printed::find(&refusal, "weir policy list").run(&server.admin).unwrap();
+    assert!(quotas.contains(" of 7 B"), "{quotas}");
 }

@@ -369,7 +369,8 @@ fn errors_have_messages_and_exit_codes() {
         assert!(complaint.starts_with(start), "{args:?}: {complaint}");
     }
     let created = run(&server, &["create", "s", "--pattern", "*", "--wake-stream", "later"]);
-    assert!(created.err.contains("weir stream create later "), "{}", created.err);
+    let advice = format!("weir stream create {}/v1/stream/later ", server.url);
+    assert!(created.err.contains(&advice), "{}", created.err);
     created.ok();
     assert!(run(&server, &["tail", "s"]).refused(4).contains("'later'"));
     let other = ["create", "s", "--pattern", "**", "--wake-stream", "later"];

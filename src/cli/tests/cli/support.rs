@@ -354,9 +354,14 @@ impl Running {
         Self { process, err, alarms }
     }
 
-    /// Waits for a line on stderr that contains `part`.
-    pub(crate) fn until_it_says(&self, part: &str) {
-        while !self.err.recv_timeout(LONG).unwrap().contains(part) {}
+    /// Waits for a line on stderr that contains `part`, and returns it.
+    pub(crate) fn until_it_says(&self, part: &str) -> String {
+        loop {
+            let line = self.err.recv_timeout(LONG).unwrap();
+            if line.contains(part) {
+                return line;
+            }
+        }
     }
 
     /// Kills the process.

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use crate::printed::Printed;
 use crate::support::{Done, Server, weir};
 
 const JSON: [&str; 2] = ["--content-type", "application/json"];
@@ -133,6 +134,10 @@ fn hyphen_means_stdin_and_plus_counts_from_start() {
     let appended = server.stream(&["append", "log", path]);
     assert!(appended.err.contains("--file "), "{}", appended.err);
     assert_eq!(server.stream(&["tail", "-n", "1", "log"]).ok(), path);
+    std::fs::write(path, "\ncontent").unwrap();
+    let advice = Printed::flag(&appended.err, "--file", 1).after(&["append", "log"]);
+    server.stream(&advice.args()).ok();
+    assert_eq!(server.stream(&["tail", "-n", "1", "log"]).ok(), "content");
 }
 
 #[test]
@@ -147,6 +152,8 @@ fn tail_of_untyped_stream_prints_text_or_warns() {
         tail.err,
         "weir: 'x' is not text, so it has no last lines; --offset -1 prints all of it\n"
     );
+    let advice = Printed::flag(&tail.err, "--offset", 1).after(&["tail", "x"]);
+    assert_eq!(server.command(&advice.args()).output().unwrap().stdout, b"hi\0\xff");
     assert_eq!(tail.ok(), "");
 }
 
