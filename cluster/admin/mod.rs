@@ -9,6 +9,7 @@
 //! | `sizes` | the streams and bytes of each group |
 //! | `job` | collecting the progress of a job from all nodes |
 //! | `scrub`, `erase` | requesting these two jobs |
+//! | `lost_majority` | the next step for groups without a majority |
 //! | `recovery` | continuing with the surviving nodes |
 //! | `backups`, `survivors` | backing up the cluster, and the surviving nodes without a majority |
 //! | `settings` | the settings that differ between nodes; whether they need authentication |
@@ -25,6 +26,7 @@ mod erase;
 mod health;
 mod job;
 mod leadership;
+mod lost_majority;
 mod node_health;
 mod readiness;
 mod recovery;

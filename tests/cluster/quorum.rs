@@ -7,8 +7,10 @@ use reqwest::StatusCode;
 use reqwest::blocking::RequestBuilder;
 use serde_json::Value;
 
+use super::operator::{command, follow};
 use crate::harness::cluster::Cluster;
-use crate::harness::process::eventually;
+use crate::harness::printed::Printed;
+use crate::harness::process::{eventually, program};
 use crate::harness::{http, scratch};
 
 const SURVIVOR: usize = 0;
@@ -82,9 +84,15 @@ fn lost_quorum_is_reported_and_requests_fail_fast() {
     for event in ["groups have no leader", "nodes stopped responding"] {
         eventually("the log says so", || log().contains(event));
     }
+    let said = command(&cluster, SURVIVOR, &["status"]).unwrap();
+    assert!(said.contains("no majority of the meta group and group"), "{said}");
+    assert!(said.contains("Start or reconnect nodes 2, 3,"), "{said}");
+    let plan = follow(&cluster, SURVIVOR, &Printed::find(&said, "weir cluster recover")).unwrap();
+    assert!(plan.contains("lost nodes    2, 3"), "{plan}");
 
     cluster.start_all();
     cluster.wait_until_settled();
+    assert!(!get("/v1/cluster").contains("weir cluster recover"));
     assert!(create().send().unwrap().status().is_success());
     cluster.assert_replicas_equal();
 }
@@ -115,7 +123,40 @@ fn node_without_majority_lists_no_tokens() {
         ["/v1/tokens", "/v1/cluster/backup"].map(|path| request(path).send().unwrap().status().as_u16())
     };
     eventually("the tokens are listed", || statuses() == [200, 200]);
+    cluster.variables.push(("WEIR_TOKEN", OPERATOR.to_owned()));
+    operate(&cluster, SURVIVOR, &["token", "create", "leaked", "--allow", "all:/"]).unwrap();
+    eventually("the survivor has it", || statuses() == [200, 200]);
     cluster.kill(1);
     cluster.kill(2);
     assert_eq!(statuses(), [503, 503]);
+    assert_recovery_warns_of_revoked_token(&mut cluster);
+}
+
+/// Runs a command against a node's admin port. Returns its output if it has succeeded.
+fn operate(cluster: &Cluster, node: usize, args: &[&str]) -> Option<String> {
+    let mut weir = program();
+    weir.args(args).args(["--admin-url", &cluster.admin_urls()[node]]);
+    let output = weir.envs(cluster.variables.clone()).output().unwrap();
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8(output.stdout).unwrap())
+}
+
+/// Both the plan and a node that was left behind say how to find a token whose revocation the survivor has missed.
+fn assert_recovery_warns_of_revoked_token(cluster: &mut Cluster) {
+    cluster.kill(SURVIVOR);
+    [1, 2].into_iter().for_each(|node| cluster.spawn(node));
+    eventually("the others have a majority", || {
+        operate(cluster, 1, &["token", "list"]).is_some()
+    });
+    operate(cluster, 1, &["token", "revoke", "leaked"]).unwrap();
+    cluster.kill_all();
+    assert_eq!(cluster.start_with(SURVIVOR, &[]), None);
+    let plan = command(cluster, SURVIVOR, &["recover", "--yes"]).unwrap();
+    assert_eq!(cluster.start_with(1, &[]), Some(15));
+    for said in [plan, fs::read_to_string(cluster.log_path(1)).unwrap()] {
+        let advice = Printed::find(&said, "weir token list");
+        assert!(operate(cluster, SURVIVOR, &advice.args()).unwrap().contains("leaked"));
+    }
 }

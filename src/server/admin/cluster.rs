@@ -94,6 +94,9 @@ async fn status(State(admin): State<Admin>) -> Result<Response, Problem> {
     let (cluster, published_warnings, refused) =
         tokio::join!(node.status(), node.published_warnings(), refusals::gather(node));
     let mut health = node.health();
+    if let Some(warning) = node.majority_warning(&cluster, &health.problems) {
+        health.warnings.insert(0, warning);
+    }
     health.warnings.extend(published_warnings);
     let group_sizes = sizes.into_iter().map(|(group, size)| GroupSize {
         group,
