@@ -125,7 +125,7 @@ impl Admin {
         if !recent.is_empty() {
             let groups = text::list("group", recent.iter().map(|dropped| dropped.group));
             warnings.push(format!(
-                "a recovery has dropped the streams of {groups}, of which no replica had survived"
+                "a recovery has dropped the streams and subscriptions of {groups}, of which no replica had survived"
             ));
         }
         warnings

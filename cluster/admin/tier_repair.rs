@@ -161,7 +161,8 @@ impl Admin {
     pub async fn relocate_tier(&self) -> Result<String, AdminError> {
         self.require(Feature::BucketState)?;
         let url = self.tier.majority_url().await;
-        let url = url.ok_or_else(|| AdminError::Impossible("most nodes must have the same tier_url".to_owned()))?;
+        let refusal = "most nodes must respond at their recorded addresses, and have the same tier_url";
+        let url = url.ok_or_else(|| AdminError::Impossible(refusal.to_owned()))?;
         let mut update = Update::default();
         update.location = url.clone();
         update.relocate = true;

@@ -34,10 +34,12 @@ pub(super) async fn serve(parts: &MemberParts, body: bytes::Bytes) -> Option<pb:
         return None;
     };
     let uuid = request.uuid.parse().ok()?;
+    let successor_uuid = successor.uuid;
     let mut has_own_writes = false;
     let decided = async {
         let joined = decide(parts, uuid, successor, request.commit).await?;
         has_own_writes = lacks_any(parts, &request).await?;
+        parts.recoverer.rejoins.note(successor_uuid);
         Ok(joined)
     };
     let verdict = match decided.await {

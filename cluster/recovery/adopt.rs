@@ -93,7 +93,7 @@ fn superseded(discovery: &Discovery, journal: &Journal, later: &MetaState) -> Ve
             text::list("group", ahead)
         )
     };
-    if is_meta_ahead {
+    if is_meta_ahead && !later.tokens().is_empty() {
         advice += ". Its log of the meta group goes further, so the new cluster may accept tokens that were revoked: check \
                    `weir token list` there";
     }

@@ -24,6 +24,9 @@ use crate::text;
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(5);
 const NOTICE_PAUSE: Duration = Duration::from_millis(250);
 
+/// How long a request waits for nodes that are starting or restarting.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// One attempt, with the nodes that take part.
 struct Attempt<'a> {
     recoverer: &'a Arc<Recoverer>,
@@ -62,7 +65,7 @@ impl Recoverer {
 
     async fn drive(self: &Arc<Self>, request: &RecoveryRequest) -> Result<RecoveryReport, RecoveryError> {
         let options = self.options(request);
-        let (attempt, survivors, plan) = self.find_survivors(request, options).await?;
+        let (attempt, survivors, plan) = self.wait_for_survivors(request, options).await?;
         let is_needed = request.as_copy || !plan.lost_nodes.is_empty() || survivors.iter().any(has_left_history);
         if plan.switches_to_version.is_some() && !is_needed {
             return Err(RecoveryError::Refused(Feature::Recovery.refusal().to_owned()));
@@ -73,12 +76,7 @@ impl Recoverer {
                     .to_owned(),
             ));
         }
-        if let Some(survivor) = survivors.iter().find(|survivor| !survivor.bucket_problem.is_empty()) {
-            return Err(RecoveryError::Refused(format!(
-                "node {} cannot copy the original's objects: {}",
-                survivor.node, survivor.bucket_problem
-            )));
-        }
+        check_buckets(&survivors)?;
         if request.dry_run {
             if !request.lost_nodes.is_empty() {
                 check_lost(request, &plan)?;
@@ -88,6 +86,21 @@ impl Recoverer {
         let check = |plan: &RecoveryPlan| check_lost(request, plan).and_then(|()| check_dropped(request, plan));
         check(&plan)?;
         attempt.carry_out(options, check).await
+    }
+
+    /// Repeats [`Self::find_survivors`] while a node is on its way back.
+    async fn wait_for_survivors(
+        self: &Arc<Self>,
+        request: &RecoveryRequest,
+        options: RecoveryOptions,
+    ) -> Result<(Attempt<'_>, Vec<pb::Survivor>, RecoveryPlan), RecoveryError> {
+        let began = Instant::now();
+        loop {
+            match self.find_survivors(request, options).await {
+                Err(RecoveryError::NotNow(_)) if began.elapsed() < START_TIMEOUT => sleep(NOTICE_PAUSE).await,
+                found => return found,
+            }
+        }
     }
 
     /// Surveys until no survivor knows of another node that responds.
@@ -110,6 +123,7 @@ impl Recoverer {
             attempt.log_ends = log_ends(&survivors);
             let survivors = attempt.survey(false).await?;
             let plan = plan::recovery(&survivors, options)?;
+            self.check_restarts(&survivors, &plan)?;
             let Some((witness, node)) = find_witness(&survivors, &plan) else {
                 return Ok((attempt, survivors, plan));
             };
@@ -174,6 +188,26 @@ fn find_witness(survivors: &[pb::Survivor], plan: &RecoveryPlan) -> Option<(u64,
     })
 }
 
+/// Checks that the survivors find the original's objects, and all in one place.
+fn check_buckets(survivors: &[pb::Survivor]) -> Result<(), RecoveryError> {
+    if let Some(survivor) = survivors.iter().find(|survivor| !survivor.bucket_problem.is_empty()) {
+        return Err(RecoveryError::Refused(format!(
+            "node {} cannot copy the original's objects: {}",
+            survivor.node, survivor.bucket_problem
+        )));
+    }
+    let mut tiered = survivors.iter().filter(|survivor| !survivor.tier_url.is_empty());
+    if let Some(first) = tiered.next()
+        && let Some(other) = tiered.find(|other| other.tier_url != first.tier_url)
+    {
+        return Err(RecoveryError::Refused(format!(
+            "node {} has the tier_url {}, and node {} has {}: set the same tier_url on all nodes",
+            first.node, first.tier_url, other.node, other.tier_url
+        )));
+    }
+    Ok(())
+}
+
 fn check_lost(request: &RecoveryRequest, plan: &RecoveryPlan) -> Result<(), RecoveryError> {
     let named = BTreeSet::from_iter(&request.lost_nodes);
     let silent = BTreeSet::from_iter(&plan.lost_nodes);
@@ -193,7 +227,7 @@ fn check_dropped(request: &RecoveryRequest, plan: &RecoveryPlan) -> Result<(), R
         return Ok(());
     }
     Err(RecoveryError::Refused(format!(
-        "streams of {} have no surviving replica: start a node that has one, or allow dropping them",
+        "streams and subscriptions of {} have no surviving replica: start a node that has one, or allow dropping them",
         text::list("group", dropped)
     )))
 }
@@ -293,6 +327,7 @@ impl<'a> Attempt<'a> {
         tracing::warn!(
             survivors = ?plan.survivors,
             nodes_lost = ?plan.lost_nodes,
+            drops = ?plan.drops,
             groups_lost = ?plan.dropped_groups(),
             "recovering the cluster: acknowledged writes that no survivor has received are lost"
         );
@@ -315,11 +350,17 @@ impl<'a> Attempt<'a> {
     fn report(self, plan: RecoveryPlan, is_applied: bool) -> RecoveryReport {
         let mut notes = Vec::from_iter(self.call.notes);
         let has_majorities = plan.groups.iter().all(|group| group.loss == Loss::Nothing);
-        if has_majorities && !plan.lost_nodes.is_empty() && !is_applied {
-            notes.push(
-                "every group has a majority. If all have a leader, `weir cluster decommission` replaces lost nodes without new incarnations"
-                    .to_owned(),
-            );
+        if has_majorities && !is_applied {
+            let is_replaced = |node: &&u64| {
+                let info = plan.state.node(NodeId(**node));
+                info.is_some_and(|info| plan.state.node_at(&info.addresses.peer).is_some())
+            };
+            for node in plan.lost_nodes.iter().filter(|node| !is_replaced(node)) {
+                notes.push(format!(
+                    "every group has a majority. If all have a leader, `weir cluster decommission {node}` moves the replicas of \
+                     that node to spare ones, without new incarnations"
+                ));
+            }
         }
         let is_meta_whole = plan.groups.first().is_none_or(|meta| meta.loss == Loss::Nothing);
         if !is_meta_whole && !plan.state.tokens().is_empty() {

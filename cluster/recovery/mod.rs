@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `drive` | the node that the operator asks: surveys the others, and gives them the plan |
 //! | `roll_call` | which nodes respond, and what forbids a recovery |
+//! | `restarts` | nodes that restart by themselves, and so are not lost |
 //! | `survivor` | a node's report, and its standstill |
 //! | `adopt` | a node takes the new state, or learns that the cluster has left it behind |
 //! | `settle` | the steps of each group before the cluster serves again |
@@ -17,6 +18,7 @@
 
 mod adopt;
 mod drive;
+mod restarts;
 mod roll_call;
 mod settle;
 mod survivor;
@@ -37,6 +39,7 @@ use weir_meta::{MetaState, NewNode};
 use weir_proto::control::{self as pb, recover_request::Request};
 
 pub(crate) use self::adopt::superseded_at_start;
+use self::restarts::Rejoins;
 pub(crate) use self::settle::Settler;
 use crate::background::Supervisor;
 use crate::control::Discovery;
@@ -106,6 +109,7 @@ pub(crate) struct Recoverer {
     is_open: AtomicBool,
     /// Held while a state is adopted.
     adopting: tokio::sync::Mutex<()>,
+    pub(crate) rejoins: Rejoins,
 }
 
 impl Recoverer {
@@ -124,6 +128,7 @@ impl Recoverer {
             description,
             is_open: AtomicBool::new(false),
             adopting: tokio::sync::Mutex::default(),
+            rejoins: Rejoins::default(),
         }
     }
 
@@ -153,9 +158,11 @@ impl Recoverer {
                 let mut survivor = self.survey(freezes.then_some(request.id), &request.log_ends).await;
                 if request.needs_objects
                     && let Ok(survivor) = &mut survivor
-                    && let Err(error) = self.tier.require_objects(&self.manager).await
                 {
-                    survivor.bucket_problem = error.to_string();
+                    match self.tier.require_objects(&self.manager).await {
+                        Ok(url) => survivor.tier_url = url.unwrap_or_default(),
+                        Err(error) => survivor.bucket_problem = error.to_string(),
+                    }
                 }
                 survivor.map(|survivor| reply.survivor = Some(survivor))
             }

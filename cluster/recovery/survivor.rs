@@ -115,6 +115,8 @@ impl Recoverer {
             state: state.cluster().map(|_| state.encode().into()).unwrap_or_default(),
             replicas,
             bucket_problem: String::new(),
+            tier_url: String::new(),
+            rejoining: self.rejoins.recent(),
             last_admitted: applied.nodes().keys().last().map_or(0, |node| node.0),
         })
     }

@@ -2,7 +2,8 @@
 //!
 //! A recovered cluster keeps its folder. The old nodes may live on, and may have moved blocks to objects that the survivors do not
 //! know. So it begins a new lineage of object ids, and deletes no object of another one until an operator prunes them. A copy that
-//! becomes a cluster of its own gets a new folder, and takes its objects along.
+//! becomes a cluster of its own gets a new folder, and takes its objects along. It looks for the original's folder below its own
+//! `tier_url`, which may be another one if the operator has copied the folder there.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,6 +33,17 @@ pub(crate) async fn begin_lineage(group: &Group, epoch: u64, knows_all_objects: 
     propose_bucket(group, update).await
 }
 
+/// The URL at which this node's replicas have their payload, if they have any in a bucket. Empty if they have not recorded it.
+async fn recorded_location(manager: &ReplicaManager) -> Result<Option<String>, Fault> {
+    for group in manager.groups().iter().filter(|group| group.local().is_some()) {
+        let (state, bucket) = group.read_store(super::group::states).await?;
+        if state.payload_bytes > 0 {
+            return Ok(Some(bucket.location));
+        }
+    }
+    Ok(None)
+}
+
 impl Tier {
     /// The tier of a group that has payload there. Fails if this node has no bucket for it.
     async fn in_use_by(&self, group: &Arc<Group>) -> Result<Option<GroupTier>, TierError> {
@@ -55,23 +67,20 @@ impl Tier {
         }
     }
 
-    /// Fails if this node's replicas have objects, and its bucket is clearly not theirs, or takes no copies. Needs no majority.
-    pub(crate) async fn require_objects(&self, manager: &ReplicaManager) -> Result<(), TierError> {
+    /// Returns this node's URL if its replicas have objects. Fails if that clearly lacks them, or takes no copies. Needs no majority.
+    pub(crate) async fn require_objects(&self, manager: &ReplicaManager) -> Result<Option<String>, TierError> {
+        let Some(location) = recorded_location(manager).await? else {
+            return Ok(None);
+        };
         let url = self.client.url();
-        let mut needs_any = false;
-        for group in manager.groups().iter().filter(|group| group.local().is_some()) {
-            let (state, bucket) = group.read_store(super::group::states).await?;
-            let has_other_url = url.is_empty() || (!bucket.location.is_empty() && bucket.location != url);
-            if state.payload_bytes > 0 && has_other_url {
-                return Err(TierError::Location(wrong_url(&url, &bucket.location)));
-            }
-            needs_any |= state.payload_bytes > 0;
+        if url.is_empty() {
+            return Err(TierError::Location(wrong_url("", &location)));
         }
         // An interrupted copy has changed its id already, and has passed this check.
         let state = Arc::clone(&self.cluster()?.states.borrow());
         let is_copying = state.recovery_step().is_some() && state.copied_from().is_some();
-        if !needs_any || is_copying {
-            return Ok(());
+        if is_copying {
+            return Ok(Some(url));
         }
         // Not in the original's folder, which a copy may only be allowed to read.
         let bucket = self.options.as_ref().map(|options| Arc::clone(&options.bucket));
@@ -81,12 +90,17 @@ impl Tier {
         let mut listing = self.client.list_all()?;
         while let Some((folder, _)) = listing.next_with_folder().await? {
             if folder > 0 {
-                return Ok(());
+                return Ok(Some(url));
             }
         }
-        Err(TierError::Location(
-            "its bucket has none of them: give it the original's AWS_ENDPOINT_URL".to_owned(),
-        ))
+        let advice = match state.cluster() {
+            Some(cluster) if !location.is_empty() && location != url => {
+                let id = cluster.id;
+                format!("copy {location}/{id} to {url}/{id}, or set tier_url to {location}")
+            }
+            _ => "give it the original's AWS_ENDPOINT_URL".to_owned(),
+        };
+        Err(TierError::Location(format!("its bucket has none of them: {advice}")))
     }
 
     /// Waits until this node's report shows a group's new lineage, which forbids splits.
@@ -106,6 +120,9 @@ impl Tier {
         let source = Client::new(Some(Arc::clone(&tier.options.bucket)), original.to_string());
         let copies = stream::iter(tier.inventory().await?.missing()).map(|id| tier.copy_original(&source, id));
         copies.buffer_unordered(CONCURRENT_OBJECTS).try_collect::<()>().await?;
+        if tier.bucket_state().await?.location != self.client.url() {
+            tier.update(|update| update.relocate = true).await?;
+        }
         // This also has the leader search for the missing ones, and report what is lost.
         let has_all = tier.missing().await?.is_empty();
         if !has_all {

@@ -803,6 +803,12 @@ pub struct Survivor {
     /// Whether it has reported to an attempt whose outcome it does not know.
     #[prost(bool, tag = "12")]
     pub is_interrupted: bool,
+    /// The tier_url at which it has looked for its replicas' objects. Empty if it has not.
+    #[prost(string, tag = "13")]
+    pub tier_url: ::prost::alloc::string::String,
+    /// The new UUIDs of the nodes that it has lately allowed to rejoin.
+    #[prost(string, repeated, tag = "14")]
+    pub rejoining: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SurvivingReplica {

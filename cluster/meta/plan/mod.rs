@@ -3,6 +3,7 @@
 
 mod alone;
 mod dead;
+mod drops;
 mod exchange;
 mod leaders;
 mod moves;

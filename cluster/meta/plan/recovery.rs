@@ -11,8 +11,8 @@ use weir_proto::control::{SurvivingReplica, Survivor};
 use weir_proto::meta::{self as pb, recovered_group::Source};
 use weir_protocol::Feature;
 
-use super::meta_voters;
 use super::survivors::{Candidate, choose};
+use super::{drops, meta_voters};
 use crate::check::StateError;
 use crate::command::NewNode;
 use crate::encode::DecodeError;
@@ -57,6 +57,8 @@ pub struct RecoveryPlan {
     pub switches_to_version: Option<u32>,
     /// The meta group, and then the groups of streams.
     pub groups: Vec<GroupPlan>,
+    /// Everything that the cluster loses, in words.
+    pub drops: Vec<String>,
     /// The meta group's new state.
     #[serde(skip)]
     pub state: MetaState,
@@ -216,8 +218,9 @@ pub fn recovery(survivors: &[Survivor], options: RecoveryOptions) -> Result<Reco
         .iter()
         .flat_map(|survivor| &survivor.replicas)
         .flat_map(|report| &report.log);
+    let before = MetaState::decode(&chosen.survivor.state)?;
     let mut planner = Planner {
-        state: MetaState::decode(&chosen.survivor.state)?,
+        state: before.clone(),
         options,
         term: logs.map(|log| log.term).max().unwrap_or_default() + MARGIN,
         found,
@@ -252,6 +255,7 @@ pub fn recovery(survivors: &[Survivor], options: RecoveryOptions) -> Result<Reco
         lost_nodes,
         rolled_back_nodes: rolled_back.map(|survivor| survivor.node).collect(),
         switches_to_version: (state.cluster_version() != version).then(|| state.cluster_version()),
+        drops: drops::describe(&before, &state, &plans),
         groups: plans,
         state,
         term,

@@ -258,4 +258,25 @@ fn recovery_ends_cordons() {
     }
     let plan = plan(&[survivor(&state, 1, (1, 5), (1, 5))]);
     assert!(plan.state.cordoned_nodes().is_empty());
+    assert_eq!(plan.drops.last().unwrap(), "the cordon of node 1");
+}
+
+#[test]
+fn plan_names_what_each_lost_group_has_stored() {
+    let mut state = bootstrapped(2, 3, &[""; 3]);
+    let drops = |state: &MetaState, lost: &[u64]| {
+        let mut survivors = [1, 2].map(|id| survivor(state, id, (1, 5), (1, 5)));
+        for survivor in &mut survivors {
+            survivor.replicas.retain(|replica| !lost.contains(&replica.group));
+        }
+        plan(&survivors).drops.join("\n")
+    };
+    assert_eq!(drops(&state, &[]), "");
+    let [first, second] = [1, 2].map(|group| drops(&state, &[group]));
+    assert!(first.contains("all subscriptions stored in group 1,"), "{first}");
+    assert_ne!(first.contains("sign webhooks"), second.contains("sign webhooks"));
+    assert!(!first.contains("policies") && !second.contains("policies"));
+    assert!(drops(&state, &[1, 2]).contains("all policies"));
+    state.apply(MetaCommand::SetDraining(NodeId(2))).unwrap();
+    assert_eq!(drops(&state, &[]), "the decommissioning of node 2");
 }

@@ -36,7 +36,7 @@ pub(super) struct RecoverArgs {
     /// Refuse unless exactly these nodes do not respond
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     lost: Vec<u64>,
-    /// Allow dropping the streams of which no replica has survived
+    /// Allow dropping the streams and subscriptions of which no replica has survived
     #[arg(long)]
     drop_lost_groups: bool,
     /// Where replicas conflict, continue from this node's
@@ -58,6 +58,9 @@ pub(super) struct Plan {
     switches_to_version: Option<u32>,
     groups: Vec<GroupPlan>,
     dropped_groups: Vec<u64>,
+    /// Absent in the response of an older server.
+    #[serde(default)]
+    drops: Vec<String>,
     notes: Vec<String>,
 }
 
@@ -113,7 +116,10 @@ impl Recovery {
             .map(|cluster| format!(", as a copy of {cluster}"));
         let mut lines = format!("recovered     {}{}\n", time(self.at), origin.unwrap_or_default());
         for DroppedGroup { group, at } in &self.dropped_groups {
-            lines += &format!("dropped       streams of group {group}, {}\n", time(*at));
+            lines += &format!(
+                "dropped       streams and subscriptions of group {group}, {}\n",
+                time(*at)
+            );
         }
         lines
     }
@@ -184,6 +190,7 @@ impl Plan {
             lines.push("cluster       gets a new id, and copies its objects to a folder of its own".to_owned());
         }
         lines.push("streams       get new incarnations".to_owned());
+        lines.extend(self.drops.iter().map(|dropped| format!("drops         {dropped}")));
         lines.extend(self.notes.iter().map(|note| format!("note          {note}")));
         let rows = Vec::from_iter(self.groups.iter().map(GroupPlan::row));
         let heading = ["GROUP", "CONTINUES FROM", "LAST ENTRY", "LAST WRITE", "LOSES"];
@@ -211,8 +218,8 @@ pub(super) async fn recover(client: &Client, args: &RecoverArgs, json: bool) -> 
     print_stderr(format_args!("{}\n", plan.describe(args.as_copy)));
     if !plan.dropped_groups.is_empty() && !args.drop_lost_groups {
         return Err(ClientError::Argument(format!(
-            "nothing was changed: streams of group {} have no surviving replica. Start a node that has one, or add \
-             --drop-lost-groups",
+            "nothing was changed: streams and subscriptions of group {} have no surviving replica. Start a node that has \
+             one, or add --drop-lost-groups",
             numbers(&plan.dropped_groups)
         )));
     }
