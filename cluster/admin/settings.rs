@@ -37,7 +37,7 @@ impl Admin {
         self.requires_auth() && reports.any(|settings| !settings.has_auth)
     }
 
-    /// Warns if this node serves without authentication although its data has had it, as after a restore or as a sole survivor.
+    /// Warns if this node serves without authentication although its data has had it, as a sole node may.
     pub(super) fn auth_warning(&self) -> Option<String> {
         let state = self.state();
         let has_had_auth = matches!(state.auth(), Auth::Required | Auth::Lapsed) || !state.tokens().is_empty();
@@ -45,7 +45,7 @@ impl Admin {
         (has_had_auth && is_open).then(|| {
             format!(
                 "node {} serves everybody, although the cluster has tokens or has had authentication: set auth = \"on\". \
-                 If that is intended, run `weir cluster auth optional`, and revoke the tokens",
+                 If that is intended, run `weir cluster auth optional`, and revoke any tokens while auth is on",
                 self.node
             )
         })

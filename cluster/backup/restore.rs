@@ -15,10 +15,9 @@ use weir_bucket::Folder;
 use weir_consensus::raft::SnapshotMark;
 use weir_journal::{Disk as _, RealDisk};
 use weir_meta::{
-    Address, AddressError, Addresses, Bootstrap, ClusterId, ExtendedCommand, GroupId, HistoryCommand, MetaCommand,
-    MetaState, NewNode, NodeId, NodeUuid, ReplicaId, Slot, SplitCommand, Zone,
+    Address, AddressError, Addresses, Bootstrap, ClusterId, ExtendedCommand, GroupId, MetaCommand, MetaState, NewNode,
+    NodeId, NodeUuid, ReplicaId, Slot, SplitCommand, Zone,
 };
-use weir_proto::meta::Auth;
 use weir_proto::raft as pb;
 use weir_protocol::{Feature, StreamName, Timestamp};
 use weir_storage::catalog::Assembled;
@@ -28,13 +27,13 @@ use weir_storage::{
     Batch, Command, ExtendedBatch, ExtendedOp, Moment, Op, RedbOptions, RedbStorage, Storage as _, StorageError,
 };
 
-use super::BackupError;
 use super::forks::Forks;
-use super::manifest::{Extras, GroupReader, Manifest, failed as file_error};
+use super::manifest::{Extras, GroupReader, Manifest};
 use super::points::Point;
 use super::subscriptions::Stores;
 use super::tier_copy::{self, TierCopy};
 use super::verify::verify_objects;
+use super::{BackupError, failed as file_error};
 use crate::control::{Identity, Member};
 use crate::replicas::{GROUPS_DIR, first_position, replica_dir, store_file};
 
@@ -109,6 +108,15 @@ impl Restore {
             }
         }
         restored
+    }
+
+    /// Whether the node that was restored into `data_dir` needs authentication for its first start, as the original had it.
+    ///
+    /// # Errors
+    /// The node's identity cannot be read.
+    pub fn needs_auth(data_dir: &Path) -> Result<bool, BackupError> {
+        let identity = Identity::read(&RealDisk, data_dir).map_err(|source| file_error(data_dir, source))?;
+        Ok(identity.needs_auth())
     }
 
     /// Removes the objects that an interrupted restore into `data_dir` has copied to a tier. Call it before the next one.
@@ -250,11 +258,13 @@ fn fill_data_dir(
         .map(|(_, _, store)| Ownership::clone(&split::ownership(&store.streams)));
     let slots = super::slots::table(&Vec::from_iter(ownerships))
         .ok_or_else(|| unusable(super::slots::INCONSISTENT.to_owned()))?;
-    let mut commands = vec![crate::streams::new_epoch().encode()];
-    if extras.had_auth {
+    let mut commands = Vec::new();
+    // Earlier releases do not record authentication, but only a node that has it hands out its tokens.
+    if extras.had_auth || !manifest.tokens.is_empty() {
         bootstrap.version = bootstrap.version.max(Feature::RequiredAuth.version());
-        commands.push(ExtendedCommand::from(HistoryCommand::SetAuth(Auth::Optional, Auth::Lapsed)).encode());
+        commands.push(Identity::auth_command());
     }
+    commands.push(crate::streams::new_epoch().encode());
     if state.cluster().is_some_and(|cluster| cluster.slots != slots) {
         let command = ExtendedCommand::from(SplitCommand::SetSlots(slots.clone()));
         commands.push(command.encode());

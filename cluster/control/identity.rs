@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use weir_journal::Disk;
-use weir_meta::{ClusterId, NodeId, NodeUuid, ReplicaId};
+use weir_meta::{ClusterId, ExtendedCommand, HistoryCommand, NodeId, NodeUuid, ReplicaId};
 use weir_proto::control::JoinReply;
+use weir_proto::meta::Auth;
 
 use crate::disk::{JOURNAL_DIR, damage, is_damage, read, seal, unseal, write_atomically};
 
@@ -85,6 +86,16 @@ impl Identity {
             member: None,
             restored: Vec::new(),
         }
+    }
+
+    /// The command in [`Self::restored`] by which a cluster requires authentication from its beginning.
+    pub(crate) fn auth_command() -> Vec<u8> {
+        ExtendedCommand::from(HistoryCommand::SetAuth(Auth::Optional, Auth::Required)).encode()
+    }
+
+    /// Whether the node was restored from a backup with authentication, and has yet to start with it.
+    pub(crate) fn needs_auth(&self) -> bool {
+        self.restored.contains(&Self::auth_command())
     }
 
     /// Reads the identity from `dir`.

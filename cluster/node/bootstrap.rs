@@ -72,6 +72,19 @@ pub(super) async fn bootstrap_cluster(
         .map_err(|error| failed(error.to_string()))
 }
 
+/// Refuses the first start of a restored cluster without its original's authentication. A sole node is exempt from the
+/// cluster's requirement, so a forgotten setting would expose all data.
+pub(super) fn check_restored_auth(data_dir: &DataDirectory, has_auth: bool) -> Result<(), OpenError> {
+    if has_auth || !data_dir.identity.needs_auth() {
+        return Ok(());
+    }
+    Err(OpenError::Replica(
+        "it was restored from a cluster with authentication, and this node has none. Give it the original's auth settings, or add \
+         --auth on --auth-token-file FILE with a new operator's token. After one such start, authentication can be turned off"
+            .to_owned(),
+    ))
+}
+
 /// Runs the commands that a restored cluster still needs. Clients are served only afterwards, so nothing that a command
 /// creates can have been removed when a crash makes the node repeat it.
 pub(super) async fn complete_restored(data_dir: &mut DataDirectory, commands: &Arc<Commands>) -> Result<(), OpenError> {

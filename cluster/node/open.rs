@@ -13,7 +13,7 @@ use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
 
 use super::attempts::Attempts;
-use super::bootstrap::{bootstrap_cluster, complete_restored, describe_node, wait_for_state};
+use super::bootstrap::{bootstrap_cluster, check_restored_auth, complete_restored, describe_node, wait_for_state};
 use super::data_directory::DataDirectory;
 use super::dispatch::MemberParts;
 use super::flush::flush_memtables;
@@ -220,6 +220,7 @@ impl Opening {
         let member = data_dir
             .ensure_membership(&description, &options.platform.network, versions, restore)
             .await?;
+        check_restored_auth(&data_dir, node_state.settings.has_auth())?;
         if !was_member {
             standing.load(member.node.0, data_dir.standing_files(&member));
         }

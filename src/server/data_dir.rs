@@ -173,8 +173,8 @@ pub enum DataDirError {
     },
     /// The streams are in `node-1`, `node-2`, ... below the directory, so it would look empty.
     #[error(
-        "the data directory {} holds the streams of several nodes: start them with weir dev --nodes, or choose another \
-         directory with --data-dir", dir.display()
+        "the data directory {} holds the streams of several nodes: start them with `weir dev --nodes N --data-dir {}`, or \
+         choose another directory", dir.display(), quoted(dir)
     )]
     OfSeveral {
         /// The directory.
@@ -182,8 +182,8 @@ pub enum DataDirError {
     },
     /// The directory has the streams of a single node, which several nodes would not find.
     #[error(
-        "the data directory {} holds the streams of one node: start it without --nodes, and add others to it with weir \
-         serve --join, or choose another directory with --data-dir", dir.display()
+        "the data directory {} holds the streams of one node: start it without --nodes, and add others as `weir cluster add` \
+         shows, or choose another directory with --data-dir", dir.display()
     )]
     OfOne {
         /// The directory.
@@ -191,8 +191,9 @@ pub enum DataDirError {
     },
     /// A node would not find the streams of a backup.
     #[error(
-        "{0} is a backup, not a data directory: restore it with weir cluster restore {0} --data-dir NEW",
-        dir.display()
+        "{} is a backup, not a data directory: restore it with `weir cluster restore {} --data-dir NEW`",
+        dir.display(),
+        quoted(dir)
     )]
     Backup {
         /// The directory.
@@ -317,6 +318,11 @@ fn check_storage(taken: DataDir, storage: Storage) -> Result<DataDir, DataDirErr
         Ok(found) => Err(DataDirError::OtherStorage { dir, found, wanted }),
         Err(cause) => Err(DataDirError::Unusable { dir, cause }),
     }
+}
+
+/// A path as one word of a shell command.
+fn quoted(path: &Path) -> String {
+    format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
 }
 
 fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
@@ -593,7 +599,7 @@ mod tests {
             .expect_err("passed over several")
             .to_string();
         assert!(
-            error.contains("holds the streams of several nodes: start them with weir dev --nodes"),
+            error.contains("holds the streams of several nodes: start them with `weir dev --nodes"),
             "{error}"
         );
         // With data of both kinds, either may be started.

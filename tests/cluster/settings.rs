@@ -1,14 +1,17 @@
 //! Settings that differ between nodes, and a node without its cluster's authentication.
 
 use std::fs;
+use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::backup::restore_in_place;
-use super::operator::{admin, client, command, create, metric, status, stream};
-use crate::harness::alarms::{Injected, declare};
+use super::operator::{admin, client, command, create, follow, metric, status, stream};
+use super::tier::wait_until_tiered;
+use crate::harness::alarms::{Injected, Log, declare};
 use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::process::eventually;
+use crate::harness::printed::Printed;
+use crate::harness::process::{Process, eventually};
+use crate::harness::s3::S3;
 use crate::harness::scratch;
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
@@ -49,8 +52,12 @@ fn auth_is_turned_on_required_and_turned_off_node_by_node() {
     fs::write(&file, TOKEN).unwrap();
     fs::write(&other_file, TOKEN.repeat(2)).unwrap();
     let on = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
-    let mut cluster = Cluster::start(&["--groups", "1"]);
+    let s3 = S3::start();
+    let tier_url = s3.url("tier");
+    let flags = ["--groups", "1", "--tier-url", &tier_url, "--tier-after", "1s"];
+    let mut cluster = Cluster::start_with_variables(&flags, s3.variables());
     create(&stream(&cluster, 0, "private"), "secret");
+    wait_until_tiered(&cluster);
     cluster.variables.push(("WEIR_TOKEN", TOKEN.to_owned()));
     let status = |cluster: &Cluster| -> Value {
         serde_json::from_str(&command(cluster, 0, &["status", "--json"]).unwrap()).unwrap()
@@ -92,10 +99,63 @@ fn auth_is_turned_on_required_and_turned_off_node_by_node() {
     command(&cluster, 0, &["auth", "optional"]).unwrap();
     eventually("it serves", || read(&cluster, 2) == 200);
 
-    // The backup has no token that would show it.
-    restore_in_place(&mut cluster, &["--restore-from", backup]);
-    let is_warning = || status(&cluster)["warnings"].to_string().contains("serves everybody");
-    assert!(is_warning());
-    command(&cluster, 0, &["auth", "optional"]).unwrap();
-    assert!(!is_warning());
+    // The backup has no token that would show its authentication.
+    cluster.kill_all();
+    (0..NODES).for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
+    cluster.set_flags(&["--restore-from", backup, "--tier-url", &tier_url]);
+    assert_restored_nodes_need_auth(&mut cluster, &file);
+
+    cluster.kill_all();
+    assert_printed_start_works(&cluster, backup, &tier_url, &file);
+}
+
+/// The first node does not start without it, and the others serve nobody.
+fn assert_restored_nodes_need_auth(cluster: &mut Cluster, token_file: &Path) {
+    [1, 2].into_iter().for_each(|node| cluster.spawn(node));
+    assert_eq!(cluster.start_with(0, &[]), Some(12));
+    let log = fs::read_to_string(cluster.log_path(0)).unwrap();
+    let advice = Printed::flag(&log, "--auth on", 3).fill("FILE", token_file);
+    assert_eq!(cluster.start_with(0, &advice.args()), None);
+    cluster.wait_until_serving(1);
+    let read = |node| client().get(stream(cluster, node, "private")).send().unwrap();
+    assert_eq!(read(0).status(), 401);
+    assert!(read(1).text().unwrap().contains("no authentication"));
+}
+
+/// Restores with the command, and runs the node on the ports of the stopped cluster's first.
+fn assert_printed_start_works(cluster: &Cluster, backup: &str, tier_url: &str, token_file: &Path) {
+    let home = scratch();
+    let dir = home.path().join("new data");
+    let dir = dir.to_str().unwrap();
+    let said = command(
+        cluster,
+        0,
+        &["restore", backup, "--data-dir", dir, "--tier-url", tier_url],
+    )
+    .unwrap();
+    let ports = cluster.ports();
+    let log = Log::anonymous();
+    let start = |serve: Printed| {
+        let mut serve = serve.command();
+        serve.args(["--listen", &ports.client(0), "--admin-listen", &ports.admin(0)]);
+        serve.args(["--peer-listen", &ports.peer(0)]);
+        let node = Process::start(serve.envs(cluster.variables.clone()), log.writer());
+        node.urls().unwrap();
+        node
+    };
+    let node = start(Printed::find(&said, "weir serve").fill("FILE", token_file));
+    let read = || client().get(stream(cluster, 0, "private"));
+    assert_eq!(read().send().unwrap().status(), 401);
+    assert_eq!(read().bearer_auth(TOKEN).send().unwrap().text().unwrap(), "secret");
+    let joining = follow(cluster, 0, &Printed::find(&said, "weir cluster add")).unwrap();
+    assert!(joining.contains("--auth on") && joining.contains(tier_url), "{joining}");
+    drop(node);
+
+    // From then on, it may do without, as any sole node.
+    let _node = start(Printed::find(said.split(" --auth on").next().unwrap(), "weir serve"));
+    let status = || command(cluster, 0, &["status"]).unwrap();
+    let warned = status();
+    assert!(warned.contains("serves everybody"), "{warned}");
+    follow(cluster, 0, &Printed::find(&warned, "weir cluster auth optional")).unwrap();
+    assert!(!status().contains("serves everybody"));
 }

@@ -1,6 +1,6 @@
 //! `restore`: a new cluster from a backup.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::Args;
@@ -12,7 +12,7 @@ use weir_server::data_dir;
 use super::backup::folder;
 use super::backups;
 use crate::client::{ClientError, print_stderr, report};
-use crate::format::count;
+use crate::format::{count, shell_quote};
 
 /// Create the data directory of a new cluster from a backup.
 #[derive(Debug, Args)]
@@ -20,7 +20,7 @@ pub(super) struct RestoreArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
     backup: PathBuf,
     /// Take the last point that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
-    #[arg(long, value_name = "TIME", value_parser = backups::time)]
+    #[arg(long, value_name = "TIME", value_parser = crate::time::parse_past)]
     at: Option<SystemTime>,
     /// The data directory of the new cluster's first node; must be new or empty
     #[arg(long, value_name = "DIR")]
@@ -67,16 +67,38 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
             count(left_out.len() as u64, "fork")
         ));
     }
+    let requires_auth = Restore::needs_auth(&args.data_dir)?;
     let text = format!(
-        "restored {latest}\n{0} is the data directory of a new cluster, {1}. Start its first node with weir serve \
-         --data-dir {0}, and others with --join",
+        "restored {latest}\n{} is the data directory of a new cluster, {}. {}",
         args.data_dir.display(),
-        restored.cluster
+        restored.cluster,
+        start_advice(&args.data_dir, tier_url, requires_auth)
     );
-    let backup = backups::describe_selected(&latest);
-    report(
-        json,
-        &json!({ "cluster": restored.cluster, "left_out": left_out, "backup": backup }),
-        &text,
-    )
+    let value = json!({
+        "cluster": restored.cluster,
+        "left_out": left_out,
+        "backup": backups::describe_selected(&latest),
+        "requires_auth": requires_auth,
+    });
+    report(json, &value, &text)
+}
+
+/// How to start the restored cluster, with all settings that it is known to need.
+fn start_advice(data_dir: &Path, tier_url: Option<&str>, requires_auth: bool) -> String {
+    let mut command = format!("weir serve --data-dir {}", shell_quote(&data_dir.to_string_lossy()));
+    let mut notes = Vec::new();
+    if let Some(url) = tier_url {
+        command += &format!(" --tier-url {}", shell_quote(url));
+        notes.push("It needs the AWS_* variables for the tier's bucket.");
+    }
+    if requires_auth {
+        command += " --auth on --auth-token-file FILE";
+        notes.push("The original had authentication, so the node does not start without it. FILE holds the operator's token, old or new.");
+    } else {
+        notes.push("The backup has no record of authentication. Without auth settings, the node serves everybody.");
+    }
+    notes.push(
+        "A backup has no settings, so add the original's others. Then `weir cluster add` shows how more nodes join.",
+    );
+    format!("Start its first node with:\n\n  {command}\n\n{}", notes.join("\n"))
 }

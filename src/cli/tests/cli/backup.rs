@@ -10,6 +10,7 @@ use std::time::Duration;
 use reqwest::blocking::Client;
 
 use crate::many::{Ports, three};
+use crate::printed::Printed;
 use crate::support::{
     ANY, Done, LONG, Server, Signal, cluster, cluster_json, eventually, replicas_are_equal, run, weir,
 };
@@ -263,7 +264,17 @@ fn restore_keeps_tokens() {
     let told = with(OPERATOR, &args).ok();
     assert!(!told.contains("hash"), "{told}");
 
-    restore(&dir("backup"), &dir("new")).ok();
+    let serve = |dir: &Path| {
+        let ports = ["--listen", ANY, "--admin-listen", ANY, "--peer-listen", ANY];
+        run(&[&["serve", "--log-filter", "off", "--data-dir", text(dir)][..], &ports].concat())
+    };
+    let advice = Printed::find(&serve(&backup).refused(11), "weir cluster restore");
+    // Like a backup of an earlier release, it shows its authentication only by its tokens.
+    weir_cluster::Manifest::read(&backup).unwrap().write(&backup).unwrap();
+    let said = run(&advice.fill("NEW", dir("new")).args()).ok();
+    assert!(said.contains("--auth on"), "{said}");
+    let complaint = serve(&dir("new")).refused(12);
+    assert!(complaint.contains("a cluster with authentication"), "{complaint}");
     let read = |server: &Server, token: &str| with(token, &["stream", "--url", &server.url, "read", "chat/a"]);
     let mut new = Server::start_with(&dir("new"), &auth);
     read(&new, &chat).ok();
