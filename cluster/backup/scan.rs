@@ -25,7 +25,8 @@ pub struct LastSeen {
     pub begun_at: SystemTime,
     /// The index in [`Scan::extractors`] of the one that has its bytes.
     pub extractor: usize,
-    /// Whether its lifetime had run out by the next backup, or has by now if there is none. A renewal in between is unknown.
+    /// Whether its lifetime or its policy would have removed it by the next backup, or by now if there is none. A renewal
+    /// in between is unknown.
     pub may_have_expired: bool,
 }
 
@@ -143,7 +144,7 @@ impl<'a> Scan<'a> {
                 }
                 let key = (stream.name().clone(), stream.incarnation().created_at);
                 let seen = LastSeen {
-                    may_have_expired: !stream.is_visible(later),
+                    may_have_expired: !stream.is_visible(later) || stream.is_due_for_deletion(later),
                     backed_up: extractor.describe(index as u64 + 1, stream, &[&last.records, &self.earlier])?,
                     backup: last.number,
                     begun_at: last.begun_at,

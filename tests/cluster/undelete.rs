@@ -9,7 +9,7 @@ use super::points::{add_full_copy, add_point, head_status, json_of, location, no
 use super::tier::{fork, offset};
 use crate::harness::cluster::Cluster;
 use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
+use crate::harness::process::{eventually, program};
 use crate::harness::scratch;
 
 /// Runs the advised command. It must find the cluster without the environment.
@@ -39,6 +39,18 @@ fn deleted_streams_return_as_their_last_points_had_them() {
             &[&["restore-streams", series, "--prefix", "a b/"], args].concat(),
         )
     };
+    let mut policy = program();
+    policy.args([
+        "policy",
+        "set",
+        "a b/aging",
+        "--retain-age",
+        "2s",
+        "--delete-when-empty",
+        "--yes",
+    ]);
+    let output = policy.env("WEIR_ADMIN_URL", &cluster.admin_urls()[0]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
     let before_first = now();
     for name in ["early", "late", "emptied", "reused", "twice", "continued", "kept"] {
         create(&url(name), "one ");
@@ -62,7 +74,9 @@ fn deleted_streams_return_as_their_last_points_had_them() {
     create(&url("brief"), "brief");
     let expiring = client().put(url("expiring")).header("stream-ttl", 2).body("gone");
     assert_eq!(expiring.send().unwrap().status(), 201);
+    create(&url("aging"), "gone");
     let second = add_point(&cluster, series);
+    eventually("the policy deletes", || head_status(&url("aging")) == 404);
     eventually("the TTL runs out", || head_status(&url("expiring")) == 404);
     // A write advances the clock of its group, even if no sweep has run yet.
     create(&url("expiring"), "");
@@ -79,7 +93,7 @@ fn deleted_streams_return_as_their_last_points_had_them() {
         .for_each(|name| delete(&url(name)));
 
     let said = restore(&["--at", &since, "--dry-run"]).unwrap_err();
-    assert!(said.contains("later points have more of 5 deleted streams"), "{said}");
+    assert!(said.contains("later points have more of 4 deleted streams"), "{said}");
     let said = restore(&["--deleted-since", &since]).unwrap_err();
     assert!(said.contains("created 7 streams"), "{said}");
     assert!(
@@ -113,7 +127,7 @@ fn deleted_streams_return_as_their_last_points_had_them() {
     trim(&url("late"), 4);
     add_point(&cluster, series);
     let repeated = follow(&said).unwrap();
-    assert!(repeated.starts_with("created 0 streams"), "{repeated}");
+    assert!(repeated.contains("created 0 streams"), "{repeated}");
 
     fs::write(location(&second), "damaged").unwrap();
     let said = restore(&["--deleted-since", &before_first, "--diverged-to", "diverged/"]).unwrap_err();

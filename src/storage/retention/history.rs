@@ -118,7 +118,7 @@ impl History {
     }
 
     /// When its policy deletes the stream. A stream that never had a message is not deleted.
-    pub(super) fn deletion_time(&self, tail: Offset) -> Option<u64> {
+    pub(crate) fn deletion_time(&self, tail: Offset) -> Option<u64> {
         let applies = self.deletes_when_empty && self.own_limits.is_none() && tail > Offset::ZERO;
         if !applies {
             return None;

@@ -109,7 +109,7 @@ impl Report<'_> {
         let reason = outcome.reason().unwrap_or_default();
         Some(match (outcome, &transfer.divergence) {
             _ if outcome.exit().is_some() => format!("{name}: {reason}"),
-            (Outcome::Expired(_), _) if matches!(source.lifetime(), Lifetime::Ttl(_)) => {
+            (Outcome::Expired(_), _) if !matches!(source.lifetime(), Lifetime::ExpiresAt(_)) => {
                 format!("{name}: {reason}; --at {} has it", self.point_of(transfer))
             }
             _ if !outcome.is_written() => return None,

@@ -75,9 +75,9 @@ impl<'a> Transfer<'a> {
             Lifetime::ExpiresAt(end) if end <= timestamp(SystemTime::now()) => {
                 Some(Outcome::Expired(format!("it has expired at {}", end.to_rfc3339())))
             }
-            Lifetime::Ttl(_) if self.args.deleted_since.is_some() && self.source.may_have_expired => Some(
-                Outcome::Expired("its TTL ran out, unless it was renewed after its last point".to_owned()),
-            ),
+            _ if self.args.deleted_since.is_some() && self.source.may_have_expired => Some(Outcome::Expired(
+                "its TTL or its policy has removed it, unless it was renewed after its last point".to_owned(),
+            )),
             _ => None,
         }
     }

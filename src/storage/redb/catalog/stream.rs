@@ -34,6 +34,13 @@ impl Stream {
         self.record.is_visible(now)
     }
 
+    /// Whether its policy deletes it by this moment, unless it is written to before.
+    #[must_use]
+    pub fn is_due_for_deletion(&self, now: Moment) -> bool {
+        let deletion_time = self.record.history.deletion_time(self.record.tail);
+        deletion_time.is_some_and(|time| time < now.steady.as_millis())
+    }
+
     /// The positions of its own bytes that are kept, in rows or in the cold tier.
     #[must_use]
     pub fn stored(&self) -> Vec<Range<u64>> {
