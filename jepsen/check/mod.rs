@@ -38,6 +38,7 @@ mod tail;
 #[cfg(test)]
 mod tests;
 mod ttl;
+mod undelete;
 mod verdict;
 mod view;
 mod wakes;
@@ -52,7 +53,7 @@ use view::View;
 type Checker = fn(&View<'_>) -> Check;
 
 /// Every checker: its name, its function, and its promise.
-const CHECKERS: [(&str, Checker, &str); 25] = [
+const CHECKERS: [(&str, Checker, &str); 26] = [
     ("order", order::check, "any two reads agree wherever they overlap"),
     (
         "lost",
@@ -152,6 +153,11 @@ const CHECKERS: [(&str, Checker, &str); 25] = [
         "recovery",
         recovery::check,
         "recovery brings back what still exists, and destroys no last copy",
+    ),
+    (
+        "undelete",
+        undelete::check,
+        "a deleted stream comes back whole or not at all, with its offsets, and later writes follow it",
     ),
     (
         "run",

@@ -93,7 +93,7 @@ fn start(from: From, headers: &HeaderMap) -> Option<u64> {
 pub(crate) struct Control {
     pub(crate) stream_next_offset: String,
     #[serde(default)]
-    up_to_date: bool,
+    pub(crate) up_to_date: bool,
     #[serde(default)]
     stream_closed: bool,
 }

@@ -209,7 +209,7 @@ fn produced_by(request: Builder, producer: Option<&Producer>) -> Builder {
 }
 
 /// The text form of an offset.
-pub(super) fn offset(position: u64) -> String {
+pub(crate) fn offset(position: u64) -> String {
     Offset::new(position).unwrap_or(Offset::MAX).to_string()
 }
 
@@ -294,7 +294,7 @@ pub(super) fn written(whole: &Whole) -> Answer {
     }
 }
 
-pub(super) fn text<'a>(from: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(crate) fn text<'a>(from: &'a HeaderMap, name: &str) -> Option<&'a str> {
     from.get(name)?.to_str().ok()
 }
 
@@ -302,7 +302,7 @@ fn number(from: &HeaderMap, name: &str) -> Option<u64> {
     text(from, name)?.parse().ok()
 }
 
-pub(super) fn is_true(from: &HeaderMap, name: &str) -> bool {
+pub(crate) fn is_true(from: &HeaderMap, name: &str) -> bool {
     text(from, name) == Some("true")
 }
 
@@ -317,7 +317,7 @@ pub(crate) fn position(from: &HeaderMap) -> Result<Option<u64>, ()> {
 }
 
 /// Parses `Stream-Earliest-Offset`, if there is one.
-pub(super) fn earliest(from: &HeaderMap) -> Option<u64> {
+pub(crate) fn earliest(from: &HeaderMap) -> Option<u64> {
     let offset = Offset::parse(text(from, headers::STREAM_EARLIEST_OFFSET)?);
     offset.ok().map(Offset::position)
 }

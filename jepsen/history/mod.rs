@@ -62,6 +62,7 @@ mod sample;
 mod subscription;
 #[cfg(test)]
 mod tests;
+mod undelete;
 
 pub use alarm::Alarm;
 pub use edn::write_edn;
@@ -78,3 +79,4 @@ pub use retention::{Policy, Retain, TRIMMABLE, Usage};
 pub use run::{Limits, LogFile, Run};
 pub use sample::{Case, Leader, Sample, Service};
 pub use subscription::{Ack, Link, Told};
+pub use undelete::{Page, ReadMode, RestoreStep, UndeleteStep};

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alarm::Alarm;
 use super::sample::Sample;
+use super::undelete::{RestoreStep, UndeleteStep};
 
 /// One observation. The event's `node` says on which node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +92,20 @@ pub enum Observation {
     Bulk(BulkRequest),
     /// The probe has sampled the service while a node is sick.
     Probe(Sample),
+    /// Something has happened to a stream that is deleted and brought back.
+    Undelete {
+        /// Its name.
+        stream: String,
+        /// What has happened.
+        step: UndeleteStep,
+    },
+    /// A run of `weir cluster restore-streams` begins or has ended.
+    RestoreStreams {
+        /// The arguments that select the streams and the points.
+        arguments: String,
+        /// What has happened.
+        step: RestoreStep,
+    },
 }
 
 /// What became of the items of one bulk request.

@@ -36,6 +36,7 @@ struct State {
     next_index: u64,
     next_process: u64,
     last_ns: u64,
+    has_fault: bool,
     error: Option<io::Error>,
 }
 
@@ -68,6 +69,7 @@ impl Recorder {
             next_index: 0,
             next_process: 0,
             last_ns: 0,
+            has_fault: false,
             error: None,
         };
         Ok(Self {
@@ -93,7 +95,13 @@ impl Recorder {
     /// Records the begin or the end of a fault.
     pub fn fault(&self, fault: Fault) {
         self.write(Process::Nemesis, None, "fault", None, Body::Fault(fault));
+        self.state().has_fault = true;
         self.flush();
+    }
+
+    /// Whether any fault has been recorded.
+    pub(crate) fn has_fault(&self) -> bool {
+        self.state().has_fault
     }
 
     /// Records that the run reached a phase.

@@ -85,6 +85,8 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         Mutant::ForcedClusterSweeps => (Workload::Retention, &[Kind::Force], 10),
         // A stream grows between two points.
         Mutant::SkipRangeInPoint => (Workload::Queue, &[Kind::Kill], 15),
+        // The command is killed between two parts, and readers find those that it has sent.
+        Mutant::PublishEachPart => (Workload::Tail, &[Kind::Kill], 8),
         // The node responds to pings, so it keeps its groups and stays ready.
         Mutant::IgnoreProgress => (Workload::Queue, &[Kind::Sick(Sickness::HungDisk)], 16),
         // The others acknowledge appends that this node's replicas cannot store.
@@ -92,6 +94,7 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
     };
     let mut run = Plan::new(workload, nemeses, time_s, 1);
     run.points = mutant == Mutant::SkipRangeInPoint;
+    run.undelete = mutant == Mutant::PublishEachPart;
     if mutant == Mutant::ReuseReplicaId {
         // A node with a lost disk must be able to join again while two of its group's three replicas are away.
         run.nodes = 5;

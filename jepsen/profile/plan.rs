@@ -26,6 +26,8 @@ pub(crate) struct Plan {
     pub(crate) splits: bool,
     /// Whether backup points are taken all the time. That implies a cold tier.
     pub(crate) points: bool,
+    /// Whether streams are deleted and brought back all the time.
+    pub(crate) undelete: bool,
 }
 
 impl Plan {
@@ -43,6 +45,7 @@ impl Plan {
             tier: false,
             splits: false,
             points: false,
+            undelete: false,
         }
     }
 
@@ -83,6 +86,9 @@ impl Plan {
         }
         if self.points {
             arguments.push("--points".to_owned());
+        }
+        if self.undelete {
+            arguments.push("--undelete".to_owned());
         }
         arguments
     }
@@ -127,7 +133,7 @@ fn ci(seed: u64) -> Vec<Plan> {
 }
 
 /// Every workload with every fault alone, and with a second one; every third of these pairs uses five nodes, half of
-/// them with five replicas, another third has encrypted nodes, and the rest a cold tier and backup points. All pairs split their groups, and those with
+/// them with five replicas, another third has encrypted nodes, and the rest a cold tier, backup points and undeletes. All pairs split their groups, and those with
 /// a recovery have four to seven nodes. In addition, all faults together,
 /// with every workload in turn. The seed determines the order, so that the first runs are a sample of all.
 fn night(seed: u64) -> Vec<Plan> {
@@ -151,6 +157,7 @@ fn night(seed: u64) -> Vec<Plan> {
             pair.splits = true;
             // The ledgers by which points are judged allow for no loss.
             pair.points = pair.tier && !pair.nemeses.iter().any(|kind| kind.picks_files());
+            pair.undelete = pair.points;
             plans.push(pair);
         }
         let all: Vec<Kind> = KINDS.iter().map(|(kind, ..)| *kind).collect();

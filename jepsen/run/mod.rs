@@ -11,6 +11,7 @@
 //! | `tier` | What a run with a cold tier adds |
 //! | `splits` | What a run with splits adds |
 //! | `points/` | What a run with backup points adds |
+//! | `undelete/` | Deletes streams and brings them back |
 //! | `restored` | A second cluster from a backup |
 //! | `finish` | Waits until all replicas agree, and records their states |
 
@@ -24,6 +25,7 @@ mod restored;
 mod soak;
 mod splits;
 mod tier;
+mod undelete;
 mod writers;
 
 use std::path::Path;

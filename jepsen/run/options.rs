@@ -56,6 +56,9 @@ pub struct RunOptions {
     /// Take backup points beside the faults, and restore each at the end; it implies --tier
     #[arg(long)]
     pub(crate) points: bool,
+    /// Delete streams and bring them back from backup points, beside their clients and the faults
+    #[arg(long)]
+    pub(crate) undelete: bool,
     /// Further settings of all nodes, `KEY=VALUE` by the names that `weir config` has, with commas in between
     #[arg(long = "set", value_delimiter = ',', value_parser = setting)]
     pub(crate) settings: Vec<(String, String)>,
@@ -102,6 +105,9 @@ impl RunOptions {
         }
         if self.points {
             command.push_str(" --points");
+        }
+        if self.undelete {
+            command.push_str(" --undelete");
         }
         if let Some(mutant) = &self.mutant {
             command.push_str(&format!(" --mutant {mutant}"));

@@ -15,6 +15,7 @@ use super::clients::Clients;
 use super::logs::Logs;
 use super::options::RunOptions;
 use super::points::Points;
+use super::undelete::Undeletes;
 use super::writers::Writers;
 use super::{finish, splits, tier};
 use crate::check::{self, Verdict};
@@ -158,6 +159,10 @@ async fn drive(
     if options.has_tier() {
         large_appends.spawn(tier::large_appends(Arc::clone(cluster)));
     }
+    let mut undeletes = None;
+    if options.undelete {
+        undeletes = Some(Undeletes::start((cluster, ""), recorder, setup, options, Duration::ZERO).await);
+    }
     let mut splitting = JoinSet::new();
     if options.splits {
         splitting.spawn(splits::keep_splitting(Arc::clone(cluster)));
@@ -167,6 +172,11 @@ async fn drive(
 
     let mut stage = strike(options, cluster, recorder, kinds, stop).await?;
     splitting.shutdown().await;
+    if let Some(undeletes) = undeletes {
+        // The last cycle takes as long as it needs, so the run counts as healed only after it.
+        undo(&mut stage).await?;
+        undeletes.end().await?;
+    }
     heal(&mut stage, recorder).await?;
     if options.splits {
         splits::finish(&stage, options.groups).await;
@@ -378,7 +388,11 @@ pub(super) fn head(options: &RunOptions, place: Place, setup: &Setup, kinds: &[K
 fn expects(options: &RunOptions) -> Vec<String> {
     let names = check::expected(options.workload.name()).iter().chain(&["alarms"]);
     let can_be = |name: &&&str| **name != "eventual" || options.replicas() == options.nodes;
-    names.filter(can_be).map(|name| (*name).to_owned()).collect()
+    let mut names = Vec::from_iter(names.filter(can_be).map(|name| (*name).to_owned()));
+    if options.undelete {
+        names.push("undelete".to_owned());
+    }
+    names
 }
 
 /// Two clocks may be wrong in opposite directions.

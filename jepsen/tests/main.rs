@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `ci` | Runs the profile `ci` |
 //! | `leftovers` | Interrupts runs, and looks for leftovers |
+//! | `undelete` | Deletes streams and brings them back, with kills |
 //! | `programs` | Finds the programs to test |
 //!
 //! The tests need the machine for themselves. Neither Cargo nor `tests/run` runs another test program of equal priority
@@ -15,3 +16,5 @@ mod ci;
 mod leftovers;
 #[cfg(test)]
 mod programs;
+#[cfg(test)]
+mod undelete;

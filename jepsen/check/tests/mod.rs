@@ -12,6 +12,7 @@ mod mutate;
 mod random;
 mod retention;
 mod subscriptions;
+mod undelete;
 mod unknown;
 
 use crate::check::{Judgement, Verdict, check, names};
@@ -74,6 +75,7 @@ fn every_checker_has_planted_histories() {
         damage::PLANTED,
         retention::PLANTED,
         subscriptions::PLANTED,
+        undelete::PLANTED,
     ];
     for name in names().filter(|name| *name != "run") {
         let planted = tables

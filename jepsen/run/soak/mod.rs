@@ -128,6 +128,8 @@ impl SoakOptions {
             tier: true,
             splits: false,
             points: true,
+            // Each round decides.
+            undelete: false,
             settings: SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec(),
             mutant: None,
         }

@@ -26,6 +26,7 @@ use crate::run::logs::Logs;
 use crate::run::options::RunOptions;
 use crate::run::points::Points;
 use crate::run::restored::Restored;
+use crate::run::undelete::Undeletes;
 use crate::run::writers::Writers;
 use crate::run::{finish, phases};
 use crate::workload::WORKLOADS;
@@ -41,6 +42,9 @@ const KEEPERS: u64 = 8;
 
 /// Every second round takes points.
 const POINT_INTERVAL: Duration = Duration::from_secs(20);
+
+/// The other rounds delete streams and bring them back, with this pause between two cycles.
+const UNDELETE_REST: Duration = Duration::from_secs(10);
 
 /// With faults, the rounds end with these in turn. All replicas are level by then, so no earlier stream may be lost.
 const DISASTERS: [Option<Kind>; 4] = [None, Some(Kind::Recover), None, Some(Kind::Restore)];
@@ -109,6 +113,7 @@ impl Rounds {
     pub(super) async fn next(&mut self, progress: f64) -> Result<(Verdict, History), Error> {
         self.number += 1;
         self.options.seed += 1;
+        self.options.undelete = self.number.is_multiple_of(2);
         let count = self.faults.len().min(FAULTS_PER_ROUND);
         self.options.nemesis = self.faults[..count].to_vec();
         self.faults.rotate_left(count);
@@ -138,6 +143,9 @@ impl Rounds {
         let expected = WORKLOADS.iter().flat_map(|(_, name, _)| check::expected(name));
         let expected = BTreeSet::from_iter(expected.chain(&["alarms", "recovery"]));
         head.expects = expected.into_iter().map(|name| (*name).to_owned()).collect();
+        if options.undelete {
+            head.expects.push("undelete".to_owned());
+        }
         head.workload = format!("round {} of a soak", self.number);
         head.command = Vec::from_iter(std::env::args()).join(" ");
         head.logs.iter_mut().for_each(|log| log.path.insert_str(0, "../"));
@@ -156,6 +164,11 @@ impl Rounds {
         let folder = format!("{root}points");
         let start_points = || Points::start(&cluster, &self.setup, &folder, POINT_INTERVAL, self.options.seed);
         let points = (self.number % 2 == 1).then(start_points);
+        let mut undeletes = None;
+        if self.options.undelete {
+            let start = Undeletes::start((&cluster, &root), recorder, &self.setup, &self.options, UNDELETE_REST);
+            undeletes = Some(start.await);
+        }
         let backed_up = self.keepers.clone();
         let (end, ended) = watch::channel(false);
         let (options, groups) = (&self.options, wanted_groups(&self.options, progress));
@@ -168,6 +181,9 @@ impl Rounds {
         let work = async {
             let (stage, has_backup) = tokio::join!(faults, operate(&cluster, recorder, options, groups));
             let mut stage = stage?;
+            if let Some(undeletes) = undeletes {
+                undeletes.end().await?;
+            }
             // A recovery may have added a group. Without a count, the command only waits.
             let existing = cluster
                 .admin(1)

@@ -8,7 +8,7 @@ use weir_mutant::MUTANTS;
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 40] = [
+const PLACES: [(&str, &str, usize); 42] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/consensus/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -48,6 +48,8 @@ const PLACES: [(&str, &str, usize); 40] = [
     ("SkipRangeInPoint", "cluster/backup/points/copy.rs", 1),
     ("IgnoreProgress", "cluster/health/judge.rs", 1),
     ("HeartbeatWithoutConfirming", "cluster/group/confirm.rs", 2),
+    ("PublishEachPart", "src/storage/record.rs", 1),
+    ("PublishEachPart", "src/storage/rules/import.rs", 1),
     // The CLI names no mutant.
     ("", "src/cli/main.rs", 0),
 ];
