@@ -396,7 +396,7 @@ impl Client {
         self.key(0, ObjectId { epoch: 0, random: node })
     }
 
-    async fn put_nonce(&self, node: u64) -> Result<Bytes, BucketError> {
+    pub(super) async fn put_nonce(&self, node: u64) -> Result<Bytes, BucketError> {
         let key = self.nonce_key(node);
         let nonce = Bytes::copy_from_slice(uuid::Uuid::new_v4().as_bytes());
         self.put_key(&key, nonce.clone()).await?;

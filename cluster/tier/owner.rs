@@ -1,14 +1,15 @@
 //! Whether this node's bucket is the right one, and whether its folder belongs to this cluster alone. `README.md` has the rules.
 //!
 //! The meta group *reserves* each marker before it is written, and *confirms* it once most nodes have read it. A process
-//! *accepts* its bucket when it finds there a confirmed marker that is newer than the process.
+//! *accepts* its bucket when it finds there a confirmed marker that is newer than the process. If the bucket has locked the
+//! marker, a nonce stands in for the new one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
-use weir_bucket::WRITE_INTERVAL;
+use weir_bucket::{BucketError, WRITE_INTERVAL};
 use weir_consensus::raft::rest;
 use weir_meta::HistoryCommand;
 use weir_proto::meta::{Claim, Marker, Markers};
@@ -59,6 +60,8 @@ struct Known {
     announced_at: Option<Instant>,
     /// Whether it has deleted the marker after a recall, and has written none since, as a sweep may.
     is_released: bool,
+    /// When a nonce last stood in for a locked marker.
+    nonce_stored_at: Option<Instant>,
     problem: Option<Problem>,
 }
 
@@ -190,8 +193,40 @@ impl Tier {
         if self.owner.known.lock().accepted == Some(confirmed) || is_contested() {
             return Ok(());
         }
-        let checked = self.check_marker(context, claim, None).await;
-        if is_contested() { Ok(()) } else { checked }
+        match self.check_marker(context, claim, None).await {
+            _ if is_contested() => Ok(()),
+            Err(TierError::Bucket(error)) if error.is_locked() => self.check_locked_bucket(context, claim, error).await,
+            checked => checked,
+        }
+    }
+
+    /// Accepts a bucket that has this cluster's marker, but does not let it be replaced. A stale copy has that marker too, so the
+    /// bucket must have all objects, and the other nodes must read a new one.
+    async fn check_locked_bucket(
+        &self,
+        context: &NodeContext,
+        claim: Claim,
+        refusal: BucketError,
+    ) -> Result<(), TierError> {
+        let _checking = self.owner.checking.lock().await;
+        let markers = self.markers()?;
+        let confirmed = confirmed_number(&markers);
+        if self.owner.known.lock().accepted == Some(confirmed) {
+            return Ok(());
+        }
+        let (_, finding) = self.read_marker().await?;
+        // Each attempt leaves an object behind.
+        let stored_at = self.owner.known.lock().nonce_stored_at;
+        if !matches!(finding, Finding::Current(_)) || stored_at.is_some_and(|at| at.elapsed() < MAX_INTERVAL) {
+            return Err(refusal.into());
+        }
+        self.require_evidence(Finding::Outdated, claim.max(markers.claim()))
+            .await?;
+        self.owner.known.lock().nonce_stored_at = Some(Instant::now());
+        self.require_readers(context, self.new_key_readers(context).await?)
+            .await?;
+        self.owner.accept(confirmed);
+        Ok(())
     }
 
     /// Fails unless objects may be deleted now.
@@ -328,23 +363,7 @@ impl Tier {
             _ => {}
         }
         self.require_shared_url().await?;
-        let was_accepted = self.owner.known.lock().was_accepted;
-        let claim = if was_accepted {
-            Claim::Any
-        } else {
-            claim.max(markers.claim())
-        };
-        if !plan::may_mark(
-            finding,
-            claim,
-            Evidence {
-                needs_any: true,
-                ..Evidence::default()
-            },
-        ) && !plan::may_mark(finding, claim, self.evidence().await?)
-        {
-            return Err(self.owner.report(Problem::Wrong));
-        }
+        self.require_evidence(finding, claim.max(markers.claim())).await?;
         if !context.has(Feature::BucketOwner) {
             return self.confirm(context, None).await;
         }
@@ -353,6 +372,20 @@ impl Tier {
             self.owner.known.lock().announced_at.get_or_insert_with(Instant::now);
         }
         self.confirm(context, Some(written?)).await
+    }
+
+    /// Fails unless the marker, a claim or the objects show that the bucket is this cluster's.
+    async fn require_evidence(&self, finding: Finding, claim: Claim) -> Result<(), TierError> {
+        let was_accepted = self.owner.known.lock().was_accepted;
+        let claim = if was_accepted { Claim::Any } else { claim };
+        let without_listing = Evidence {
+            needs_any: true,
+            ..Evidence::default()
+        };
+        if plan::may_mark(finding, claim, without_listing) || plan::may_mark(finding, claim, self.evidence().await?) {
+            return Ok(());
+        }
+        Err(self.owner.report(Problem::Wrong))
     }
 
     /// Replaces the marker that was read. Only the latest reservation is written, and only after a pause, so the nodes together
@@ -397,14 +430,25 @@ impl Tier {
         Ok(last)
     }
 
-    /// Accepts the bucket if all nodes read its marker. Otherwise most must read it, it must have all objects, and the nodes on
-    /// another server must have stopped their uploads.
+    /// Accepts the bucket if enough nodes read its marker.
     async fn confirm(&self, context: &NodeContext, stored: Option<Stored>) -> Result<(), TierError> {
         let readers = match stored {
             Some(_) => self.marker_readers(context, stored).await?,
             None if context.has(Feature::BucketState) => self.nonce_readers(context).await?,
             None => Readers::default(),
         };
+        self.require_readers(context, readers).await?;
+        let marker = stored.map(|stored| stored.marker);
+        if let Some(marker) = marker {
+            self.cluster()?.run(HistoryCommand::ConfirmMarker(marker)).await?;
+        }
+        self.owner.accept(marker.map_or(0, |marker| marker.number));
+        Ok(())
+    }
+
+    /// Passes if all nodes have this bucket. Otherwise most must have it, it must have all objects, and the nodes on another server
+    /// must have stopped their uploads.
+    async fn require_readers(&self, context: &NodeContext, readers: Readers) -> Result<(), TierError> {
         let has_all = async || self.evidence().await.map(|evidence| !evidence.lacks_some);
         let mut is_right = readers.are_all() || (readers.are_most() && has_all().await?);
         if is_right && !readers.mismatched.is_empty() {
@@ -417,11 +461,6 @@ impl Tier {
                 Ok(()) => UNDECIDED.into(),
             });
         }
-        let marker = stored.map(|stored| stored.marker);
-        if let Some(marker) = marker {
-            self.cluster()?.run(HistoryCommand::ConfirmMarker(marker)).await?;
-        }
-        self.owner.accept(marker.map_or(0, |marker| marker.number));
         Ok(())
     }
 }

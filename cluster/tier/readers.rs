@@ -123,6 +123,14 @@ impl Tier {
         Ok(self.client.with_nonce(context.node, ask).await?)
     }
 
+    /// As [`Self::nonce_readers`], for a bucket in which no object can be replaced. The nonce gets a new key, and stays.
+    pub(super) async fn new_key_readers(&self, context: &NodeContext) -> Result<Readers, TierError> {
+        // No node has such an id.
+        let key = super::random() | (1 << 63);
+        let nonce = self.client.put_nonce(key).await?;
+        Ok(self.readers(context, key, nonce).await)
+    }
+
     async fn readers(&self, context: &NodeContext, node: u64, nonce: Bytes) -> Readers {
         let mut others = self.nodes_in_use();
         others.retain(|node| *node != context.node);

@@ -26,6 +26,25 @@ pub enum BucketError {
     Failed(String),
 }
 
+impl BucketError {
+    /// Whether the object is in an archive, from which it must be retrieved before it can be read.
+    #[must_use]
+    pub fn is_archived(&self) -> bool {
+        matches!(self, Self::Failed(reason) if reason.starts_with("InvalidObjectState"))
+    }
+
+    /// Whether the bucket refuses to replace or delete an object, under a retention policy or a hold of GCS, or a bucket lock of R2.
+    #[must_use]
+    pub fn is_locked(&self) -> bool {
+        let codes = [
+            "RetentionPolicyNotMet",
+            "ObjectUnderActiveHold",
+            "ObjectLockedByBucketPolicy",
+        ];
+        matches!(self, Self::Failed(reason) if codes.iter().any(|code| reason.starts_with(code)))
+    }
+}
+
 impl From<object_store::Error> for BucketError {
     fn from(error: object_store::Error) -> Self {
         let text = error.to_string();
