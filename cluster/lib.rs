@@ -89,9 +89,12 @@ pub mod points {
         Chain, Draft, GroupCopy, IncomingCatalog, LogHistory, PointError, PointView, Resumed, VerifiedPoints,
         verify_points,
     };
-    pub use crate::backup::{BackedUpStream, CLOCK_TOLERANCE, Extractor, Gap, Keep, Retention, Spool};
+    pub use crate::backup::{
+        AfterPoint, BackedUpStream, CLOCK_TOLERANCE, Extractor, Gap, Inventory, Keep, LastSeen, NeedsKeep, Pruned, Restorable,
+        ResumeError, Retention, Scan, SeriesJob, Spool, Timeline, chain_of_file,
+    };
 }
-pub use backup::points::ListedPoint;
+pub use backup::ListedPoint;
 pub use control::{BootstrapError, CommandError, DiskError, IdentityError, SharedSettings, SplitOptions, UpgradeError};
 pub use node::{
     CloseError, Done, MemoryBudget, Node, NodeOptions, NodeSetup, OpenError, Platform, Probe, Replay, StepJournal,

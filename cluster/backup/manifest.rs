@@ -14,13 +14,11 @@ use weir_journal::RealDisk;
 use weir_meta::{MetaCommand, MetaState, TokenInfo};
 
 use super::frames::{FrameError, Frames, HEAD_BYTES};
-use super::member::number_of;
+use super::names::{FILE, UNFINISHED_FILE, group_name, number_of};
 use super::points::{self, PointManifest};
-use super::{BackupError, FORMAT, objects, verify_group};
+use super::{BackupError, FORMAT, failed, objects, verify_group};
 use crate::disk::write_atomically;
 
-pub(super) const FILE: &str = "backup.json";
-pub(super) const UNFINISHED_FILE: &str = "backup.json.new";
 const TITLE: &str = "weir backup: group";
 
 /// The contents of a backup.
@@ -128,10 +126,6 @@ pub struct GroupFile {
 #[must_use]
 pub fn group_file(backup: &Path, group: u64) -> PathBuf {
     backup.join(group_name(group))
-}
-
-pub(super) fn group_name(group: u64) -> String {
-    format!("group-{group}")
 }
 
 /// Whether this is a file that a backup writes before its manifest. A user's file of the same name is not.
@@ -288,13 +282,6 @@ impl Manifest {
         let manifest = serde_json::from_str(sealed.backup.get()).map_err(unreadable)?;
         let extras = serde_json::from_str(sealed.backup.get()).map_err(unreadable)?;
         Ok((manifest, extras))
-    }
-}
-
-pub(super) fn failed(path: &Path, source: io::Error) -> BackupError {
-    BackupError::File {
-        path: path.to_owned(),
-        source,
     }
 }
 

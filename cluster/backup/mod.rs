@@ -9,14 +9,13 @@
 //! | `survivors` | the plan of a backup without a majority: which replica each group's file is made of |
 //! | `fit` | making such a replica own exactly its group's slots |
 //! | `target` | the folder that a backup is being written to |
-//! | `series` | a folder of backups: their order, and which one to restore |
-//! | `member` | one backup of a series, as a listing shows it |
-//! | `index` | which folders a series should have |
-//! | `gaps` | the times for which a series has lost its points |
-//! | `retention` | the record of how much a series keeps |
-//! | `prune` | removing the old backups of a series |
+//! | `names` | the names of all files and folders |
+//! | `folder` | listing and removing the folder of one backup |
+//! | `series/` | a folder of backups: their order, which one to restore, and which to remove |
 //! | `points/` | backups that store only what has changed |
 //! | `extract` | reading single streams from a backup |
+//! | `records` | the records of the streams in one backup |
+//! | `scan` | the last of several backups that has each stream |
 //! | `latest` | the latest backup of a series, and its age |
 //! | `verify` | verifying a backup without restoring it |
 //! | `slots` | which of a backup's groups owns each slot |
@@ -37,19 +36,18 @@
 
 mod extract;
 mod fit;
+mod folder;
 mod forks;
 mod frames;
-mod gaps;
-mod index;
 mod latest;
 mod manifest;
-mod member;
+mod names;
 mod objects;
 pub(crate) mod points;
-mod prune;
+mod records;
 mod restore;
-mod retention;
 mod salvage;
+mod scan;
 mod series;
 mod slots;
 mod stream;
@@ -67,15 +65,17 @@ use weir_storage::StorageError;
 
 pub use extract::{BackedUpStream, Extractor, Spool};
 pub(crate) use fit::{FitError, Fitter, remove_scratch};
-pub use gaps::Gap;
 pub use latest::{CLOCK_TOLERANCE, Latest};
 pub use manifest::{GroupFile, Manifest, Token, group_file, is_unfinished_part};
-pub use member::{BackupState, ListedBackup};
+pub use names::{ListedPoint, Retention, chain_of_file};
 pub(crate) use objects::Hold;
 pub use restore::{Restore, Restored, restore};
-pub use retention::{Keep, Retention};
 pub use salvage::{BlockSearch, LostBlock};
-pub use series::Series;
+pub use scan::{LastSeen, Scan};
+pub use series::{
+    AfterPoint, BackupState, Gap, Inventory, Keep, ListedBackup, NeedsKeep, Pruned, Restorable, ResumeError, Series,
+    SeriesJob, Timeline,
+};
 pub(crate) use stream::{Origin, stream};
 pub use survivors::{SurvivorGroup, SurvivorSource, SurvivorsPlan};
 pub use target::Target;
@@ -145,5 +145,12 @@ impl BackupError {
                 source,
             },
         }
+    }
+}
+
+fn failed(path: &Path, source: io::Error) -> BackupError {
+    BackupError::File {
+        path: path.to_owned(),
+        source,
     }
 }

@@ -1,19 +1,18 @@
 //! The folder that a backup is being written to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
-use std::path::Path;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
 use weir_bucket::{FileWriter, Folder};
 
-use super::manifest::{Extras, FILE, UNFINISHED_FILE, failed, group_name, is_unfinished};
-use super::member::find_bad_file;
+use super::manifest::{Extras, is_unfinished};
+use super::names::{FILE, UNFINISHED_FILE, group_name, group_of};
 use super::slots::Ownerships;
 use super::verify::verify;
-use super::{BackupError, GroupFile, Manifest};
+use super::{BackupError, GroupFile, Manifest, failed};
 
 const TAKEN: &str = "another backup is being written to it";
 
@@ -65,11 +64,6 @@ impl Target {
     #[must_use]
     pub fn folder(&self) -> &Folder {
         &self.folder
-    }
-
-    /// Whether a running backup has locked this directory.
-    pub(super) fn is_locked(directory: &Path) -> bool {
-        File::open(directory).is_ok_and(|directory| matches!(directory.try_lock(), Err(TryLockError::WouldBlock)))
     }
 
     /// Begins a group's file.
@@ -140,7 +134,9 @@ impl Target {
     /// Files that were verified hours ago may have been removed since.
     fn check_files(&self, manifest: &Manifest) -> io::Result<()> {
         self.check_claim()?;
-        match find_bad_file(manifest, &self.folder.entries()?) {
+        let files = self.folder.entries()?;
+        let group_bytes = files.iter().filter_map(|file| group_of(&file.name).zip(file.bytes));
+        match find_bad_file(manifest, &group_bytes.collect()) {
             Some(problem) => Err(io::Error::other(format!(
                 "it was changed while the backup was written: {problem}"
             ))),
@@ -196,6 +192,18 @@ impl Target {
     }
 }
 
+/// Describes the first file of the manifest that is missing or has another size.
+pub(super) fn find_bad_file(manifest: &Manifest, group_bytes: &BTreeMap<u64, u64>) -> Option<String> {
+    (1..).zip(&manifest.groups).find_map(|(group, written)| {
+        let name = group_name(group);
+        match group_bytes.get(&group) {
+            None => Some(format!("{name} is missing")),
+            Some(bytes) if *bytes != written.bytes => Some(format!("{name} has {bytes} of {} bytes", written.bytes)),
+            Some(_) => None,
+        }
+    })
+}
+
 fn claim(folder: &Folder) -> io::Result<Claim> {
     if folder.is_bucket() {
         leftovers(folder)?;
@@ -223,9 +231,7 @@ fn leftovers(folder: &Folder) -> io::Result<Vec<String>> {
             continue;
         }
         if entry.bytes.is_none() || !is_unfinished(folder, &entry.name)? {
-            return Err(io::Error::other(
-                "it is not empty. Give an empty location, or use --keep for a series of backups",
-            ));
+            return Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, "it is not empty"));
         }
         names.push(entry.name);
     }

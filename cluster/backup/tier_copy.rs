@@ -12,8 +12,7 @@ use weir_bucket::Folder;
 use weir_journal::RealDisk;
 use weir_storage::tier::ObjectId;
 
-use super::BackupError;
-use super::manifest::failed;
+use super::{BackupError, failed};
 use crate::disk::write_atomically;
 use crate::tier;
 

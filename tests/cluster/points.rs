@@ -16,29 +16,30 @@ use super::operator::{
 use super::tier::{fork, offset, usage, wait_until_tiered};
 use crate::harness::alarms::Injected;
 use crate::harness::cluster::{Cluster, NODES};
+use crate::harness::printed::Printed;
 use crate::harness::process::{Process, eventually, program};
 use crate::harness::s3::{Fault, S3};
 use crate::harness::scratch;
 
 /// The JSON on stdout, whether the command has succeeded or not.
-fn json_of(said: Result<String, String>) -> Value {
+pub(super) fn json_of(said: Result<String, String>) -> Value {
     let text = said.unwrap_or_else(|text| text);
     let first = serde_json::Deserializer::from_str(&text).into_iter().next();
     first.and_then(Result::ok).unwrap_or_else(|| panic!("{text}"))
 }
 
-fn add_point(cluster: &Cluster, series: &str) -> Value {
+pub(super) fn add_point(cluster: &Cluster, series: &str) -> Value {
     json_of(Ok(
         command(cluster, 0, &["backup", series, "--point", "--json"]).unwrap()
     ))
 }
 
-fn add_full_copy(cluster: &Cluster, series: &str) -> Value {
+pub(super) fn add_full_copy(cluster: &Cluster, series: &str) -> Value {
     let args = ["backup", series, "--point", "--full-every", "1s", "--json"];
     json_of(Ok(command(cluster, 0, &args).unwrap()))
 }
 
-fn location(point: &Value) -> &str {
+pub(super) fn location(point: &Value) -> &str {
     point["location"].as_str().unwrap()
 }
 
@@ -54,16 +55,16 @@ fn remove_from_index(point: &Value) {
     fs::remove_file(files.find(|file| file.to_str().unwrap().ends_with(&suffix)).unwrap()).unwrap();
 }
 
-fn now() -> String {
+pub(super) fn now() -> String {
     chrono::DateTime::<chrono::Utc>::from(SystemTime::now()).to_rfc3339()
 }
 
-fn trim(url: &str, position: usize) {
+pub(super) fn trim(url: &str, position: usize) {
     let request = client().post(url).header("weir-trim-before", offset(position));
     assert!(request.send().unwrap().status().is_success());
 }
 
-fn head_status(url: &str) -> u16 {
+pub(super) fn head_status(url: &str) -> u16 {
     client().head(url).send().unwrap().status().as_u16()
 }
 
@@ -304,8 +305,9 @@ fn point_without_keep_removes_nothing_that_series_has_kept() {
     }
     let refusal = back_up(&["--point"]).unwrap_err();
     assert!(refusal.contains("has 8 backups"), "{refusal}");
-    back_up(&["--point", "--keep", "30"]).unwrap();
-    back_up(&["--keep", "1"]).unwrap();
+    back_up(&Printed::flag(&refusal, "--keep", 0).with(&["30", "--point"]).args()).unwrap();
+    let said = back_up(&["--keep", "1"]).unwrap();
+    assert!(said.contains("keeps 30 full copies"), "{said}");
     back_up(&["--point", "--full-every", "1ms"]).unwrap();
     assert_eq!(count(), 11);
     // The names of backups in quick succession run ahead of the clock.
@@ -575,9 +577,8 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     assert!(too_late.contains("a time before it was deleted"), "{too_late}");
     assert_eq!(results(bring_back(&["--prefix", "chat/", "--dry-run"])), ["created"; 6]);
     assert!(describe(&cluster, "chat/").is_empty());
-    // An application's own stream begins as an interrupted run leaves it, but has no mark.
+    // An interrupted run of an earlier release has left a beginning, and its mark.
     create(&url("large"), &parts[0]);
-    assert_eq!(results(bring_back(&["chat/large"])), ["different"]);
     let mark = format!("weir-restore-streams/{:08x}-10", crc32c::crc32c(b"chat/large"));
     create(&stream(&cluster, 0, &mark), "");
     add_point(&cluster, series);
@@ -609,7 +610,7 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
     delete(&url("text"));
     create(&url("text"), "abbcXc");
     delete(&url("fork"));
-    create(&url("fork"), "");
+    create(&url("fork"), "other");
     let changed = describe(&cluster, "chat/");
     let said = bring_back(&["--prefix", "chat/"]).unwrap_err();
     assert!(said.contains("from byte 4 on"), "{said}");

@@ -1,26 +1,26 @@
 //! Continues a chain: drafts a point, and publishes it.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
 use std::time::SystemTime;
-use std::{fs, io};
 
 use weir_bucket::Folder;
 use weir_journal::RealDisk;
 
-use super::super::manifest::{Extras, FILE, UNFINISHED_FILE, failed};
+use super::super::folder::{list_points, list_points_after, point_location, remove_backup};
+use super::super::manifest::Extras;
+use super::super::names::{self, FILE, Mark, UNFINISHED_FILE};
 use super::super::slots::{INCONSISTENT, Ownerships};
-use super::super::{BackupError, GroupFile, Manifest, Series, Target, member, prune};
+use super::super::{BackupError, GroupFile, Manifest, Target, failed};
 use super::catalog::Catalog;
 use super::copy::{GroupCopy, IncomingCatalog};
 use super::manifest::{GroupPoint, PointManifest};
 use super::pack::{PackFile, Packs};
 use super::read::read_catalog;
 use super::write::{PackWriter, create_subfolder, sync};
-use super::{FORMAT, ListedPoint, LogHistory, PACKS, POINTS, PointError, list, subfolder};
+use super::{FORMAT, ListedPoint, LogHistory, POINTS, PointError, subfolder};
 use crate::disk::write_atomically;
-
-const LAST_TEXT: &[u8] = b"The name of this file says which point was taken last.\n";
 
 /// A chain that a job writes to.
 pub struct Chain {
@@ -47,7 +47,7 @@ struct Groups {
     catalogs: BTreeMap<u64, Catalog>,
 }
 
-/// The result of [`Series::resume_chain`].
+/// The result of [`crate::Series::resume_chain`].
 pub enum Resumed {
     /// The chain that the next point belongs to.
     Chain(Box<Chain>),
@@ -57,15 +57,16 @@ pub enum Resumed {
     Damaged(String),
 }
 
-impl Series {
-    /// Begins a chain, whose first point is a full copy.
-    ///
-    /// # Errors
-    /// If the series cannot be listed or written to.
-    pub fn begin_chain(&self, cluster: &str, now: SystemTime) -> Result<Chain, BackupError> {
-        let (name, target) = self.begin(cluster, now)?;
+impl Chain {
+    /// Begins a chain in the folder of `target`.
+    pub(in super::super) fn begin(
+        name: String,
+        target: Target,
+        cluster: &str,
+        now: SystemTime,
+    ) -> Result<Self, BackupError> {
         let folder = target.folder().clone();
-        Ok(Chain {
+        Ok(Self {
             name,
             cluster: cluster.to_owned(),
             target: Some(target),
@@ -80,36 +81,30 @@ impl Series {
         })
     }
 
-    /// Finds a cluster's last chain, and checks that it has all its packs. `known` saves reading it, unless another job has added
-    /// a point.
-    ///
-    /// # Errors
-    /// If the series cannot be read.
-    pub fn resume_chain(&self, cluster: &str, known: Option<Chain>) -> Result<Resumed, BackupError> {
-        let Some(last) = self.last_chain(cluster)? else {
-            return Ok(Resumed::None);
-        };
-        if let Some(reason) = last.ended_by {
-            return Ok(Resumed::Damaged(reason));
-        }
+    /// Opens a chain, and checks that it has all its packs. `known` saves reading it, unless another job has added a point.
+    pub(in super::super) fn resume(
+        name: &str,
+        folder: Folder,
+        cluster: &str,
+        known: Option<Self>,
+        successor_begun_at: Option<SystemTime>,
+    ) -> Result<Resumed, BackupError> {
         let resumed = match known {
-            Some(chain) if chain.name == last.name && list(&last.folder, chain.last.as_ref())?.is_empty() => {
+            Some(chain) if chain.name == name && list_points_after(&folder, chain.last.as_ref())?.is_empty() => {
                 chain.relisted()
             }
-            _ => Chain::open(last.name, last.folder, cluster),
+            _ => Self::open(name.to_owned(), folder, cluster),
         };
         match resumed.map_err(PointError::of_chain) {
             Ok(mut chain) => {
-                chain.successor_begun_at = last.successor_begun_at;
+                chain.successor_begun_at = successor_begun_at;
                 Ok(Resumed::Chain(Box::new(chain)))
             }
             Err(PointError::Folder(error)) => Err(error),
             Err(reason) => Ok(Resumed::Damaged(reason.to_string())),
         }
     }
-}
 
-impl Chain {
     fn open(name: String, folder: Folder, cluster: &str) -> Result<Self, BackupError> {
         let (last, manifest, lost_points) = last_point(&folder)?;
         if manifest.backup.cluster != cluster {
@@ -172,7 +167,7 @@ impl Chain {
     /// When its full copy began.
     #[must_use]
     pub fn begun_at(&self) -> Option<SystemTime> {
-        member::begun_at(&self.name)
+        names::begun_at(&self.name)
     }
 
     /// When a later full copy began that was unfinished when this chain was resumed.
@@ -193,7 +188,12 @@ impl Chain {
         }
     }
 
-    fn next_number(&self) -> u64 {
+    /// Whether its cluster was neither restored nor copied from another one.
+    pub(in super::super) fn began_empty(&self) -> bool {
+        self.groups.points.values().any(GroupPoint::began_empty)
+    }
+
+    pub(in super::super) fn next_number(&self) -> u64 {
         self.last.as_ref().map_or(1, |last| last.number + 1)
     }
 
@@ -267,15 +267,15 @@ impl Chain {
         }
         self.mark_last(&point, previous)
             .map_err(|source| failed(self.folder.path(), source))?;
-        let location = point.location(&self.folder)?;
+        let location = point_location(&self.folder, &point)?;
         Ok((point, location))
     }
 
     fn mark_last(&self, point: &ListedPoint, previous: Option<ListedPoint>) -> io::Result<()> {
-        self.folder.write(&point.last_mark(), LAST_TEXT)?;
+        Mark::LastPoint(point.clone()).write(&self.folder)?;
         if let Some(previous) = previous {
             // A mark that stays does no harm.
-            let _ = self.folder.remove(&previous.last_mark());
+            let _ = self.folder.remove(&Mark::LastPoint(previous).file());
         }
         Ok(())
     }
@@ -294,8 +294,8 @@ impl Chain {
 
     /// Removes the chain unless it has a point.
     pub fn abandon(mut self) {
-        if self.target.take().is_some() && list(&self.folder, None).is_ok_and(|points| points.is_empty()) {
-            let _ = prune::remove(&self.folder);
+        if self.target.take().is_some() && list_points(&self.folder).is_ok_and(|points| points.is_empty()) {
+            let _ = remove_backup(&self.folder);
         }
     }
 }
@@ -312,7 +312,7 @@ fn write_point(points: &Folder, name: &str, contents: &PointManifest) -> io::Res
 
 /// The last point, the last intact manifest, and the paths of those after it. A point does not depend on earlier manifests.
 fn last_point(chain: &Folder) -> Result<(ListedPoint, PointManifest, Vec<PathBuf>), BackupError> {
-    let points = list(chain, None)?;
+    let points = list_points(chain)?;
     let mut lost = Vec::new();
     for point in points.iter().rev() {
         match (PointManifest::read(chain, point), points.last()) {
@@ -339,28 +339,6 @@ pub(in super::super) fn check_last(chain: &Folder, points: &[ListedPoint]) -> Re
     let manifest = PointManifest::read(chain, last)?;
     complete_packs(chain, manifest.packs)?;
     Ok(manifest.backup)
-}
-
-/// Removes the points and the packs of a chain. After an interruption, no point is left without its packs.
-pub(in super::super) fn remove_points(chain: &Folder) -> io::Result<()> {
-    for name in [POINTS, PACKS, POINTS] {
-        let folder = chain.join(name)?;
-        let mut files = folder.list()?;
-        // Weir's files begin with a point's number.
-        files.retain(|file| {
-            file.split_once('-')
-                .is_some_and(|(number, _)| number.len() >= 7 && number.parse::<u64>().is_ok())
-        });
-        for batch in files.chunks(super::PARALLEL_REQUESTS) {
-            let removed = super::in_parallel(batch, |file| prune::remove_file(&folder, file));
-            removed.into_iter().collect::<io::Result<()>>()?;
-        }
-        if !folder.is_bucket() {
-            // It may be missing, or have a user's files.
-            let _ = fs::remove_dir(folder.path());
-        }
-    }
-    Ok(())
 }
 
 /// A point that is being written.

@@ -37,6 +37,13 @@ pub(super) struct GroupPoint {
     pub(super) difference_bytes: u64,
 }
 
+impl GroupPoint {
+    /// Whether its cluster was neither restored nor copied from another one.
+    pub(super) fn began_empty(&self) -> bool {
+        self.history.epoch & weir_meta::EPOCH_OF_COPY == 0
+    }
+}
+
 /// Consecutive frames in a pack.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Span {
@@ -46,6 +53,10 @@ pub(super) struct Span {
 }
 
 impl PointManifest {
+    pub(in super::super) fn began_empty(&self) -> Option<bool> {
+        self.groups.first().map(GroupPoint::began_empty)
+    }
+
     pub(super) fn encode(&self) -> Result<Bytes, serde_json::Error> {
         Ok(compressed_frame(&serde_json::to_vec(self)?))
     }

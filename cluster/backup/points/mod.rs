@@ -2,7 +2,6 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `name` | the names of points, which give their order and their times |
 //! | `manifest` | a point's file |
 //! | `catalog` | a group's state without its payload, and the difference between two of them |
 //! | `pack` | the files with catalogs and payload, and their indexes |
@@ -13,14 +12,7 @@
 //! | `read` | the state at a point |
 //! | `verify` | finding the points that cannot be restored |
 //!
-//! ```text
-//! 2026-12-30T03-00-00Z-1a2b3c4d/                    a member of a series
-//!     number-12, backup.json                        its order, and a format that earlier releases refuse
-//!     keep-7-518400s                                the retention of its job
-//!     points/0000002-2026-12-30T03-01-02Z-9f3a      number, time of completion, random digits
-//!     last-0000002-2026-12-30T03-01-02Z-9f3a        shows the loss of the last point's file
-//!     packs/0000002-5c1e77ab
-//! ```
+//! [`super::names`] shows the files of a chain. Its `backup.json` has only a format, which earlier releases refuse.
 //!
 //! A point is a state, not a log. It names a catalog for each group, and the catalog says which bytes each stream has. Bytes at a
 //! position never change, so any pack that has them will do. Tiered bytes are stored like all others, and a restore builds new
@@ -39,7 +31,6 @@ mod catalog;
 mod chain;
 mod copy;
 mod manifest;
-mod name;
 mod pack;
 mod read;
 mod verify;
@@ -49,28 +40,24 @@ mod write;
 use std::io;
 
 use thiserror::Error;
-use weir_bucket::Folder;
+use weir_bucket::{BucketError, Folder};
 use weir_storage::StorageError;
 
 pub(super) use self::catalog::{Sorted, SortedBuilder};
+pub(super) use self::chain::check_last;
 pub use self::chain::{Chain, Draft, Resumed};
-pub(super) use self::chain::{check_last, remove_points};
 pub use self::copy::{GroupCopy, IncomingCatalog};
 pub(super) use self::manifest::PointManifest;
-pub use self::name::ListedPoint;
-pub(super) use self::name::{chain_of, list};
-pub(super) use self::read::{Pieces, Point, Wanted};
+pub(super) use self::read::{Pieces, Point, Wanted, WholeCatalogs};
 pub use self::verify::{VerifiedPoints, verify_points};
 pub use self::view::{LogHistory, PointView};
-use super::BackupError;
-use super::manifest::failed;
+use super::folder::{PARALLEL_REQUESTS, in_parallel, subfolder};
+pub(super) use super::names::chain_of;
+use super::names::{ListedPoint, PACKS, POINTS};
+use super::{BackupError, failed};
 
 /// The format of chains and of points. Other backups have an earlier one.
 pub(super) const FORMAT: u32 = 2;
-
-/// The folders of a chain.
-pub(super) const POINTS: &str = "points";
-pub(super) const PACKS: &str = "packs";
 
 /// Why a point was not taken.
 #[derive(Debug, Error)]
@@ -91,13 +78,16 @@ pub enum PointError {
 }
 
 impl PointError {
-    /// An error from reading a chain. Nothing can be added to one that is damaged, or of a later release.
+    /// An error from reading a chain. Nothing can be added to one that is damaged, archived, or of a later release.
     fn of_chain(error: BackupError) -> Self {
         match error {
             BackupError::Damaged { path, what } => {
                 Self::NeedsFullCopy(format!("{} is damaged: {what}", path.display()))
             }
             BackupError::Newer { path, .. } => Self::NeedsFullCopy(format!("a newer Weir wrote {}", path.display())),
+            BackupError::File { path, source } if is_archived(&source) => {
+                Self::NeedsFullCopy(format!("{} is archived", path.display()))
+            }
             error => Self::Folder(error),
         }
     }
@@ -109,8 +99,9 @@ impl From<StorageError> for PointError {
     }
 }
 
-fn subfolder(folder: &Folder, name: &str) -> Result<Folder, BackupError> {
-    folder.join(name).map_err(|source| failed(folder.path(), source))
+fn is_archived(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<BucketError>());
+    cause.is_some_and(BucketError::is_archived)
 }
 
 fn damaged(folder: &Folder, name: &str, what: impl Into<String>) -> BackupError {
@@ -127,20 +118,3 @@ fn unreadable(folder: &Folder, name: &str, error: io::Error) -> BackupError {
         _ => failed(&folder.path().join(name), error),
     }
 }
-
-/// Maps items on a thread each, so that the latencies of their requests overlap.
-fn in_parallel<T: Sync, U: Send>(items: &[T], map: impl Fn(&T) -> U + Sync) -> Vec<U> {
-    if let [item] = items {
-        return vec![map(item)];
-    }
-    std::thread::scope(|scope| {
-        let threads = Vec::from_iter(items.iter().map(|item| scope.spawn(|| map(item))));
-        let join = |thread: std::thread::ScopedJoinHandle<'_, U>| {
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        };
-        threads.into_iter().map(join).collect()
-    })
-}
-
-/// How many requests are in flight at once.
-const PARALLEL_REQUESTS: usize = 16;

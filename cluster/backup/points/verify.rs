@@ -8,13 +8,12 @@ use weir_bucket::Folder;
 use weir_storage::catalog::{self, Content, Record};
 
 use super::super::BackupError;
-use super::super::member::DAMAGED_FILE;
+use super::super::folder::{list_points, point_location};
+use super::super::names::Mark;
 use super::manifest::{GroupPoint, PointManifest, Span};
 use super::pack::{PackFile, Packs};
 use super::read::{read_catalog, read_difference};
-use super::{ListedPoint, PARALLEL_REQUESTS, POINTS, chain_of, in_parallel, list};
-
-const DAMAGED_TEXT: &[u8] = b"The last point here cannot be restored, so the next one is a full copy.\n";
+use super::{ListedPoint, PARALLEL_REQUESTS, POINTS, chain_of, in_parallel};
 
 /// The result of [`verify_points`].
 #[derive(Debug, Clone, Default)]
@@ -43,7 +42,7 @@ pub fn verify_points(location: &Folder, mut progress: impl FnMut(u64)) -> Result
         return Ok(None);
     };
     // The points are listed first, so that the packs of each are in the later listing.
-    let points = list(&chain, None)?;
+    let points = list_points(&chain)?;
     let mut verifier = Verifier {
         packs: Packs::list(&chain, Vec::new())?,
         checked: HashMap::new(),
@@ -71,13 +70,13 @@ pub fn verify_points(location: &Folder, mut progress: impl FnMut(u64)) -> Result
     }
     // Later points would need the same packs. A verifier may lack the permission to write.
     if let Some((last, false)) = result.points.last()
-        && !result.damaged.contains_key(last.location(&chain)?.path())
+        && !result.damaged.contains_key(point_location(&chain, last)?.path())
     {
-        result.is_ended = chain.write(DAMAGED_FILE, DAMAGED_TEXT).is_ok();
+        result.is_ended = Mark::Damaged.write(&chain).is_ok();
     }
     // The files may have been put back.
-    if matches!(result.points.last(), Some((_, true))) && chain.open(DAMAGED_FILE).is_ok() {
-        let _ = chain.remove(DAMAGED_FILE);
+    if matches!(result.points.last(), Some((_, true))) && chain.open(&Mark::Damaged.file()).is_ok() {
+        let _ = chain.remove(&Mark::Damaged.file());
     }
     result.chain = chain.path().to_owned();
     Ok(Some(result))

@@ -8,9 +8,9 @@ use prost::Message as _;
 use weir_bucket::{FileWriter, Folder};
 use weir_storage::catalog::Piece;
 
-use super::super::BackupError;
 use super::super::frames::compressed_frame;
-use super::super::manifest::failed;
+use super::super::names::new_pack_name;
+use super::super::{BackupError, failed};
 use super::catalog::Sorted;
 use super::manifest::Span;
 use super::pack::{Index, IndexEntry, PackFile, Packs, StreamRanges};
@@ -109,7 +109,7 @@ impl PackWriter {
 
     fn begin_pack(&mut self) -> io::Result<OpenPack> {
         create_subfolder(&self.packs.folder)?;
-        let name = format!("{:07}-{:.8}", self.number, uuid::Uuid::new_v4().to_string());
+        let name = new_pack_name(self.number);
         let file = self.packs.folder.create(&name)?;
         self.begun.push(name.clone());
         Ok(OpenPack {

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -11,6 +11,7 @@ use clap::{ArgGroup, Args};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weir_bucket::Folder;
+use weir_cluster::points::{Inventory, Pruned, SeriesJob};
 use weir_cluster::{BackupError, BackupTarget, BackupToken, GroupFile, Manifest, Series};
 use weir_server::config;
 use weir_server::data_dir::create_files_private;
@@ -20,20 +21,18 @@ use crate::client::{Client, ClientError, print_stderr, report};
 
 use super::api::{self, Group, Status};
 use super::download::Download;
-use super::points::{Job, Schedule};
+use super::points::Job;
 use super::sources::Sources;
 use super::{AdminArgs, split, survivors};
-use crate::format::{count, size};
+use crate::format::{count, shell_quote, size};
 use crate::progress::Progress;
 
 /// Groups that are split during a backup are copied again: the limit on passes, and the pause between two.
 const MAX_PASSES: u32 = 20;
 const SPLIT_PAUSE: Duration = Duration::from_millis(500);
 
-const DEFAULT_FULL_EVERY: Duration = Duration::from_secs(86_400);
-
 const SURVIVORS_ADVICE: &str =
-    "if a majority is lost, `weir cluster backup --survivors` copies what the other nodes have";
+    "if a majority is lost, `weir cluster backup NEW_DIR --survivors` copies what the other nodes have";
 
 /// Back up the running cluster to a directory or a bucket.
 #[derive(Debug, Args)]
@@ -82,23 +81,27 @@ pub(super) async fn backup(
     let given = folder(&args.dir)?;
     create_files_private();
     if args.point || args.every.is_some() {
-        let schedule = Schedule {
-            every: args.every,
-            full_every: args.full_every.unwrap_or(DEFAULT_FULL_EVERY),
-            keep: args.keep.map(NonZeroUsize::get),
-        };
-        return Job::new(admin, client, Series(given), schedule, json).run().await;
+        let series_job = SeriesJob::new(given.clone(), args.full_every, args.keep.map(NonZeroUsize::get));
+        return Job::new(admin, client, Series(given), series_job, args.every, json)
+            .run()
+            .await;
     }
     let now = SystemTime::now();
     let (_, status): (_, Status) = api::get(client, "/v1/cluster").await?;
     let mut manifest = begin_manifest(client, &status, now)?;
+    let name = Series::name(&manifest.cluster, &manifest.begun_at);
+    let advise = |error| with_other_location(error, &given, &name, args.survivors);
     if args.survivors {
-        return survivors::backup(client, &status, given, manifest, args.prefer, json).await;
+        let written = survivors::backup(client, &status, given.clone(), manifest, args.prefer, json).await;
+        return written.map_err(advise);
     }
-    let series = Series(given);
+    let series = Series(given.clone());
     let (name, target) = match args.keep {
         Some(_) => series.begin(&status.cluster, now)?,
-        None => (String::new(), BackupTarget::begin(series.0.clone())?),
+        None => (
+            String::new(),
+            BackupTarget::begin(given.clone()).map_err(|error| advise(error.into()))?,
+        ),
     };
     let target = target.with_auth(status.requires_auth);
     let mut sources = Sources::new(client, status.answered_by, &status.nodes).with_long_retries();
@@ -130,20 +133,57 @@ pub(super) async fn backup(
     let reported = report(json, &value, &text);
     // A closed stdout ends the command with code 0, so it must not skip this.
     if let Some(keep) = args.keep {
-        report_pruned(series.prune(&name, keep.get()))?;
+        report_pruned(series.prune_with_report(&name, keep.get()))?;
     }
     reported
 }
 
-pub(super) fn report_pruned(pruned: Result<Vec<String>, BackupError>) -> Result<(), ClientError> {
-    let pruned = pruned.map_err(|error| ClientError::Incomplete {
-        summary: format!("the backup is written, but older ones were not removed: {error}"),
+/// Says where else a backup can go, if its location is not empty.
+fn with_other_location(error: ClientError, given: &Folder, name: &str, is_of_survivors: bool) -> ClientError {
+    let is_not_empty = matches!(&error, ClientError::Backup(BackupError::File { source, .. }) if source.kind() == io::ErrorKind::DirectoryNotEmpty);
+    if !is_not_empty {
+        return error;
+    }
+    let advice = if is_of_survivors {
+        // It may lack whole groups, so it must not become the latest backup of a series.
+        let beside = given.path().join(format!("survivors-{name}"));
+        format!(
+            "A backup of survivors needs a folder of its own: `weir cluster backup {} --survivors`",
+            quoted(&beside)
+        )
+    } else if Inventory::load(given).is_ok_and(|inventory| inventory.is_member()) {
+        "Give an empty location".to_owned()
+    } else {
+        "Give an empty location, or use --keep N for a series of backups".to_owned()
+    };
+    ClientError::Incomplete {
+        summary: format!("{error}. {advice}"),
+        exit: error.exit(),
+    }
+}
+
+/// A location as an argument of a printed command.
+pub(super) fn quoted(location: &Path) -> String {
+    shell_quote(&location.to_string_lossy())
+}
+
+pub(super) fn report_pruned(pruned: Result<Pruned, BackupError>) -> Result<(), ClientError> {
+    let not_removed = |cause: String| ClientError::Incomplete {
+        summary: format!("the backup is written, but older ones were not removed: {cause}"),
         exit: Exit::Failed,
-    })?;
-    for removed in pruned {
+    };
+    let pruned = pruned.map_err(|error| not_removed(error.to_string()))?;
+    for removed in &pruned.removed {
         print_stderr(format_args!("weir: removed {removed}"));
     }
-    Ok(())
+    for warning in &pruned.warnings {
+        print_stderr(format_args!("weir: {warning}"));
+    }
+    match &pruned.failures[..] {
+        [] => Ok(()),
+        [only] => Err(not_removed(only.to_string())),
+        [first, others @ ..] => Err(not_removed(format!("{first} (and {} more)", others.len()))),
+    }
 }
 
 /// A manifest without groups and tokens.

@@ -1,24 +1,18 @@
 //! `backups`: lists the backups in a directory or a bucket.
 
-use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use clap::Args;
 use serde_json::{Value, json};
-use weir_cluster::points::{CLOCK_TOLERANCE, Gap};
-use weir_cluster::{BackupError, BackupState, LatestBackup, ListedBackup, ListedPoint, Series};
-use weir_protocol::Timestamp;
-use weir_server::config;
+use weir_cluster::points::{Gap, Inventory, Timeline};
+use weir_cluster::{BackupError, BackupState, LatestBackup, ListedBackup, ListedPoint};
 use weir_server::exit::Exit;
 use weir_server::text::shown_lines;
 
-use super::backup::folder;
+use super::backup::{folder, quoted};
 use crate::client::{ClientError, print_stderr, report};
 use crate::format::{count, size, table};
-
-/// The name under which a series lists a backup in its own folder.
-pub(super) const MANIFEST: &str = "backup.json";
 
 /// List the backups in a directory or a bucket, and in its folders, with the times of their points.
 #[derive(Debug, Args)]
@@ -28,33 +22,32 @@ pub(super) struct BackupsArgs {
 }
 
 pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError> {
-    let series = Series(folder(&args.dir)?);
-    let in_series = series.list()?;
-    let mut listed = in_other_folders(&series, &in_series)?;
-    let latest = in_series
-        .iter()
-        .rposition(|backup| backup.state != BackupState::Unfinished);
-    let latest = latest.map(|index| listed.len() + index);
-    listed.extend(in_series);
+    let inventory = Inventory::load(&folder(&args.dir)?)?;
+    let mut listed = inventory.list_other_folders()?;
+    listed.extend(inventory.list());
     if listed.is_empty() {
         return Err(ClientError::Incomplete {
             summary: format!("{} has no backup", args.dir.display()),
             exit: Exit::NotFound,
         });
     }
-    let gaps = report_gaps(&series.gaps()?);
+    let gaps = report_gaps(&inventory.gaps());
     if let [chain] = &listed[..]
-        && chain.name == MANIFEST
+        && chain.is_top_level()
         && !chain.points.is_empty()
         && !json
     {
-        return list_points(chain);
+        return list_points(&args.dir, chain);
     }
+    let latest = inventory.latest_name().unwrap_or_else(|refusal| {
+        print_stderr(format_args!("weir: a restore does not choose a backup from {refusal}"));
+        None
+    });
     let mut rows = Vec::new();
     let mut values = Vec::new();
-    for (index, backup) in listed.iter().enumerate() {
+    for backup in &listed {
         let (state, problem) = state(backup);
-        let is_latest = Some(index) == latest;
+        let is_latest = Some(backup.name.as_str()) == latest;
         let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let mark = if is_latest { ", latest" } else { "" };
         let mut state_text = match problem {
@@ -65,7 +58,7 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
             let points = count(backup.points.len() as u64, "point");
             state_text.push_str(&format!("; {points} from {} to {}", first.time(), last.time()));
         }
-        let chain = args.dir.join(backup.name.trim_end_matches(MANIFEST));
+        let chain = args.dir.join(backup.folder());
         let describe_point = |point: &ListedPoint| json!({ "completed_at": point.time(), "location": chain.join(point.path()).to_string_lossy() });
         rows.push([
             backup.name.clone(),
@@ -98,43 +91,15 @@ pub(super) fn report_gaps(gaps: &[Gap]) -> Value {
     gaps.iter().map(Gap::to_string).collect()
 }
 
-fn list_points(chain: &ListedBackup) -> Result<(), ClientError> {
+fn list_points(dir: &Path, chain: &ListedBackup) -> Result<(), ClientError> {
     if let (_, Some(problem)) = state(chain) {
         print_stderr(format_args!(
-            "weir: {problem}; `weir cluster verify` names the points that this affects"
+            "weir: {problem}; `weir cluster verify {}` names the points that this affects",
+            quoted(dir)
         ));
     }
     let rows = Vec::from_iter(chain.points.iter().map(|point| [point.path(), point.time()]));
     report(false, &Value::Null, &table(["POINT", "COMPLETE BY"], &rows))
-}
-
-/// The backups in the subfolders of a series, except for the folders `in_series`. Their names are relative to the series.
-fn in_other_folders(series: &Series, in_series: &[ListedBackup]) -> Result<Vec<ListedBackup>, BackupError> {
-    let failed = |source| BackupError::File {
-        path: series.0.path().to_owned(),
-        source,
-    };
-    let mut listed = Vec::new();
-    for entry in series.0.entries().map_err(failed)? {
-        if entry.bytes.is_some() || in_series.iter().any(|backup| backup.name == entry.name) {
-            continue;
-        }
-        let mut backups = match Series(series.0.join(&entry.name).map_err(failed)?).list() {
-            // Such as `lost+found`.
-            Err(BackupError::File { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => continue,
-            backups => backups?,
-        };
-        let is_only = backups.len() == 1;
-        for backup in &mut backups {
-            backup.name = if is_only && backup.name == MANIFEST {
-                entry.name.clone()
-            } else {
-                format!("{}/{}", entry.name, backup.name)
-            };
-        }
-        listed.append(&mut backups);
-    }
-    Ok(listed)
 }
 
 fn state(backup: &ListedBackup) -> (&'static str, Option<&str>) {
@@ -145,25 +110,6 @@ fn state(backup: &ListedBackup) -> (&'static str, Option<&str>) {
         BackupState::Unreadable(problem) => ("unreadable", Some(problem)),
         _ => ("unknown", None),
     }
-}
-
-/// Parses the argument of `--at`.
-pub(super) fn time(text: &str) -> Result<SystemTime, String> {
-    let time = match text.strip_suffix("ago") {
-        Some(duration) => SystemTime::now().checked_sub(config::duration(duration.trim())?),
-        None => Timestamp::parse_rfc3339(text).map(|time| UNIX_EPOCH + Duration::from_millis(time.as_millis())),
-    };
-    let advice =
-        "give a time with seconds and a zone, as 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00, or '10m ago'";
-    let time = time.ok_or(advice)?;
-    let now = SystemTime::now();
-    if time > now + CLOCK_TOLERANCE {
-        return Err(format!(
-            "it is in the future; the time is {}",
-            humantime::format_rfc3339_seconds(now)
-        ));
-    }
-    Ok(time)
 }
 
 /// The chosen backup, for the JSON output of a command.
@@ -186,18 +132,35 @@ pub(super) fn select(
     preferred_cluster: Option<&str>,
     action: &str,
 ) -> Result<LatestBackup, ClientError> {
-    let series = Series(folder(argument)?);
-    let latest = series
+    select_in(
+        &Inventory::open(&folder(argument)?)?,
+        argument,
+        at,
+        preferred_cluster,
+        action,
+    )
+}
+
+/// As [`select`], for a caller that has listed the `argument` already.
+pub(super) fn select_in(
+    inventory: &Inventory,
+    argument: &Path,
+    at: Option<SystemTime>,
+    preferred_cluster: Option<&str>,
+    action: &str,
+) -> Result<LatestBackup, ClientError> {
+    let latest = inventory
         .find(at, preferred_cluster)
-        .map_err(|error| with_hint(&series, error))?
+        .map_err(|error| with_hint(inventory, argument, error))?
         .ok_or_else(|| ClientError::Incomplete {
             summary: format!(
-                "nothing in {} was complete by that time. `weir cluster backups` shows the times",
-                argument.display()
+                "nothing in {} was complete by that time. `weir cluster backups {}` shows the times",
+                argument.display(),
+                quoted(argument)
             ),
             exit: Exit::NotFound,
         })?;
-    if latest.folder.path() != series.0.path() {
+    if latest.folder.path() != argument {
         print_stderr(format_args!("weir: {action} {latest}"));
     }
     for warning in &latest.warnings {
@@ -206,16 +169,27 @@ pub(super) fn select(
     Ok(latest)
 }
 
+/// What [`select`] gives for the time `since`, and all later backups and points. It prints nothing.
+pub(super) fn timeline(
+    argument: &Path,
+    since: SystemTime,
+    preferred_cluster: Option<&str>,
+) -> Result<Timeline, ClientError> {
+    let inventory = Inventory::open(&folder(argument)?)?;
+    let timeline = inventory.timeline(since, preferred_cluster);
+    timeline.map_err(|error| with_hint(&inventory, argument, error))
+}
+
 /// Points to a backup below a folder that is neither a backup nor a series.
-fn with_hint(series: &Series, error: BackupError) -> ClientError {
+fn with_hint(inventory: &Inventory, argument: &Path, error: BackupError) -> ClientError {
     let others = match error {
-        BackupError::Incomplete(_) => in_other_folders(series, &[]).unwrap_or_default(),
+        BackupError::Incomplete(_) => inventory.list_other_folders().unwrap_or_default(),
         _ => Vec::new(),
     };
     let error = ClientError::from(error);
     match others.iter().rfind(|backup| backup.state == BackupState::Complete) {
         Some(other) => ClientError::Incomplete {
-            summary: format!("{error}, such as {}", series.0.path().join(&other.name).display()),
+            summary: format!("{error}, such as {}", argument.join(&other.name).display()),
             exit: error.exit(),
         },
         None => error,

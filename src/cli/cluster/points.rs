@@ -8,14 +8,14 @@ use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
-use weir_cluster::points::{CLOCK_TOLERANCE, Chain, Keep, PointError, Resumed, Retention};
+use weir_cluster::points::{Chain, Keep, PointError, Pruned, ResumeError, Resumed, SeriesJob};
 use weir_cluster::{BackupError, ListedPoint, Series};
 use weir_server::exit::Exit;
 use weir_server::signals::{Parent, Signals};
 
 use super::AdminArgs;
 use super::api::{self, Status};
-use super::backup::{describe, report_pruned, with_advice};
+use super::backup::{describe, quoted, report_pruned, with_advice};
 use super::point::Contact;
 use crate::client::{Client, ClientError, print_stderr, report};
 use crate::format::size;
@@ -25,27 +25,18 @@ use crate::format::size;
 const MIN_PAUSE: Duration = Duration::from_secs(5);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
-const DEFAULT_KEEP: usize = 7;
-
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Schedule {
-    /// `None` for a single point.
-    pub(super) every: Option<Duration>,
-    pub(super) full_every: Duration,
-    /// `None` to keep what the series has recorded.
-    pub(super) keep: Option<usize>,
-}
-
 pub(super) struct Job {
     admin: AdminArgs,
     client: Client,
     series: Series,
-    schedule: Schedule,
+    series_job: SeriesJob,
+    /// `None` for a single point.
+    every: Option<Duration>,
     json: bool,
     /// The last status, whose nodes stand in for the given one.
     status: Option<Status>,
-    /// That of the last point. A job may outlast a restore, or the loss of the series.
-    retention: Option<Retention>,
+    /// Those of the last point, which are not repeated within a chain.
+    warnings: Vec<String>,
     chain: Option<Chain>,
     next_chain: NextChain,
 }
@@ -62,22 +53,30 @@ enum NextChain {
 }
 
 impl Job {
-    pub(super) fn new(admin: &AdminArgs, client: &Client, series: Series, schedule: Schedule, json: bool) -> Self {
+    pub(super) fn new(
+        admin: &AdminArgs,
+        client: &Client,
+        series: Series,
+        series_job: SeriesJob,
+        every: Option<Duration>,
+        json: bool,
+    ) -> Self {
         Self {
             admin: admin.clone(),
             client: client.clone(),
             series,
-            schedule,
+            series_job,
+            every,
             json,
             status: None,
-            retention: None,
+            warnings: Vec::new(),
             chain: None,
             next_chain: NextChain::NotBefore(Instant::now()),
         }
     }
 
     pub(super) async fn run(mut self) -> Result<(), ClientError> {
-        let Some(every) = self.schedule.every else {
+        let Some(every) = self.every else {
             let point = self.add_point().await?;
             // Then `restore --at` finds the point for any time after the command.
             sleep(point.completed_at.duration_since(SystemTime::now()).unwrap_or_default()).await;
@@ -133,24 +132,27 @@ impl Job {
     }
 
     async fn add_point_with(&mut self, contact: &Contact) -> Result<ListedPoint, ClientError> {
-        let retention = self.choose_retention(&contact.status.cluster)?;
-        self.retention = Some(retention);
-        let Some(mut chain) = self.choose_chain(contact)? else {
-            return self.add_full_copy(contact, retention, false).await;
+        let resumed = self.series_job.resume(&contact.status.cluster, &mut self.chain);
+        let (resumed, keep) = resumed.map_err(|error| match error {
+            ResumeError::Folder(error) => ClientError::Backup(error),
+            error => ClientError::Argument(error.to_string()),
+        })?;
+        let Some(mut chain) = self.choose_chain(contact, resumed) else {
+            return self.add_full_copy(contact, keep, false).await;
         };
         let mut failure = None;
-        if self.is_full_copy_due_in_single_run(&chain) {
-            match self.add_full_copy(contact, retention, true).await {
+        if self.every.is_none() && self.series_job.is_full_copy_due_in_single_run(&chain) {
+            match self.add_full_copy(contact, keep, true).await {
                 Ok(point) => return Ok(point),
                 // Points go on without it.
                 Err(error) => failure = Some(error),
             }
         }
-        match self.add_to(contact, &mut chain, retention).await {
+        match self.add_to(contact, &mut chain, keep).await {
             Err(ClientError::Point(PointError::NeedsFullCopy(reason))) if failure.is_none() => {
                 print_stderr(format_args!("weir: beginning a full copy, as {reason}"));
                 chain.abandon();
-                self.add_full_copy(contact, retention, false).await
+                self.add_full_copy(contact, keep, false).await
             }
             result => {
                 self.chain = Some(chain);
@@ -163,12 +165,12 @@ impl Job {
     async fn add_full_copy(
         &mut self,
         contact: &Contact,
-        retention: Retention,
+        keep: Keep,
         catches_up: bool,
     ) -> Result<ListedPoint, ClientError> {
         let cluster = &contact.status.cluster;
         // Under cron, full copies would pile up until the first is done.
-        if let (Some(running), None) = (self.series.remove_interrupted(cluster)?, self.schedule.every) {
+        if let (Some(running), None) = (self.series.remove_interrupted(cluster)?, self.every) {
             return Err(ClientError::Incomplete {
                 summary: format!("the full copy {running} is still being written"),
                 exit: Exit::Failed,
@@ -179,7 +181,7 @@ impl Job {
             if catches_up {
                 contact.copy(&mut chain).await?;
             }
-            self.add_to(contact, &mut chain, retention).await
+            self.add_to(contact, &mut chain, keep).await
         };
         let result = added.await;
         match result {
@@ -189,55 +191,16 @@ impl Job {
         result
     }
 
-    /// Without `--keep`, nothing is removed that the series has kept so far.
-    fn choose_retention(&self, cluster: &str) -> Result<Retention, ClientError> {
-        let of = |copies: usize| Retention {
-            copies,
-            time: self
-                .schedule
-                .full_every
-                .saturating_mul(u32::try_from(copies.saturating_sub(1)).unwrap_or(u32::MAX)),
-        };
-        if let Some(keep) = self.schedule.keep {
-            return Ok(of(keep));
-        }
-        let default = of(DEFAULT_KEEP);
-        let fallback = self.retention.map_or(default, |last| last.union(default));
-        let (retention, count) = self.series.retention(cluster, fallback)?;
-        // A running job knows what the series has kept, and must not stop.
-        if count > retention.copies && self.retention.is_none() {
-            return Err(ClientError::Argument(format!(
-                "the series has {count} backups of this cluster: say with --keep how many are to stay"
-            )));
-        }
-        Ok(retention)
-    }
-
-    /// Under cron, an earlier run may still be making the copy.
-    fn is_full_copy_due_in_single_run(&self, chain: &Chain) -> bool {
-        let is_recent = |time: SystemTime| time.elapsed().unwrap_or_default() < self.schedule.full_every / 2;
-        self.schedule.every.is_none()
-            && self.full_due_in(chain) <= 0
-            && !chain.successor_begun_at().is_some_and(is_recent)
-    }
-
     /// The chain for the next point. `None` if that has to be a full copy.
-    fn choose_chain(&mut self, contact: &Contact) -> Result<Option<Chain>, ClientError> {
-        let cluster = &contact.status.cluster;
-        let known = match self.chain.take() {
-            // Its full copy is done, but its first point has failed.
-            Some(chain) if !chain.has_points() && chain.cluster() == cluster && !chain.lacks_packs() => {
-                return Ok(Some(chain));
-            }
-            known => known,
-        };
-        let mut chain = match self.series.resume_chain(cluster, known)? {
+    fn choose_chain(&mut self, contact: &Contact, resumed: Resumed) -> Option<Chain> {
+        let mut chain = match resumed {
+            Resumed::Chain(chain) if !chain.has_points() => return Some(*chain),
             Resumed::Chain(chain) => *chain,
             Resumed::Damaged(reason) => {
                 print_stderr(format_args!("weir: beginning a full copy, as {reason}"));
-                return Ok(None);
+                return None;
             }
-            Resumed::None => return Ok(None),
+            Resumed::None => return None,
         };
         for path in chain.take_lost_points() {
             print_stderr(format_args!(
@@ -245,25 +208,14 @@ impl Job {
                 path.display()
             ));
         }
-        let is_due = self.schedule.every.is_some() && self.full_due_in(&chain) <= 0;
+        let is_due = self.every.is_some() && self.series_job.full_due_in(&chain) <= 0;
         if let Some(next) = self.take_next_chain(&chain) {
-            return Ok(Some(next));
+            return Some(next);
         }
         if is_due && matches!(self.next_chain, NextChain::NotBefore(time) if time <= Instant::now()) {
             self.begin_next_chain(&chain, &contact.client);
         }
-        Ok(Some(chain))
-    }
-
-    /// The seconds until a chain is to be replaced; negative if that is overdue.
-    fn full_due_in(&self, chain: &Chain) -> i64 {
-        // A chain from the future would never become due.
-        let latest_start = SystemTime::now() + CLOCK_TOLERANCE;
-        let Some(begun_at) = chain.begun_at().filter(|time| *time <= latest_start) else {
-            return 0;
-        };
-        let seconds = |duration: Duration| i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
-        seconds(self.schedule.full_every) - seconds(begun_at.elapsed().unwrap_or_default())
+        Some(chain)
     }
 
     fn begin_next_chain(&mut self, current: &Chain, client: &Client) {
@@ -312,18 +264,13 @@ impl Job {
         None
     }
 
-    async fn add_to(
-        &self,
-        contact: &Contact,
-        chain: &mut Chain,
-        retention: Retention,
-    ) -> Result<ListedPoint, ClientError> {
+    async fn add_to(&mut self, contact: &Contact, chain: &mut Chain, keep: Keep) -> Result<ListedPoint, ClientError> {
         let mut manifest = contact.copy(chain).await?;
         let added_bytes = chain.unpublished_bytes();
         let (point, location) = chain.publish(&mut manifest, contact.status.requires_auth)?;
         let point_record = json!({ "point": {
-            "interval_seconds": self.schedule.every.map_or(0, |every| every.as_secs().max(1)),
-            "full_due_in_seconds": self.full_due_in(chain),
+            "interval_seconds": self.every.map_or(0, |every| every.as_secs().max(1)),
+            "full_due_in_seconds": self.series_job.full_due_in(chain),
         }});
         let record =
             async |client: &Client, _: &mut _| api::post(client, "/v1/cluster/backup/complete", &point_record).await;
@@ -337,30 +284,40 @@ impl Job {
         value["added_bytes"] = json!(added_bytes);
         // A closed stdout must not end the job.
         let _ = report(self.json, &value, &format!("{text}; {} added", size(added_bytes)));
-        if point.number == 1 && self.schedule.keep.is_none() {
+        if point.number == 1 {
+            self.warnings.clear();
+        }
+        if point.number == 1
+            && let Keep::Recorded(retention) = keep
+        {
             print_stderr(format_args!(
                 "weir: the series keeps {} full copies, and at least {}; --keep changes that",
                 retention.copies,
                 humantime::format_duration(retention.time)
             ));
         }
-        // An operator may have recorded another retention since the point began.
-        let keep = match self.schedule.keep {
-            Some(_) => Keep::Given(retention),
-            None => Keep::Recorded(retention),
-        };
-        match report_pruned(self.series.retain(chain.name(), keep)) {
-            Err(error) if self.schedule.every.is_some() => print_stderr(format_args!("weir: {error}")),
+        match report_pruned(self.prune(chain, keep)) {
+            Err(error) if self.every.is_some() => print_stderr(format_args!("weir: {error}")),
             result => result?,
         }
-        if point.number == 1
-            && let Ok(Some(foreign)) = self.series.last_foreign(chain.cluster())
-        {
-            print_stderr(format_args!(
-                "weir: the series also has backups of another cluster, such as {foreign}. They keep deleted data until you remove them"
+        Ok(point)
+    }
+
+    /// The result has only the warnings that are new.
+    fn prune(&mut self, chain: &Chain, keep: Keep) -> Result<Pruned, BackupError> {
+        let after = self.series_job.finish_point(chain, keep)?;
+        let mut pruned = after.pruned;
+        if let Some(earlier) = after.before_empty_cluster {
+            pruned.warnings.push(format!(
+                "this cluster began empty, and lacks the streams of another cluster in the series. Keep that one's backups, \
+                 which may be the only copy. If its nodes have lost their data, run `weir cluster restore {} --data-dir NEW_DIR`; \
+                 otherwise give this cluster a series of its own",
+                quoted(&earlier)
             ));
         }
-        Ok(point)
+        let known = std::mem::replace(&mut self.warnings, pruned.warnings.clone());
+        pruned.warnings.retain(|warning| !known.contains(warning));
+        Ok(pruned)
     }
 }
 

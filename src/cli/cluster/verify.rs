@@ -1,15 +1,15 @@
 //! `verify`: checks a backup without restoring it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::Args;
 use serde_json::{Value, json};
 use weir_bucket::Folder;
-use weir_cluster::points::{VerifiedPoints, verify_points};
-use weir_cluster::{BackupError, BackupState, LatestBackup, ListedPoint, Series};
+use weir_cluster::points::{Inventory, VerifiedPoints, chain_of_file, verify_points};
+use weir_cluster::{BackupError, LatestBackup, ListedPoint};
 
-use super::backup::{describe, folder};
+use super::backup::{describe, folder, quoted};
 use super::backups;
 use crate::client::{ClientError, print_stderr, report};
 use crate::format::{count, size};
@@ -21,12 +21,13 @@ pub(super) struct VerifyArgs {
     /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
     backup: PathBuf,
     /// Check the full copy and all points around the last one that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
-    #[arg(long, value_name = "TIME", value_parser = backups::time)]
+    #[arg(long, value_name = "TIME", value_parser = crate::time::parse_past)]
     at: Option<SystemTime>,
 }
 
 pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
-    let latest = match backups::select(&args.backup, args.at, None, "verifying") {
+    let inventory = Inventory::open(&folder(&args.backup)?)?;
+    let latest = match backups::select_in(&inventory, &args.backup, args.at, None, "verifying") {
         // A point's own file is damaged, which says nothing about the other points.
         Err(ClientError::Backup(BackupError::Damaged { path, what })) => {
             let damage = BackupError::Damaged {
@@ -38,8 +39,11 @@ pub(super) fn verify(args: &VerifyArgs, json: bool) -> Result<(), ClientError> {
         }
         latest => latest?,
     };
-    warn_of_others(&args.backup, &latest.folder);
-    let gaps = Series(folder(&args.backup)?).gaps()?;
+    for (name, problem) in inventory.damaged_except(&latest) {
+        let path = args.backup.join(name);
+        print_stderr(format_args!("weir: verify {} too: {problem}", path.display()));
+    }
+    let gaps = inventory.gaps();
     verify_selected(&latest, backups::report_gaps(&gaps), json)?;
     match gaps.iter().find(|gap| gap.affects(args.at, &latest)) {
         Some(gap) => Err(ClientError::Unhealthy(gap.to_string())),
@@ -75,23 +79,6 @@ fn verify_selected(latest: &LatestBackup, gaps: Value, json: bool) -> Result<(),
     value["age_seconds"] = json!(latest.age.map(|age| age.as_secs()));
     value["gaps"] = gaps;
     report(json, &value, &format!("{text}, begun {}", latest.when()))
-}
-
-/// Reports the damage that a listing shows in the other backups of a series. They are not read.
-fn warn_of_others(series: &Path, chosen: &Folder) {
-    let listed = folder(series).ok().and_then(|series| Series(series).list().ok());
-    for other in listed.into_iter().flatten() {
-        let path = series.join(&other.name);
-        if let BackupState::Damaged(problem) = &other.state
-            && other.name != backups::MANIFEST
-            && !chosen
-                .path()
-                .components()
-                .any(|part| part.as_os_str() == other.name.as_str())
-        {
-            print_stderr(format_args!("weir: verify {} too: {problem}", path.display()));
-        }
-    }
 }
 
 fn check_points(location: &Folder) -> Result<Option<VerifiedPoints>, ClientError> {
@@ -146,7 +133,7 @@ fn report_points(verified: &VerifiedPoints, mut value: Value, detail: &str, json
     let advice = match verified.points.last() {
         Some((_, false)) if verified.is_ended => ". No job continues these points: it makes a full copy",
         Some((_, false)) => {
-            ". Later points may need the same files, so run `weir cluster backup DIR --keep N` to begin anew"
+            ". Later points may need the same files, so run `weir cluster backup SERIES --keep N` to begin anew"
         }
         _ => "",
     };
@@ -158,12 +145,11 @@ fn report_points(verified: &VerifiedPoints, mut value: Value, detail: &str, json
 /// Only `verify` tells a job that its points build on a damaged pack.
 pub(super) fn advise(error: &ClientError) {
     if let ClientError::Backup(BackupError::Damaged { path, .. }) = error
-        && path
-            .parent()
-            .is_some_and(|folder| folder.ends_with("packs") || folder.ends_with("points"))
+        && let Some(chain) = chain_of_file(path)
     {
         print_stderr(format_args!(
-            "weir: run `weir cluster verify` on the series, so that later points do not build on this damage"
+            "weir: run `weir cluster verify {}`, so that later points do not build on this damage",
+            quoted(chain)
         ));
     }
 }
