@@ -27,9 +27,6 @@
 //! - stdout has only the results of a command; logs and errors go to stderr, without secrets.
 //! - The process always ends with a documented exit code. If that is not 0, the last line on stderr says why.
 
-#[cfg(test)]
-#[path = "tests/advice/mod.rs"]
-mod advice;
 mod allocator;
 mod arguments;
 mod bench;
@@ -67,4 +64,9 @@ fn main() -> ExitCode {
         Ok(Err(failure)) => failure.report(),
         Err(error) => arguments::report(&error),
     }
+}
+
+#[cfg(test)]
+mod tests {
+    mod advice;
 }
