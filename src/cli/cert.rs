@@ -1,9 +1,9 @@
 //! `weir cert`: a CA, and certificates that it signs.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Write as _};
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -184,14 +184,31 @@ fn params(names: &[String], common_name: &str, days: u32) -> Result<CertificateP
     Ok(params)
 }
 
-/// Replaces a file atomically, so that no server reads half of it.
+/// Replaces a file atomically, so that no server reads half of it. `mode` is for a file that does not exist yet.
 fn write(path: &Path, mode: u32, content: &str) -> io::Result<()> {
     let new = path.with_extension("new");
     let _ = fs::remove_file(&new);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
+    if let Ok(old) = fs::metadata(path) {
+        copy_access(&old, &file, path)?;
+    }
     file.write_all(content.as_bytes())?;
     file.sync_all()?;
     fs::rename(new, path)
+}
+
+/// Keeps a renewed file readable for the service that uses it, which often runs as another user than this command.
+fn copy_access(old: &Metadata, new: &File, path: &Path) -> io::Result<()> {
+    let (user, group) = (old.uid(), old.gid());
+    if let Err(cause) = fchown(new, Some(user), Some(group)) {
+        crate::client::print_stderr(format_args!(
+            "weir: {} cannot keep its owner {user}:{group}: {cause}; check that the node can read it",
+            path.display()
+        ));
+        // The old mode could open the file to another group.
+        return Ok(());
+    }
+    new.set_permissions(old.permissions())
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use thiserror::Error;
 
 use crate::config::Storage;
 use crate::exit::Exit;
+use crate::ownership;
 
 const LOCK_FILE: &str = "LOCK";
 
@@ -27,9 +28,10 @@ const BACKUP_FILE: &str = "backup.json";
 
 /// Files that may exist in a directory without data. A node has its identity before it has a group, and the last entry
 /// comes with a new file system. `RESTORE` records where an interrupted restore left objects.
-const NO_DATA: [&str; 6] = [
+const NO_DATA: [&str; 7] = [
     LOCK_FILE,
     STORAGE_FILE,
+    ".gitignore",
     "RESERVE",
     "RESTORE",
     "identity.json",
@@ -215,7 +217,7 @@ pub enum DataDirError {
         dir: PathBuf,
     },
     /// It cannot be created, read or written.
-    #[error("the data directory {} cannot be used: {cause}", dir.display())]
+    #[error("the data directory {} cannot be used: {cause}{}", dir.display(), ownership::advice(cause))]
     Unusable {
         /// The directory.
         dir: PathBuf,
@@ -333,10 +335,11 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
         return Err(DataDirError::Backup { dir: dir.to_owned() });
     }
     create_files_private();
-    fs::create_dir_all(dir).map_err(|cause| DataDirError::Unusable {
+    create(dir).map_err(|cause| DataDirError::Unusable {
         dir: dir.to_owned(),
         cause,
     })?;
+    ownership::warn_of_root(dir);
     let lock = Lock {
         directory: lock_directory(dir)?,
         file: lock_file(dir)?,
@@ -345,6 +348,20 @@ fn lock(dir: &Path) -> Result<DataDir, DataDirError> {
     Ok(DataDir {
         dir: dir.to_owned(),
         lock: Arc::new(Mutex::new(lock)),
+    })
+}
+
+/// Creates the directory if it is missing. Before its first use, checks that the names of new files can be made durable.
+fn create(dir: &Path) -> io::Result<()> {
+    fs::create_dir_all(dir)?;
+    if !is_empty(dir) {
+        return Ok(());
+    }
+    File::open(dir)?.sync_all().map_err(|cause| match cause.kind() {
+        io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported => io::Error::other(
+            "its file system cannot sync directories, so a crash could lose data; choose a directory on a local disk",
+        ),
+        _ => cause,
     })
 }
 
@@ -422,6 +439,10 @@ impl DataDir {
 
     /// Marks the restore as complete, so that the directory can be served.
     pub fn keep(self) -> Result<(), DataDirError> {
+        ownership::give_to_owner(&self.dir).map_err(|cause| DataDirError::Unusable {
+            dir: self.dir.clone(),
+            cause,
+        })?;
         self.record_storage(Storage::Redb.name())
     }
 

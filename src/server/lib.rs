@@ -16,9 +16,11 @@
 //! | `http_client` | requests to configured services |
 //! | `text` | cleaning up values that people and programs wrote |
 //! | `data_dir` | locking and checking the data directory |
+//! | `ownership` | who owns the data directory's files |
 //! | `object_storage` | the cold tier's bucket, and the backup that a new cluster begins with |
 //! | `open_files` | limits of open files and connections |
 //! | `signals` | signals and other events that end the process |
+//! | `systemd` | reporting the start, and the priorities of log lines |
 //! | `exit` | exit codes |
 //!
 //! Invariants:
@@ -37,11 +39,13 @@ mod log_writer;
 mod logins;
 mod object_storage;
 pub mod open_files;
+mod ownership;
 mod peer_tls;
 mod process_metrics;
 pub mod run;
 mod secret_files;
 pub mod signals;
+pub mod systemd;
 mod telemetry;
 pub mod text;
 mod traces;

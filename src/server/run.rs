@@ -31,6 +31,7 @@ use crate::object_storage::ObjectStorage;
 use crate::open_files;
 use crate::peer_tls;
 use crate::signals::{Parent, Signals};
+use crate::systemd;
 use crate::telemetry::{self, Metrics};
 use crate::traces::Traces;
 
@@ -186,6 +187,7 @@ async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Send
     let mut process = Process::prepare(config, mode)?;
     Governor::install(config.pressure_bytes());
     let ports = Ports::bind(config, mode).await?;
+    tokio::spawn(systemd::report_started_after_wait());
     process.traces = Traces::start(&ports.advertised.peer);
     let client_url = config.client_url(&ports.advertised);
     let _admin = process.serve_admin(ports.admin, &ports.advertised);
@@ -214,6 +216,7 @@ async fn run(config: &Config, mode: Mode, parent: Parent, started: oneshot::Send
         }
     }
     let clients = process.serve_clients(&node, ports.client, &ports.bound, client_url)?;
+    systemd::report_started();
     // The receiver lives as long as this future.
     let _ = started.send(ports.bound);
     process.run(node, clients, signals).await?;

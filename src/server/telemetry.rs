@@ -11,7 +11,7 @@ use weir_auth::secret::redact;
 
 use crate::config::{self, Config, LogFormat, Switch};
 use crate::log_writer::{DROPPED_LINES, LogWriter};
-use crate::process_metrics;
+use crate::{process_metrics, systemd};
 
 /// Histogram buckets for durations, in seconds: from a read of cached bytes to a long-poll that timed out.
 const DURATION_BUCKETS: [f64; 16] = [
@@ -48,6 +48,7 @@ pub(crate) fn start_logs(config: &Config) {
     let stderr = RedactingStderr {
         writer: LogWriter::start(io::stderr()).ok(),
         waits: true,
+        priority: "",
     };
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -81,6 +82,8 @@ struct RedactingStderr {
     /// `None` if its thread could not be started.
     writer: Option<Arc<LogWriter>>,
     waits: bool,
+    /// See [`systemd::priority_prefix`].
+    priority: &'static str,
 }
 
 impl MakeWriter<'_> for RedactingStderr {
@@ -93,14 +96,22 @@ impl MakeWriter<'_> for RedactingStderr {
     fn make_writer_for(&self, event: &tracing::Metadata<'_>) -> Self {
         // Waiting takes two thread switches, which is too much for every request.
         let waits = event.target() != weir_http::ACCESS_LOG_TARGET;
-        Self { waits, ..self.clone() }
+        let priority = systemd::priority_prefix(*event.level());
+        Self {
+            waits,
+            priority,
+            ..self.clone()
+        }
     }
 }
 
 impl Write for RedactingStderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line);
-        let redacted = redact(&text);
+        let mut redacted = redact(&text);
+        if !self.priority.is_empty() {
+            redacted.to_mut().insert_str(0, self.priority);
+        }
         match &self.writer {
             Some(writer) => writer.write_line(redacted.as_bytes(), self.waits),
             None => io::stderr().write_all(redacted.as_bytes())?,
