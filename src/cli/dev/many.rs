@@ -16,6 +16,7 @@ use crate::client::print_stderr;
 
 use super::child::{Event, Node, NodeUrls};
 use super::first_steps::{self, Access};
+use super::gitignore::Gitignore;
 use super::plan::{NodePlan, plan};
 use super::scheduling::use_batch_scheduling;
 
@@ -92,9 +93,10 @@ pub(super) async fn run(config: &Config, given: &ConfigArgs, count: u16, base_po
     data_dir::check_for_several(&config.data_dir)?;
     let mut signals = Signals::install(Parent::Any).map_err(ManyError::Setup)?;
     use_batch_scheduling();
+    let gitignore = Gitignore::plan(&config.data_dir);
     let mut supervisor = Supervisor::start(plans)?;
     let outcome = tokio::select! {
-        outcome = supervisor.watch(config) => outcome,
+        outcome = supervisor.watch(config, &gitignore) => outcome,
         (signal, _) = signals.next() => {
             print_stderr(format_args!("weir: {signal}: stopping all nodes"));
             Ok(())
@@ -125,7 +127,7 @@ impl Supervisor {
     }
 
     /// Announces when all nodes are ready, and reports each one that ends on its own.
-    async fn watch(&mut self, config: &Config) -> Result<(), ManyError> {
+    async fn watch(&mut self, config: &Config, gitignore: &Gitignore) -> Result<(), ManyError> {
         let mut ready: Vec<Option<NodeUrls>> = vec![None; self.nodes.len()];
         let mut all_ready = false;
         while let Some(event) = self.events.recv().await {
@@ -134,6 +136,7 @@ impl Supervisor {
                     ready[number - 1] = Some(urls);
                     if let Some(all) = ready.iter().cloned().collect::<Option<Vec<_>>>() {
                         all_ready = true;
+                        gitignore.write();
                         // The nodes keep running even if stdout is closed.
                         let _ = announce(&mut io::stdout().lock(), config, &all);
                     }

@@ -7,10 +7,12 @@
 //! | `plan` | their addresses, directories and command lines |
 //! | `child` | one child process |
 //! | `first_steps` | commands to try on a new server |
+//! | `gitignore` | keeping a new data directory out of Git |
 //! | `scheduling` | the child processes' scheduling policy |
 
 mod child;
 mod first_steps;
+mod gitignore;
 mod many;
 mod one;
 mod plan;

@@ -7,10 +7,13 @@ use weir_server::run::{self, RunError};
 use weir_server::signals::Parent;
 
 use super::first_steps::{self, Access};
+use super::gitignore::Gitignore;
 
 /// Serves until a signal comes or the storage fails.
 pub(crate) async fn run(config: &Config) -> Result<(), RunError> {
+    let gitignore = Gitignore::plan(&config.data_dir);
     run::serve(config, Mode::Dev, Parent::Any, |bound| {
+        gitignore.write();
         // The node serves even if stdout is closed.
         let _ = announce(&mut io::stdout().lock(), config, bound);
     })

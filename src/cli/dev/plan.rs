@@ -1,5 +1,7 @@
 //! Addresses, directories and command lines of several nodes on one machine.
 
+use std::net::{Ipv4Addr, SocketAddr};
+
 use weir_auth::secret::redact;
 use weir_server::config::{Config, ConfigArgs, Mode};
 use weir_server::data_dir;
@@ -77,8 +79,8 @@ pub(super) fn plan(
         let admin = format!("127.0.0.1:{}", client(index) + 2);
         let data_dir = data_dir::node_dir(&config.data_dir, index + 1);
         let per_node = [
-            ("listen", listen.clone()),
-            ("admin_listen", admin.clone()),
+            ("listen", listen_address(config.listen, client(index))),
+            ("admin_listen", listen_address(config.admin_listen, client(index) + 2)),
             ("peer_listen", peer(index)),
             ("peer_advertise", peer(index)),
             ("client_advertise", listen),
@@ -102,6 +104,17 @@ pub(super) fn plan(
     Ok(plans)
 }
 
+/// Nodes listen on loopback, unless the configuration asks for all addresses. The container image does, because published
+/// ports do not reach loopback.
+fn listen_address(configured: SocketAddr, port: u16) -> String {
+    let ip = if configured.ip().is_unspecified() {
+        configured.ip()
+    } else {
+        Ipv4Addr::LOCALHOST.into()
+    };
+    SocketAddr::new(ip, port).to_string()
+}
+
 fn command_line(config: &ConfigArgs) -> Vec<String> {
     let file = config
         .file
@@ -112,4 +125,20 @@ fn command_line(config: &ConfigArgs) -> Vec<String> {
         .iter()
         .map(|(key, text)| format!("--{}={text}", key.replace('_', "-")));
     std::iter::once("serve".to_owned()).chain(file).chain(flags).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::listen_address;
+
+    #[test]
+    fn only_wildcard_replaces_loopback() {
+        for (configured, expected) in [
+            ("0.0.0.0:1", "0.0.0.0:7"),
+            ("[::]:1", "[::]:7"),
+            ("10.0.0.1:1", "127.0.0.1:7"),
+        ] {
+            assert_eq!(listen_address(configured.parse().unwrap(), 7), expected);
+        }
+    }
 }

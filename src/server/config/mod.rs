@@ -153,8 +153,10 @@ pub(crate) type ShownSettings = std::collections::BTreeMap<&'static str, String>
 pub struct Config {
     #[serde(skip)]
     pub(crate) shown: ShownSettings,
-    pub(crate) listen: SocketAddr,
-    pub(crate) admin_listen: SocketAddr,
+    /// The address of the client port.
+    pub listen: SocketAddr,
+    /// The address of the admin port.
+    pub admin_listen: SocketAddr,
     #[serde(deserialize_with = "optional")]
     peer_listen: Option<SocketAddr>,
     #[serde(deserialize_with = "optional")]
