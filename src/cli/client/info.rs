@@ -65,7 +65,7 @@ pub(crate) async fn run(client: &Client, args: &InfoArgs) -> Result<(), ClientEr
             (_, Value::String(text)) => (*field, text.clone()),
             _ => (*field, value.to_string()),
         };
-        format!("{:<17}{value}", label.replace('_', " "))
+        format!("{:<16} {value}", label.replace('_', " "))
     };
     let lines: Vec<String> = fields.iter().map(line).collect();
     // As in `weir stream list`.
