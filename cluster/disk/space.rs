@@ -80,6 +80,17 @@ pub(crate) struct Room {
     pub(crate) reserved_bytes: u64,
 }
 
+impl Room {
+    /// `None` for a size of zero, which FUSE file systems report when they do not know their size.
+    fn reported(total_bytes: u64, free_bytes: u64) -> Option<Self> {
+        (total_bytes > 0).then(|| Self {
+            total_bytes,
+            free_bytes,
+            reserved_bytes: (total_bytes / RESERVED_PART).clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES),
+        })
+    }
+}
+
 impl DiskSpace {
     pub(crate) fn of(dir: &Path) -> Self {
         Self {
@@ -188,11 +199,7 @@ impl DiskSpace {
     pub(crate) fn room(&self) -> Option<Room> {
         let disk = statvfs(self.dir.as_ref()?).ok()?;
         let total_bytes = disk.f_blocks.saturating_mul(disk.f_frsize);
-        Some(Room {
-            total_bytes,
-            free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
-            reserved_bytes: (total_bytes / RESERVED_PART).clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES),
-        })
+        Room::reported(total_bytes, disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
     /// Deletes the reserve file if the disk is nearly full, and creates it while the disk may fill but has the space.
@@ -314,6 +321,12 @@ impl Disk for SparingDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn disk_without_size_is_not_full() {
+        assert!(Room::reported(0, 0).is_none());
+        assert_eq!(Room::reported(1 << 30, 0).unwrap().free_bytes, 0);
+    }
 
     #[test]
     fn sparse_copy_of_reserve_file_is_no_reserve() {

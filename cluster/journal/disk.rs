@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+#[cfg(target_os = "linux")]
 use crate::error::is_too_many_open_files;
 
 /// Operations on directories. Created, renamed and removed names are durable once [`Disk::sync_dir`] returns.

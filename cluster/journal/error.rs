@@ -120,7 +120,7 @@ pub enum OpenError {
         source: io::Error,
     },
     /// The disk has no space for the first segment of a new journal.
-    #[error("no space for the first segment {}", path.display())]
+    #[error("no space for the first segment {}; free some space, or use a larger disk", path.display())]
     StorageFull {
         /// The segment that could not be made.
         path: PathBuf,

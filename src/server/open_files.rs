@@ -9,16 +9,20 @@ pub fn raise_limit() -> Option<u64> {
     if current == maximum {
         return maximum;
     }
-    let wanted = Rlimit {
-        current: maximum,
-        maximum,
+    let set = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    let Err(cause) = set(maximum) else {
+        return maximum;
     };
-    if let Err(cause) = setrlimit(Resource::Nofile, wanted) {
-        tracing::warn!(%cause, ?current, ?maximum, "the limit of open files could not be raised");
-        return current;
+    let is_low = current.is_some_and(|current| current < FALLBACK_LIMIT);
+    if is_low && set(Some(FALLBACK_LIMIT)).is_ok() {
+        return Some(FALLBACK_LIMIT);
     }
-    maximum
+    tracing::warn!(%cause, ?current, ?maximum, "the limit of open files could not be raised");
+    current
 }
+
+/// Some versions of macOS report no maximum, but refuse any limit above this one, their `OPEN_MAX`.
+const FALLBACK_LIMIT: u64 = 10_240;
 
 /// How many connections clients may have. `limit` is the limit of open files. `wanted` is the configured number, and 0
 /// means as many as possible. The remaining files are for the storage, which must always be able to open one, and for other

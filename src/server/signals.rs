@@ -6,6 +6,7 @@
 
 use std::future;
 use std::io::{self, Read as _, Write as _};
+use std::process::Command;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot::{self, Receiver};
@@ -100,6 +101,16 @@ impl Signals {
 /// Whether the process was started with SIGHUP ignored; `None` if the system does not report that. In that case no
 /// handler is installed either, as it would undo `nohup`.
 fn hangup_is_ignored() -> Option<bool> {
+    hangup_is_listed_as_ignored().or_else(child_survives_hangup)
+}
+
+/// For systems without `/proc`, such as macOS. A child process inherits which signals are ignored.
+fn child_survives_hangup() -> Option<bool> {
+    let status = Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).status().ok()?;
+    Some(status.success())
+}
+
+fn hangup_is_listed_as_ignored() -> Option<bool> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
     let ignored = u64::from_str_radix(ignored.trim(), 16).ok()?;
@@ -125,4 +136,14 @@ fn watch_stdin() -> io::Result<Receiver<()>> {
         let _ = ended.send(());
     })?;
     Ok(receiver)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn child_process_agrees_with_proc_on_hangup() {
+        assert_eq!(child_survives_hangup().unwrap(), hangup_is_listed_as_ignored().unwrap());
+    }
 }

@@ -8,7 +8,6 @@ use std::io;
 use std::time::Duration;
 use std::{net, thread};
 
-use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 
 /// At shutdown, the time for handshakes that the kernel is completing on another processor. It is short, because a client
@@ -19,7 +18,7 @@ const LAST_HANDSHAKES_TIME: Duration = Duration::from_micros(200);
 /// then refused.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 fn block_handshakes(listener: &net::TcpListener) -> io::Result<()> {
-    use socket2::SockFilter;
+    use socket2::{SockFilter, SockRef};
 
     // Classic BPF, applied to the TCP header. Byte 13 has the flags: the filter drops segments with SYN and without ACK.
     const LOAD_BYTE: u16 = 0x30;
