@@ -28,6 +28,10 @@ pub(crate) fn append<R: Rows>(
         return Err(Stop::Refused(AppendError::Gone));
     }
     if record.import.is_some() {
+        // The stream must not expire while its writer waits.
+        if record.touch(at) {
+            overlay.put_stream(name, record);
+        }
         return Err(Stop::Refused(Fault::Unavailable(BEING_IMPORTED).into()));
     }
     if record.closed {

@@ -22,6 +22,7 @@ crate::suite! {
     completion_of_messages_outlasts_discard,
     other_import_supersedes,
     timeouts_and_limits_wait_for_last_part,
+    waiting_writer_renews_ttl,
     earlier_rules_refuse,
 }
 
@@ -318,6 +319,15 @@ fn timeouts_and_limits_wait_for_last_part(store: &mut Store) {
     assert!(store.head("a").unwrap().closed);
     sweep_after(store, 10);
     store.created("a", text_stream());
+}
+
+fn waiting_writer_renews_ttl(store: &mut Store) {
+    store.created("a", text_stream().lasting(Lifetime::Ttl(60)));
+    import(store, into_current(store, part(0, 0, "one"))).unwrap();
+    for _ in 0..3 {
+        sweep_after(store, 59);
+        assert_eq!(store.append("a", text("x")), Err(BUSY.into()));
+    }
 }
 
 fn earlier_rules_refuse(store: &mut Store) {
