@@ -6,6 +6,7 @@
 //! | `allocator`, `malloc_conf.c` | the memory allocator and its options |
 //! | `arguments` | cleaning up the arguments before they are parsed, and the messages about them |
 //! | `help`, `examples.txt` | help pages, `weir completions` and `weir man` |
+//! | `advice` | completes the commands that an output advises |
 //! | `confirm` | the confirmation prompt before data is dropped |
 //! | `format` | sizes, counts and tables |
 //! | `time` | the parser for flags that take a time |
@@ -27,6 +28,7 @@
 //! - stdout has only the results of a command; logs and errors go to stderr, without secrets.
 //! - The process always ends with a documented exit code. If that is not 0, the last line on stderr says why.
 
+mod advice;
 mod allocator;
 mod arguments;
 mod bench;

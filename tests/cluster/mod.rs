@@ -15,6 +15,7 @@
 //! | `full_follower` | One disk that is smaller than the data |
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
 //! | `points` | Backup points: restores by time, damage, two jobs at once, and `restore-streams` |
+//! | `series` | Pruning a series with archived and locked backups, or with those of a lost cluster |
 //! | `undelete` | `restore-streams` over several points, and beside what applications and earlier releases have left |
 //! | `retention` | Trims, limits, policies and quotas, with forks, subscriptions, a killed node and a backup |
 //! | `bucket_backup`, `tier` | Backups and the cold tier in an S3 server that fails |

@@ -307,7 +307,7 @@ fn recovery_goes_on_without_replica_that_turns_out_damaged() {
     let said = command(&cluster, 0, &["recover", "--yes"]).unwrap_err();
     assert!(said.contains("the recovery cannot finish"), "{said}");
     let warned = command(&cluster, 0, &["status"]).unwrap();
-    let repeat = Printed::find(&warned, "weir cluster recover`").with(&["--yes"]);
+    let repeat = Printed::find(&warned, "weir cluster recover --admin-url").with(&["--yes"]);
     let refusal = follow(&cluster, 0, &repeat).unwrap_err();
     let consent = Printed::flag(&refusal, "--drop-lost-groups", 0);
     let said = follow(&cluster, 0, &repeat.with(&consent.args())).unwrap();

@@ -96,6 +96,7 @@ fn deleted_streams_return_as_their_last_points_had_them() {
     assert!(said.contains("later points have more of 4 deleted streams"), "{said}");
     let said = restore(&["--deleted-since", &since]).unwrap_err();
     assert!(said.contains("created 7 streams"), "{said}");
+    assert!(said.contains("a b/early, may have been deleted just before"), "{said}");
     assert!(
         said.contains("2 different, 1 not deleted") && !said.contains("kept"),
         "{said}"
@@ -128,12 +129,41 @@ fn deleted_streams_return_as_their_last_points_had_them() {
     add_point(&cluster, series);
     let repeated = follow(&said).unwrap();
     assert!(repeated.contains("created 0 streams"), "{repeated}");
+    assert!(
+        repeated.contains("a b/late: its first 4 B have been trimmed"),
+        "{repeated}"
+    );
 
     fs::write(location(&second), "damaged").unwrap();
     let said = restore(&["--deleted-since", &before_first, "--diverged-to", "diverged/"]).unwrap_err();
     for part in ["the first point is from", location(&second), "may be short or missing"] {
         assert!(said.contains(part), "{said}");
     }
+}
+
+#[test]
+fn later_stream_that_only_overlaps_does_not_displace_the_first() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let url = stream(&cluster, 0, "log");
+    create(&url, "first.");
+    add_point(&cluster, series);
+    let since = now();
+    delete(&url);
+    create(&url, "other");
+    append(&url, ".more");
+    trim(&url, 5);
+    add_point(&cluster, series);
+    delete(&url);
+    let said = command(
+        &cluster,
+        0,
+        &["restore-streams", series, "log", "--deleted-since", &since],
+    )
+    .unwrap_err();
+    assert!(said.contains("1 different"), "{said}");
+    assert_holds(&url, "first.");
 }
 
 #[test]

@@ -48,7 +48,7 @@ use weir_server::text::{self, Place};
 
 use crate::trust::TrustArgs;
 
-pub(crate) use copy::{earliest, has_retention, is_same_json};
+pub(crate) use copy::{earliest, is_same_json};
 pub(crate) use create::RetentionArgs;
 pub(crate) use error::ClientError;
 pub(crate) use http::{Client, FullResponse, in_incarnation, server_address, without_login};

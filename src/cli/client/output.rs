@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use weir_auth::secret::redact;
 use weir_server::text;
 
+use crate::advice;
 use crate::client::error::ClientError;
 
 /// Prints one line: JSON for programs, or the text for people.
@@ -21,14 +22,15 @@ pub(crate) fn report(json: bool, value: &Value, text: &str) -> Result<(), Client
     if json {
         writeln!(out, "{value}")?;
     } else {
-        writeln!(out, "{text}")?;
+        writeln!(out, "{}", advice::complete(text))?;
     }
     Ok(out.flush()?)
 }
 
 /// Prints a message on stderr, without secrets. Failures are ignored, as stderr may be closed.
 pub(crate) fn print_stderr(text: impl Display) {
-    let _ = writeln!(io::stderr(), "{}", text::shown_lines(&redact(&text.to_string())));
+    let text = advice::complete(&text.to_string());
+    let _ = writeln!(io::stderr(), "{}", text::shown_lines(&redact(&text)));
 }
 
 /// Converts a page of a JSON stream to lines, one per message, with each message's original bytes. Only white space between

@@ -15,6 +15,8 @@ struct AdminUrl {
     #[arg(
         long,
         global = true,
+        // An advised command has an address, and its reader may add another.
+        overrides_with = "admin_url",
         help_heading = SERVER_HEADING,
         env = "WEIR_ADMIN_URL",
         hide_env_values = true,
@@ -38,6 +40,8 @@ pub(crate) struct AdminArgs {
 impl AdminArgs {
     /// See [`Client::new`].
     pub(crate) fn client(&self) -> Result<Client, ClientError> {
-        Client::for_admin(or_default(&self.url.admin_url, DEFAULT), &self.trust, &self.login)
+        let client = Client::for_admin(or_default(&self.url.admin_url, DEFAULT), &self.trust, &self.login)?;
+        crate::advice::record_connection(client.url());
+        Ok(client)
     }
 }

@@ -44,7 +44,7 @@ use crate::format::{count, size};
 use crate::progress::Progress;
 use error::CopyError;
 use source::{Source, SourceArgs};
-pub(crate) use target::{earliest, has_retention, is_same_json};
+pub(crate) use target::{earliest, is_same_json};
 use transfer::{Pass, State, Transfer};
 
 /// The pause between passes. Polling needs no connection per stream, and HEAD does not renew the source's TTL.

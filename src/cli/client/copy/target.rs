@@ -329,7 +329,7 @@ pub(super) fn ttl_may_count_down(head: &FullResponse) -> bool {
     head.header(headers::STREAM_TTL).is_some() && head.incarnation().is_none()
 }
 
-pub(crate) fn has_retention(head: &FullResponse) -> bool {
+pub(super) fn has_retention(head: &FullResponse) -> bool {
     let limits = [headers::WEIR_RETAIN_BYTES, headers::WEIR_RETAIN_SECONDS];
     limits.iter().any(|limit| head.header(limit).is_some())
 }

@@ -49,6 +49,9 @@ pub(super) async fn import(
         part: Part::first(0, head.is_json(), context.args.append_bytes as usize, None),
     };
     let Ok(response) = send(context, url, head, &mut import).await else {
+        context.note(&format!(
+            "{name}: continuing with appends, so readers may see the copy before it is complete"
+        ));
         import.cancel().await;
         context.copied_bytes.update(|total| total - import.part.end());
         return None;

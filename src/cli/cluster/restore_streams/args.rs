@@ -8,7 +8,8 @@ use std::time::SystemTime;
 use clap::{ArgGroup, Args};
 use weir_protocol::StreamName;
 
-use crate::client::{Client, ClientError, Prefix, StreamArg, existing_stream, stream_prefix};
+use crate::advice::{connection_flags, flag};
+use crate::client::{ClientError, Prefix, StreamArg, existing_stream, stream_prefix};
 use crate::format::shell_quote;
 use crate::time;
 
@@ -122,7 +123,7 @@ impl RestoreStreamsArgs {
     }
 
     /// This command with `flags` in the place of its time, for a shell.
-    pub(super) fn command_with(&self, client: &Client, flags: &str) -> String {
+    pub(super) fn command_with(&self, flags: &str) -> String {
         let mut words = vec![shell_quote(&self.backup.to_string_lossy())];
         let names = self.names.iter().map(|name| name.as_str());
         let (like_flags, names): (Vec<_>, Vec<_>) = names.partition(|name| name.starts_with('-'));
@@ -143,38 +144,13 @@ impl RestoreStreamsArgs {
         if self.dry_run {
             words.push("--dry-run".to_owned());
         }
-        words.extend(connection_flags(client));
+        words.extend_from_slice(connection_flags());
         if !like_flags.is_empty() {
             words.push("--".to_owned());
             words.extend(like_flags.into_iter().map(shell_quote));
         }
         format!("weir cluster restore-streams {}", words.join(" "))
     }
-}
-
-fn flag(name: &str, value: &str) -> String {
-    let separator = if value.is_empty() || value.starts_with('-') {
-        '='
-    } else {
-        ' '
-    };
-    format!("{name}{separator}{}", shell_quote(value))
-}
-
-/// The flags that were typed to reach the cluster. Without them, an advised command could write to another one.
-fn connection_flags(client: &Client) -> Vec<String> {
-    let typed = Vec::from_iter(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
-    let mut flags = Vec::new();
-    for (index, word) in typed.iter().enumerate() {
-        let next = typed.get(index + 1).map_or("", String::as_str);
-        match word.split_once('=').unwrap_or((word, next)) {
-            // The typed URL may have a password.
-            (name @ "--admin-url", _) => flags.push(flag(name, client.url())),
-            (name @ ("--ca" | "--cert" | "--key" | "--token-file"), path) => flags.push(flag(name, path)),
-            _ => {}
-        }
-    }
-    flags
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {

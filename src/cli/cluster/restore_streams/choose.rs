@@ -108,7 +108,8 @@ impl Choice {
         // After an interruption, the same command would take a point from after the delete, and find nothing missing.
         if !args.dry_run && !is_fixed && !choice.streams.is_empty() {
             return Err(ClientError::Argument(format!(
-                "give --at a date in the past, so that the command can be repeated. For this point, which has {}, it is {}",
+                "give --at a date in the past, so that the command can be repeated; or, to undo deletes, give --deleted-since \
+                 the time at which they began. For this point, which has {}, it is {}",
                 count(choice.streams.len() as u64, "such stream"),
                 choice.flag
             )));

@@ -122,15 +122,15 @@ fn is_worth_waiting(error: &ClientError) -> bool {
     error.is_transient() && error.status() != Some(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// Whether a stream of the backups went on from another one of its name, as after that was brought back.
+/// Whether a stream of the backups has all of another one of its name, as after that was brought back.
 pub(super) fn continues(spools: &[Spool], longer: &LastSeen, shorter: &LastSeen) -> Result<bool, ClientError> {
     let long = longer.backed_up.stream.readable();
     let short = shorter.backed_up.stream.readable();
     if short.is_empty() {
         return Ok(true);
     }
-    let from = long.start.max(short.start);
-    if from >= short.end || long.end < short.end || !shorter.backed_up.is_complete() {
+    let from = short.start;
+    if long.start > from || long.end < short.end || !shorter.backed_up.is_complete() {
         return Ok(false);
     }
     let mut long = Messages::new(spools, longer, from)?;

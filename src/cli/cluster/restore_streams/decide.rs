@@ -16,6 +16,8 @@ pub(super) enum Outcome {
     Unchanged,
     /// It went on from what the backup has.
     Grown(String),
+    /// As far as both have bytes, it went on from what the backup has. But it was trimmed since.
+    GrownAndTrimmed(String),
     /// Its lifetime has run out.
     Expired(String),
     /// It is the backup's stream without its first messages.
@@ -32,7 +34,7 @@ impl Outcome {
         match self {
             Self::Created | Self::Completed => "created",
             Self::Unchanged => "unchanged",
-            Self::Grown(_) => "grown",
+            Self::Grown(_) | Self::GrownAndTrimmed(_) => "grown",
             Self::Expired(_) => "expired",
             Self::Trimmed(_) | Self::Diverged(_) => "different",
             Self::Failed(..) => "failed",
@@ -43,6 +45,7 @@ impl Outcome {
         match self {
             Self::Created | Self::Completed | Self::Unchanged => None,
             Self::Grown(reason)
+            | Self::GrownAndTrimmed(reason)
             | Self::Expired(reason)
             | Self::Trimmed(reason)
             | Self::Diverged(reason)
@@ -94,7 +97,6 @@ pub(super) struct Facts {
     pub(super) is_original: bool,
     /// Whether equal positions are known to have equal bytes.
     pub(super) has_same_bytes: bool,
-    pub(super) has_retention: bool,
     /// Whether an earlier release has begun to bring it back.
     pub(super) is_marked: bool,
     /// Whether only deletes are undone, so that a trim is no loss.
@@ -152,8 +154,8 @@ pub(super) fn decide(facts: &Facts) -> Step {
             Some(Some(_)) => {}
         }
     }
-    // No byte is in both. Retention would have dropped the backup's bytes too, whichever stream this is.
-    let is_explained = facts.is_original || wanted.is_empty() || (facts.has_retention && existing.start >= wanted.end);
+    // No byte is in both. So nothing but its time of creation can show that this is the backup's stream.
+    let is_explained = facts.is_original || wanted.is_empty();
     match facts.differences.first() {
         Some(Some(position)) => diverged(format!("it has other messages from byte {position} on")),
         _ if is_explained || existing.end == 0 || existing.end == wanted.start => compare_ends(facts, shifts[0]),
@@ -179,7 +181,7 @@ fn compare_ends(facts: &Facts, shift: u64) -> Step {
     } else if end < wanted.end || lacks_close {
         return Step::Complete { from: end, shift };
     } else if trimmed_bytes > 0 {
-        Outcome::Grown(format!("its first {} have been trimmed", size(trimmed_bytes)))
+        Outcome::GrownAndTrimmed(format!("its first {} have been trimmed", size(trimmed_bytes)))
     } else if end > wanted.end {
         Outcome::Grown(format!("it has {} more", size(end - wanted.end)))
     } else if facts.existing.is_closed != facts.wanted.is_closed {
@@ -209,7 +211,6 @@ mod tests {
             has_other_type: flags.contains("type"),
             is_original: flags.contains("original"),
             has_same_bytes: flags.contains("same"),
-            has_retention: flags.contains("retention"),
             is_marked: flags.contains("marked"),
             accepts_trims: flags.contains("undo"),
             differences: Vec::new(),
@@ -258,18 +259,17 @@ mod tests {
             // An earlier release has brought it back, or begun to.
             ("..cde", "cde", "", "Unchanged 2"),
             ("..aaa", "aaa", "", "Unchanged 2"),
-            ("..cde", "..ef", "undo", "Grown 2"),
+            ("..cde", "..ef", "undo", "GrownAndTrimmed 2"),
             ("..cde", "cd", "marked", "From4 2"),
             ("..cde", "", "marked", "From2 2"),
             ("..cde", "cx", "marked", "Diverged 0"),
             // The cluster's stream is trimmed.
             ("abc", "....e", "original same", "Trimmed 0"),
             ("abc", ".bcd", "", "Trimmed 0"),
-            ("abc", ".bcd", "undo", "Grown 0"),
+            ("abc", ".bcd", "undo", "GrownAndTrimmed 0"),
             ("abc", ".b", "undo", "From2 0"),
-            ("abc", "....e", "undo retention", "Grown 0"),
             ("abc", "....e", "undo", "Diverged 0"),
-            ("abc", "..", "undo retention", "Diverged 0"),
+            ("abc", "..", "undo", "Diverged 0"),
         ] {
             assert_eq!(
                 decision(wanted, existing, flags),

@@ -72,7 +72,6 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
     };
     let result = run.await;
     let report = Report {
-        client,
         args,
         choice: &choice,
         transfers: &transfers,

@@ -12,14 +12,13 @@ use super::RestoreStreamsArgs;
 use super::choose::{Choice, Later, name_of, show};
 use super::decide::Outcome;
 use super::transfer::Transfer;
-use crate::client::{Client, ClientError, print_stderr, report};
+use crate::client::{ClientError, print_stderr, report};
 use crate::format::{count, size};
 
 /// How many lines of each kind the text has.
 const MAX_LINES: usize = 10;
 
 pub(super) struct Report<'a> {
-    pub(super) client: &'a Client,
     pub(super) args: &'a RestoreStreamsArgs,
     pub(super) choice: &'a Choice,
     pub(super) transfers: &'a [Transfer<'a>],
@@ -112,6 +111,9 @@ impl Report<'_> {
             (Outcome::Expired(_), _) if !matches!(source.lifetime(), Lifetime::ExpiresAt(_)) => {
                 format!("{name}: {reason}; --at {} has it", self.point_of(transfer))
             }
+            (Outcome::GrownAndTrimmed(_), _) => {
+                format!("{name}: {reason}; with --to, they come back under another name")
+            }
             _ if !outcome.is_written() => return None,
             (_, Some(divergence)) => format!("{} goes to {name}, as {divergence}", source.name()),
             _ if transfer.shift > 0 => {
@@ -119,6 +121,9 @@ impl Report<'_> {
                     "{name}: its offsets are {} lower than they were, as it was begun at 0",
                     transfer.shift
                 )
+            }
+            (Outcome::Completed, _) if source.is_closed() => {
+                format!("{name}: it is open, and completing it also closes it, as the backup's stream is closed")
             }
             (Outcome::Created, _) if self.args.dry_run => format!("{name}: missing, {}", size(transfer.bytes())),
             _ if self.args.dry_run => format!("{name}: has at most a beginning of its {}", size(transfer.bytes())),
@@ -181,6 +186,7 @@ impl Report<'_> {
                 "the data reaches up to {reach}; what was written after that may be missing"
             ));
         }
+        lines.extend(self.possibly_deleted_earlier());
         if self.args.dry_run {
             lines.push(format!("{} chooses the same point later", self.choice.flag));
         }
@@ -191,6 +197,21 @@ impl Report<'_> {
             lines.push(format!("streams that were deleted before {first} need an earlier time"));
         }
         lines
+    }
+
+    /// Points show only between which two of them a stream was deleted. An earlier delete may have been intended.
+    fn possibly_deleted_earlier(&self) -> Option<String> {
+        let since = self.args.deleted_since?.time;
+        let mut uncertain = self
+            .decided()
+            .filter(|(transfer, outcome)| outcome.is_written() && transfer.source.begun_at < since);
+        let (example, _) = uncertain.next()?;
+        Some(format!(
+            "{}, such as {}, may have been deleted just before {}, as the points do not show the exact time",
+            count(1 + uncertain.count() as u64, "stream"),
+            name_of(example.source),
+            show(since)
+        ))
     }
 
     /// Prints the reasons for which streams may have come back short.
@@ -206,7 +227,7 @@ impl Report<'_> {
         lines.extend(bounded(self.unfinished().map(|name| format!("{name} was unfinished"))));
         let undo = self
             .args
-            .command_with(self.client, &format!("--deleted-since {}", show(self.choice.times[0])));
+            .command_with(&format!("--deleted-since {}", show(self.choice.times[0])));
         if let Some(example) = self.later.streams.first() {
             let streams = count(self.later.streams.len() as u64, "deleted stream");
             let at_least = if self.later.is_partial { "at least " } else { "" };
@@ -263,10 +284,11 @@ impl Report<'_> {
         if self.total(|outcome| matches!(outcome, Outcome::Trimmed(_))) > 0 {
             advice.push_str(&format!(". With --to and {flag}, a trimmed stream gets another name"));
         }
-        if self.args.diverged_to().is_none() && self.total(|outcome| matches!(outcome, Outcome::Diverged(_))) > 0 {
-            let command = self
-                .args
-                .command_with(self.client, &format!("{flag} --diverged-to diverged/"));
+        let has_diverged = self.total(|outcome| matches!(outcome, Outcome::Diverged(_))) > 0;
+        if has_diverged && self.args.diverged_to().is_some() {
+            advice.push_str(". Their other names are taken too, so choose another prefix for those");
+        } else if has_diverged {
+            let command = self.args.command_with(&format!("{flag} --diverged-to diverged/"));
             advice.push_str(&format!(
                 ". To get those that have diverged under other names, run: {command}"
             ));

@@ -13,7 +13,7 @@ use super::compare::Messages;
 use super::decide::{Facts, Outcome, Shape, Step, decide};
 use super::target::{Found, Target, affects_all, created_at};
 use super::write::Write;
-use crate::client::{ClientError, FullResponse, ImportError, earliest, has_retention};
+use crate::client::{ClientError, FullResponse, ImportError, earliest};
 
 /// How often a stream is looked at again after it has changed, as after a lost response or beside another run.
 const MAX_ATTEMPTS: usize = 20;
@@ -145,6 +145,15 @@ impl<'a> Transfer<'a> {
                 },
             }
         }
+        // Any other conflict shows in the stream itself, at the next attempt.
+        if last_error.status() == Some(StatusCode::CONFLICT) {
+            return Err(ClientError::Incomplete {
+                summary: format!(
+                    "{last_error}. It refuses writers until the interrupted command is repeated with the backup that it had"
+                ),
+                exit: Exit::Conflict,
+            });
+        }
         Err(last_error)
     }
 
@@ -221,7 +230,6 @@ impl<'a> Transfer<'a> {
             has_other_type: !content_type.is_some_and(|own| own.same_media_type(stream.content_type())),
             is_original,
             has_same_bytes: is_same_incarnation && !self.target.may_have_lost_data(stream),
-            has_retention: has_retention(head),
             is_marked: self.target.mark_of(&self.name).is_some(),
             accepts_trims: self.args.deleted_since.is_some(),
             differences: Vec::new(),

@@ -132,7 +132,10 @@ fn replace_decommission_and_remove_nodes() {
     let said = waiting(&fourth.admin, &["replace", "2", "--with", "4"]);
     assert_eq!(
         said,
-        "node 2 may be removed: stop it, then run `weir cluster remove 2`\n"
+        format!(
+            "node 2 may be removed: stop it, then run `weir cluster remove 2 --admin-url {}`\n",
+            fourth.admin
+        )
     );
     assert!(groups(&first).iter().all(|group| !nodes_of(group).contains(&2)));
     kill(Signal::TERM, process(&dir, 2));
@@ -151,7 +154,10 @@ fn replace_decommission_and_remove_nodes() {
     let said = cluster(&fifth.admin, &repeated.args()).ok();
     assert_eq!(
         said,
-        "node 3 may be removed: stop it, then run `weir cluster remove 3`\n"
+        format!(
+            "node 3 may be removed: stop it, then run `weir cluster remove 3 --admin-url {}`\n",
+            fifth.admin
+        )
     );
     let list = Printed::find(&begun, "weir cluster nodes");
     eventually("the list says so too", || {
