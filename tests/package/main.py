@@ -1,28 +1,18 @@
-"""Packages a binary, then unpacks and runs the result: main.py WEIR. Installs nothing, and prints what it skips."""
+"""Packages a binary, then unpacks and runs the result: main.py WEIR. Prints what it skips."""
 
-import os
 import re
+import runpy
 import shutil
-import subprocess
 import sys
 import tempfile
 import tomllib
-import urllib.request
 from pathlib import Path
 
-from launcher import Process
+import developer
+import service
+from commands import ROOT, run
 
-ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / "deploy/package/build"
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
-
-
-def run(*command, cwd=None, code=0, **variables):
-    done = subprocess.run(
-        command, cwd=cwd, env=ENVIRONMENT | variables, capture_output=True, text=True, timeout=600, check=False
-    )
-    assert done.returncode == code, done
-    return done.stdout + done.stderr
 
 
 def check_prefix(prefix, zsh):
@@ -45,16 +35,8 @@ def check_service(prefix, unit, config, data):
     assert tomllib.loads(config.read_text())["data_dir"] == f"/var/lib/{settings['StateDirectory']}"
     program, *arguments = settings["ExecStart"].split()
     arguments[arguments.index("/etc/weir/weir.toml")] = config
-    arguments += [f"--{port}=127.0.0.1:0" for port in ("listen", "admin-listen", "peer-listen")]
-    server = Process([prefix / "bin" / program, *arguments, "--groups=1", "--data-dir", data], data.with_suffix(".log"))
-    try:
-        url = server.urls()[0] + "/v1/stream/packaged"
-        http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        assert http.open(urllib.request.Request(url, b"hello", method="PUT")).status == 201
-        assert http.open(url + "?offset=-1").read() == b"hello"
-    finally:
-        code = server.end()
-    assert code == 0, server.output_end()
+    assert (settings["Type"], settings["Restart"]) == ("notify", "always")
+    service.check_start_report([prefix / "bin" / program, *arguments], data)
 
 
 def check_archive(out, work):
@@ -67,6 +49,7 @@ def check_archive(out, work):
     cluster = work / "cluster.toml"
     cluster.write_text(re.sub(r"^#(?=\w)", "", (documents / "weir.toml").read_text(), flags=re.MULTILINE))
     assert "node-3.example" in run(prefix / "bin/weir", "config", "--config", cluster)
+    service.check(prefix / "bin/weir", work)
 
 
 def check_deb(out, root):
@@ -94,6 +77,21 @@ def check_build_settings(weir):
     assert crate["profile"]["release"] == workspace["profile"]["release"]
 
 
+def check_tags():
+    """Also those of other platforms than this one."""
+    archives = runpy.run_path(str(ROOT / "deploy/package/archives.py"))
+    for system, machine, headers, cpu, tag in [
+        ("linux", "aarch64", "GLIBC_2.9 GLIBC_2.34 GLIBC_2.2.5 GCC_4.2.0", "arm64", "manylinux_2_34_aarch64"),
+        ("linux", "x86_64", "No version information", "x64", "linux_x86_64"),
+        ("macos", "arm64", "platform 1\n minos 11.0\n sdk 15.2", "arm64", "macosx_11_0_arm64"),
+        ("macos", "arm64", "minos 13.3", "arm64", "macosx_14_0_arm64"),
+        ("macos", "x86_64", "cmd LC_VERSION_MIN_MACOSX\n cmdsize 16\n version 10.12", "x64", "macosx_10_12_x86_64"),
+    ]:
+        platform = archives[f"{system}_platform"](machine, headers)
+        assert (platform.cpu, platform.wheel_tag) == (cpu, tag)
+    assert archives["python_version"]("1.0.0-rc.1") == "1.0.0rc1"
+
+
 def check_bad_arguments(out):
     for arguments, message in [
         (["--binary"], "needs a path"),
@@ -109,9 +107,11 @@ def main(weir, work):
     out = work / "the packages"
     check_bad_arguments(out)
     with_deb = all(map(shutil.which, ["dpkg-buildpackage", "dh"]))
-    run(BUILD, "--binary", weir, "--out", out, *([] if with_deb else ["--no-deb"]), DPKG_DEB_COMPRESSOR_TYPE="none")
-    assert run("sha256sum", "--check", "SHA256SUMS", cwd=out, LC_ALL="C").count(": OK") == 1 + with_deb
+    run(BUILD, "--binary", weir, "--out", out, "--no-compression", *([] if with_deb else ["--no-deb"]))
+    assert run("sha256sum", "--check", "SHA256SUMS", cwd=out, LC_ALL="C").count(": OK") == 3 + with_deb
     check_archive(out, work)
+    developer.check(out, work)
+    check_tags()
     if with_deb:
         check_deb(out, work / "root")
     else:

@@ -1,4 +1,4 @@
-//! Checks what users install: the archive, the Debian package and the crates. `main.py` beside this file does the work.
+//! Checks what users install: the archive, and the packages for Debian, npm and pip. `main.py` beside this file does the work.
 
 use std::process::Command;
 
