@@ -10,10 +10,11 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    # Fault tests make namespaces and mount file systems.
+    # Fault tests make namespaces and mount file systems. A container sees new loop devices only in the host's /dev,
+    # which also brings a /dev/shm that is large enough for the tests' data.
     container:
-      image: debian:13
-      options: --privileged
+      image: debian:12
+      options: --privileged --volume /dev:/dev --volume /dev/shm:/dev/shm
     timeout-minutes: 90
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends build-essential ca-certificates curl git

@@ -1,4 +1,5 @@
-# A tag such as v0.1.0 builds archives, Debian packages and an image for x86-64 and arm64, and the client packages. It drafts a release.
+# A tag such as v0.1.0 drafts a release for x86-64 and arm64: archives, npm packages and wheels for Linux and macOS, Debian
+# packages, an image, and the client packages.
 name: release
 on:
   push:
@@ -24,11 +25,35 @@ jobs:
       - uses: actions/checkout@v4
       - name: Check that the tag is the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: apt-get update && apt-get install -y --no-install-recommends build-essential debhelper lintian python3
+      - run: apt-get update && apt-get install -y --no-install-recommends build-essential debhelper lintian python3 python3-venv
       - run: rustup component add llvm-tools
       - run: deploy/package/build --out dist
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: python3 -B tests/package/developer.py dist
       - run: lintian --fail-on error dist/*.deb
       - run: apt-get install -y --no-install-recommends ./dist/*.deb && weir config --config /etc/weir/weir.toml
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: dist/weir*
+          if-no-files-found: error
+
+  macos:
+    strategy:
+      matrix:
+        runner: [macos-15, macos-15-intel]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: deploy/package/build --out dist
+      - run: python3 -B tests/package/developer.py dist
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}
@@ -53,7 +78,7 @@ jobs:
           if-no-files-found: error
 
   images:
-    needs: [ci, packages, clients]
+    needs: [ci, packages, macos, clients]
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
