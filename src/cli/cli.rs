@@ -147,8 +147,9 @@ impl Failure {
             // Errors cannot be reported if stderr is closed.
             let _ = writeln!(
                 io::stderr(),
-                "error: {}",
-                text::shown_lines(&redact(self.text.trim_end()))
+                "{}error: {}",
+                weir_server::systemd::error_prefix(),
+                text::shown_lines(&redact(&crate::advice::complete(self.text.trim_end())))
             );
         }
         self.code.into()
