@@ -136,21 +136,52 @@ pub(crate) async fn bootstrap(description: &NodeDescription, peers: &Arc<Peers>)
     }
 }
 
-/// Checks, before a restored node first serves, that the nodes before it in the list belong to no cluster. Of several nodes that
-/// were restored separately, only the first one passes.
-pub(crate) async fn check_restored(description: &NodeDescription, peers: &Arc<Peers>) -> Result<(), BootstrapError> {
+/// Checks, before a restored node first serves, that no node in its list belongs to another cluster than `cluster`. Of several
+/// nodes that were restored separately, only the first one passes.
+pub(crate) async fn check_restored(
+    description: &NodeDescription,
+    cluster: &str,
+    peers: &Arc<Peers>,
+) -> Result<(), BootstrapError> {
     let own_address = description.node.addresses.peer.as_str();
     let position = description.listed.iter().position(|address| address == own_address);
     let earlier = &description.listed[..position.unwrap_or(0)];
     let mut reminder = Reminder::new();
     loop {
         match query_listed_nodes(earlier, &description.node, peers).await {
-            ListedNodes::AllNew(..) => return Ok(()),
+            ListedNodes::AllNew(..) => break,
             ListedNodes::InCluster => return Err(BootstrapError::RestoredSeparately),
             ListedNodes::Missing(reasons) if reminder.is_due() => {
                 tracing::warn!(asked = ?reasons, "this restored node waits for the nodes before it in the list");
             }
             ListedNodes::Missing(_) => {}
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    let later = description.listed.get(earlier.len() + 1..).unwrap_or_default();
+    wait_for_other_cluster(later, cluster, peers).await;
+    Ok(())
+}
+
+/// Waits until none of these nodes responds as a member of another cluster. A load balancer would split writes between the two.
+async fn wait_for_other_cluster(addresses: &[String], cluster: &str, peers: &Peers) {
+    let is_foreign = |hello: &pb::HelloReply| !hello.cluster.is_empty() && hello.cluster != cluster;
+    let mut reminder = Reminder::new();
+    let mut has_logged = false;
+    loop {
+        let replies = join_all(addresses.iter().map(|address| hello(address, peers))).await;
+        let foreign = replies.into_iter().flatten().filter(is_foreign);
+        let nodes = Vec::from_iter(foreign.map(|hello| hello.peer_address));
+        if nodes.is_empty() {
+            return;
+        }
+        if !has_logged || reminder.is_due() {
+            tracing::warn!(
+                ?nodes,
+                "this restored node waits, as nodes in its list belong to another cluster. If it replaces that cluster, \
+                 stop them, and start them with empty data directories; otherwise correct the list"
+            );
+            has_logged = true;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }

@@ -110,7 +110,7 @@ impl DataDirectory {
         let bootstrap_peers = Arc::new(Peers::new(String::new(), 0, no_addresses, network.clone(), versions));
         if let Some(member) = &self.identity.member {
             if !member.started && !member.bootstrap.is_empty() {
-                check_restored(description, &bootstrap_peers).await?;
+                check_restored(description, &member.cluster.to_string(), &bootstrap_peers).await?;
             }
             return Ok(member.clone());
         }

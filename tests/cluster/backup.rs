@@ -114,6 +114,31 @@ fn backup_survives_node_loss_and_restores_on_one_node() {
 }
 
 #[test]
+fn restored_node_waits_until_the_cluster_in_its_list_has_stopped() {
+    let mut cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let backup = home.path().to_str().unwrap();
+    create(&stream(&cluster, 0, "kept"), "data");
+    command(&cluster, 0, &["backup", backup]).unwrap();
+    cluster.kill(0);
+    let data_dir = cluster.data_dir(0).to_str().unwrap();
+    fs::remove_dir_all(data_dir).unwrap();
+    command(&cluster, 0, &["restore", backup, "--data-dir", data_dir]).unwrap();
+
+    cluster.spawn(0);
+    eventually("the node says why it waits", || {
+        fs::read_to_string(cluster.log_path(0))
+            .unwrap()
+            .contains("nodes in its list belong to another cluster")
+    });
+    assert_eq!(admin(&cluster, 0, "/readyz").0, 503);
+    cluster.kill(1);
+    cluster.kill(2);
+    cluster.wait_until_serving(0);
+    assert_holds(&stream(&cluster, 0, "kept"), "data");
+}
+
+#[test]
 fn stalled_download_limits_store_growth_and_completes() {
     let cluster = Cluster::start(&[
         "--groups",

@@ -14,6 +14,7 @@
 //! | `read` | the operations that change nothing |
 //! | `write` | beginning and removing members |
 //! | `job` | what a job does before and after each point |
+//! | `properties` | property tests of the decisions |
 //!
 //! The files that decide have no access to a folder or a clock, so `properties` tests them on generated series.
 

@@ -310,7 +310,7 @@ impl Job {
         if let Some(earlier) = after.before_empty_cluster {
             pruned.warnings.push(format!(
                 "this cluster began empty, and lacks the streams of another cluster in the series. Keep that one's backups, \
-                 which may be the only copy. If its nodes have lost their data, run `weir cluster restore {} --data-dir NEW_DIR`; \
+                 which may be the only copy. If its nodes have lost their data, stop them all and run `weir cluster restore {} --data-dir NEW_DIR`; \
                  otherwise give this cluster a series of its own",
                 quoted(&earlier)
             ));
