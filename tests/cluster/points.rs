@@ -69,7 +69,7 @@ pub(super) fn head_status(url: &str) -> u16 {
 }
 
 /// Replaces a cluster by one that is restored with these arguments.
-fn restore(cluster: &mut Cluster, args: &[&str]) -> Value {
+pub(super) fn restore(cluster: &mut Cluster, args: &[&str]) -> Value {
     cluster.stop_all();
     (0..NODES).for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
     let dir = cluster.data_dir(0).to_str().unwrap();

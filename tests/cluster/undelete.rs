@@ -198,7 +198,8 @@ fn named_streams_keep_offsets_and_advice_gets_the_rest() {
     create(&url("shifted"), &parts.concat());
     create(&url("half"), &parts[0]);
     create(&mark, "");
-    create(&url("emptied"), "");
+    let emptied = client().put(url("emptied")).header("content-type", "text/plain");
+    assert_eq!(emptied.header("stream-ttl", 9000).send().unwrap().status(), 201);
     let file = homes[1].path().join("names");
     fs::write(&file, trimmed.join("\r\n") + "\r\nunknown").unwrap();
     let said = restore(&["--names-from", file.to_str().unwrap(), "--at", &since, "--json"]).unwrap_err();
@@ -212,6 +213,7 @@ fn named_streams_keep_offsets_and_advice_gets_the_rest() {
             "shifted unchanged"
         ]
     );
+    assert_eq!(report["streams"][0]["other_limits"], json!(["stream-ttl: 9000"]));
     assert_eq!(report["not_found"], json!(["unknown"]));
     for (index, shift) in [0, 3, 0, 3].into_iter().enumerate() {
         assert_eq!(report["streams"][index]["offset_shift"], shift);
@@ -243,4 +245,24 @@ fn named_streams_keep_offsets_and_advice_gets_the_rest() {
     .unwrap();
     let said = restore(&["--names-from", file.to_str().unwrap(), "--deleted-since", &since]).unwrap_err();
     assert!(said.contains("and 90 more") && said.lines().count() < 30, "{said}");
+}
+
+#[test]
+fn undo_across_a_restore_names_the_point_that_has_more() {
+    let mut cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    create(&stream(&cluster, 0, "log"), "one ");
+    add_point(&cluster, series);
+    let since = now();
+    append(&stream(&cluster, 0, "log"), "two");
+    add_point(&cluster, series);
+    super::points::restore(&mut cluster, &[series, "--at", &since]);
+
+    let undo = ["restore-streams", series, "log", "--deleted-since", &since];
+    let said = command(&cluster, 0, &undo).unwrap_err();
+    assert!(said.contains("may have set back 1 stream, such as log"), "{said}");
+    add_point(&cluster, series);
+    follow(&command(&cluster, 0, &undo).unwrap_err()).unwrap();
+    assert_holds(&stream(&cluster, 0, "log"), "one two");
 }

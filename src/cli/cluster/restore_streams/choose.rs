@@ -14,6 +14,7 @@ use super::args::{RestoreStreamsArgs, Time};
 use super::decide::is_deleted_since;
 use super::jobs;
 use super::mark::{is_mark, mark_name};
+use super::rollback::Rollbacks;
 use super::target::{Found, Target, affects_all, created_at};
 use crate::client::{ClientError, print_stderr};
 use crate::format::count;
@@ -37,6 +38,10 @@ pub(super) struct Choice {
     pub(super) known: BTreeSet<String>,
     /// Why points are missing from the choice.
     pub(super) gaps: Vec<String>,
+    /// See [`Rollbacks::found`].
+    pub(super) rolled_back: BTreeMap<usize, BTreeSet<StreamName>>,
+    /// The streams that were not deleted, but that an earlier release has left unfinished.
+    pub(super) marked: Vec<StreamName>,
     /// The points after `--at`, or why they are unknown.
     later: Option<Result<Timeline, ClientError>>,
 }
@@ -46,7 +51,7 @@ pub(super) struct Choice {
 pub(super) struct Later {
     /// The deleted streams of which they have more.
     pub(super) streams: BTreeSet<StreamName>,
-    /// Whether some of them were not read.
+    /// Whether some of them were not read, or are from before a restore or a recovery.
     pub(super) is_partial: bool,
 }
 
@@ -92,6 +97,8 @@ impl Choice {
             streams,
             marks,
             gaps: Vec::new(),
+            rolled_back: BTreeMap::new(),
+            marked: Vec::new(),
             later: None,
         })
     }
@@ -152,16 +159,24 @@ impl Choice {
         }
         let mut gaps = Vec::from_iter(timeline.gaps.iter().map(ToString::to_string));
         gaps.extend(timeline.unreadable);
-        let times = add_all(scan, &timeline.backups, &mut gaps)?;
+        let mut rollbacks = Rollbacks::default();
+        let times = add_all(scan, &timeline.backups, &mut gaps, &mut rollbacks)?;
+        rollbacks.compare_scan(scan)?;
         let mut choice = Self::new(scan, first, flag, times)?;
-        choice.streams = deleted(target, &choice.streams, since, |_| true).await?;
+        let streams = deleted(target, &choice.streams, since, &mut rollbacks, |_| true).await?;
+        let is_left =
+            |name: &&StreamName| target.mark_of(name).is_some() && !streams.iter().any(|seen| name_of(seen) == *name);
+        choice.marked = choice.streams.iter().map(name_of).filter(is_left).cloned().collect();
+        choice.streams = streams;
+        choice.rolled_back = rollbacks.found;
         choice.gaps = gaps;
         Ok(choice)
     }
 
     /// Whether an earlier release was bringing the stream back when its backup was made.
     pub(super) fn was_unfinished(&self, seen: &LastSeen) -> bool {
-        let is_early_enough = |mark| seen.backup == 0 || creation_of(mark) <= timestamp(self.times[seen.backup]);
+        let is_early_enough =
+            |mark: &LastSeen| mark.backup == seen.backup || creation_of(mark) <= timestamp(self.times[seen.backup]);
         let mut marks = self
             .marks
             .iter()
@@ -179,7 +194,9 @@ impl Choice {
         let points = timeline.backups.get(1..).unwrap_or_default();
         let max_bytes = scan.read_bytes() + MAX_LATER_BYTES;
         let mut read = 0;
+        let mut rollbacks = Rollbacks::default();
         for point in points.iter().take(MAX_LATER_POINTS) {
+            rollbacks.before(point, scan)?;
             if scan.read_bytes() < max_bytes && scan.add(&point.folder).is_ok() {
                 read += 1;
             }
@@ -198,7 +215,9 @@ impl Choice {
             Some(chosen) => *chosen != state(seen) && !seen.backed_up.stream.readable().is_empty(),
             None => !is_mark(name_of(seen).as_str()),
         };
-        let deleted = deleted(target, &scan.streams()?, self.times[0], has_more).await?;
+        rollbacks.compare_scan(scan)?;
+        let deleted = deleted(target, &scan.streams()?, self.times[0], &mut rollbacks, has_more).await?;
+        later.is_partial |= rollbacks.found.keys().any(|backup| *backup > 0);
         later.streams = deleted.iter().map(name_of).cloned().collect();
         Ok(later)
     }
@@ -209,11 +228,13 @@ fn add_all(
     scan: &mut Scan<'_>,
     backups: &[Restorable],
     gaps: &mut Vec<String>,
+    rollbacks: &mut Rollbacks,
 ) -> Result<Vec<SystemTime>, ClientError> {
     let mut progress = Progress::new();
     let mut times = Vec::new();
     for (number, backup) in (1..).zip(backups) {
         progress.show(format!("reading point {number} of {}", backups.len()));
+        rollbacks.before(backup, scan)?;
         let time = match backup.completed_at {
             Some(time) if backup.is_point => Ok(time),
             _ => backup.read().map(|backup| time_of(&backup)),
@@ -239,13 +260,18 @@ async fn deleted(
     target: &Target<'_>,
     streams: &[LastSeen],
     since: SystemTime,
+    rollbacks: &mut Rollbacks,
     is_wanted: impl Fn(&LastSeen) -> bool,
 ) -> Result<Vec<LastSeen>, ClientError> {
     let deleted = RefCell::new(BTreeSet::new());
+    let rollbacks = RefCell::new(rollbacks);
     let look = async |index: usize| {
         let seen = &streams[index];
         let current = match target.find(name_of(seen)).await {
-            Ok(Found::Stream(head)) => created_at(&head),
+            Ok(Found::Stream(head)) => {
+                rollbacks.borrow_mut().compare_head(name_of(seen), &head)?;
+                created_at(&head)
+            }
             Err(error) if affects_all(&error) => return Err(error),
             // The stream's transfer reports an error.
             Ok(Found::Nothing | Found::Held) | Err(_) => None,

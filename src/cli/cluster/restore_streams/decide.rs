@@ -178,6 +178,9 @@ fn compare_ends(facts: &Facts, shift: u64) -> Step {
         Outcome::Diverged("it was not closed where the backup's is".to_owned())
     } else if trimmed_bytes > 0 && !facts.accepts_trims {
         Outcome::Trimmed(format!("it is trimmed, and lacks the first {}", size(trimmed_bytes)))
+    } else if end < wanted.end && shift > 0 && !facts.is_marked {
+        // An application's new stream may begin alike. Completing it would give readers' saved offsets other messages.
+        Outcome::Diverged("it has the backup's first messages, but at other offsets".to_owned())
     } else if end < wanted.end || lacks_close {
         return Step::Complete { from: end, shift };
     } else if trimmed_bytes > 0 {
@@ -261,6 +264,7 @@ mod tests {
             ("..aaa", "aaa", "", "Unchanged 2"),
             ("..cde", "..ef", "undo", "GrownAndTrimmed 2"),
             ("..cde", "cd", "marked", "From4 2"),
+            ("..cde", "cd", "", "Diverged 2"),
             ("..cde", "", "marked", "From2 2"),
             ("..cde", "cx", "marked", "Diverged 0"),
             // The cluster's stream is trimmed.

@@ -36,6 +36,21 @@ fn bounded(mut lines: impl Iterator<Item = String>) -> Vec<String> {
     shown
 }
 
+/// What is special about the completion of an existing stream.
+fn side_effects(transfer: &Transfer<'_>) -> String {
+    let mut effects = Vec::new();
+    if transfer.source.backed_up.stream.is_closed() {
+        effects.push("completing it also closes it, as the backup's stream is closed".to_owned());
+    }
+    if !transfer.other_limits.is_empty() {
+        let limits = transfer.other_limits.join(", ");
+        effects.push(format!(
+            "it keeps its present limits ({limits}), which may drop the messages again"
+        ));
+    }
+    effects.join("; ")
+}
+
 impl Report<'_> {
     /// Fails if the cluster may still lack any of the data.
     pub(super) fn print(&self, json: bool) -> Result<(), ClientError> {
@@ -64,7 +79,8 @@ impl Report<'_> {
 
     fn unfinished(&self) -> impl Iterator<Item = &StreamName> {
         let sources = self.transfers.iter().map(|transfer| transfer.source);
-        sources.filter(|source| self.choice.was_unfinished(source)).map(name_of)
+        let unfinished = sources.filter(|source| self.choice.was_unfinished(source));
+        unfinished.map(name_of).chain(&self.choice.marked)
     }
 
     fn point_of(&self, transfer: &Transfer<'_>) -> String {
@@ -77,6 +93,7 @@ impl Report<'_> {
                 "stream": transfer.name.as_str(), "source": name_of(transfer.source).as_str(), "result": outcome.kind(),
                 "reason": outcome.reason(), "bytes": transfer.bytes(), "offset_shift": transfer.shift,
                 "completed": *outcome == Outcome::Completed, "diverged": transfer.divergence,
+                "other_limits": transfer.other_limits,
                 "at": self.point_of(transfer), "data_until": show(transfer.source.begun_at),
             })
         };
@@ -90,6 +107,11 @@ impl Report<'_> {
         if self.args.deleted_since.is_some() {
             value["not_deleted"] = json!(self.not_deleted());
             value["gaps"] = json!(self.choice.gaps);
+            let describe = |(backup, names): (&usize, &BTreeSet<StreamName>)| {
+                let streams = Vec::from_iter(names.iter().map(StreamName::as_str));
+                json!({ "at": show(self.choice.times[*backup]), "streams": streams })
+            };
+            value["rolled_back"] = self.choice.rolled_back.iter().map(describe).collect();
             value["last_point"] = json!(self.choice.times.last().copied().map(show));
         } else {
             let streams = Vec::from_iter(self.later.streams.iter().map(StreamName::as_str));
@@ -114,7 +136,7 @@ impl Report<'_> {
             (Outcome::GrownAndTrimmed(_), _) => {
                 format!("{name}: {reason}; with --to, they come back under another name")
             }
-            _ if !outcome.is_written() => return None,
+            _ if !outcome.is_written() && transfer.shift == 0 => return None,
             (_, Some(divergence)) => format!("{} goes to {name}, as {divergence}", source.name()),
             _ if transfer.shift > 0 => {
                 format!(
@@ -122,8 +144,8 @@ impl Report<'_> {
                     transfer.shift
                 )
             }
-            (Outcome::Completed, _) if source.is_closed() => {
-                format!("{name}: it is open, and completing it also closes it, as the backup's stream is closed")
+            (Outcome::Completed, _) if source.is_closed() || !transfer.other_limits.is_empty() => {
+                format!("{name}: {}", side_effects(transfer))
             }
             (Outcome::Created, _) if self.args.dry_run => format!("{name}: missing, {}", size(transfer.bytes())),
             _ if self.args.dry_run => format!("{name}: has at most a beginning of its {}", size(transfer.bytes())),
@@ -204,7 +226,7 @@ impl Report<'_> {
         let since = self.args.deleted_since?.time;
         let mut uncertain = self
             .decided()
-            .filter(|(transfer, outcome)| outcome.is_written() && transfer.source.begun_at < since);
+            .filter(|(transfer, outcome)| outcome.is_written() && self.choice.times[transfer.source.backup] <= since);
         let (example, _) = uncertain.next()?;
         Some(format!(
             "{}, such as {}, may have been deleted just before {}, as the points do not show the exact time",
@@ -225,6 +247,7 @@ impl Report<'_> {
             );
         }
         lines.extend(bounded(self.unfinished().map(|name| format!("{name} was unfinished"))));
+        lines.extend(bounded(self.rollbacks()));
         let undo = self
             .args
             .command_with(&format!("--deleted-since {}", show(self.choice.times[0])));
@@ -236,12 +259,25 @@ impl Report<'_> {
             ));
         } else if self.later.is_partial {
             lines.push(format!(
-                "not every later point was read, and they may have more. To get it, run: {undo}"
+                "not every later point was compared, and they may have more. To get it, run: {undo}"
             ));
         }
         for line in lines {
             print_stderr(format_args!("weir: {line}"));
         }
+    }
+
+    /// The latest comes first, so that no stream stays short while the next command runs.
+    fn rollbacks(&self) -> impl Iterator<Item = String> {
+        self.choice.rolled_back.iter().rev().filter_map(|(backup, names)| {
+            let flag = format!("--at {}", show(self.choice.times[*backup]));
+            Some(format!(
+                "a restore or a recovery may have set back {}, such as {}. To compare them and add what they lack, run: {}",
+                count(names.len() as u64, "stream"),
+                names.first()?,
+                self.args.command_with(&flag)
+            ))
+        })
     }
 
     fn failure(&self) -> Option<(String, Exit)> {
@@ -266,6 +302,11 @@ impl Report<'_> {
         if !self.choice.gaps.is_empty() {
             let summary =
                 "points are lost or unreadable, so streams that were deleted just after them may be short or missing";
+            return Some((summary.to_owned(), Exit::Failed));
+        }
+        if !self.choice.rolled_back.is_empty() {
+            let summary =
+                "the cluster was restored or recovered since that time, so the points before that may have more";
             return Some((summary.to_owned(), Exit::Failed));
         }
         if !self.not_found.is_empty() {

@@ -12,7 +12,7 @@ use super::choose::timestamp;
 use super::compare::Messages;
 use super::decide::{Facts, Outcome, Shape, Step, decide};
 use super::target::{Found, Target, affects_all, created_at};
-use super::write::Write;
+use super::write::{Write, other_limits};
 use crate::client::{ClientError, FullResponse, ImportError, earliest};
 
 /// How often a stream is looked at again after it has changed, as after a lost response or beside another run.
@@ -34,6 +34,8 @@ pub(super) struct Transfer<'a> {
     pub(super) divergence: Option<String>,
     /// How much lower its offsets are than the backup's.
     pub(super) shift: u64,
+    /// See [`other_limits`].
+    pub(super) other_limits: Vec<String>,
     /// Saves a second look after the download.
     is_missing: bool,
     /// The outcome of a write whose response may have been lost.
@@ -56,6 +58,7 @@ impl<'a> Transfer<'a> {
             outcome: None,
             divergence: None,
             shift: 0,
+            other_limits: Vec::new(),
             is_missing: false,
             attempted: None,
         };
@@ -198,6 +201,7 @@ impl<'a> Transfer<'a> {
                 }
                 Step::Complete { from, shift } => {
                     self.shift = shift;
+                    self.other_limits = other_limits(head, &self.source.backed_up.stream);
                     return self.write(Some(head), from, spools).await;
                 }
                 Step::Done { outcome, shift } => {

@@ -8,7 +8,7 @@ use weir_server::exit::Exit;
 
 use super::compare::Messages;
 use super::target::{RETRY_TIME, Target};
-use crate::client::{ClientError, Import, ImportError, Part, offset_at, print_stderr};
+use crate::client::{ClientError, FullResponse, Import, ImportError, Part, offset_at, print_stderr};
 
 const PART_BYTES: usize = 1 << 20;
 
@@ -129,6 +129,25 @@ fn needs_importer(reason: &str) -> ClientError {
         ),
         exit: Exit::Conflict,
     }
+}
+
+/// The lifetime and limits of an existing stream that the backup's stream was not created with. They may drop what comes back.
+pub(super) fn other_limits(head: &FullResponse, stream: &Stream) -> Vec<String> {
+    let wanted = settings_of(stream);
+    let mut others = Vec::new();
+    for name in [
+        headers::STREAM_TTL,
+        headers::STREAM_EXPIRES_AT,
+        headers::WEIR_RETAIN_BYTES,
+        headers::WEIR_RETAIN_SECONDS,
+    ] {
+        if let Some(value) = head.header(name)
+            && !wanted.contains(&(name, value.to_owned()))
+        {
+            others.push(format!("{name}: {value}"));
+        }
+    }
+    others
 }
 
 /// The headers that create a stream with the same lifetime and limits.
