@@ -90,8 +90,8 @@ pub mod points {
         verify_points,
     };
     pub use crate::backup::{
-        AfterPoint, BackedUpStream, CLOCK_TOLERANCE, Extractor, Gap, Inventory, Keep, LastSeen, NeedsKeep, Pruned, Restorable,
-        ResumeError, Retention, Scan, SeriesJob, Spool, Timeline, chain_of_file,
+        AfterPoint, BackedUpStream, CLOCK_TOLERANCE, Extractor, Gap, Inventory, Keep, LastSeen, NeedsKeep, Pruned,
+        Restorable, ResumeError, Retention, Scan, SeriesJob, Spool, Timeline, chain_of_file,
     };
 }
 pub use backup::ListedPoint;

@@ -158,7 +158,7 @@ pub(crate) async fn check_restored(
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
-    let later = description.listed.get(earlier.len() + 1..).unwrap_or_default();
+    let later = &description.listed[position.map_or(0, |position| position + 1)..];
     wait_for_other_cluster(later, cluster, peers).await;
     Ok(())
 }

@@ -199,7 +199,8 @@ fn write(path: &Path, mode: u32, content: &str) -> io::Result<()> {
 
 /// Keeps a renewed file readable for the service that uses it, which often runs as another user than this command.
 fn copy_access(old: &Metadata, new: &File, path: &Path) -> io::Result<()> {
-    let (user, group) = (old.uid(), old.gid());
+    let user = old.uid();
+    let group = old.gid();
     if let Err(cause) = fchown(new, Some(user), Some(group)) {
         crate::client::print_stderr(format_args!(
             "weir: {} cannot keep its owner {user}:{group}: {cause}; check that the node can read it",

@@ -248,21 +248,35 @@ fn named_streams_keep_offsets_and_advice_gets_the_rest() {
 }
 
 #[test]
-fn undo_across_a_restore_names_the_point_that_has_more() {
+fn undo_across_a_restore_or_a_recovery_is_refused() {
     let mut cluster = Cluster::start(&["--groups", "1"]);
     let home = scratch();
     let series = home.path().to_str().unwrap();
-    create(&stream(&cluster, 0, "log"), "one ");
+    let url = stream(&cluster, 0, "log");
+    let before_first = now();
+    create(&url, "one ");
     add_point(&cluster, series);
-    let since = now();
-    append(&stream(&cluster, 0, "log"), "two");
+    let first = now();
+    append(&url, "two");
     add_point(&cluster, series);
-    super::points::restore(&mut cluster, &[series, "--at", &since]);
+    let second = now();
+    super::points::restore(&mut cluster, &[series, "--at", &first]);
+    add_point(&cluster, series);
+    let after_restore = now();
 
-    let undo = ["restore-streams", series, "log", "--deleted-since", &since];
-    let said = command(&cluster, 0, &undo).unwrap_err();
-    assert!(said.contains("may have set back 1 stream, such as log"), "{said}");
-    add_point(&cluster, series);
-    follow(&command(&cluster, 0, &undo).unwrap_err()).unwrap();
-    assert_holds(&stream(&cluster, 0, "log"), "one two");
+    let restore = |flag, time| command(&cluster, 0, &["restore-streams", series, "log", flag, time]);
+    let assert_refused = |time| {
+        let said = restore("--deleted-since", time).unwrap_err();
+        assert!(said.contains("from before a recovery or a restore"), "{said}");
+    };
+    assert_refused(&before_first);
+    assert_refused(&first);
+    let said = restore("--at", &first).unwrap();
+    assert!(said.contains("later points may have more"), "{said}");
+    restore("--at", &second).unwrap();
+    assert_holds(&url, "one two");
+
+    restore("--deleted-since", &after_restore).unwrap();
+    command(&cluster, 0, &["recover", "--yes"]).unwrap();
+    assert_refused(&after_restore);
 }

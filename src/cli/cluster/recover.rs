@@ -84,7 +84,7 @@ struct Replica {
 #[derive(Debug, Deserialize)]
 pub(super) struct Recovery {
     count: u64,
-    at: u64,
+    pub(super) at: u64,
     is_finished: bool,
     waiting_groups: Vec<u64>,
     dropped_groups: Vec<DroppedGroup>,

@@ -71,7 +71,7 @@ fn routes() -> Vec<&'static str> {
         .0
         .lines();
     let variants = variants.filter(|line| line.ends_with(',') && !line.contains("///"));
-    assert_eq!(variants.count(), 14, "add the path of a new route here");
+    assert_eq!(variants.count(), 16, "add the path of a new route here");
     vec![
         "/v1/stream",
         "/v1/stream/",
@@ -79,6 +79,7 @@ fn routes() -> Vec<&'static str> {
         "/v1/streams",
         "/v1/usage",
         "/v1/bulk",
+        "/v1/import/{*name}",
         "/v1/stream/__ds",
         "/v1/stream/__ds/",
         "/v1/stream/__ds/{*rest}",
@@ -117,6 +118,8 @@ fn needed(route: &str, method: &str, headers: &[(&str, &str)]) -> &'static [Righ
         ("/v1/stream/{*name}" | "/v1/streams" | "/v1/usage", "PATCH" | "PUT" | "POST" | "DELETE") => &[],
         // None of these requests has items: `bulk` has those.
         ("/v1/bulk", _) => &[],
+        // An import needs two rights. The command line's `import` tests send whole requests with each one alone.
+        ("/v1/import/{*name}", _) => &[],
         // Without subscriptions: `logins_of_subscriptions` has the others.
         ("/v1/subscriptions", _) => &[],
         ("/v1/stream" | "/v1/stream/" | "/v1/stream/__ds" | "/v1/stream/__ds/" | "/v1/stream/__ds/{*rest}", _) => &[],

@@ -14,7 +14,6 @@ use super::args::{RestoreStreamsArgs, Time};
 use super::decide::is_deleted_since;
 use super::jobs;
 use super::mark::{is_mark, mark_name};
-use super::rollback::Rollbacks;
 use super::target::{Found, Target, affects_all, created_at};
 use crate::client::{ClientError, print_stderr};
 use crate::format::count;
@@ -23,6 +22,9 @@ use crate::progress::Progress;
 /// The look at later points ends at either limit, as it must not cost more than the restore.
 const MAX_LATER_POINTS: usize = 60;
 const MAX_LATER_BYTES: u64 = 4 << 20;
+
+const OTHER_HISTORY: &str = "nothing was changed: the backups of that time are from before a recovery or a restore, or of another \
+     cluster, so a stream's last point may not be its longest. Choose a point with --at instead";
 
 pub(super) struct Choice {
     /// The point, or the first of those that were read.
@@ -38,10 +40,8 @@ pub(super) struct Choice {
     pub(super) known: BTreeSet<String>,
     /// Why points are missing from the choice.
     pub(super) gaps: Vec<String>,
-    /// See [`Rollbacks::found`].
-    pub(super) rolled_back: BTreeMap<usize, BTreeSet<StreamName>>,
     /// The streams that were not deleted, but that an earlier release has left unfinished.
-    pub(super) marked: Vec<StreamName>,
+    pub(super) marked: BTreeSet<StreamName>,
     /// The points after `--at`, or why they are unknown.
     later: Option<Result<Timeline, ClientError>>,
 }
@@ -51,8 +51,10 @@ pub(super) struct Choice {
 pub(super) struct Later {
     /// The deleted streams of which they have more.
     pub(super) streams: BTreeSet<StreamName>,
-    /// Whether some of them were not read, or are from before a restore or a recovery.
+    /// Whether some of them were not read.
     pub(super) is_partial: bool,
+    /// Whether `--deleted-since` would refuse them. None is read then.
+    pub(super) is_other_history: bool,
 }
 
 pub(super) fn timestamp(time: SystemTime) -> Timestamp {
@@ -97,8 +99,7 @@ impl Choice {
             streams,
             marks,
             gaps: Vec::new(),
-            rolled_back: BTreeMap::new(),
-            marked: Vec::new(),
+            marked: BTreeSet::new(),
             later: None,
         })
     }
@@ -151,7 +152,15 @@ impl Choice {
         for warning in &timeline.warnings {
             print_stderr(format_args!("weir: {warning}"));
         }
-        if first.completed_at.is_some_and(|time| time > since) {
+        let begins_late = first.completed_at.is_some_and(|time| time > since);
+        // The warnings name the backups of other clusters, which may be from the time before.
+        if !target.continues(&first) || (begins_late && !timeline.warnings.is_empty()) {
+            return Err(ClientError::Incomplete {
+                summary: OTHER_HISTORY.to_owned(),
+                exit: Exit::Conflict,
+            });
+        }
+        if begins_late {
             print_stderr(format_args!(
                 "weir: the first point is from {}; streams that were deleted before it cannot come back",
                 first.manifest.begun_at
@@ -159,16 +168,13 @@ impl Choice {
         }
         let mut gaps = Vec::from_iter(timeline.gaps.iter().map(ToString::to_string));
         gaps.extend(timeline.unreadable);
-        let mut rollbacks = Rollbacks::default();
-        let times = add_all(scan, &timeline.backups, &mut gaps, &mut rollbacks)?;
-        rollbacks.compare_scan(scan)?;
+        let times = add_all(scan, &timeline.backups, &mut gaps)?;
         let mut choice = Self::new(scan, first, flag, times)?;
-        let streams = deleted(target, &choice.streams, since, &mut rollbacks, |_| true).await?;
+        let streams = deleted(target, &choice.streams, since, |_| true).await?;
         let is_left =
             |name: &&StreamName| target.mark_of(name).is_some() && !streams.iter().any(|seen| name_of(seen) == *name);
         choice.marked = choice.streams.iter().map(name_of).filter(is_left).cloned().collect();
         choice.streams = streams;
-        choice.rolled_back = rollbacks.found;
         choice.gaps = gaps;
         Ok(choice)
     }
@@ -192,11 +198,14 @@ impl Choice {
             return Ok(later);
         };
         let points = timeline.backups.get(1..).unwrap_or_default();
+        if !target.continues(&self.backup) && !points.is_empty() {
+            later.is_partial = true;
+            later.is_other_history = true;
+            return Ok(later);
+        }
         let max_bytes = scan.read_bytes() + MAX_LATER_BYTES;
         let mut read = 0;
-        let mut rollbacks = Rollbacks::default();
         for point in points.iter().take(MAX_LATER_POINTS) {
-            rollbacks.before(point, scan)?;
             if scan.read_bytes() < max_bytes && scan.add(&point.folder).is_ok() {
                 read += 1;
             }
@@ -215,9 +224,7 @@ impl Choice {
             Some(chosen) => *chosen != state(seen) && !seen.backed_up.stream.readable().is_empty(),
             None => !is_mark(name_of(seen).as_str()),
         };
-        rollbacks.compare_scan(scan)?;
-        let deleted = deleted(target, &scan.streams()?, self.times[0], &mut rollbacks, has_more).await?;
-        later.is_partial |= rollbacks.found.keys().any(|backup| *backup > 0);
+        let deleted = deleted(target, &scan.streams()?, self.times[0], has_more).await?;
         later.streams = deleted.iter().map(name_of).cloned().collect();
         Ok(later)
     }
@@ -228,13 +235,11 @@ fn add_all(
     scan: &mut Scan<'_>,
     backups: &[Restorable],
     gaps: &mut Vec<String>,
-    rollbacks: &mut Rollbacks,
 ) -> Result<Vec<SystemTime>, ClientError> {
     let mut progress = Progress::new();
     let mut times = Vec::new();
     for (number, backup) in (1..).zip(backups) {
         progress.show(format!("reading point {number} of {}", backups.len()));
-        rollbacks.before(backup, scan)?;
         let time = match backup.completed_at {
             Some(time) if backup.is_point => Ok(time),
             _ => backup.read().map(|backup| time_of(&backup)),
@@ -260,18 +265,13 @@ async fn deleted(
     target: &Target<'_>,
     streams: &[LastSeen],
     since: SystemTime,
-    rollbacks: &mut Rollbacks,
     is_wanted: impl Fn(&LastSeen) -> bool,
 ) -> Result<Vec<LastSeen>, ClientError> {
     let deleted = RefCell::new(BTreeSet::new());
-    let rollbacks = RefCell::new(rollbacks);
     let look = async |index: usize| {
         let seen = &streams[index];
         let current = match target.find(name_of(seen)).await {
-            Ok(Found::Stream(head)) => {
-                rollbacks.borrow_mut().compare_head(name_of(seen), &head)?;
-                created_at(&head)
-            }
+            Ok(Found::Stream(head)) => created_at(&head),
             Err(error) if affects_all(&error) => return Err(error),
             // The stream's transfer reports an error.
             Ok(Found::Nothing | Found::Held) | Err(_) => None,

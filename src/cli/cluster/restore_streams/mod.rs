@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `args` | the arguments, and the commands that are advised in their place |
 //! | `choose` | the streams of one point, or those that were deleted since a time |
-//! | `rollback` | the streams that a restore or a recovery may have set back |
 //! | `target` | the cluster that gets them |
 //! | `decide` | what happens to a stream, as pure functions |
 //! | `transfer` | finds the facts about one stream, and carries out the decision |
@@ -23,7 +22,6 @@ mod decide;
 mod jobs;
 mod mark;
 mod report;
-mod rollback;
 mod target;
 mod transfer;
 mod write;

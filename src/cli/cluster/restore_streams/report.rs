@@ -107,11 +107,6 @@ impl Report<'_> {
         if self.args.deleted_since.is_some() {
             value["not_deleted"] = json!(self.not_deleted());
             value["gaps"] = json!(self.choice.gaps);
-            let describe = |(backup, names): (&usize, &BTreeSet<StreamName>)| {
-                let streams = Vec::from_iter(names.iter().map(StreamName::as_str));
-                json!({ "at": show(self.choice.times[*backup]), "streams": streams })
-            };
-            value["rolled_back"] = self.choice.rolled_back.iter().map(describe).collect();
             value["last_point"] = json!(self.choice.times.last().copied().map(show));
         } else {
             let streams = Vec::from_iter(self.later.streams.iter().map(StreamName::as_str));
@@ -247,7 +242,6 @@ impl Report<'_> {
             );
         }
         lines.extend(bounded(self.unfinished().map(|name| format!("{name} was unfinished"))));
-        lines.extend(bounded(self.rollbacks()));
         let undo = self
             .args
             .command_with(&format!("--deleted-since {}", show(self.choice.times[0])));
@@ -257,27 +251,16 @@ impl Report<'_> {
             lines.push(format!(
                 "later points have more of {at_least}{streams}, such as {example}. To get it, run: {undo}"
             ));
+        } else if self.later.is_other_history {
+            lines.push("later points may have more. To get it, repeat the command with a later time".to_owned());
         } else if self.later.is_partial {
             lines.push(format!(
-                "not every later point was compared, and they may have more. To get it, run: {undo}"
+                "not every later point was read, and they may have more. To get it, run: {undo}"
             ));
         }
         for line in lines {
             print_stderr(format_args!("weir: {line}"));
         }
-    }
-
-    /// The latest comes first, so that no stream stays short while the next command runs.
-    fn rollbacks(&self) -> impl Iterator<Item = String> {
-        self.choice.rolled_back.iter().rev().filter_map(|(backup, names)| {
-            let flag = format!("--at {}", show(self.choice.times[*backup]));
-            Some(format!(
-                "a restore or a recovery may have set back {}, such as {}. To compare them and add what they lack, run: {}",
-                count(names.len() as u64, "stream"),
-                names.first()?,
-                self.args.command_with(&flag)
-            ))
-        })
     }
 
     fn failure(&self) -> Option<(String, Exit)> {
@@ -302,11 +285,6 @@ impl Report<'_> {
         if !self.choice.gaps.is_empty() {
             let summary =
                 "points are lost or unreadable, so streams that were deleted just after them may be short or missing";
-            return Some((summary.to_owned(), Exit::Failed));
-        }
-        if !self.choice.rolled_back.is_empty() {
-            let summary =
-                "the cluster was restored or recovered since that time, so the points before that may have more";
             return Some((summary.to_owned(), Exit::Failed));
         }
         if !self.not_found.is_empty() {

@@ -2,10 +2,11 @@
 
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::Value;
+use weir_cluster::LatestBackup;
 use weir_cluster::points::Stream;
 use weir_protocol::{Feature, Incarnation, StreamName, Timestamp};
 use weir_server::config;
@@ -46,6 +47,7 @@ pub(super) struct Target<'a> {
     pub(super) is_stopping: Cell<bool>,
     /// The streams of which its cold tier has lost data. `None` if it cannot tell.
     lost_streams: Option<BTreeSet<String>>,
+    recovered_at: Option<SystemTime>,
     marks: Vec<StreamName>,
     /// All deleted sources share one wait, as they are released at the same time.
     waiting_since: OnceCell<Instant>,
@@ -69,12 +71,22 @@ impl<'a> Target<'a> {
             max_body_bytes: max_body_bytes.unwrap_or(usize::MAX),
             is_stopping: Cell::new(false),
             lost_streams,
+            recovered_at: status
+                .recovery
+                .map(|recovery| UNIX_EPOCH + Duration::from_secs(recovery.at)),
             // The list needs a permission and all groups. A stream is completed without its mark too, which then expires.
             marks: stream_names(client, mark::PREFIX, Duration::ZERO)
                 .await
                 .unwrap_or_default(),
             waiting_since: OnceCell::new(),
         })
+    }
+
+    /// Whether the cluster has gone on from this backup without a restore or a recovery. Only then does a stream's last point
+    /// have all that its earlier ones have.
+    pub(super) fn continues(&self, backup: &LatestBackup) -> bool {
+        let begun_at = humantime::parse_rfc3339(&backup.manifest.begun_at).ok();
+        backup.manifest.cluster == self.cluster && self.recovered_at < begun_at
     }
 
     pub(super) async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {
