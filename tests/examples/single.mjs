@@ -14,9 +14,9 @@ const hello = [{ text: "Hello" }, { text: "world" }]
 let page
 
 const checked = []
-function snippets(page, language) {
+function snippets(page, language, base) {
   checked.push(`${page} ${language}`)
-  return blocks(page, language)
+  return blocks(page, language, base)
 }
 
 const runModule = (CODE) => run(`node --input-type=module -e "$CODE"`, { CODE, WEIR_TOKEN: "unused" })
@@ -146,7 +146,7 @@ test("the other snippets are quoted from the chats, and no snippet is left unche
   const squeeze = (code) => code.replace(/\s+/g, " ")
   const files = globSync(["{chat,smallest,nextjs,fastapi}/**/*.{ts,tsx,py}", "relay-routes.ts"], { cwd: home })
   const sources = files.map((name) => squeeze(readFileSync(join(home, name), "utf8")))
-  const typeScript = ["application.md", "nextjs.md", "../../README.md"].flatMap((page) => snippets(page, "ts"))
+  const typeScript = ["application.md", "nextjs.md", "../../README.md"].flatMap((page) => snippets(page, "ts", 4437))
   for (const snippet of [...typeScript, ...snippets("fastapi.md", "python")]) {
     assert.ok(sources.some((source) => source.includes(squeeze(snippet))), snippet)
   }

@@ -152,7 +152,8 @@ fn unsettled(status: &Status) -> Option<String> {
             Some(format!("node {} leads and should not: {trouble}", numbers(unfit)))
         }
         ([], []) if status.missing_nodes > 0 => Some(format!(
-            "{} of the nodes that form the cluster have not joined",
+            "{} of the nodes that form the cluster have not joined. If one runs on an old data directory, stop it, as it \
+             serves another cluster",
             status.missing_nodes
         )),
         ([], []) if status.meta_leader.is_none() => Some("the meta group has no leader".to_owned()),
