@@ -1,6 +1,6 @@
 //! Replication: the trait [`weir_protocol::Streams`] on top of Raft groups.
 //!
-//! A module imports only from lower layers, which `tests/checks` verifies with this table. `src/README.md` draws the layers, and
+//! A module imports only from lower layers, which `tests/source_rules` verifies with this table. `src/README.md` draws the layers, and
 //! follows an append and a read through them.
 //!
 //! | layer | module | contents |

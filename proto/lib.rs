@@ -7,7 +7,7 @@
 //! | `peer.proto` | Frames between two nodes |
 //! | `control.proto` | Nodes, group membership, the meta group |
 //! | `meta.proto` | The meta group's commands and state |
-//! | `generated/` | Their Rust code. After a change, `cargo test -p weir-checks generated` rewrites it |
+//! | `generated/` | Their Rust code. After a change, `cargo test -p weir-source-rules generated` rewrites it |
 //!
 //! Compatibility: fields are only ever added, and a field number is never reused.
 

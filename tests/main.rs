@@ -4,18 +4,18 @@
 //! |---|---|
 //! | `harness` | Starts, kills and restarts servers; runs nginx, Node and Python; raw sockets |
 //! | `conformance` | The official test suite: on each storage backend, each node of a cluster, and a proxy over the nodes |
-//! | `clients` | The official clients, unmodified, across restarts of the server, and a real browser |
-//! | `packages` | Weir's own client packages: installed, and run behind a proxy that breaks requests and responses |
+//! | `official_clients` | The official clients, unmodified, across restarts of the server, and a real browser |
+//! | `client_packages` | Weir's own client packages: installed, and run behind a proxy that breaks requests and responses |
 //! | `console` | The web console in Chromium, against three nodes |
 //! | `examples` | The manual's examples and snippets, started by the manual's own commands |
 //! | `bad_requests` | Malformed requests: the exact response to each, and that none changes the store |
 //! | `deploy` | The Kubernetes manifests and the Dockerfile, checked against each other and against the program |
-//! | `package` | The archive and the Debian package: built, unpacked and run |
+//! | `server_packages` | The archive and the Debian package: built, unpacked and run |
 //! | `cluster` | Three nodes that are killed, paused, damaged and filled up under load |
 //! | `proxies` | The manual's configurations of nginx and `HAProxy`, under load and with a frozen node |
-//! | `machine` | Memory and threads of a node that sees 96 cores and transparent huge pages |
+//! | `large_machine` | Memory and threads of a node that sees 96 cores and transparent huge pages |
 //! | `crash` | SIGKILL at random moments under load: no acknowledged write is lost, duplicated or reordered |
-//! | `memory` | A node of 256 MiB among greedy tenants: it stays within its memory, and a quiet tenant gets no error |
+//! | `low_memory` | A node of 256 MiB among greedy tenants: it stays within its memory, and a quiet tenant gets no error |
 //! | `upgrade` | Data and interfaces of a released version: both must keep working |
 //!
 //! `bench`, `checks`, `fuzz` and `runner` are separate programs and packages.
@@ -25,7 +25,7 @@
 #[cfg(test)]
 mod bad_requests;
 #[cfg(test)]
-mod clients;
+mod client_packages;
 #[cfg(test)]
 mod cluster;
 #[cfg(test)]
@@ -41,14 +41,14 @@ mod examples;
 #[cfg(test)]
 mod harness;
 #[cfg(test)]
-mod machine;
+mod large_machine;
 #[cfg(test)]
-mod memory;
+mod low_memory;
 #[cfg(test)]
-mod package;
-#[cfg(test)]
-mod packages;
+mod official_clients;
 #[cfg(test)]
 mod proxies;
+#[cfg(test)]
+mod server_packages;
 #[cfg(test)]
 mod upgrade;

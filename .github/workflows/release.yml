@@ -31,7 +31,7 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 24
-      - run: python3 -B tests/package/developer.py dist
+      - run: python3 -B tests/server_packages/developer.py dist
       - run: lintian --fail-on error dist/*.deb
       - run: apt-get install -y --no-install-recommends ./dist/*.deb && weir config --config /etc/weir/weir.toml
       - uses: actions/upload-artifact@v4
@@ -53,7 +53,7 @@ jobs:
         with:
           node-version: 24
       - run: deploy/package/build --out dist
-      - run: python3 -B tests/package/developer.py dist
+      - run: python3 -B tests/server_packages/developer.py dist
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}

@@ -7,7 +7,7 @@
 //! | `undelete` | Deletes streams and brings them back, with kills |
 //! | `programs` | Finds the programs to test |
 //!
-//! The tests need the machine for themselves. Neither Cargo nor `tests/run` runs another test program of equal priority
+//! The tests need the machine for themselves. Neither Cargo nor `tests/all` runs another test program of equal priority
 //! beside this one, and a lock lets its tests take turns.
 
 #[cfg(test)]

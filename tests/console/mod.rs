@@ -15,7 +15,7 @@ fn node_test(script: &str) {
         .args(["--weir", env!("CARGO_BIN_EXE_weir")])
         .args(["--ports", &ports.join(",")])
         .arg("--playwright")
-        .arg(packages::npm("clients"))
+        .arg(packages::npm("official_clients"))
         .arg("--chromium")
         .arg(packages::chromium()));
 }

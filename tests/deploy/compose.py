@@ -67,7 +67,7 @@ def exercise(nodes, start, grace):
 
 
 def run_compose(sandbox, root):
-    program = shutil.which("docker-compose") or sys.exit("deploy: FAILED: no docker-compose; tests/run fetches it")
+    program = shutil.which("docker-compose") or sys.exit("deploy: FAILED: no docker-compose; tests/all fetches it")
     services = json.loads(run(program, "-f", root / "deploy/compose.yaml", "config", "--format", "json"))["services"]
     # Two services that build the same tag race with each other.
     (build,) = (service["build"] for service in services.values() if "build" in service)

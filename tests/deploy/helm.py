@@ -28,7 +28,7 @@ class Refused(Exception):
 
 def run(arguments, values):
     """Passes the values as a file, in which helm reads numbers as floats, unlike those of --set."""
-    program = shutil.which("helm") or sys.exit("deploy: FAILED: helm is not on PATH; tests/run fetches it")
+    program = shutil.which("helm") or sys.exit("deploy: FAILED: helm is not on PATH; tests/all fetches it")
     command = [program, *arguments, "--kubeconfig", os.devnull, "--values", "-"]
     done = subprocess.run(command, input=json.dumps(values), check=False, capture_output=True, text=True, timeout=600)
     if done.returncode:

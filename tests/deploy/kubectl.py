@@ -9,7 +9,7 @@ import yaml
 
 def render(directory):
     """The text of an overlay. Warnings are errors."""
-    program = shutil.which("kubectl") or sys.exit("deploy: FAILED: kubectl is not on PATH; tests/run fetches it")
+    program = shutil.which("kubectl") or sys.exit("deploy: FAILED: kubectl is not on PATH; tests/all fetches it")
     done = subprocess.run([program, "kustomize", directory], check=False, capture_output=True, text=True, timeout=120)
     if done.returncode or done.stderr:
         raise ValueError(f"kubectl kustomize {directory} ended with {done.returncode}: {done.stderr.strip()}")

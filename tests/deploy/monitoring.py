@@ -149,7 +149,7 @@ def unit_test(case: Case, spec: Object, target: dict[str, str]) -> Object:
 
 
 def promtool(title: str, spec: Object, tests: list[Object]) -> Iterator[str]:
-    program = shutil.which("promtool") or sys.exit("deploy: FAILED: promtool is not on PATH; tests/run fetches it")
+    program = shutil.which("promtool") or sys.exit("deploy: FAILED: promtool is not on PATH; tests/all fetches it")
     with tempfile.TemporaryDirectory() as directory:
         # JSON is YAML too.
         Path(directory, "rules.yaml").write_text(json.dumps(spec))

@@ -29,7 +29,7 @@ fn node_test_with(script: &str, options: &[String], sites: &[PathBuf]) {
         .arg("--packages")
         .arg(project.path())
         .arg("--clients")
-        .arg(packages::npm("clients"))
+        .arg(packages::npm("official_clients"))
         .arg("--python")
         .arg(python)
         .arg("--python-path")

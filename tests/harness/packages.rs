@@ -91,7 +91,7 @@ pub(crate) fn python_site(python: &Path, set: &str) -> PathBuf {
 
 /// Deno or Bun. Their makers publish an npm package for each platform under `scope`, with the program at `path`.
 pub(crate) fn npm_runtime(scope: &str, path: &str) -> PathBuf {
-    let platforms = fs::read_dir(npm("packages/runtimes").join("node_modules").join(scope)).unwrap();
+    let platforms = fs::read_dir(npm("client_packages/runtimes").join("node_modules").join(scope)).unwrap();
     let programs = platforms.map(|platform| platform.unwrap().path().join(path));
     // An older npm also installs the package for musl, whose name is longer.
     programs.min_by_key(|program| program.as_os_str().len()).unwrap()
@@ -195,6 +195,6 @@ pub(crate) fn chromium() -> PathBuf {
 fn require_success(what: &str, probe: &mut Command) {
     assert!(
         probe.output().unwrap().status.success(),
-        "missing prerequisite: {what}\ntests/run installs it"
+        "missing prerequisite: {what}\ntests/all installs it"
     );
 }

@@ -74,13 +74,13 @@ fn catch_ignored_signals() {
     thread::spawn(catch).join().unwrap();
 }
 
-/// Finds a program by any of its names or paths. `tests/run` lists a test that panics here as skipped.
+/// Finds a program by any of its names or paths. `tests/all` lists a test that panics here as skipped.
 pub(crate) fn require(names: &[&str]) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut candidates =
         std::env::split_paths(&path).flat_map(|directory| names.iter().map(move |name| directory.join(name)));
     let found = candidates.find(|candidate| candidate.is_file());
-    found.unwrap_or_else(|| panic!("missing prerequisite: {}\ntests/run installs it", names[0]))
+    found.unwrap_or_else(|| panic!("missing prerequisite: {}\ntests/all installs it", names[0]))
 }
 
 /// Waits until a condition is true.

@@ -46,7 +46,7 @@ def run_all(runner: Runner, tests: list[Job], at_once: int) -> None:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="tests/run", description=__doc__)
+    parser = argparse.ArgumentParser(prog="tests/all", description=__doc__)
     add = parser.add_argument
     add(
         "filters", nargs="*", metavar="FILTER", help="run only tests with this in their names, such as weir/cli or tier"

@@ -1,7 +1,7 @@
 """Runs the tests of some folders of Rust code, with an incremental build of only their crates.
 
 A folder's tests are its unit tests, and those of its crate's `tests` folder that have its name in theirs. At a crate's root,
-they are all tests of the crate. The end-to-end tests, the simulation and the fault tests are left to tests/run.
+they are all tests of the crate. The end-to-end tests, the simulation and the fault tests are left to tests/all.
 """
 
 import argparse
@@ -80,7 +80,7 @@ def main() -> int:
     options = parser.parse_args()
     for path in options.paths:
         if not path.exists() or folder_of(path.resolve()) is None:
-            parser.error(f"{path} is no file or folder of a crate; `tests/run FILTER` runs end-to-end tests")
+            parser.error(f"{path} is no file or folder of a crate; `tests/all FILTER` runs end-to-end tests")
     paths = [path.resolve() for path in options.paths] or changed_files()
     folders = {folder for folder in map(folder_of, paths) if folder}
     if not folders:

@@ -13,7 +13,7 @@ go_arch=${go_arch/aarch64/arm64}
 node_url=https://nodejs.org/dist/v@/node-v@-linux-${go_arch/amd64/x64}.tar.gz
 python_url=https://releases.astral.sh/github/python-build-standalone/releases/download/20261021
 python_url+=/cpython-@%2B20261021-$machine-unknown-linux-gnu-install_only_stripped.tar.gz
-# The versions that the client packages are tested on. tests/packages/runtimes pins Deno and Bun.
+# The versions that the client packages are tested on. tests/client_packages/runtimes pins Deno and Bun.
 client_runtimes=(
     "node-oldest node nodejs 20.19.6 $node_url"
     "node-newest node nodejs 26.10.0 $node_url"

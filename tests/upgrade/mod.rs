@@ -149,7 +149,7 @@ fn version_7_points_are_restored_intact() {
 
 #[test]
 fn released_replies_are_read_unchanged() {
-    let project = packages::npm_with_client("packages");
+    let project = packages::npm_with_client("client_packages");
     check("replies.py", &["--project", project.path().to_str().unwrap()]);
 }
 

@@ -1,5 +1,5 @@
-//! Fuzz target for `weir_checks::file_recovery`.
+//! Fuzz target for `weir_properties::file_recovery`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_checks::file_recovery(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_properties::file_recovery(data));

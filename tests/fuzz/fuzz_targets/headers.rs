@@ -1,5 +1,5 @@
-//! Fuzz target for `weir_checks::headers`.
+//! Fuzz target for `weir_properties::headers`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_checks::headers(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_properties::headers(data));

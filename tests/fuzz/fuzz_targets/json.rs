@@ -1,5 +1,5 @@
-//! Fuzz target for `weir_checks::json`.
+//! Fuzz target for `weir_properties::json`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_checks::json(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_properties::json(data));

@@ -1,5 +1,5 @@
-//! Fuzz target for `weir_checks::names`.
+//! Fuzz target for `weir_properties::names`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_checks::names(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_properties::names(data));

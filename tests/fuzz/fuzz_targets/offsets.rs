@@ -1,5 +1,5 @@
-//! Fuzz target for `weir_checks::offsets`.
+//! Fuzz target for `weir_properties::offsets`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_checks::offsets(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| weir_properties::offsets(data));

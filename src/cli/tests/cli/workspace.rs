@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 const COMMANDS: [(&str, &str); 2] = [
     ("cargo test --workspace", "all tests that need only Rust"),
-    ("tests/run", "all tests"),
+    ("tests/all", "all tests"),
 ];
 
 #[test]

@@ -87,14 +87,14 @@ fn npm_workers_process_every_wake() {
 
 #[test]
 fn pypi_client_works_across_restarts() {
-    let (directory, python) = packages::python("clients");
+    let (directory, python) = packages::python("official_clients");
     let mut command = command(python);
     command.arg("-u").arg("client.py");
     run(command, &directory, "client.py", &PYPI_STEPS);
 }
 
 fn run_npm(script: &str, steps: &[&str]) {
-    let directory = packages::npm("clients");
+    let directory = packages::npm("official_clients");
     let mut command = command("node");
     command.arg(script);
     run(command, &directory, script, steps);

@@ -21,8 +21,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn leader_kills_are_invisible_to_clients() {
-    let npm = packages::npm("clients");
-    let (pypi, python) = packages::python("clients");
+    let npm = packages::npm("official_clients");
+    let (pypi, python) = packages::python("official_clients");
     // With a single group, one node leads all streams.
     let mut cluster = Cluster::start(&["--groups", "1", "--long-poll-timeout", "2s"]);
     let proxy = Nginx::start(&cluster.urls());

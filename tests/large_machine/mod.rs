@@ -17,7 +17,7 @@ fn busy_node_bounds_its_threads() {
 fn check(case: &str) {
     require(&["cc"]);
     let scratch = scratch();
-    let script = tests_dir().join("machine/main.py");
+    let script = tests_dir().join("large_machine/main.py");
     run(command("python3")
         .arg("-B")
         .arg(script)

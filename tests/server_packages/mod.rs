@@ -10,7 +10,7 @@ fn packages_are_complete_and_serve_streams() {
     // It keeps the caller's environment, as Cargo may need a proxy.
     let skipped = run(Command::new(packages::require_python())
         .arg("-B")
-        .arg(tests_dir().join("package/main.py"))
+        .arg(tests_dir().join("server_packages/main.py"))
         .arg(env!("CARGO_BIN_EXE_weir")));
     skipped.lines().for_each(announce);
 }

@@ -1,4 +1,4 @@
-//! Writes the seeds of every target to a directory, one file each: `cargo run -p weir-checks --example seeds -- DIR`.
+//! Writes the seeds of every target to a directory, one file each: `cargo run -p weir-properties --example seeds -- DIR`.
 
 use std::path::PathBuf;
 use std::{env, fs, io};
@@ -10,7 +10,7 @@ fn main() -> io::Result<()> {
             "say which directory to write to",
         ));
     };
-    for target in weir_checks::TARGETS {
+    for target in weir_properties::TARGETS {
         let dir = root.join(target.name);
         fs::create_dir_all(&dir)?;
         for (number, seed) in (target.seeds)().iter().enumerate() {

@@ -27,7 +27,7 @@ fn clients_and_browser_log_in() {
     let all = token(&weir, OPERATOR, &["create", "app", "--allow", "all:app"]);
     let link = token(&weir, &all, &["link", &weir.stream_url("app/events"), "--for", "1m"]);
 
-    let directory = packages::npm("clients");
+    let directory = packages::npm("official_clients");
     let mut node = command("node");
     node.arg("logins.mjs").args([&weir.url(), &all, &link]).arg(chromium());
     let steps = [
@@ -39,7 +39,7 @@ fn clients_and_browser_log_in() {
     let client = Program::start("logins.mjs", node.current_dir(&directory));
     converse(client, &mut weir, &steps);
 
-    let (directory, python) = packages::python("clients");
+    let (directory, python) = packages::python("official_clients");
     let mut command = command(python);
     command.args(["-u", "logins.py", &weir.url(), &all]);
     let client = Program::start("logins.py", command.current_dir(&directory));

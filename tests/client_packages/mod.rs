@@ -81,7 +81,10 @@ impl Fixture {
 /// A directory with the npm packages of `set`, the TypeScript package and its tests.
 fn typescript_project(set: &str) -> TempDir {
     let project = packages::npm_with_client(set);
-    for entry in fs::read_dir(tests_dir().join("packages")).unwrap().map(Result::unwrap) {
+    for entry in fs::read_dir(tests_dir().join("client_packages"))
+        .unwrap()
+        .map(Result::unwrap)
+    {
         let is_script = entry.path().extension().is_some_and(|extension| extension == "mjs");
         if is_script || entry.file_name() == "replies.json" {
             fs::copy(entry.path(), project.path().join(entry.file_name())).unwrap();
@@ -127,18 +130,18 @@ fn use_oldest_sdk(project: &Path) {
 
 #[test]
 fn typescript_client_works_on_oldest_node_with_ai_sdk_6() {
-    test_typescript("packages/ai6", &require(&["node-oldest"]), &[]);
+    test_typescript("client_packages/ai6", &require(&["node-oldest"]), &[]);
 }
 
 #[test]
 fn typescript_client_works_on_newest_node_with_ai_sdk_7() {
-    test_typescript("packages", &require(&["node-newest"]), &[]);
+    test_typescript("client_packages", &require(&["node-newest"]), &[]);
 }
 
 #[test]
 fn typescript_client_works_in_deno() {
     test_typescript(
-        "packages",
+        "client_packages",
         &packages::npm_runtime("@deno", "deno"),
         &["run", "--allow-all"],
     );
@@ -146,12 +149,12 @@ fn typescript_client_works_in_deno() {
 
 #[test]
 fn typescript_client_works_in_bun() {
-    test_typescript("packages", &packages::npm_runtime("@oven", "bin/bun"), &["run"]);
+    test_typescript("client_packages", &packages::npm_runtime("@oven", "bin/bun"), &["run"]);
 }
 
 #[test]
 fn typescript_writers_store_each_message_once_through_kills_and_split() {
-    let project = typescript_project("packages");
+    let project = typescript_project("client_packages");
     let mut fixture = Fixture::start();
     let mut script = command("node");
     script
@@ -181,9 +184,9 @@ fn store_more(mut writers: Program) -> Program {
 }
 
 fn test_python(interpreter: &str) {
-    let (_, python) = packages::python_on(interpreter, "packages");
+    let (_, python) = packages::python_on(interpreter, "client_packages");
     let site = packages::python_client(&python);
-    let here = tests_dir().join("packages");
+    let here = tests_dir().join("client_packages");
     let fixture = Fixture::start();
     let variables = fixture.variables();
     let mut proxy = Program::start(

@@ -1,14 +1,9 @@
 //! Runs every check on its seeds, on modified seeds, and on random bytes, within a limit. `tests/fuzz` has no limit.
-//! `layers` checks the structure of the cluster's code, `style` the product's statements, and `generated` the protobuf code.
-
-mod generated;
-mod layers;
-mod style;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
-use weir_checks::{TARGETS, Target};
+use weir_properties::{TARGETS, Target};
 
 /// One modification of an input.
 #[derive(Debug, Clone)]

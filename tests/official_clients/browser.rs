@@ -9,7 +9,7 @@ use crate::harness::{Storage, Weir, packages};
 
 #[test]
 fn browser_reads_current_data_despite_caches() {
-    let directory = packages::npm("clients");
+    let directory = packages::npm("official_clients");
     let flags = ["--sse-max-duration", "1s", "--max-read-bytes", "100"];
     let mut weir = Weir::start_with(Storage::Redb, &flags, None);
     let proxy = Nginx::caching(&weir.url());
@@ -31,7 +31,7 @@ fn browser_reads_current_data_despite_caches() {
 
 #[test]
 fn ai_sdk_resumes_after_reload() {
-    let directory = packages::npm("clients");
+    let directory = packages::npm("official_clients");
     let mut weir = Weir::start(Storage::Redb);
     let steps = ["an answer is read while it is written", "it goes on after a reload"];
     let mut command = command("node");

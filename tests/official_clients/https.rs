@@ -22,13 +22,13 @@ fn official_clients_work_over_https() {
     let mut weir = start(&authority, &["--long-poll-timeout", "2s"]);
     let ca = authority.file("ca.crt");
     let mut node = command("node");
-    node.arg("client.mjs").current_dir(packages::npm("clients"));
+    node.arg("client.mjs").current_dir(packages::npm("official_clients"));
     converse(
         Program::start("client.mjs", node.env("NODE_EXTRA_CA_CERTS", &ca).arg(weir.url())),
         &mut weir,
         &super::NPM_STEPS,
     );
-    let (directory, python) = packages::python("clients");
+    let (directory, python) = packages::python("official_clients");
     let mut command = command(python);
     command.args(["-u", "client.py"]).current_dir(directory);
     converse(
@@ -42,7 +42,7 @@ fn official_clients_work_over_https() {
 fn browser_multiplexes_live_streams_on_one_connection() {
     let authority = Authority::new();
     let mut weir = start(&authority, &[]);
-    let directory = packages::npm("clients");
+    let directory = packages::npm("official_clients");
     let mut command = command("node");
     command.arg("many.mjs").arg(weir.url()).arg(chromium());
     let program = Program::start("many.mjs", command.current_dir(&directory));

@@ -8,7 +8,7 @@ use crate::harness::{Storage, Weir, packages, scratch};
 
 fn start(script: &str, arguments: &[String]) -> Program {
     let mut command = command("node");
-    command.current_dir(packages::npm("clients")).arg(script);
+    command.current_dir(packages::npm("official_clients")).arg(script);
     Program::start(script, command.args(arguments))
 }
 
