@@ -103,7 +103,7 @@ def defined(fields: Fields) -> dict[str, str]:
 def check_options(options: Mapping[str, object], kind: type) -> None:
     """Python itself accepts any keyword for `**options`."""
     if unknown := options.keys() - kind.__annotations__.keys():
-        raise TypeError(f"unknown option {min(unknown)!r}; there are {', '.join(kind.__annotations__)}")
+        raise TypeError(f"unknown option {min(unknown)!r}; the options are {', '.join(kind.__annotations__)}")
 
 
 class Connection:
@@ -258,7 +258,7 @@ def describe(node: str, call: Call) -> str:
 
 def refused(what: str, response: httpx.Response, is_write: bool, progress: Progress) -> WeirError:
     if not response.is_error:
-        return WeirError(f"{what} is redirected: give the nodes' final URLs", "redirected", response)
+        return WeirError(f"{what} is redirected: set nodes to URLs that do not redirect", "redirected", response)
     named, detail = parse_problem(response)
     progress.is_outcome_unknown |= is_write and leaves_outcome_unknown(response.status_code, named)
     type = named or type_of_status(response)

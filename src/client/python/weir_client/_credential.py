@@ -35,7 +35,7 @@ async def await_on(loop: asyncio.AbstractEventLoop, value: Awaitable[T]) -> T:
         task = asyncio.current_task()
         if task and task.cancelling():
             raise
-        raise RuntimeError("the function was cancelled") from cause
+        raise RuntimeError("the function that supplies the credentials was cancelled") from cause
 
 
 class Credential:

@@ -106,7 +106,7 @@ class Delivery:
         if not bulk.has_results(response):
             await response.aclose()
             request.is_outcome_unknown = True
-            raise WeirError(f"{describe(node, call)}: the response is not Weir's", response=response)
+            raise WeirError(f"{describe(node, call)}: the response did not come from Weir", response=response)
         self.routes[node].note_success()
         return response
 

@@ -48,7 +48,7 @@ class DirectTransport(httpx.AsyncBaseTransport):
                     happy_eyeballs_delay=NEXT_ADDRESS_SECONDS,
                 )
         except TimeoutError as cause:
-            raise httpx.ConnectTimeout("no connection in time") from cause
+            raise httpx.ConnectTimeout("the connection attempt timed out") from cause
         except OSError as cause:
             raise httpx.ConnectError(str(cause)) from cause
         return wire
@@ -120,7 +120,7 @@ class Wire(asyncio.Protocol, httpx.AsyncByteStream):
                 async with asyncio.timeout(self._timeout):
                     await self._received.wait()
         except TimeoutError as cause:
-            raise httpx.ReadTimeout("the node is silent") from cause
+            raise httpx.ReadTimeout("the node did not respond in time") from cause
         except h11.RemoteProtocolError as cause:
             _, has_ended = self._http.trailing_data
             raise httpx.RemoteProtocolError("the connection has ended early" if has_ended else str(cause)) from cause

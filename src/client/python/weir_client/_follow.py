@@ -81,7 +81,9 @@ async def follow(
                 raise
         # A call gives up one pause before its time is over.
         if time.monotonic() + max(pause, MAX_BACKOFF_SECONDS) >= deadline:
-            raise WeirError(str(cause or f"the live reads of {name} end without an event"), "unavailable") from cause
+            raise WeirError(
+                str(cause or f"the live reads of {name} keep ending before any event arrives"), "unavailable"
+            ) from cause
         failures = failures + 1 if time.monotonic() - began < MIN_CONNECTION_SECONDS else 0
         await asyncio.sleep(max(pause, backoff(failures)))
 
@@ -110,7 +112,7 @@ async def read_live(
     node = connection.nodes.current
     try:
         if not response.headers.get("content-type", "").startswith("text/event-stream"):
-            raise WeirError(f"the response for {name} is no event stream: is this URL Weir's?")
+            raise WeirError(f"the response for {name} is not an event stream: check that the URL points to Weir")
         check_snapshot(name, start.get("offset", "-1"), response.headers)
         content_type = response.headers.get("weir-content-type")
         # Nodes of an earlier release do not name it.

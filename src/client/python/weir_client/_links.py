@@ -17,7 +17,7 @@ def can_sign(token: str) -> bool:
 def sign_link(token: str, name: str, seconds: float) -> str:
     """The value of the parameter `link`."""
     if not 1 <= seconds < math.inf:
-        raise ValueError("a link must last for at least a second")
+        raise ValueError("a signed link must be valid for at least a second")
     found = NAMED_TOKEN.match(token)
     if not found:
         raise ValueError("only a token from `weir token create` can sign links")

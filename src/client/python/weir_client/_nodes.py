@@ -15,7 +15,7 @@ def base_url(text: str) -> str:
     """A node's URL may have a path, behind a proxy."""
     url = httpx.URL(text)
     if url.scheme not in ("http", "https") or not url.host or url.userinfo or url.query:
-        raise ValueError("a node's URL must look like http://127.0.0.1:4437, without a login or a query")
+        raise ValueError("a node's URL must look like http://127.0.0.1:4437, without credentials or a query")
     return str(url).rstrip("/").removesuffix("/v1/stream")
 
 

@@ -248,7 +248,7 @@ class Outbox:
 
     def _check_process(self) -> None:
         if self._process != os.getpid():
-            raise ValueError(f"the writer of {self.producer.name} is the parent process's")
+            raise ValueError(f"the writer of {self.producer.name} belongs to the parent process")
 
     def _set_end(self, end: Literal["close", "release"]) -> None:
         self._check_process()

@@ -100,12 +100,12 @@ class Runner:
 
     def check(self) -> None:
         if not self.is_running():
-            raise ValueError("the client is disconnected, or this writer or reader is the parent process's")
+            raise ValueError("the client is disconnected, or this writer or reader belongs to the parent process")
 
     def run(self, work: Callable[[], Awaitable[T]]) -> T:
         """Blocks the calling thread until the work is done. It holds no lock, as a signal handler may use the client."""
         if running_loop() is self.loop:
-            raise ValueError("an async function that the client calls cannot use the client")
+            raise ValueError("the client cannot be used inside an async callback that the client itself runs")
         done = self.threads.new_latch()
         tasks: list[asyncio.Task[T]] = []
 

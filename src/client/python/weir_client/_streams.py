@@ -95,13 +95,13 @@ def stream_path(name: str) -> str:
     segments = name.split("/")
     # httpx would resolve `..`, so that a name with a user's text in it could reach any stream.
     if {"", ".", ".."} & set(segments) or segments[0] == "__ds":
-        raise WeirError(f"{name!r} begins with __ds, or has an empty, . or .. segment", "invalid-name")
+        raise WeirError(f"{name!r} is invalid: it begins with __ds, or a segment is empty, '.' or '..'", "invalid-name")
     return f"/v1/stream/{quote(name)}"
 
 
 def tail_of(headers: Mapping[str, str]) -> str:
     if "stream-next-offset" not in headers:
-        raise WeirError("the response has no Stream-Next-Offset: is this URL Weir's?")
+        raise WeirError("the response has no Stream-Next-Offset: check that the URL points to Weir")
     return headers["stream-next-offset"]
 
 
@@ -176,7 +176,7 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
     response = await connection.call(Call("PUT", stream_path(name), headers=headers, body=body))
     if options.get("writer_timeout_seconds") is not None and "weir-writer-timeout" not in response.headers:
         raise WeirError(
-            f"{name} exists, but without its writer timeout: upgrade all nodes first", "unsupported-feature"
+            f"{name} exists, but its writer timeout was ignored: upgrade all nodes first", "unsupported-feature"
         )
     return response
 

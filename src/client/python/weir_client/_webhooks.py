@@ -52,12 +52,12 @@ class Webhooks:
 
     async def verify(self, body: bytes, headers: Mapping[str, str], subscription: str, root: str | None) -> Wake:
         if not isinstance(body, bytes | bytearray):
-            raise TypeError("the body must be the request's bytes, as the signature covers those")
+            raise TypeError("the body must be the request's raw bytes, because the signature is computed from them")
         header = next((value for name, value in headers.items() if name.lower() == "webhook-signature"), "")
         await self._check_signature(body, header)
         wake = json.loads(body)
         if wake["subscription_id"] != subscription or wake.get("root") != root:
-            raise refusal("is another subscription's", httpx.codes.FORBIDDEN)
+            raise refusal("belongs to another subscription", httpx.codes.FORBIDDEN)
         streams = [from_json(WakeStream, stream) for stream in wake["streams"]]
         return from_json(Wake, wake | {"streams": streams})
 
@@ -67,7 +67,7 @@ class Webhooks:
             raise refusal("has no signature")
         signed_at, key_id, signature = found.groups()
         if abs(time.time() - int(signed_at)) > MAX_SKEW_SECONDS:
-            raise refusal("is more than five minutes off")
+            raise refusal("has a timestamp more than five minutes off this machine's clock")
         keys = await self._current_keys()
         if key_id not in keys:
             raise refusal("is signed with an unknown key")
@@ -90,7 +90,7 @@ def is_signed(data: bytes, signature: bytes, key: bytes) -> bool:
         ed25519 = import_module("cryptography.hazmat.primitives.asymmetric.ed25519")
         exceptions = import_module("cryptography.exceptions")
     except ModuleNotFoundError as cause:
-        raise ModuleNotFoundError("verify_webhook needs a further package: pip install cryptography") from cause
+        raise ModuleNotFoundError("verify_webhook needs an additional package: pip install cryptography") from cause
     try:
         ed25519.Ed25519PublicKey.from_public_bytes(key).verify(signature, data)
     except exceptions.InvalidSignature:

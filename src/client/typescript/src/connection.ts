@@ -253,7 +253,7 @@ export class Connection {
   }
 
   #request(node: string, call: Call, secret: string | undefined): [string, RequestInit] {
-    if (!node.startsWith("http")) throw new TypeError(`the node "${node || "/"}" is only a path: outside a page, give its whole URL`)
+    if (!node.startsWith("http")) throw new TypeError(`the node "${node || "/"}" is only a path: outside a browser, give its whole URL`)
     let path = call.path
     if (/[?&]live=sse\b/.test(path) && !/[?&]heartbeat=/.test(path)) {
       path = withQuery(path, { heartbeat: Math.max(1, Math.floor(this.#timeoutMs / 2500)) })
@@ -263,7 +263,7 @@ export class Connection {
       path = withQuery(path, { link: URL.canParse(secret) ? (new URL(secret).searchParams.get("link") ?? undefined) : secret })
     } else if (secret) {
       // The message of `Headers` would quote the token.
-      if (!/^[\x20-\x7e]+$/.test(secret.trim())) throw new TypeError("the token has a character that no token has")
+      if (!/^[\x20-\x7e]+$/.test(secret.trim())) throw new TypeError("the token must consist of printable ASCII characters")
       headers.set("authorization", `Bearer ${secret.trim()}`)
     }
     // After a 301 or 302, `fetch` would turn a POST into a GET, whose success looks like the append's.

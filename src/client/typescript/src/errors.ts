@@ -108,7 +108,7 @@ function typeOfStatus({ status, headers }: ResponseHead): string {
 export function errorOf(response: ResponseHead, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {
   const { status, headers } = response
   // A browser hides the status of a redirect.
-  if (status < 400) return new WeirError("redirected", `${what} is redirected: give the nodes' final URLs`, { status, headers })
+  if (status < 400) return new WeirError("redirected", `${what} is redirected: set nodes to URLs that do not redirect`, { status, headers })
   const type = problem.type ?? typeOfStatus(response)
   const message = `${what}: ${status} ${type}${problem.detail ? `: ${problem.detail}` : ""}`
   return new WeirError(type, message, { status, headers, isOutcomeUnknown })

@@ -101,7 +101,7 @@ export async function* follow<T>(
     }
     // A call gives up one pause before its time is over.
     if (failingSince !== undefined && performance.now() + Math.max(pauseMs, MAX_BACKOFF_MS) >= failingSince + retryForMs) {
-      throw new WeirError("unavailable", cause?.message ?? `the live reads of ${name} end without an event`, { cause })
+      throw new WeirError("unavailable", cause?.message ?? `the live reads of ${name} keep ending before any event arrives`, { cause })
     }
     failures = performance.now() - began < MIN_CONNECTION_MS ? failures + 1 : 0
     await sleep(Math.max(pauseMs, backoffMs(failures)), signal)
@@ -122,7 +122,7 @@ async function* readLive<T>(
   const reader = response.body?.getReader()
   try {
     if (!reader || !response.headers.get("content-type")?.startsWith("text/event-stream")) {
-      throw new WeirError("unknown", `the response for ${name} is no event stream: is this URL Weir's?`)
+      throw new WeirError("unknown", `the response for ${name} is not an event stream: check that the URL points to Weir`)
     }
     checkSnapshot(name, offset, response.headers)
     // Nodes of an earlier release do not name the type.

@@ -2,7 +2,7 @@
 
 /** The value of the parameter `link`, or nothing if this is no token from `weir token create`. */
 export async function signLink(token: string, name: string, seconds: number): Promise<string | undefined> {
-  if (!(seconds >= 1 && Number.isFinite(seconds))) throw new RangeError("a link must last for at least a second")
+  if (!(seconds >= 1 && Number.isFinite(seconds))) throw new RangeError("a signed link must be valid for at least a second")
   const tokenName = token.trim().match(/^weir_([^_]+)_/)?.[1]
   if (tokenName === undefined) return undefined
   const bytes = (text: string) => new TextEncoder().encode(text)

@@ -5,7 +5,7 @@ export function streamPath(name: string, query: Query = {}): string {
   const segments = name.split("/")
   // `fetch` would resolve `..`, so that a name with a user's text in it could reach any stream.
   if (segments.some((segment) => ["", ".", ".."].includes(segment)) || segments[0] === "__ds") {
-    throw new WeirError("invalid-name", `${JSON.stringify(name)} begins with __ds, or has an empty, . or .. segment`)
+    throw new WeirError("invalid-name", `${JSON.stringify(name)} is invalid: it begins with __ds, or a segment is empty, '.' or '..'`)
   }
   return withQuery(`/v1/stream/${segments.map(encodeURIComponent).join("/")}`, query)
 }

@@ -97,7 +97,7 @@ export class Nodes {
     if (target.startsWith("/")) return target
     const { href, origin } = new URL(target)
     const node = this.#urls.find((node) => href.startsWith(`${node}/`))
-    if (node === undefined) throw new TypeError(`this URL of ${origin} is on none of the nodes`)
+    if (node === undefined) throw new TypeError(`the URL at ${origin} belongs to none of the nodes of this client`)
     return href.slice(node.length)
   }
 }
@@ -109,7 +109,7 @@ function baseUrl(text: string): string {
   if (page === undefined && /^\.{0,2}\//.test(text)) return text.replace(SUFFIX, "")
   const url = URL.canParse(text, page) ? new URL(text, page) : undefined
   if (!url || !["http:", "https:"].includes(url.protocol) || url.username || url.search) {
-    throw new TypeError("a node's URL must look like http://127.0.0.1:4437, without a login or a query")
+    throw new TypeError("a node's URL must look like http://127.0.0.1:4437, without credentials or a query")
   }
   return url.origin + url.pathname.replace(SUFFIX, "")
 }

@@ -60,7 +60,9 @@ export const UNCACHED: RequestInit = { cache: "no-store" }
 
 export function positionOf(headers: Headers): Position {
   const offset = headers.get("stream-next-offset")
-  if (offset === null) throw new WeirError("unknown", "the response has no Stream-Next-Offset: is this URL Weir's?", { headers })
+  if (offset === null) {
+    throw new WeirError("unknown", "the response has no Stream-Next-Offset: check that the URL points to Weir", { headers })
+  }
   return { offset, incarnation: headers.get("stream-incarnation") ?? "" }
 }
 

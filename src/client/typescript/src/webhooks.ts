@@ -42,7 +42,9 @@ export class Webhooks {
     const header = request.headers.get("webhook-signature") ?? ""
     const [, time, kid, signature] = header.match(/^t=(\d+),kid=([^,]+),ed25519=([\w-]{86})$/) ?? []
     if (!time || !signature) throw refuse("has no signature")
-    if (Math.abs(Date.now() / 1000 - Number(time)) > MAX_SKEW_SECONDS) throw refuse("is more than five minutes off")
+    if (Math.abs(Date.now() / 1000 - Number(time)) > MAX_SKEW_SECONDS) {
+      throw refuse("has a timestamp more than five minutes off this machine's clock")
+    }
     const found = (await this.#currentKeys()).find((key) => key.kid === kid)
     if (!found) throw refuse("is signed with an unknown key")
     const key = await crypto.subtle.importKey("raw", fromBase64(found.x ?? ""), "Ed25519", false, ["verify"])
@@ -51,7 +53,7 @@ export class Webhooks {
     if (!(await crypto.subtle.verify("Ed25519", key, fromBase64(signature), signed))) throw refuse("has a wrong signature")
     const wake: Wake = JSON.parse(new TextDecoder().decode(body))
     if (wake.subscription_id !== subscription || wake.root !== root) {
-      throw new WeirError("invalid-webhook", "the webhook is another subscription's", { status: 403 })
+      throw new WeirError("invalid-webhook", "the webhook belongs to another subscription", { status: 403 })
     }
     return wake
   }

@@ -83,7 +83,7 @@ export async function put(connection: Connection, name: string, options: CreateO
   })
   const response = await connection.call({ method: "PUT", path: streamPath(name), headers, body, signal })
   if (options.writerTimeoutSeconds !== undefined && !response.headers.has("weir-writer-timeout")) {
-    throw new WeirError("unsupported-feature", `${name} exists, but without its writer timeout: upgrade all nodes first`)
+    throw new WeirError("unsupported-feature", `${name} exists, but its writer timeout was ignored: upgrade all nodes first`)
   }
   return response
 }

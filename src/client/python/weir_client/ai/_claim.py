@@ -70,7 +70,7 @@ async def claim_quickly(weir: AsyncWeir, first: Chunk, options: RespondOptions) 
     if claimed.done():
         return claimed.result()
     start_task(withdraw_later(weir, options["name"], claimed), weir)
-    raise WeirError(f"{options['name']} is not stored: Weir has not begun it in time", "unavailable")
+    raise WeirError(f"{options['name']} is not stored: Weir did not create the stream in time", "unavailable")
 
 
 async def wait_while_served(weir: AsyncWeir, task: asyncio.Task[object]) -> None:

@@ -78,4 +78,4 @@ class Framer:
 
 @functools.cache
 def warn_of_late_id() -> None:
-    log.warning('a reply has named its id only after its first part was sent: yield the chunk "start" before any other')
+    log.warning('a reply announced its id only after its first part was sent: yield the chunk "start" before any other')

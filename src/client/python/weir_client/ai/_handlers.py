@@ -32,9 +32,9 @@ async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Respons
     check_options(options, RespondOptions)
     check_mode(options)
     if not isinstance(options.get("name"), str) or not callable(options.get("generate")):
-        raise TypeError("respond needs a name, and as generate a function that returns the chunks")
+        raise TypeError("respond needs a name and a generate function that returns the chunks")
     if "messages" not in options:
-        warn_once("respond has no messages: after an approval or a tool in the page, it begins a second message")
+        warn_once("pass messages to respond, or a tool approval or a client-side tool starts a second message")
     if options.get("mode") == "relay":
         _relaying_clients.add(weir)
     begun = start_task(Turn(weir, options).begin(), weir)
@@ -96,7 +96,7 @@ async def stop(weir: AsyncWeir, name: str | None, *, mode: ReplyMode | None = No
     if mode is not None:
         check_mode({"mode": mode})
     elif weir in _relaying_clients:
-        warn_once('stop needs mode="relay" too, or it misses a reply that has not begun')
+        warn_once('stop needs mode="relay" too; otherwise it cannot stop a reply that has not begun')
     if not name:
         return no_content()
     existed = await close_if_exists(weir, name)

@@ -66,7 +66,7 @@ def continued(messages: Sequence[object]) -> Message | None:
         return None
     last = to_plain(messages[-1])
     if not isinstance(last, dict) or "role" not in last:
-        raise TypeError("messages must be the page's, as dicts or Pydantic models")
+        raise TypeError("messages must be the chat messages that the page sent, as dicts or Pydantic models")
     if last["role"] != "assistant":
         return None
     if "id" not in last or not isinstance(last.get("parts"), list):

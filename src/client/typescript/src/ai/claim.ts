@@ -56,7 +56,7 @@ export async function claimQuickly<Message extends UIMessage>(weir: Weir, option
   if (isSettled) return claimed
   // An abort would not undo a create that is on its way, and only the claim shows that the stream is no other request's.
   claimed.then((writer) => writer && withdraw(weir, name, writer)).catch(() => {})
-  throw new WeirError("unavailable", `${name} is not stored: Weir has not begun it in time`)
+  throw new WeirError("unavailable", `${name} is not stored: Weir did not create the stream in time`)
 }
 
 /** Waits for a promise while Weir serves any request of this client. Returns whether it has settled. */

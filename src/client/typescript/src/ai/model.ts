@@ -16,7 +16,7 @@ const DISCARDS_PER_TURN = 1000
 const EARLY_TYPES = /^(data-|source-|file$|message-metadata$)/
 const HOLD_MS = 100
 const MAX_HELD_CHUNKS = 100
-const LATE_ID = 'a reply has named its id only after its first part was sent. Write { type: "start" } before any other chunk.'
+const LATE_ID = 'a reply announced its id only after its first part was sent. Write { type: "start" } before any other chunk.'
 
 export type Sink = Pick<Writer<UIMessageChunk>, "append" | "ready" | "signal">
 

@@ -105,7 +105,7 @@ export async function resume<Message extends UIMessage = UIMessage>(
 /** Handles `DELETE api/ID/stream`: ends a reply in all tabs, and aborts its model on whichever backend it runs. */
 export async function stop(weir: Weir, name: string | null | undefined, { mode, signal }: StopOptions = {}): Promise<Response> {
   checkMode(mode)
-  if (!mode && stateOf(weir).hasRelayed) warnOnce('stop needs mode: "relay" too, or it misses a reply that has not begun.')
+  if (!mode && stateOf(weir).hasRelayed) warnOnce('stop needs mode: "relay" too; otherwise it cannot stop a reply that has not begun.')
   if (!name) return noContent()
   const existed = await closeIfExists(weir, name, signal)
   // A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.

@@ -68,7 +68,7 @@ function explain(error: unknown, hasCredentials: boolean): unknown {
   // By this class and the word "network", `useChat` knows a disconnect.
   if (hasType(error, "unavailable")) return new TypeError(`network error: Weir cannot be reached: ${error.message}`, { cause: error })
   if (hasCredentials || !(error instanceof WeirError) || error.status !== 401) return error
-  const message = 'the backend has signed no link for this page: it needs a token from `weir token create`, or mode: "relay"'
+  const message = 'the backend sent no signed link for this reply: the backend needs a token from `weir token create`, or mode: "relay"'
   return new WeirError(error.type, message, { status: error.status, headers: error.headers, cause: error })
 }
 
@@ -203,7 +203,7 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
     if (turn.sending) {
       // The backend may be preparing the reply, or may not know of it yet.
       await Promise.allSettled([this.#backend.stop(request), turn.sending])
-      if (chat.posted !== turn) throw new Error("the reply may not be stopped: the backend responded only after the next message")
+      if (chat.posted !== turn) throw new Error("the reply may still be running: the next message was sent before the backend responded")
     }
     await this.#backend.stop(request)
     // The last chunks would bring back a message that a regeneration has removed. The SDK takes a moment to apply them.
