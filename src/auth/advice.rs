@@ -12,7 +12,7 @@ pub(crate) fn for_grant(rights: Rights, path: &str) -> Option<String> {
     }
     let segment = path.split('/').find(|segment| has_placeholder(segment))?;
     Some(format!(
-        "{segment} is not filled in here: write its value. Only auth_jwt_grants takes claims"
+        "{segment} is not filled in here: write its value. Claims are substituted only in auth_jwt_grants"
     ))
 }
 
@@ -36,9 +36,7 @@ pub(crate) fn for_template(rights: Rights, claims: &[(String, String)], rest: &s
         }
     }
     if braced != written {
-        return Some(format!(
-            "a claim's name stands in plain braces: write {rights}:{braced}"
-        ));
+        return Some(format!("put a claim's name in plain braces: write {rights}:{braced}"));
     }
     for_path(rights, &written)
 }
@@ -48,7 +46,7 @@ fn for_path(rights: Rights, path: &str) -> Option<String> {
     let mut later_items = path.split([' ', ',', ';', '|']).skip(1);
     let has_second_grant = later_items.any(|item| item.parse::<Grant>().is_ok());
     if has_second_grant || path.ends_with([',', ';']) {
-        return Some("a string holds one grant: write several as separate items".to_owned());
+        return Some("each string may contain only one grant: write several grants as separate items".to_owned());
     }
     let below_root = path.strip_prefix("v1/stream");
     let below_root = below_root.filter(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -61,7 +59,7 @@ fn for_path(rights: Rights, path: &str) -> Option<String> {
     if let Some(at) = segments.iter().position(is_pattern) {
         let above = grant(&segments[..at].join("/"));
         return Some(format!(
-            "grants have no wildcards: write one for each path, or {above} for all streams below that"
+            "grants have no wildcards: write a grant for each path, or {above} for all streams below that path"
         ));
     }
     (meant != path).then(|| format!("a grant covers all streams below its path: write {}", grant(meant)))
@@ -103,8 +101,8 @@ mod tests {
             ("all:/v1/stream/", "write all:/"),
             ("read:users/*/inbox", "or read:users for all streams below that"),
             ("read:logs/app-*", "or read:logs for all streams below that"),
-            ("read:users/{sub}", "Only auth_jwt_grants takes claims"),
-            ("read:users/${USER}", "Only auth_jwt_grants takes claims"),
+            ("read:users/{sub}", "substituted only in auth_jwt_grants"),
+            ("read:users/${USER}", "substituted only in auth_jwt_grants"),
             ("read:a|append:b", "separate items"),
             ("read:a;", "separate items"),
         ] {

@@ -27,13 +27,13 @@ pub enum LoginError {
     #[error("the expiry {0} is after the year 9999: give it in seconds since 1970, not in milliseconds")]
     ExpiryUnit(u64),
     /// `nbf` is this many seconds ahead.
-    #[error("the JWT is not valid yet: its nbf is {0} s ahead")]
+    #[error("the JWT is not valid yet: its nbf is {0} s ahead of the server's clock")]
     NotYetValid(u64),
     /// This part of a JWT cannot be parsed.
     #[error("the JWT's {0} is malformed")]
     Malformed(&'static str),
     /// The header marks an unsupported extension as critical (RFC 7515 section 4.1.11).
-    #[error("the JWT's header has crit, and no extension is supported")]
+    #[error("the JWT's header has crit (critical extensions), which the server does not support")]
     Critical,
     /// The algorithm is not supported. This includes encrypted tokens.
     #[error("the JWT's alg {0} is not a supported signature algorithm")]
@@ -62,7 +62,7 @@ pub enum LoginError {
     #[error("the JWT's audience (aud) {0} is not the server's auth_jwt_audience")]
     Audience(String),
     /// The claim `weir` has something other than grants.
-    #[error("the JWT's claim weir has an invalid grant: {0}")]
+    #[error("the JWT's claim 'weir' has an invalid grant: {0}")]
     Grant(#[from] GrantError),
 }
 

@@ -79,8 +79,9 @@ impl Settings {
                 .map(PathBuf::from),
             identity: None,
         };
-        let builder = weir_tls::http_client(self.endpoint.as_ref(), &files, &["http/1.1"])
-            .map_err(|error| BucketError::Invalid(format!("the bucket's CAs: {error}")))?;
+        let builder = weir_tls::http_client(self.endpoint.as_ref(), &files, &["http/1.1"]).map_err(|error| {
+            BucketError::Invalid(format!("the CA certificates for the bucket cannot be used: {error}"))
+        })?;
         configure(builder.connect_timeout(CONNECT_TIMEOUT))
             .build()
             .map_err(|error| BucketError::Invalid(error.to_string()))
@@ -94,7 +95,7 @@ impl Settings {
         };
         let build = |builder: AmazonS3Builder| {
             let built = builder.build();
-            built.map_err(|error| BucketError::Invalid(format!("the AWS_* variables: {error}")))
+            built.map_err(|error| BucketError::Invalid(format!("the AWS_* variables cannot be used: {error}")))
         };
         let http = HttpClient::new(WithoutForeignKeys(Transport(http)));
         let connector = Connector(http.clone());

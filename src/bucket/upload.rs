@@ -75,7 +75,7 @@ impl Upload {
 
     fn send_part(&mut self) -> io::Result<()> {
         if self.begun == MAX_PARTS {
-            return Err(io::Error::other("it exceeds the maximum object size"));
+            return Err(io::Error::other("the upload exceeds the maximum object size"));
         }
         self.flush()?;
         let multipart = match &mut self.multipart {
@@ -195,7 +195,10 @@ impl Object {
             };
             let refreshed = refresh_tags(&self.client, &upload.store, &self.path, &upload.id, &mut parts).await;
             refreshed.map_err(|failure| {
-                Failure::new(Kind::Other, format!("{refusal}; listing the parts: {}", failure.error))
+                Failure::new(
+                    Kind::Other,
+                    format!("{refusal}; listing the uploaded parts also failed: {}", failure.error),
+                )
             })?;
         }
         self.complete_with(&upload, &parts).await

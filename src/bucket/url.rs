@@ -28,7 +28,8 @@ impl FromStr for BucketUrl {
 
     fn from_str(text: &str) -> Result<Self, BucketError> {
         // The text is not repeated, as it may have a password.
-        let invalid = |why: &str| BucketError::Invalid(format!("a bucket's URL is s3://bucket/path: {why}"));
+        let invalid =
+            |why: &str| BucketError::Invalid(format!("a bucket's URL must look like s3://bucket/path: {why}"));
         let scheme = text.split_at_checked(SCHEME.len());
         let Some((_, rest)) = scheme.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(SCHEME)) else {
             return Err(invalid("set AWS_ENDPOINT_URL to use a server other than Amazon's"));
@@ -37,7 +38,8 @@ impl FromStr for BucketUrl {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.' | '_');
         if !bucket.starts_with(|first: char| first.is_ascii_alphanumeric()) || !bucket.chars().all(is_allowed) {
             return Err(invalid(
-                "a bucket's name has letters, digits, '-', '.' and '_'; hosts and keys belong in the AWS_* variables",
+                "a bucket's name may contain only letters, digits, '-', '.' and '_'; hosts and keys belong in the \
+                 AWS_* variables",
             ));
         }
         if path.contains(['?', '#']) {
@@ -45,8 +47,9 @@ impl FromStr for BucketUrl {
         }
         Ok(Self {
             bucket: bucket.to_owned(),
-            path: Path::parse(path)
-                .map_err(|_| invalid("a path has no empty segment, '.', '..' or control character"))?,
+            path: Path::parse(path).map_err(|_| {
+                invalid("the path must not contain an empty segment, a '.' or '..' segment, or a control character")
+            })?,
         })
     }
 }

@@ -43,7 +43,7 @@ impl ShortageLog {
             threshold_mib = threshold_bytes >> 20,
             in_use = describe(&clients),
             heaviest_clients = describe_heaviest(clients),
-            "memory is short: the clients that hold the most are refused"
+            "memory is short: refusing requests from the clients that use the most memory"
         );
     }
 

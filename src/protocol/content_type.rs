@@ -30,7 +30,7 @@ const WHITE_SPACE: [char; 2] = [' ', '\t'];
 
 /// The text is not a media type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("a media type looks like text/plain or text/plain; charset=utf-8")]
+#[error("a media type must look like 'text/plain' or 'text/plain; charset=utf-8'")]
 pub struct ContentTypeError;
 
 impl ContentType {

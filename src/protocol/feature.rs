@@ -38,7 +38,7 @@ macro_rules! features {
 
 macro_rules! refusal {
     ($version:literal) => {
-        refusal!($version, "this needs")
+        refusal!($version, "this feature needs")
     };
     ($version:literal, $subject:literal) => {
         concat!($subject, " cluster version ", $version, ": finish the upgrade")
@@ -130,9 +130,9 @@ features! {
         /// Replicas compare their states at an entry of their log.
         Comparisons,
         /// A marker shows which cluster owns a bucket's folder, and a group records each upload before it begins.
-        BucketOwner = "a claim of the bucket needs",
+        BucketOwner = "claiming the bucket needs",
         /// The meta group records that all nodes have authentication.
-        RequiredAuth = "a record of authentication needs",
+        RequiredAuth = "recording the authentication setting needs",
         /// A subscription's links are indexed, so that a command reads a bounded number of them. A create examines a bounded
         /// number of patterns.
         IndexedLinks,
@@ -175,7 +175,7 @@ mod tests {
         );
         assert_eq!(
             Feature::Tokens.refusal(),
-            "this needs cluster version 3: finish the upgrade"
+            "this feature needs cluster version 3: finish the upgrade"
         );
     }
 }

@@ -8,7 +8,7 @@ pub const IMPORT_ROOT: &str = "/v1/import";
 /// The longest id of an import, in bytes.
 pub const MAX_ID_BYTES: usize = 128;
 
-pub(crate) const UNSUPPORTED: Fault = Fault::Unsupported("this server has no imports");
+pub(crate) const UNSUPPORTED: Fault = Fault::Unsupported("this server does not support imports");
 
 /// One request of an import. Each part describes the whole import, so that any repetition can continue it.
 #[derive(Debug, Clone)]

@@ -29,7 +29,7 @@ pub enum InputError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// A URL has a query or a fragment.
-    #[error("remove what follows the stream's name in the URL")]
+    #[error("the URL has a query or a fragment: remove what follows the stream's name")]
     Query,
     /// A URL does not lead to streams.
     #[error("the URL has no {STREAM_ROOT}/ in it")]
@@ -105,9 +105,9 @@ fn pattern_advice(text: &str) -> Option<String> {
         "wildcards"
     };
     Some(match &text[..at] {
-        "" => format!("there are no {kind} here"),
+        "" => format!("{kind} are not supported here"),
         before => {
-            format!("there are no {kind} here: the prefix '{before}' already selects all names that begin with it")
+            format!("{kind} are not supported here: the prefix '{before}' already selects all names that begin with it")
         }
     })
 }

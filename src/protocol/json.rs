@@ -44,7 +44,7 @@ pub enum JsonError {
 pub fn split(body: &Bytes) -> Result<Payload, JsonError> {
     let invalid = |error: serde_json::Error| {
         if body.starts_with(BYTE_ORDER_MARK) {
-            JsonError::Invalid("it begins with a byte order mark: remove that".to_owned())
+            JsonError::Invalid("it begins with a byte order mark: send UTF-8 without the mark".to_owned())
         } else {
             JsonError::Invalid(error.to_string())
         }

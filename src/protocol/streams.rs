@@ -58,7 +58,7 @@ pub trait Streams: Send + Sync + 'static {
         options: WriteOptions,
     ) -> WriteResult<Created, CreateError> {
         if options.writer_timeout.is_some() {
-            return Err(CreateError::Fault(Fault::Unsupported("this server has no writer timeouts")).into());
+            return Err(CreateError::Fault(Fault::Unsupported("this server does not support writer timeouts")).into());
         }
         self.create_if(name, create, options.retention, options.precondition)
             .await
@@ -83,7 +83,7 @@ pub trait Streams: Send + Sync + 'static {
         options: WriteOptions,
     ) -> WriteResult<Appended, AppendError> {
         if options.is_snapshot {
-            return Err(AppendError::Fault(Fault::Unsupported("this server has no snapshots")).into());
+            return Err(AppendError::Fault(Fault::Unsupported("this server does not support snapshots")).into());
         }
         self.append_if(name, append, options.precondition).await
     }

@@ -7,7 +7,7 @@ pub const MAX_SCANNED_STREAMS: u64 = 100_000;
 
 /// The refusal beyond [`MAX_SCANNED_STREAMS`].
 pub const TOO_MANY_STREAMS: Fault =
-    Fault::Unsupported("this reads every stream below the prefix, at most 100,000: choose a longer prefix");
+    Fault::Unsupported("this request would have to read more than 100,000 streams: choose a longer prefix");
 
 /// The streams at and below a path.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -81,7 +81,10 @@ impl DataDir {
 
 fn verify(dir: &Path, lock: &Mutex<Lock>) {
     if let Err(cause) = lock_state(lock).renew(dir) {
-        tracing::error!(cause, "the data directory was replaced by another node's; exiting");
+        tracing::error!(
+            cause,
+            "the data directory was replaced by another node's directory; exiting"
+        );
         std::process::exit(Exit::DataDir as i32);
     }
 }
@@ -106,7 +109,7 @@ impl Lock {
             return Ok(());
         }
         if current_node.is_some() && self.node.is_some() && current_node != self.node {
-            return Err(format!("{} has another identity", dir.display()));
+            return Err(format!("{} now holds the identity of a different node", dir.display()));
         }
         match self.reacquire(dir) {
             Err(error @ DataDirError::Held { .. }) => Err(error.to_string()),
@@ -211,7 +214,7 @@ pub enum DataDirError {
         dir: PathBuf,
     },
     /// A backup can only be restored into an empty directory.
-    #[error("the data directory {} is not empty: restore the backup into a new one", dir.display())]
+    #[error("the data directory {} is not empty: restore the backup into a new directory", dir.display())]
     NotEmpty {
         /// The directory.
         dir: PathBuf,
@@ -536,7 +539,7 @@ mod tests {
         renew().unwrap();
         take(&dir, Storage::Redb).expect_err("it is locked");
         replace_by("other");
-        assert!(renew().unwrap_err().contains("another identity"));
+        assert!(renew().unwrap_err().contains("identity of a different node"));
         replace_by("own");
         let _other = take(&dir, Storage::Redb).unwrap();
         assert!(renew().unwrap_err().contains("in use by another process"));

@@ -45,10 +45,13 @@ pub enum LoginsError {
         cause: io::Error,
     },
     /// The operator's token is too short.
-    #[error("auth_token_file: the token needs at least {MIN_TOKEN_CHARS} characters; `openssl rand -hex 32` makes one")]
+    #[error(
+        "auth_token_file: the token needs at least {MIN_TOKEN_CHARS} characters; generate a token with \
+         `openssl rand -hex 32`"
+    )]
     ShortToken,
     /// The operator's token is unsuitable in another way.
-    #[error("auth_token_file: the token {0}; `openssl rand -hex 32` makes one")]
+    #[error("auth_token_file: the token {0}; generate a token with `openssl rand -hex 32`")]
     Token(&'static str),
     /// Keys for JWTs are not usable.
     #[error("{0}: {1}")]
@@ -103,7 +106,7 @@ impl Logins {
         warn_of_grants(config);
         metrics::describe_gauge!(
             "weir_auth_source_refused",
-            "1 while the secret files or the JWKS cannot be used"
+            "1 while the secret files or the JWKS cannot be used."
         );
         set_refused("secrets", false);
         let policy = Policy {
@@ -274,7 +277,10 @@ impl Logins {
             match result {
                 Ok(()) => {}
                 Err(error) if has_keys => tracing::warn!(error, "auth_jwks cannot be used; keeping the previous keys"),
-                Err(error) => tracing::error!(error, "auth_jwks cannot be used; its JWTs are refused until it can"),
+                Err(error) => tracing::error!(
+                    error,
+                    "auth_jwks cannot be used; its JWTs are refused until the keys have been loaded"
+                ),
             }
             self.jwks_attempted.send_replace(true);
             let pause = key_set::pause_after(failures);

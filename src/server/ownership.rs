@@ -17,8 +17,8 @@ pub(crate) fn warn_of_root(dir: &Path) {
     if let Some(found) = fs::metadata(dir).ok().filter(root_writes_for_another_user) {
         tracing::warn!(
             owner = found.uid(),
-            "this node runs as root, so the data directory's owner cannot read its new files; run it as that user, or give \
-             the files back with chown -R afterwards"
+            "this node runs as root, so the data directory's owner cannot read the files that it creates; run the \
+             node as the owner, or restore the ownership with chown -R afterwards"
         );
     }
 }

@@ -113,12 +113,12 @@ fn listen_advice(cause: &io::Error) -> String {
         io::ErrorKind::AddrInUse => {
             "the port is in use; stop the process that uses it, or choose another port".to_owned()
         }
-        io::ErrorKind::AddrNotAvailable => "this machine does not have that address".to_owned(),
+        io::ErrorKind::AddrNotAvailable => "no network interface of this machine has that address".to_owned(),
         _ => cause.to_string(),
     }
 }
 
-const RESTART: &str = "this node's identity has changed: start it again";
+const RESTART: &str = "this node's identity has changed: start the node again";
 
 impl RunError {
     /// Whether the server has only stopped to be started again in a new process, with the same arguments.
@@ -394,7 +394,7 @@ impl<'a> Process<'a> {
     }
 
     /// Adds what the front ends of both ports have in common.
-    fn equip(&self, node: &Node, front_end: FrontEnd, logins: Option<weir_http::Logins>) -> FrontEnd {
+    fn configure_front_end(&self, node: &Node, front_end: FrontEnd, logins: Option<weir_http::Logins>) -> FrontEnd {
         let mut front_end = front_end.with_subscriptions(node.subscriptions());
         front_end = front_end.with_roots(self.config.roots());
         if let Some(logins) = logins {
@@ -431,10 +431,10 @@ impl<'a> Process<'a> {
         let front_end = FrontEnd::new(node.streams(), node.clock(), config.http(), shutdown.clone());
         let on_admin_port = front_end.sibling(config.admin_http(client_url));
         self.readiness
-            .serve_streams(self.equip(node, on_admin_port, logins.clone()));
+            .serve_streams(self.configure_front_end(node, on_admin_port, logins.clone()));
         Supervisor::default().spawn("refusals", (node.admin(), front_end.clone()), admin::refusals::publish);
         let mut front_end = self
-            .equip(node, front_end, logins)
+            .configure_front_end(node, front_end, logins)
             .with_reads(config.response_limit(), config.compat);
         let is_local = client.ip().is_loopback() && admin.ip().is_loopback();
         if is_local && config.http().base_url().is_none() {

@@ -150,9 +150,12 @@ impl Metrics {
             .set_buckets(&COUNT_BUCKETS)?
             .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &DURATION_BUCKETS)?
             .install_recorder()?;
-        metrics::describe_gauge!("weir_build_info", "always 1; the labels describe this build");
+        metrics::describe_gauge!("weir_build_info", "Always 1. The labels describe this build.");
         metrics::gauge!("weir_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-        metrics::describe_counter!(DROPPED_LINES, "lines that were dropped because the log had stalled");
+        metrics::describe_counter!(
+            DROPPED_LINES,
+            "Log lines that were dropped because the log's output had stalled."
+        );
         metrics::counter!(DROPPED_LINES).increment(0);
         Ok(Self { recorder })
     }

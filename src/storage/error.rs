@@ -25,8 +25,8 @@ pub enum StorageError {
     },
     /// A newer program wrote the store or the log, with a version of the rules that this program does not know.
     #[error(
-        "a newer Weir wrote this: it has version {0}, but this binary supports versions up to {newest}. Start a \
-         newer binary",
+        "a newer Weir wrote this data: it has version {0}, but this binary supports versions up to {newest}. \
+         Start a newer binary",
         newest = crate::RulesVersion::NEWEST
     )]
     Newer(u32),
@@ -54,7 +54,7 @@ impl StorageError {
 
     /// A panic under a lock may have left the state behind it inconsistent.
     pub(crate) fn panicked() -> Self {
-        Self::Failed("a thread panicked while it wrote".to_owned())
+        Self::Failed("a thread panicked while writing to the store".to_owned())
     }
 }
 

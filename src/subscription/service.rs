@@ -84,7 +84,7 @@ pub trait Subscriptions: Send + Sync + 'static {
     async fn page_of_links(&self, _id: &str, _after: &str) -> Result<Subscription, Refusal> {
         Err(Refusal::new(
             Code::NotSupported,
-            "these subscriptions have no pages of links",
+            "this server cannot list a subscription's linked streams page by page",
         ))
     }
 
@@ -92,7 +92,7 @@ pub trait Subscriptions: Send + Sync + 'static {
     async fn update(&self, _id: &str, _update: Update) -> Result<Subscription, Refusal> {
         Err(Refusal::new(
             Code::NotSupported,
-            "these subscriptions cannot be updated",
+            "this server cannot update subscriptions",
         ))
     }
 
@@ -152,7 +152,7 @@ pub trait Subscriptions: Send + Sync + 'static {
         if options.linked_to.is_some() {
             return Err(Refusal::new(
                 Code::NotSupported,
-                "these subscriptions cannot be listed by stream",
+                "this server cannot list subscriptions by stream",
             ));
         }
         self.list(prefix, after, limit).await

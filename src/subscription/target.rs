@@ -49,7 +49,7 @@ impl Target {
             None => return Err(rejected("has no host")),
         };
         if !url.username().is_empty() || url.password().is_some() || url.fragment().is_some() {
-            return Err(rejected("may have neither user, password nor fragment"));
+            return Err(rejected("must not contain a user name, a password or a fragment"));
         }
         let may_be_plain = networks == Networks::Private || (networks == Networks::Loopback && is_local);
         if url.scheme() != "https" && !(url.scheme() == "http" && may_be_plain) {
@@ -69,7 +69,9 @@ impl Target {
             target.check([address])?;
         }
         if target.is_local && networks == Networks::Public {
-            return Err(rejected("names this machine"));
+            return Err(rejected(
+                "points to the server's own machine, which the setting webhook_networks does not allow",
+            ));
         }
         Ok(target)
     }
@@ -87,7 +89,7 @@ impl Target {
     pub fn check(&self, addresses: impl IntoIterator<Item = IpAddr>) -> Result<(), Refusal> {
         let mut addresses = addresses.into_iter().peekable();
         if addresses.peek().is_none() {
-            return Err(rejected("has a host without addresses"));
+            return Err(rejected("has a host name that resolves to no address"));
         }
         let is_allowed = |address: IpAddr| match self.networks {
             Networks::Private => !is_metadata(address),
@@ -95,7 +97,9 @@ impl Target {
             Networks::Loopback | Networks::Public => is_public(address),
         };
         match addresses.find(|address| !is_allowed(*address)) {
-            Some(_) => Err(rejected("leads to an address that webhooks may not reach")),
+            Some(_) => Err(rejected(
+                "leads to an address that webhooks may not reach; see the setting webhook_networks",
+            )),
             None => Ok(()),
         }
     }

@@ -18,10 +18,10 @@ pub enum TlsError {
         cause: io::Error,
     },
     /// The file has no certificate, or a damaged one.
-    #[error("{0} has no certificate in PEM")]
+    #[error("{0} has no certificate in PEM format")]
     NoCertificate(PathBuf),
     /// The file has no private key, or one with a password.
-    #[error("{0} has no private key in PEM; a key must not have a password")]
+    #[error("{0} has no private key in PEM format; a key must not have a password")]
     NoKey(PathBuf),
     /// The files do not match, or rustls does not support their contents.
     #[error("{path} cannot be used: {cause}")]
@@ -62,11 +62,13 @@ pub(crate) enum Defect {
     MissingIssuer(String),
     #[error("the certificate has no host name or address in subjectAltName")]
     NoNames,
-    #[error("the certificate has none of the previous one's names; restart the node if that is intended")]
+    #[error(
+        "the certificate has none of the previous certificate's names; restart the node if this change is intended"
+    )]
     OtherNames,
     #[error("the certificate lacks the name {0}, which identifies the cluster's nodes")]
     NotAMember(String),
-    #[error("it has no CA that is valid now")]
+    #[error("it contains no CA certificate that is currently valid")]
     NoAuthority,
     #[error("{}", explain_verification(.0))]
     Verification(#[from] webpki::Error),
@@ -90,10 +92,10 @@ fn explain_verification(error: &webpki::Error) -> String {
     use webpki::Error;
     let words = match error {
         Error::UnknownIssuer => "is not from a trusted, unexpired CA, or an intermediate certificate is missing",
-        Error::InvalidSignatureForPublicKey => "is from another CA with the same name as a trusted one",
+        Error::InvalidSignatureForPublicKey => "is from another CA with the same name as a trusted CA",
         Error::CaUsedAsEndEntity => {
-            "is a CA certificate (CA:TRUE), as self-signed ones often are; `weir cert ca` and then \
-             `weir cert node HOST` create a suitable one"
+            "is a CA certificate (CA:TRUE), as self-signed certificates often are; create a suitable certificate \
+             with `weir cert ca` and then `weir cert node HOST`"
         }
         Error::UnsupportedCertVersion => "is X.509 version 1; issue it with a subjectAltName",
         Error::UnsupportedCriticalExtension => "has a critical extension that is not supported",

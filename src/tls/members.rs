@@ -151,9 +151,10 @@ impl Loaded for Configs {
             .check(now)
             .map_err(|defect| TlsError::unfit(authorities, defect))?;
         self.check_membership(now).map_err(|defect| match defect {
-            Defect::Verification(_) => {
-                TlsError::unfit(certificate, format!("according to {}, {defect}", authorities.display()))
-            }
+            Defect::Verification(_) => TlsError::unfit(
+                certificate,
+                format!("when checked against {}, {defect}", authorities.display()),
+            ),
             defect => TlsError::unfit(certificate, defect),
         })
     }

@@ -62,11 +62,11 @@ impl<T: Loaded> Reloading<T> {
     ) -> Result<Arc<Self>, TlsError> {
         metrics::describe_gauge!(
             "weir_tls_files_refused",
-            "1 while the certificate files are unsuitable; the previous ones, if any, stay in use"
+            "1 while the certificate files cannot be used. Any certificates that were loaded earlier stay in use."
         );
         metrics::describe_gauge!(
             "weir_tls_certificate_expiry_timestamp_seconds",
-            "when the current certificate or one of its issuers expires, in seconds since 1970"
+            "When the current certificate or one of its issuers expires, in seconds since 1970."
         );
         let contents = read(&paths)?;
         let reloading = Arc::new(Self {

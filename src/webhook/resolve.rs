@@ -68,7 +68,7 @@ impl CheckedResolver {
         let addresses = match resolved {
             Ok(Ok(addresses)) => addresses,
             Ok(Err(error)) => return Err(format!("the host {host} was not found: {error}")),
-            Err(_) => return Err(format!("the host {host} was not found in time")),
+            Err(_) => return Err(format!("the DNS lookup of the host {host} timed out")),
         };
         let refused = |refusal: Refusal| refusal.to_string();
         target.check(addresses.iter().copied()).map_err(refused)?;

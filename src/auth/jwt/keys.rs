@@ -52,7 +52,7 @@ pub enum KeyError {
     #[error("not a JWKS: {0}")]
     NotAKeySet(String),
     /// No key can verify signatures.
-    #[error("the JWKS has no public key that signs tokens")]
+    #[error("the JWKS has no public key that can verify a JWT's signature")]
     NoKey,
     /// Everybody could sign tokens with this secret.
     #[error("a public key, a certificate or a URL is not a secret; give public keys as a JWKS in auth_jwks")]
@@ -229,7 +229,9 @@ impl Jwk {
                 let point = padded(self.x.as_deref(), 32)?;
                 Ok((DecodingKey::from_ed_der(&point), point))
             }
-            ("oct", _) => Err("a symmetric key in a JWKS is a published secret"),
+            ("oct", _) => {
+                Err("a symmetric key is not accepted, because anyone who reads the JWKS could sign tokens with it")
+            }
             _ => Err("only RSA, P-256, P-384 and Ed25519 are supported"),
         }
     }

@@ -96,7 +96,9 @@ impl GrantTemplate {
                     "a value of the JWT's claim {name} is not a single path segment"
                 ));
             } else if paths.len() * values.len() > MAX_GRANTS {
-                *hint = Some(format!("only {MAX_GRANTS} grants are made from the JWT's claim {name}"));
+                *hint = Some(format!(
+                    "the JWT's claim {name} has too many values: only {MAX_GRANTS} grants are made from them"
+                ));
             }
             let longer = paths
                 .iter()

@@ -90,7 +90,7 @@ impl Gate {
         };
         let mut place = Reservation::of(applicant.client.clone(), pool);
         if place.resize(1).is_err() {
-            let detail = "the node is short of memory, and has many requests in flight";
+            let detail = "the node is short of memory and has too many requests in flight; retry in a moment";
             return Err(Problem::new(Code::Overloaded, detail)
                 .because(Reason::Memory)
                 .retry_later());

@@ -89,7 +89,7 @@ impl Refusals {
     }
 
     /// The most refused clients of the last minute.
-    pub(crate) fn most(&self, limit: usize) -> Vec<Refused> {
+    pub(crate) fn most_refused(&self, limit: usize) -> Vec<Refused> {
         let now = Instant::now();
         let mut refused = Vec::new();
         for (client, record) in self.clients.lock().iter_mut() {
@@ -122,13 +122,13 @@ mod tests {
             assert_eq!(refuse(&number.to_string()), Duration::ZERO);
         }
         assert!(refusals.clients.lock().len() <= MAX_REFUSED_CLIENTS);
-        let most = &refusals.most(1)[0];
+        let most = &refusals.most_refused(1)[0];
         assert_eq!(
             (&*most.client, &*most.reason, most.requests),
             ("greedy", "max_requests", 1000)
         );
         tokio::time::advance(REFUSALS_SHOWN_FOR).await;
-        assert_eq!(refusals.most(1), []);
+        assert_eq!(refusals.most_refused(1), []);
         assert_eq!(refuse("greedy"), Duration::ZERO);
     }
 }

@@ -80,7 +80,8 @@ impl TokenLease {
         let decided = states.wait_for(|state| state.holds() || !state.expects_renewal);
         // Boxed, so that the rare wait does not enlarge the future of every request.
         let renewed = Box::pin(timeout(RENEWAL_TIMEOUT, decided)).await;
-        let reason = "this node cannot keep up with a majority, so it cannot tell whether the token is valid";
+        let reason = "this node cannot tell whether the token is valid, because it is not in sync with a majority of \
+             the cluster; retry, or use another node";
         if !matches!(renewed, Ok(Ok(state)) if state.holds()) {
             return Err(Fault::Unavailable(reason));
         }

@@ -139,7 +139,9 @@ where
         let connection = builder.serve_connection(TokioIo::new(io), service).into_owned();
         let abort = async move {
             tokio::select! {
-                () = closing(&open.0) => tracing::debug!(target: LOG_TARGET, "a connection gave way to others"),
+                () = closing(&open.0) => {
+                    tracing::debug!(target: LOG_TARGET, "closed a connection to make room for other connections");
+                }
                 () = open.0.backlog.stalled(limits.stall_timeout) => tracing::debug!(target: LOG_TARGET, "a client stopped reading"),
             }
             drop(open);

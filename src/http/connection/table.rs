@@ -178,7 +178,10 @@ impl ConnectionTable {
         let max_bytes = self.governor.threshold_bytes() / READER_PARTS;
         let closed = self.state.lock().shed_readers(max_bytes);
         if closed > 0 {
-            tracing::warn!(closed, "closed connections of readers, as the node is short of memory");
+            tracing::warn!(
+                closed,
+                "closed connections of readers, because the node is short of memory"
+            );
         }
     }
 

@@ -140,7 +140,7 @@ fn parse(query: &Query<'_>) -> Result<(ListRequest, ListFilter), Problem> {
         Some("updated") => {
             return Err(Problem::new(
                 Code::InvalidQuery,
-                "order=updated excludes delimiter and forked_from",
+                "order=updated cannot be combined with delimiter or forked_from",
             ));
         }
         Some(_) => return Err(Problem::new(Code::InvalidQuery, "order must be 'name' or 'updated'")),
@@ -161,7 +161,7 @@ fn parse_next(text: &str) -> Result<(Timestamp, &str), Problem> {
     parsed.ok_or_else(|| {
         Problem::new(
             Code::InvalidQuery,
-            "with order=updated, after must be the previous page's next",
+            "with order=updated, set 'after' to the value of 'next' from the previous page",
         )
     })
 }

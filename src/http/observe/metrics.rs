@@ -16,19 +16,25 @@ use crate::request::route::{Route, SUBSCRIPTIONS_PATH};
 pub(crate) fn describe() {
     metrics::describe_counter!(
         "weir_http_refusals_total",
-        "requests refused because of a limit, a quota or a budget"
+        "Requests that were refused because of a limit, a quota or a memory budget."
     );
-    metrics::describe_counter!("weir_http_requests_total", "requests by operation and status");
+    metrics::describe_counter!("weir_http_requests_total", "Requests, by operation and status.");
     metrics::describe_histogram!(
         "weir_http_request_duration_seconds",
         metrics::Unit::Seconds,
-        "time from a request's head to its response's head"
+        "Time from receiving a request's headers to sending the response's headers."
     );
-    metrics::describe_gauge!("weir_http_live_subscribers", "waiting clients, by live mode");
-    metrics::describe_counter!("weir_http_sse_events_encoded_total", "SSE data events encoded");
+    metrics::describe_gauge!(
+        "weir_http_live_subscribers",
+        "Live readers that are waiting for messages, by live mode."
+    );
+    metrics::describe_counter!(
+        "weir_http_sse_events_encoded_total",
+        "SSE data events that were encoded."
+    );
     metrics::describe_counter!(
         "weir_http_sse_broadcasts_total",
-        "SSE data events written to many clients at once"
+        "SSE data events that were written to many clients at once."
     );
 }
 

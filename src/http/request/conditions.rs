@@ -78,8 +78,8 @@ pub(crate) enum CreateCondition {
 pub(crate) fn of_create(headers: &HeaderMap) -> Result<CreateCondition, Problem> {
     refuse_unsupported(headers.into(), &IF_NONE_MATCH)?;
     if headers.contains_key(headers::STREAM_EXPECTED_OFFSET) {
-        let detail =
-            "a create does not support Stream-Expected-Offset; use 'If-None-Match: *' to create only new streams";
+        let detail = "Stream-Expected-Offset is not supported when creating a stream; use 'If-None-Match: *' to create \
+             only new streams";
         return Err(Problem::new(Code::UnsupportedCondition, detail));
     }
     if headers.contains_key(IF_NONE_MATCH) {

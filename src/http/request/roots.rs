@@ -19,10 +19,10 @@ pub enum RootsError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// A root has a segment that is most likely a mistake.
-    #[error("a star must be a whole segment, and no segment can be {RESERVED_SEGMENT} or a placeholder")]
+    #[error("a '*' must be a whole segment, and no segment can be {RESERVED_SEGMENT} or a placeholder")]
     Segment,
     /// A stream could lie below two roots.
-    #[error("one root lies below another")]
+    #[error("a root must not be below another root")]
     Nested,
 }
 

@@ -16,7 +16,7 @@ pub(crate) enum BodyError {
         limit: u64,
     },
     /// Nothing arrived for too long, or a large body grew too slowly.
-    #[error("it stalled for {} s, or arrived too slowly for its size", idle_timeout.as_secs_f32())]
+    #[error("the body stalled for {} s, or arrived too slowly for its size", idle_timeout.as_secs_f32())]
     TimedOut {
         /// How long the body may pause.
         idle_timeout: Duration,

@@ -18,7 +18,7 @@ use super::reason::Reason;
 const LOG_TARGET: &str = "weir_http::refusal";
 
 const NOT_FOUND_DETAIL: &str = "was never created, was deleted, or has expired";
-const GONE_DETAIL: &str = "is kept only for its forks";
+const GONE_DETAIL: &str = "was deleted, and its data is kept only for its forks";
 const FULL_DETAIL: &str = "has no room for this append";
 
 /// A problem whose detail is about the request's own stream.
@@ -98,9 +98,12 @@ impl From<Fault> for Problem {
             .retry_later(),
             Fault::TooLarge => Self::new(
                 Code::BodyTooLarge,
-                "it is too large to replicate: split it into several appends",
+                "the write is too large to replicate: split it into several appends",
             ),
-            Fault::StorageFull => Self::new(Code::StorageFull, "nothing was changed"),
+            Fault::StorageFull => Self::new(
+                Code::StorageFull,
+                "nothing was changed; retry when the server has free disk space",
+            ),
             // Official clients retry a 507 or 429 for ever, and producers take a 403 for a newer epoch.
             Fault::QuotaExceeded { prefix, limit, unit } => Self::new(
                 Code::QuotaExceeded,
@@ -114,7 +117,7 @@ impl From<Fault> for Problem {
                 Self::new(Code::TooManyStreams, reason)
             }
             Fault::Unsupported(reason) => Self::new(Code::UnsupportedFeature, reason),
-            Fault::LoginNeeded => Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer"),
+            Fault::LoginNeeded => Self::challenge(Challenge::Missing, &"send a token as Authorization: Bearer TOKEN"),
             Fault::Forbidden(right) => Self::new(
                 Code::Forbidden,
                 format!("the token lacks the permission to {right} here"),
@@ -141,7 +144,8 @@ impl From<Fault> for Problem {
 }
 
 /// Data that a fork inherited from another group. The layer below resolves it; if it did not, a retry may succeed.
-const UNROUTED: Fault = Fault::Unavailable("the fork's inherited data is in another group");
+const UNROUTED: Fault =
+    Fault::Unavailable("the fork's inherited data could not be fetched from another group; retry in a moment");
 
 impl From<CreateError> for Problem {
     fn from(error: CreateError) -> Self {
@@ -154,14 +158,16 @@ impl From<CreateError> for Problem {
             CreateError::SourceTypeMismatch(actual) => {
                 Self::new(Code::ForkContentTypeMismatch, format!("has '{actual}'")).of_subject(Subject::Source)
             }
-            CreateError::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before that offset"),
+            CreateError::ForkOffsetBeyondTail => source(Code::ForkOffsetBeyondTail, "ends before Stream-Fork-Offset"),
             CreateError::ForkOffsetTrimmed(earliest) => trimmed(earliest).of_subject(Subject::Source),
-            CreateError::ForkOffsetInvalid => {
-                source(Code::ForkOffsetInvalid, "has no message that begins at that offset")
-            }
-            CreateError::ForkSubOffsetOvershoot => {
-                source(Code::ForkSubOffsetOvershoot, "has less data than that after the offset")
-            }
+            CreateError::ForkOffsetInvalid => source(
+                Code::ForkOffsetInvalid,
+                "has no message that begins at Stream-Fork-Offset",
+            ),
+            CreateError::ForkSubOffsetOvershoot => source(
+                Code::ForkSubOffsetOvershoot,
+                "has less data after Stream-Fork-Offset than Stream-Fork-Sub-Offset asks for",
+            ),
             CreateError::ForkTooDeep => source(Code::ForkTooDeep, "is at the maximum fork depth"),
             CreateError::TooLong => stream(Code::StreamFull, FULL_DETAIL),
             CreateError::Elsewhere => UNROUTED.into(),
@@ -195,7 +201,10 @@ impl From<AppendError> for Problem {
             )
             .with_text(headers::PRODUCER_EXPECTED_SEQ, &expected)
             .with_text(headers::PRODUCER_RECEIVED_SEQ, &received),
-            AppendError::EpochMustStartAtZero => stream(Code::ProducerEpochStart, "has no append in this epoch yet"),
+            AppendError::EpochMustStartAtZero => stream(
+                Code::ProducerEpochStart,
+                "has no append from this producer in this epoch yet, so send Producer-Seq: 0",
+            ),
             AppendError::TooLong => stream(Code::StreamFull, FULL_DETAIL),
             AppendError::Fault(fault) => fault.into(),
         }
@@ -265,8 +274,11 @@ impl From<ReadError> for Problem {
         match error {
             ReadError::NotFound => stream(Code::StreamNotFound, NOT_FOUND_DETAIL),
             ReadError::Gone => stream(Code::StreamGone, GONE_DETAIL),
-            ReadError::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before that offset"),
-            ReadError::OffsetInvalid => stream(Code::InvalidOffset, "has no message that begins at that offset"),
+            ReadError::OffsetBeyondTail => stream(Code::OffsetBeyondTail, "ends before the requested offset"),
+            ReadError::OffsetInvalid => stream(
+                Code::InvalidOffset,
+                "has no message that begins at the requested offset",
+            ),
             ReadError::OffsetTrimmed(earliest) => trimmed(earliest),
             ReadError::Elsewhere => UNROUTED.into(),
             ReadError::Fault(fault) => fault.into(),

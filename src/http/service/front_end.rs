@@ -62,7 +62,7 @@ impl FrontEnd {
     /// Up to `limit` of the clients that were refused most in the last minute, by this front end or a sibling.
     #[must_use]
     pub fn refused(&self, limit: usize) -> Vec<Refused> {
-        self.app.gate.refusals.most(limit)
+        self.app.gate.refusals.most_refused(limit)
     }
 
     /// Waits until a request is refused, or returns at once if one was since the last call. For one caller.

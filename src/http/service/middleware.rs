@@ -82,7 +82,7 @@ fn refuse(request: &Parts) -> Option<Problem> {
         return Some(Problem::new(Code::TargetTooLong, detail));
     }
     if request.extensions.get::<FragmentDropped>().is_some() {
-        let detail = "it has a '#', which ends a URL's path: send it as %23 where it belongs to a name";
+        let detail = "the path or query contains '#': write it as %23 if it is part of a name";
         return Some(Problem::new(Code::InvalidTarget, detail));
     }
     let mut hosts = 0;

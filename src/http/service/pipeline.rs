@@ -208,7 +208,9 @@ impl FrontEnd {
         {
             lease.renewed().await?;
             if login::authenticate(&logins.policies, &*self.app.clock, request).is_ok() {
-                return Err(Fault::Unavailable("this node has only just learnt of the token"));
+                return Err(Fault::Unavailable(
+                    "this node learned of the token only during the request; send the request again",
+                ));
             }
         }
         Ok(())

@@ -87,7 +87,8 @@ fn check(hosts: &Hosts, request: &Request) -> Result<(), Problem> {
         .or_else(|| headers.get(HOST)?.to_str().ok())
         .unwrap_or_default();
     if !is_same_origin(headers, authority) && !follows_link(request) {
-        let detail = "only the console may use this port from a browser; a proxy must pass the Host header on";
+        let detail = "only the console may use this port from a browser; if the console is behind a proxy, the proxy \
+             must forward the Host header";
         return Err(Problem::new(Code::CrossSite, detail));
     }
     let host = host_of(authority).unwrap_or_default();

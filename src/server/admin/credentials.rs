@@ -26,7 +26,9 @@ pub(super) fn publish_warnings(node: &weir_cluster::Admin, metrics: &str) {
 fn warnings(metrics: &str) -> Vec<String> {
     let is_set = |series: &str| metrics.lines().any(|line| line.strip_suffix(" 1") == Some(series));
     let raised = WARNINGS.iter().filter(|(series, _)| is_set(series));
-    raised.map(|(_, text)| format!("{text}; its log says why")).collect()
+    raised
+        .map(|(_, text)| format!("{text}; the node's log says why"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -39,8 +41,8 @@ mod tests {
                        weir_tls_files_refused{purpose=\"nodes\"} 1\n\
                        weir_auth_source_refused{source=\"jwks\"} 1\n";
         let expected = [
-            "the certificate files for other nodes are unsuitable; its log says why",
-            "auth_jwks cannot be used; its log says why",
+            "the certificate files for other nodes are unsuitable; the node's log says why",
+            "auth_jwks cannot be used; the node's log says why",
         ];
         assert_eq!(warnings(metrics), expected);
     }

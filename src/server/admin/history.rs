@@ -164,7 +164,12 @@ async fn history(State(admin): State<Admin>, uri: Uri) -> Result<Response, Probl
         .split('&')
         .find_map(|pair| pair.strip_prefix("after="));
     let after = after.map_or(Ok(0), str::parse::<u64>);
-    let after = after.map_err(|_| Problem::new(Code::InvalidRequest, "after must be a time in seconds since 1970"))?;
+    let after = after.map_err(|_| {
+        Problem::new(
+            Code::InvalidRequest,
+            "the parameter 'after' must be a time in seconds since 1970",
+        )
+    })?;
     let node = node(&admin)?;
     let mut sums = BTreeMap::<u64, (Sample, usize)>::new();
     let settled = node.time_of_day_ms().saturating_sub(SETTLED_MS);

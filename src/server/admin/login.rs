@@ -82,7 +82,7 @@ async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
         }
         return Err(Problem::challenge(
             Challenge::Missing,
-            "send a token as Authorization: Bearer",
+            "send a token as Authorization: Bearer TOKEN",
         ));
     }
     let reads_all = login.grants.allow_below(Right::Read, "") || login.grants.allow_administration();

@@ -24,7 +24,7 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
     let mut lines = Lines(admin.metrics.render());
     lines.gauge(
         "weir_ready",
-        "1 while /readyz reports this node as ready",
+        "1 while /readyz reports this node as ready.",
         admin.is_ready(),
     );
     let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
@@ -87,7 +87,11 @@ impl Lines {
 
     fn node_status(&mut self, status: &str, cause: Option<&str>) {
         let name = "weir_node_status";
-        self.header(name, "gauge", "1, with this node's status and its cause.");
+        self.header(
+            name,
+            "gauge",
+            "Always 1. The labels give this node's status and the cause of that status.",
+        );
         let cause = cause.unwrap_or_default();
         self.line(format_args!(r#"{name}{{status="{status}",cause="{cause}"}} 1"#));
     }
@@ -101,7 +105,7 @@ impl Lines {
 
     fn round_trips(&mut self, round_trips: &BTreeMap<u64, Duration>) {
         let name = "weir_peer_round_trip_seconds";
-        self.header(name, "gauge", "How long the last ping of another node has taken.");
+        self.header(name, "gauge", "Round-trip time of the last ping to another node.");
         for (peer, round_trip) in round_trips {
             self.line(format_args!(
                 r#"{name}{{peer="{peer}"}} {:.6}"#,
@@ -141,15 +145,15 @@ impl Lines {
     }
 
     fn history<'a>(&mut self, state: &weir_cluster::meta::MetaState, differing: impl Iterator<Item = &'a String>) {
-        let help = "Recoveries that the cluster has had.";
+        let help = "Recoveries of this cluster after the loss of a majority.";
         self.counter(
             "weir_recoveries_total",
             help,
             weir_cluster::meta::recoveries(state.history()),
         );
-        let help = "1 while a recovery has not finished, and no client is served.";
+        let help = "1 while a recovery is in progress. The node serves no clients during a recovery.";
         self.gauge("weir_recovering", help, state.recovery_step().is_some());
-        let help = "1 for each setting that should be the same on all nodes, and is not.";
+        let help = "1 for each setting that differs between nodes but should be the same on all of them.";
         self.header("weir_setting_differs", "gauge", help);
         // Other nodes choose the keys, so only those that need no escaping are taken.
         for key in differing.filter(|key| key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')) {
@@ -166,30 +170,30 @@ impl Lines {
         );
         self.counter(
             "weir_splits_total",
-            "Groups that splits have made.",
+            "Groups that were created by splits.",
             splits.parents.len() as u64,
         );
         self.gauge(
             "weir_splitting",
-            "1 while a split is in progress or wanted.",
+            "1 while a split is running or waiting to begin.",
             is_splitting,
         );
-        let help = "1 if the last split was aborted, and is to be tried again.";
+        let help = "1 if the last split was aborted and will be retried.";
         self.gauge("weir_split_failed", help, is_splitting && !splits.failure.is_empty());
     }
 
     fn backup_points(&mut self, state: &MetaState) {
         let point = state.last_point().unwrap_or_default();
-        let help = "When the cluster's last backup point was completed; 0 if none was.";
+        let help = "When the cluster's last backup point was completed, or 0 if there has been no point.";
         self.gauge("weir_backup_point_timestamp_seconds", help, point.completed_at);
-        let help = "The interval of the job that takes backup points; 0 if there was none.";
+        let help = "The interval at which the backup job takes points, or 0 if there has been no such job.";
         self.gauge("weir_backup_point_interval_seconds", help, point.interval);
-        let help = "When the job that takes backup points has to make its next full copy.";
+        let help = "When the backup job's next full copy is due.";
         self.gauge("weir_backup_full_due_timestamp_seconds", help, point.full_due_at);
     }
 
     fn object_storage(&mut self, tier: Option<&TierStatus>, backed_up_at: u64) {
-        let help = "When the cluster's last backup was completed; 0 if none was.";
+        let help = "When the cluster's last backup was completed, or 0 if there has been no backup.";
         self.gauge("weir_backup_completed_timestamp_seconds", help, backed_up_at);
         let Some(tier) = tier else { return };
         let help = "1 while this node cannot use its bucket, or an object in it.";
@@ -202,17 +206,29 @@ impl Lines {
         self.gauge("weir_tier_contested", help, tier.is_contested);
         for (name, what, value) in [
             ("weir_tier_local_bytes", "Disk space of one replica", tier.local_bytes),
-            ("weir_tier_tiered_bytes", "Payload in the bucket", tier.tiered_bytes),
+            (
+                "weir_tier_tiered_bytes",
+                "Size of the messages in the bucket",
+                tier.tiered_bytes,
+            ),
             ("weir_tier_objects", "Objects in the bucket", tier.objects),
-            ("weir_tier_object_bytes", "Size of the objects", tier.object_bytes),
+            (
+                "weir_tier_object_bytes",
+                "Size of the objects in the bucket",
+                tier.object_bytes,
+            ),
             ("weir_tier_lost_bytes", "Data that the bucket has lost", tier.lost_bytes),
             (
                 "weir_tier_unknown_objects",
-                "Objects of another cluster with this id",
+                "Objects that another cluster with the same id has written",
                 tier.unknown_objects,
             ),
         ] {
-            self.gauge(name, &format!("{what}, of the groups that this node leads."), value);
+            self.gauge(
+                name,
+                &format!("{what}, summed over the groups that this node leads."),
+                value,
+            );
         }
         let name = "weir_tier_requests_total";
         self.header(name, "counter", "Requests to the bucket.");
@@ -249,38 +265,42 @@ impl Lines {
     fn report(&mut self, report: &Report) {
         self.gauge(
             "weir_refuses_writes",
-            "1 while writes are refused for lack of disk space",
+            "1 while writes are refused for lack of disk space.",
             report.refuses_writes,
         );
         if let Some(free_bytes) = report.free_bytes {
             self.gauge(
                 "weir_disk_free_bytes",
-                "free space on the data directory's disk",
+                "Free space on the data directory's disk.",
                 free_bytes,
             );
         }
         self.gauge(
             "weir_store_live_bytes",
-            "disk space of the stores' pages in use",
+            "Disk space of the pages that are in use in the stores.",
             report.stores.live_bytes,
         );
         self.gauge(
             "weir_store_reusable_bytes",
-            "disk space of the stores' free pages",
+            "Disk space of the free pages in the stores.",
             report.stores.reusable_bytes,
         );
-        self.header("weir_cluster_nodes", "gauge", "nodes by state, as known to this node");
+        self.header("weir_cluster_nodes", "gauge", "Nodes by state, as known to this node.");
         for (state, count) in &report.nodes {
             self.line(format_args!("weir_cluster_nodes{{state=\"{state}\"}} {count}"));
         }
-        self.gauge("weir_cluster_moves", "replica moves in progress", report.moves);
+        self.gauge("weir_cluster_moves", "Replica moves in progress.", report.moves);
         self.gauge(
             "weir_cluster_version",
-            "the current cluster version, as known to this node",
+            "The current cluster version, as known to this node.",
             report.cluster_version,
         );
         let name = "weir_clock_offset_seconds";
-        self.header(name, "gauge", "how far this machine's clock is ahead of most nodes'");
+        self.header(
+            name,
+            "gauge",
+            "How far this machine's clock is ahead of the clocks of most nodes.",
+        );
         let sign = if report.clock_ahead_ms < 0 { "-" } else { "" };
         let offset = seconds(report.clock_ahead_ms.unsigned_abs().saturating_mul(1000));
         self.line(format_args!("{name} {sign}{offset}"));
@@ -288,7 +308,7 @@ impl Lines {
         self.header(
             name,
             "gauge",
-            "subscriptions by condition, in the groups that this node leads",
+            "Subscriptions by condition, in the groups that this node leads.",
         );
         for (condition, count) in &report.subscriptions {
             self.line(format_args!("{name}{{condition=\"{condition}\"}} {count}"));
@@ -302,32 +322,40 @@ impl Lines {
         self.per_group(
             report,
             "weir_group_leads",
-            "1 where this node's replica leads a majority",
+            "1 if this node's replica is the group's leader, and a majority follows it.",
             |replica| Some(replica.leads.into()),
         );
         self.per_group(
             report,
             "weir_group_has_leader",
-            "1 where this node knows a leader",
+            "1 if this node knows the group's leader.",
             |replica| Some(replica.has_leader.into()),
         );
-        self.per_group(report, "weir_group_term", "Raft's term", |replica| Some(replica.term));
-        self.per_group(report, "weir_group_log_index", "the last entry in the log", |replica| {
-            Some(replica.last_log)
-        });
+        self.per_group(
+            report,
+            "weir_group_term",
+            "The Raft term, which rises with each election.",
+            |replica| Some(replica.term),
+        );
+        self.per_group(
+            report,
+            "weir_group_log_index",
+            "The index of the last entry in the replica's log.",
+            |replica| Some(replica.last_log),
+        );
         self.per_group(
             report,
             "weir_group_applied_index",
-            "the last entry applied",
+            "The index of the last entry that the replica has applied.",
             |replica| Some(replica.applied),
         );
-        let help = "on the leader: how many entries the slowest voter is behind";
+        let help = "On the leader, the number of log entries that the slowest voting replica lacks.";
         self.per_group(report, "weir_group_worst_lag", help, |replica| replica.worst_lag);
     }
 
     fn journal(&mut self, stats: &JournalStats) {
         let name = "weir_journal_write_seconds";
-        self.header(name, "histogram", "time to write and sync one batch");
+        self.header(name, "histogram", "Time to write and sync one batch to the journal.");
         let mut count = 0;
         for (bound_us, times) in WRITE_TIME_BOUNDS_US.iter().zip(stats.write_times) {
             count += times;
@@ -339,23 +367,27 @@ impl Lines {
         self.line(format_args!("{name}_count {count}"));
         self.counter(
             "weir_journal_written_bytes_total",
-            "bytes written and synced",
+            "Bytes that were written and synced to the journal.",
             stats.frame_bytes,
         );
         self.gauge(
             "weir_journal_queued_bytes",
-            "bytes waiting to be written",
+            "Bytes that are waiting to be written to the journal.",
             stats.queued_bytes,
         );
         self.gauge(
             "weir_journal_bytes",
-            "disk space of all segment files",
+            "Disk space of all of the journal's segment files.",
             stats.disk_bytes,
         );
-        self.gauge("weir_journal_segments", "segment files in use", stats.segments);
+        self.gauge(
+            "weir_journal_segments",
+            "Segment files that the journal is using.",
+            stats.segments,
+        );
         self.gauge(
             "weir_journal_spare_segments",
-            "segment files ready to be used",
+            "Segment files that the journal has prepared for later use.",
             stats.spare_segments,
         );
     }

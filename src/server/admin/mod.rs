@@ -163,11 +163,12 @@ pub(crate) fn router(
     let (tokens, known_paths) = match logins {
         Some(_) => (
             tokens::routes(),
-            "there are /livez, /readyz, /metrics, /v1/cluster, /v1/subscriptions and /v1/tokens",
+            "this is the admin port; its routes include /livez, /readyz, /metrics, /v1/cluster, /v1/subscriptions \
+             and /v1/tokens",
         ),
         None => (
             Router::new(),
-            "there are /livez, /readyz, /metrics, /v1/cluster and /v1/subscriptions",
+            "this is the admin port; its routes include /livez, /readyz, /metrics, /v1/cluster and /v1/subscriptions",
         ),
     };
     Router::new()
@@ -197,7 +198,7 @@ pub(crate) fn router(
         })
         .fallback(async move || Problem::new(Code::UnknownPath, known_paths))
         .route_layer(from_fn_with_state(audit::Erasures::default(), audit::record))
-        .layer(from_fn_with_state(admin.clone(), streams::divert))
+        .layer(from_fn_with_state(admin.clone(), streams::route_client_api))
         .layer(from_fn_with_state(logins, login::check))
         .layer(from_fn_with_state(admin.readiness.clone(), login::require_cluster_auth))
         .layer(from_fn_with_state(hosts, browser::guard))

@@ -80,11 +80,11 @@ impl Set {
             max_streams: self.max_streams,
         };
         if is_limited && retains_all {
-            invalid("retain_all excludes retain_bytes and retain_seconds")
+            invalid("retain_all cannot be combined with retain_bytes or retain_seconds")
         } else if policy.retention.is_none() && !policy.has_quota() && self.max_subscriptions.is_none() {
             invalid("give retain_bytes, retain_seconds, retain_all, max_bytes, max_streams or max_subscriptions")
         } else if self.delete_when_empty == Some(true) && limits.seconds.is_none() {
-            invalid("delete_when_empty needs retain_seconds: no other limit drops a stream's last message")
+            invalid("delete_when_empty needs retain_seconds, because no other limit removes a stream's last message")
         } else {
             let mut state = PolicyState::from(policy);
             state.delete_when_empty = self.delete_when_empty == Some(true);
@@ -124,7 +124,8 @@ async fn set(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> Resu
         if literal.value.contains('*') {
             let before = literal.value.split('*').next().unwrap_or_default();
             let text = format!(
-                "a policy takes * only as the last segment, as in 'users/*'; for all names that begin with '{before}', leave it out"
+                "a policy takes * only as the last segment, as in 'users/*'; for all names that begin with \
+                 '{before}', omit the *"
             );
             return Err(Problem::new(Code::InvalidRequest, text));
         }

@@ -138,7 +138,7 @@ impl Problem {
     /// The token does not exist. Clients expect the same problem type as for an unknown node. The detail leaves out
     /// the name, which may be a token's value.
     pub(super) fn unknown_token() -> Self {
-        let detail = "give a name from /v1/tokens; the name of weir_NAME_SECRET is NAME";
+        let detail = "give a token's name, as listed by /v1/tokens; the token weir_NAME_SECRET has the name NAME";
         Self {
             title: "There is no such token",
             ..Self::new(Code::Unknown, detail)

@@ -28,7 +28,11 @@ pub(super) fn serves(path: &str) -> bool {
 }
 
 /// Passes the paths of the client API to the front end.
-pub(super) async fn divert(State(admin): State<Admin>, request: Request, next: Next) -> Result<Response, Problem> {
+pub(super) async fn route_client_api(
+    State(admin): State<Admin>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
     let is_own_usage = request.uri().path() == USAGE && request.extensions().get::<Administrator>().is_none();
     if !serves(request.uri().path()) && !is_own_usage {
         return Ok(next.run(request).await);

@@ -98,7 +98,9 @@ async fn create(State(admin): State<Admin>, headers: HeaderMap, body: Body) -> R
     }
     if bearer_token(&headers) == Some(&request.name) {
         return Err(invalid(
-            "the name is the token of this request, and names are not secret".to_owned(),
+            "the name equals the token that authenticates this request; choose another name, because names are \
+             not secret"
+                .to_owned(),
         ));
     }
     // Clients would resolve these in the path that revokes the token.

@@ -73,14 +73,17 @@ impl Config {
         let memory_bytes = budget.bytes();
         if budget != MemoryBudget::UNLIMITED {
             tracing::info!(memory_bytes, "sizing caches and queues for the memory budget");
-            metrics::describe_gauge!(GAUGE, "the memory for which this node sizes its caches and queues");
+            metrics::describe_gauge!(
+                GAUGE,
+                "The memory budget for which this node sizes its caches and queues."
+            );
             metrics::gauge!(GAUGE).set(memory_bytes as f64);
         }
         if self.cache_bytes + self.max_inflight_body_bytes + self.max_inflight_answer_bytes > memory_bytes / 2 {
             tracing::warn!(
                 memory_bytes,
-                "cache_bytes, max_inflight_body_bytes and max_inflight_answer_bytes take over half of the memory budget: \
-                 the node may run out of memory under load"
+                "cache_bytes, max_inflight_body_bytes and max_inflight_answer_bytes add up to over half of the \
+                 memory budget: the node may run out of memory under load"
             );
         }
         budget

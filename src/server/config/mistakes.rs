@@ -72,7 +72,12 @@ fn roots(value: &str) -> Option<String> {
         return value.parse::<Roots>().err().map(|error| error.to_string());
     }
     let with_space = items(value).find(|item| item.contains(' ') && !item.contains(';'));
-    let as_one = with_space.map(|item| format!(", or '/{}/' if that is one path", item.trim_matches('/')));
+    let as_one = with_space.map(|item| {
+        format!(
+            ", or '/{}/' if you mean a single path with a space",
+            item.trim_matches('/')
+        )
+    });
     Some(format!("write '{}'{}", corrected.join(","), as_one.unwrap_or_default()))
 }
 
@@ -128,7 +133,9 @@ fn file(path: &str) -> Option<String> {
 
 fn key_set(value: &str) -> Option<String> {
     if value.contains(DISCOVERY) {
-        return Some("this is the provider's discovery document: write the jwks_uri that it names".to_owned());
+        return Some(
+            "this is the provider's discovery document: write the jwks_uri from that document instead".to_owned(),
+        );
     }
     if value.contains("://") {
         return unexpanded(value);
@@ -136,7 +143,7 @@ fn key_set(value: &str) -> Option<String> {
     let host = value.split('/').next().unwrap_or_default();
     let is_domain = host.trim_start_matches('.').contains('.') && value.contains("/.well-known/");
     if (is_domain || host.contains(':')) && !Path::new(value).exists() {
-        return Some("there is no such file, and an address begins with https://".to_owned());
+        return Some("there is no such file; if you mean an address, begin it with https://".to_owned());
     }
     file(value)
 }
@@ -178,7 +185,9 @@ fn origin(text: &str) -> Option<String> {
         return Some(format!("an origin has no path: write {scheme}://{authority}"));
     }
     if authority.matches('*').count() > 1 {
-        return Some("an origin has at most one star, which also matches dots".to_owned());
+        return Some(
+            "an origin may contain at most one star; a single star can match several subdomain levels".to_owned(),
+        );
     }
     unexpanded(text)
 }
@@ -222,11 +231,11 @@ mod tests {
             ("stream_roots", r#"["acme"]"#, "write 'acme'"),
             ("stream_roots", "teams/{id}", "write 'teams/*'"),
             ("stream_roots", "teams/:id", "write 'teams/*'"),
-            ("stream_roots", "a,a/b", "one root lies below another"),
+            ("stream_roots", "a,a/b", "a root must not be below another root"),
             ("auth_jwt_grants", "read:a,read:users/${sub}", "write read:users/{sub}"),
             ("auth_jwt_grants", "read:users/{{sub}}", "in one pair of braces"),
             ("auth_anonymous", "read:chat/*", "write read:chat"),
-            ("auth_anonymous", "read:users/{sub}", "Only auth_jwt_grants"),
+            ("auth_anonymous", "read:users/{sub}", "only in auth_jwt_grants"),
             ("auth_anonymous", "write:chat", "'write' is not a permission"),
             ("auth_anonymous", "administer:/", "remove administer"),
             (
@@ -234,7 +243,7 @@ mod tests {
                 "https://a.example/.well-known/openid-configuration",
                 "jwks_uri",
             ),
-            ("auth_jwks", "a.example/.well-known/jwks.json", "begins with https://"),
+            ("auth_jwks", "a.example/.well-known/jwks.json", "begin it with https://"),
             ("auth_jwks", "https://***@a.example/keys", "put the secret back"),
             (
                 "auth_jwt_issuer",

@@ -29,7 +29,9 @@ impl FileStorage {
         };
         match self.copy_log(id, &name) {
             // A copy needs space before it frees any. This log becomes a candidate again when it grows.
-            Err(StorageError::Full) => tracing::warn!(stream = %name, "no space is left to copy a log"),
+            Err(StorageError::Full) => {
+                tracing::warn!(stream = %name, "no space is left to compact a stream's log file")
+            }
             other => other?,
         }
         Ok(more_trash || !read(&self.tables)?.wasteful.is_empty())

@@ -30,7 +30,7 @@ pub(super) fn recover(dir: &Path, files: &Files) -> Result<(Tables, Redo), Stora
     let Some(mut redo) = redo else {
         if let Some(id) = files.logs()?.first() {
             return Err(StorageError::Damaged(format!(
-                "redo.log is missing, but not streams/{id}.log"
+                "redo.log is missing, although streams/{id}.log exists"
             )));
         }
         return Ok((tables, Redo::begin(dir, 0, &Meta::default())?));
@@ -91,7 +91,7 @@ fn write_again(files: &Files, id: u64, position: u64, frames: &[u8]) -> Result<(
     let length = file.metadata()?.len();
     if position > length {
         return Err(StorageError::Damaged(format!(
-            "streams/{id}.log has {length} bytes, redo.log goes on at byte {position}"
+            "streams/{id}.log has {length} bytes, but redo.log continues that file at byte {position}"
         )));
     }
     Ok(disk::write(&file, frames, position)?)
@@ -128,7 +128,7 @@ fn read_log(files: &Files, id: u64, last_seq: u64, tables: &mut Tables) -> Resul
     };
     if seq > last_seq {
         return Err(StorageError::Damaged(format!(
-            "redo.log ends with batch {last_seq}, streams/{id}.log has batch {seq}"
+            "redo.log ends with batch {last_seq}, but streams/{id}.log has batch {seq}"
         )));
     }
     reader.log.dead += record.history.freed_bytes.saturating_sub(missing_bytes);
@@ -192,7 +192,7 @@ impl Reader {
             Ok(())
         } else {
             Err(StorageError::Damaged(format!(
-                "streams/{id}.log and another log are both of stream {name}"
+                "streams/{id}.log and another log file both belong to stream {name}"
             )))
         }
     }
@@ -209,7 +209,7 @@ fn check_forks(tables: &Tables) -> Result<(), StorageError> {
             .is_some_and(|source| source.id == fork.source_id && source.id < record.id && source.tail >= record.base);
         if !has_source {
             return Err(StorageError::Damaged(format!(
-                "streams/{}.log: stream {name} is a fork of {}, which is not there",
+                "streams/{}.log: stream {name} is a fork of {}, which is missing or incomplete",
                 record.id, fork.source
             )));
         }

@@ -119,7 +119,7 @@ impl Writer {
         }
         match result {
             Err(StorageError::Full) => {
-                tracing::warn!("no space is left: the redo log keeps the writes that the stream logs lack")
+                tracing::warn!("no space is left to update the streams' log files; the writes remain safe in redo.log")
             }
             Err(error) => self.failure = Some(error),
             Ok(()) => {}

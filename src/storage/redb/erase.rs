@@ -82,7 +82,7 @@ impl File {
             None => return,
         };
         if let Err(error) = written {
-            tracing::debug!(%error, "the copy for an erasure cannot be written");
+            tracing::debug!(%error, "cannot write the copy of the store that is needed to erase deleted data");
             self.mirror = Weak::new();
         }
     }

@@ -237,7 +237,7 @@ impl RedbStorage {
             Ok(true) => "the file was replaced while it was open".to_owned(),
             Ok(false) => "the file was deleted while it was open".to_owned(),
             Err(error) if is_at => return Err(error.into()),
-            Err(error) => format!("the file's path leads nowhere: {error}"),
+            Err(error) => format!("the file can no longer be reached by its path: {error}"),
         };
         let damage = Damage::new(cause);
         control.record_damage(damage.clone());

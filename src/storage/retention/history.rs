@@ -182,7 +182,7 @@ impl History {
         }
         let mut marks = Vec::with_capacity(count + 1);
         marks.extend(unpack(&self.marks).chain([mark]));
-        thin(&mut marks, now);
+        downsample(&mut marks, now);
         self.marks = pack(marks.into_iter());
     }
 
@@ -226,7 +226,7 @@ impl History {
 }
 
 /// Removes a mark if there are too many: the one that leaves the smallest gap for its age. Its bytes count as younger then.
-fn thin(marks: &mut Vec<(u64, u64)>, now: u64) {
+fn downsample(marks: &mut Vec<(u64, u64)>, now: u64) {
     if marks.len() <= MAX_MARKS {
         return;
     }

@@ -209,7 +209,7 @@ fn unreadable_synced_batch_is_damage() {
             // No later record shows that the last batch was synced, but the streams' logs do.
             assert_eq!(
                 what,
-                format!("redo.log ends with batch {}, streams/3.log has batch {}", 7, 8)
+                format!("redo.log ends with batch {}, but streams/3.log has batch {}", 7, 8)
             );
         }
     }
@@ -274,9 +274,12 @@ fn trailing_bytes_in_stream_log_are_damage() {
 fn missing_and_swapped_files_are_detected() {
     let history = History::settled();
     let what = damage(history.open_changed(|dir| std::fs::remove_file(dir.join("redo.log")).unwrap()));
-    assert_eq!(what, "redo.log is missing, but not streams/1.log");
+    assert_eq!(what, "redo.log is missing, although streams/1.log exists");
     let what = damage(history.open_changed(|dir| std::fs::remove_file(dir.join("streams/1.log")).unwrap()));
-    assert_eq!(what, "streams/3.log: stream f is a fork of a, which is not there");
+    assert_eq!(
+        what,
+        "streams/3.log: stream f is a fork of a, which is missing or incomplete"
+    );
     let what = damage(history.open_changed(|dir| {
         std::fs::copy(dir.join("streams/3.log"), dir.join("streams/9.log")).unwrap();
     }));

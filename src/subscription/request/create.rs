@@ -48,7 +48,7 @@ impl Config {
             config.webhook_headers = headers(&mut webhook)?.filter(|headers| !headers.is_empty());
             lints.unknown_fields("webhook.", webhook);
             if config.wake_stream.is_some() {
-                lints.warn("a webhook subscription appends nothing to its wake_stream".to_owned());
+                lints.warn("wake_stream is not used: a webhook subscription appends nothing to it".to_owned());
             }
         } else if config.wake_stream.is_none() {
             return Err(Refusal::invalid("a pull-wake subscription needs a wake_stream"));
@@ -79,7 +79,7 @@ impl Update {
         let changeable = "webhook.url, webhook.headers or pending_only";
         if let Some((name, _)) = unknown_field.or_else(|| fields.rest().next()) {
             return Err(Refusal::invalid(format!(
-                "{name:?} cannot be changed, only {changeable}"
+                "{name:?} cannot be changed; an update can change only {changeable}"
             )));
         }
         if update == Self::default() {
@@ -119,7 +119,10 @@ fn headers(webhook: &mut Fields<'_>) -> Result<Option<Headers>, Refusal> {
     };
     let mut headers = Headers::default();
     for (name, json) in fields.rest() {
-        headers.insert(&name, &scalar::<String>("each of webhook.headers", json, "a string")?)?;
+        headers.insert(
+            &name,
+            &scalar::<String>("each value in webhook.headers", json, "a string")?,
+        )?;
     }
     Ok(Some(headers))
 }

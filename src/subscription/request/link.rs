@@ -13,7 +13,7 @@ use crate::limits::MAX_STREAMS;
 /// Parses the body of `/streams`: names.
 pub fn parse_streams(body: &[u8]) -> Result<StreamPositions, Refusal> {
     let names = Fields::of_body(body)?.array("streams", MAX_STREAMS)?;
-    let names = names.ok_or_else(|| Refusal::invalid("streams is missing"))?;
+    let names = names.ok_or_else(|| Refusal::invalid("the field streams is missing"))?;
     let mut lints = Lints::default();
     let named = names_of(&names, &mut lints)?;
     lints.check()?;
@@ -37,7 +37,7 @@ pub(super) fn names_of(names: &[&str], lints: &mut Lints) -> Result<StreamPositi
     let mut spellings = BTreeMap::new();
     let mut streams = BTreeSet::new();
     for written in names {
-        let written: String = scalar("each of streams", written, "a string")?;
+        let written: String = scalar("each item in streams", written, "a string")?;
         lints.name(&written);
         let written = written.trim_matches('/');
         let name = stream_name(written)?;

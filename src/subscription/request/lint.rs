@@ -79,7 +79,7 @@ impl Lints {
         self.check_relative(written);
         if written.contains('*') {
             self.warn(format!(
-                "{:?} names one stream: only pattern has wildcards",
+                "{:?} names one stream: wildcards work only in the field pattern",
                 excerpt(written)
             ));
         }

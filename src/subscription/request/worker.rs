@@ -29,11 +29,11 @@ impl Acknowledgement {
 }
 
 fn ack(json: &str) -> Result<(StreamName, Offset), Refusal> {
-    let mut fields = Fields::parse("each of acks", json.as_bytes())?;
+    let mut fields = Fields::parse("each item in acks", json.as_bytes())?;
     let mut field = |name: &str| fields.text(name).ok().flatten();
     let stream = field("stream").or_else(|| field("path"));
     let (Some(stream), Some(offset)) = (stream, field("offset")) else {
-        return Err(Refusal::invalid("each of acks needs a stream and an offset"));
+        return Err(Refusal::invalid("each item in acks needs a stream and an offset"));
     };
     // No stream is that long, so the ack is rejected, but only after the token was checked.
     let position = Offset::parse(&offset).unwrap_or(Offset::MAX);

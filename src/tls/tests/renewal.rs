@@ -73,7 +73,7 @@ async fn reload_skips_certificate_clients_would_refuse() {
         (&issuer, EXPIRED, issuer.pem.as_str(), "has expired"),
         (&issuer, EARLY, &issuer.pem, "not valid yet"),
         (&issuer, CLIENT_ONLY, &issuer.pem, "serverAuth"),
-        (&issuer, RENAMED, &issuer.pem, "previous one's names"),
+        (&issuer, RENAMED, &issuer.pem, "previous certificate's names"),
         (&issuer, NAMELESS, &issuer.pem, "subjectAltName"),
         (
             &issuer,

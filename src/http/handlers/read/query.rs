@@ -96,7 +96,10 @@ pub(super) fn parse(parts: &Parts) -> Result<(Mode, ReadRequest), Problem> {
         ));
     }
     if tail.is_some_and(|tail| tail.before.is_some()) && mode != Mode::CatchUp {
-        return Err(Problem::new(Code::InvalidQuery, "a live read cannot have before"));
+        return Err(Problem::new(
+            Code::InvalidQuery,
+            "the parameter 'before' cannot be used in a live read",
+        ));
     }
     let range = match (offset, from) {
         _ if tail.is_some() || from_snapshot => Range::Whole,

@@ -48,7 +48,10 @@ pub(crate) async fn read(app: &App, request: &ReadRequest, tail: Tail, chunk_byt
     tokio::select! {
         biased;
         result = count_and_read(app, request, tail, chunk_bytes) => result,
-        () = abandoned => Err(Fault::Unavailable("the client has closed its side while messages were counted").into()),
+        () = abandoned => {
+            let reason = "the client closed its side of the connection while the server counted messages for 'tail'";
+            Err(Fault::Unavailable(reason).into())
+        }
     }
 }
 
@@ -59,7 +62,10 @@ async fn count_and_read(app: &App, request: &ReadRequest, tail: Tail, chunk_byte
             // A concurrent trim removed counted messages. Others may remain, so count again.
             Err(ReadError::OffsetTrimmed(_)) => {}
             Err(ReadError::OffsetInvalid) => {
-                return Err(Fault::Unavailable("a node with this stream is too old to support tail").into());
+                return Err(Fault::Unavailable(
+                    "a node that stores this stream is too old to support the parameter 'tail': finish the upgrade",
+                )
+                .into());
             }
             result => return Ok(result?),
         }

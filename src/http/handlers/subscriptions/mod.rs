@@ -311,7 +311,12 @@ fn already_exists() -> Refusal {
 
 fn wake_token(headers: &HeaderMap) -> Result<&str, Refusal> {
     let token = bearer_token(headers).filter(|token| !token.is_empty());
-    token.ok_or_else(|| Refusal::new(Code::TokenInvalid, "send the wake's token as Authorization: Bearer"))
+    token.ok_or_else(|| {
+        Refusal::new(
+            Code::TokenInvalid,
+            "send the wake's token as Authorization: Bearer TOKEN",
+        )
+    })
 }
 
 fn name_lengths<'a>(streams: &'a [String], spellings: &'a BTreeMap<String, String>) -> impl Iterator<Item = usize> {

@@ -87,7 +87,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
         if options.is_snapshot {
             return Err(Problem::new(
                 Code::EmptyBody,
-                "Weir-Snapshot marks the messages in the body",
+                "a request with Weir-Snapshot must have the snapshot in its body",
             ));
         }
         if !append.close && !is_keep_alive {
@@ -158,7 +158,7 @@ async fn frame(app: &App, headers: Fields<'_>, body: (Bytes, Reservation)) -> Re
     if payload.is_empty() {
         return Err(Problem::new(
             Code::EmptyJsonArray,
-            "the array's elements are the messages, and it has none",
+            "each element of the array becomes a message, so send at least one element",
         ));
     }
     Ok((content_type, payload))

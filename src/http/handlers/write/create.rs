@@ -154,7 +154,7 @@ fn parse_source(app: &App, fork: &StreamName, text: &str) -> Result<StreamName, 
     let source = source.map_err(|error| invalid(&error))?;
     if root_of(&source) != root_of(fork) {
         return Err(invalid(
-            &"a fork and its source must lie below the same one of stream_roots",
+            &"a fork and its source must be below the same root in stream_roots",
         ));
     }
     Ok(source)

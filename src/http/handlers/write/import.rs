@@ -45,7 +45,7 @@ async fn import(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
     let received = bodies::receive(app, body).await?;
     part.payload = framing::frame(app, &part.content_type, (&parts.headers).into(), received).await?;
     if part.is_snapshot && part.payload.is_empty() {
-        let detail = "Weir-Snapshot marks the messages in the body";
+        let detail = "a request with Weir-Snapshot must have the snapshot in its body";
         return Err(Problem::new(Code::EmptyBody, detail));
     }
     let is_first = part.offset == part.start;
@@ -68,7 +68,7 @@ async fn import(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
 fn explain(error: WriteError<CreateError>, is_first: bool, creates: bool) -> Problem {
     let detail = match error {
         WriteError::Unmet(_) if !is_first => "there is no such import: it was finished or discarded, or never begun",
-        WriteError::Unmet(_) if creates => "the stream exists; to complete it, send its Stream-Incarnation",
+        WriteError::Unmet(_) if creates => "the stream already exists; to import into it, send its Stream-Incarnation",
         error => return error.into(),
     };
     Problem::new(Code::PreconditionFailed, detail)

@@ -42,7 +42,8 @@ async fn require_limits(app: &App, name: &StreamName, requested: Retention) -> R
     }
     Err(Problem::new(
         Code::InvalidHeader,
-        "Weir-Retain-Bytes and Weir-Retain-Seconds take effect only when a stream is created; a policy limits existing streams",
+        "Weir-Retain-Bytes and Weir-Retain-Seconds take effect only when a stream is created; use a policy to \
+         limit an existing stream",
     ))
 }
 

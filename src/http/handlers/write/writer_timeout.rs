@@ -38,8 +38,8 @@ pub(crate) fn check_keep_alive(append: &Append, body: &[u8]) -> Result<(), Probl
 }
 
 fn mixed_keep_alive() -> Problem {
-    let detail =
-        "Weir-Keep-Alive belongs on a POST without a body, Stream-Closed, Stream-Seq, producer headers or a trim";
+    let detail = "Weir-Keep-Alive needs a POST of its own: without a body, Stream-Closed, Stream-Seq, producer \
+                  headers or Weir-Trim-Before";
     Problem::new(Code::InvalidHeader, detail)
 }
 

@@ -82,7 +82,7 @@ fn check_headers(headers: &HeaderMap) -> Result<(), Problem> {
     // A page of another site can send other types without a CORS preflight.
     let content_type = request::header(headers, "content-type")?.unwrap_or_default();
     if !ContentType::parse(content_type).is_ok_and(|content_type| content_type.is_json()) {
-        let detail = "send it with Content-Type: application/json";
+        let detail = "send a bulk request with Content-Type: application/json";
         return Err(Problem::new(Code::InvalidBulk, detail));
     }
     Ok(())

@@ -55,13 +55,15 @@ pub(super) fn items(body: &[u8]) -> Result<Vec<Item>, Problem> {
     };
     let text = std::str::from_utf8(body).map_err(|error| invalid(&error))?;
     if text.starts_with('\u{feff}') {
-        return Err(invalid(&"it begins with a byte order mark: remove that"));
+        return Err(invalid(
+            &"the body begins with a byte order mark: send UTF-8 without the mark",
+        ));
     }
     let mut parser = serde_json::Deserializer::from_str(text);
     let items = parser.deserialize_seq(ItemsVisitor).map_err(|error| invalid(&error))?;
     parser.end().map_err(|error| invalid(&error))?;
     if items.is_empty() {
-        return Err(invalid(&"it has no items"));
+        return Err(invalid(&"the request has no items"));
     }
     if items.len() > MAX_ITEMS {
         let detail = format!("a bulk request may have at most {MAX_ITEMS} items");
@@ -130,7 +132,7 @@ impl Fields<'_> {
         }
         let has_write_header = self.headers.keys().any(|name| name != headers::STREAM_INCARNATION);
         if method == Method::HEAD && has_write_header {
-            return Err("is a HEAD, which takes no body, and no header but stream-incarnation");
+            return Err("is a HEAD, so it must have no body and no header other than stream-incarnation");
         }
         Ok(Item {
             name: StreamName::new(&self.stream.0),

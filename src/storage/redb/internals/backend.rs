@@ -245,7 +245,7 @@ impl Backend {
     fn check_usable(&self) -> io::Result<()> {
         if self.control.is_abandoned.load(Ordering::Acquire) {
             return Err(io::Error::other(
-                "the store was dropped, or a sync failed, before this was durable",
+                "the store was closed, or a sync failed, before this write was durable",
             ));
         }
         Ok(())
