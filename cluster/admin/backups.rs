@@ -83,7 +83,7 @@ impl Admin {
         match view {
             Some(view) if self.serving_epoch(group)? == epoch => Ok(view),
             _ => Err(AdminError::Unavailable(format!(
-                "group {group} has changed its replica on this node"
+                "this node's replica of group {group} changed during the backup; try again"
             ))),
         }
     }
@@ -153,7 +153,8 @@ async fn prepare_objects(tier: &Arc<Tier>, group: &Arc<Group>) -> Result<(), Adm
     let lost = losses(group).await.map_err(|fault| failed(id, fault))?;
     if let Some(first) = lost.named.into_iter().next().map(|first| LostStream::of(id, first)) {
         return Err(AdminError::Impossible(format!(
-            "group {id} cannot be backed up, as {} of its streams have lost data. Stream {:?}: {}. To go on, {LOSS_ADVICE}",
+            "group {id} cannot be backed up, as {} of its streams have lost data. Stream {:?}: {}. To make backups \
+             possible again, {LOSS_ADVICE}",
             lost.streams,
             first.stream,
             first.describe()

@@ -194,7 +194,9 @@ fn zone_warnings(state: &MetaState) -> impl Iterator<Item = String> {
     }
     let all = crate::text::count(state.groups().len() as u64, "group");
     groups_by_zone.into_iter().map(move |(zone, count)| {
-        format!("zone {zone} holds a majority of the replicas in {count} of {all}: they stop if that zone fails")
+        format!(
+            "zone {zone} holds a majority of the replicas in {count} of {all}: these groups stop if that zone fails"
+        )
     })
 }
 

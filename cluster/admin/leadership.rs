@@ -34,7 +34,7 @@ impl Admin {
         };
         if let (Some(trouble), None) = (trouble_of(&nodes, node), trouble_of(&nodes, leader_node)) {
             return Err(AdminError::Unavailable(format!(
-                "node {node} would hand group {group} back at once: {trouble}"
+                "node {node} would give up the leadership of group {group} again at once: {trouble}"
             )));
         }
         let was_pinned = self.pinned_leader(group) == Some(leader_node);
@@ -105,7 +105,7 @@ impl Admin {
             tracing::info!(
                 group,
                 to,
-                "the meta group has not confirmed a transfer, so it may be reverted"
+                "the meta group has not confirmed a leadership transfer, so the transfer may be reverted"
             );
         }
     }

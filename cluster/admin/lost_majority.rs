@@ -62,8 +62,8 @@ fn warning(leaderless: &[(u64, BTreeSet<u64>)], silent: &BTreeSet<u64>, problems
         (true, false) => format!("the meta group and {}", text::list("group", groups)),
     };
     Some(format!(
-        "this node reaches no majority of {subject}. Start or reconnect {}, and nothing is lost. Only if the data there is gone \
-         for good, {RECOVER}",
+        "this node reaches no majority of {subject}. Start or reconnect {}, and nothing is lost. Only if the \
+         unreachable data is permanently lost, {RECOVER}",
         text::nodes(needed)
     ))
 }

@@ -98,8 +98,8 @@ impl Admin {
         {
             if !paths.is_empty() {
                 warnings.push(format!(
-                    "node {node} keeps the files of replicas that may have writes which their groups lack. Delete them once \
-                     they are not needed: {}",
+                    "node {node} keeps the files of replicas that may have writes which their groups lack. Delete \
+                     these files when you no longer need them: {}",
                     paths.join(", ")
                 ));
             }
@@ -114,8 +114,8 @@ impl Admin {
                 Step::Subscriptions | Step::Done => "subscriptions",
             };
             warnings.push(format!(
-                "the recovery has yet to settle the {subject} of {}, and no client is served. If a survivor has failed, \
-                 repeat `weir cluster recover`",
+                "the recovery is still reconciling the {subject} of {}, and no client is served until it finishes. If \
+                 a surviving node has failed, repeat `weir cluster recover`",
                 text::list("group", status.waiting_groups)
             ));
         }
@@ -125,7 +125,7 @@ impl Admin {
         if !recent.is_empty() {
             let groups = text::list("group", recent.iter().map(|dropped| dropped.group));
             warnings.push(format!(
-                "a recovery has dropped the streams and subscriptions of {groups}, of which no replica had survived"
+                "a recovery has dropped the streams and subscriptions of {groups}, because no replica survived"
             ));
         }
         warnings

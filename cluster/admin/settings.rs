@@ -44,8 +44,9 @@ impl Admin {
         let is_open = !self.settings.has_auth() && self.auth_refusal().is_none();
         (has_had_auth && is_open).then(|| {
             format!(
-                "node {} serves everybody, although the cluster has tokens or has had authentication: set auth = \"on\". \
-                 If that is intended, run `weir cluster auth optional`, and revoke any tokens while auth is on",
+                "node {} serves everybody, although the cluster has tokens or previously required authentication: set \
+                 auth = \"on\". If that is intended, run `weir cluster auth optional`, and revoke any tokens while \
+                 auth is on",
                 self.node
             )
         })

@@ -174,7 +174,7 @@ impl Admin {
     pub(super) fn split_warning(&self, state: &MetaState) -> Option<String> {
         let failure = &state.splits().failure;
         (!failure.is_empty() && self.is_splitting(state))
-            .then(|| format!("a split was aborted, and is tried again: {failure}"))
+            .then(|| format!("a split was aborted, and will be retried: {failure}"))
     }
 
     /// The split in progress, and what comes next.

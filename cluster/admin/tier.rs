@@ -129,8 +129,9 @@ impl TierStatus {
         }
         if self.unknown_objects > 0 {
             warnings.push(format!(
-                "the cold tier keeps {} of another cluster with this id, such as a copy or the one before a recovery: once that one is \
-                 gone for good, `weir cluster tier prune` deletes them",
+                "the cold tier keeps {} of another cluster with this id, such as a copy or this cluster before a \
+                 recovery. Once the other cluster is permanently shut down, run `weir cluster tier prune` to delete \
+                 its objects",
                 text::count(self.unknown_objects, "object")
             ));
         }
@@ -206,7 +207,7 @@ impl Admin {
             let is_recalling = |group: &pb::GroupTier| group.recalls && group.payload_bytes > 0;
             if report.disk() == Disk::Tight && report.groups.iter().any(is_recalling) {
                 warnings.push(format!(
-                    "the recall from the cold tier waits for disk space on node {node}"
+                    "the recall from the cold tier is waiting for disk space on node {node}"
                 ));
             }
         }

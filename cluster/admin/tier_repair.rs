@@ -161,7 +161,7 @@ impl Admin {
     pub async fn relocate_tier(&self) -> Result<String, AdminError> {
         self.require(Feature::BucketState)?;
         let url = self.tier.majority_url().await;
-        let refusal = "most nodes must respond at their recorded addresses, and have the same tier_url";
+        let refusal = "a majority of the nodes must respond at their recorded addresses, and have the same tier_url";
         let url = url.ok_or_else(|| AdminError::Impossible(refusal.to_owned()))?;
         let mut update = Update::default();
         update.location = url.clone();

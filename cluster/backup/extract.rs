@@ -124,7 +124,7 @@ impl Extractor {
             Content::Stream(stream) => Ok(*stream),
             _ => Err(BackupError::Damaged {
                 path: self.folder.path().to_owned(),
-                what: "a stream's record is of another kind".to_owned(),
+                what: "a stream's record has an unexpected type".to_owned(),
             }),
         }
     }
@@ -318,7 +318,7 @@ impl Spool {
 
     /// The first piece of a segment.
     fn first_piece(&self, segment: &Segment) -> io::Result<Piece> {
-        let lacking = || io::Error::other("the backup lacks bytes of the stream");
+        let lacking = || io::Error::other("part of the stream's data is missing from the backup");
         let first = (segment.group, segment.stream_id, 0);
         let last = (segment.group, segment.stream_id, segment.positions.start);
         let (_, place) = self.pieces.range(first..=last).next_back().ok_or_else(lacking)?;

@@ -34,7 +34,7 @@ const OWNERSHIP_CURSOR: &[u8] = &[0xff];
 /// Why a survivor cannot be exported.
 #[derive(Debug, Error)]
 pub(crate) enum FitError {
-    #[error("this node does not have the planned replica")]
+    #[error("this node does not have the replica that was selected for the backup")]
     NoReplica,
     #[error("only storage 'redb' can be copied while the node runs")]
     Backend,

@@ -170,7 +170,7 @@ impl Versioned {
             return Err(BackupError::Newer { path, what });
         }
         if format > expected {
-            let what = "all points of its folder are missing".to_owned();
+            let what = "all points in its folder are missing".to_owned();
             return Err(BackupError::Damaged { path, what });
         }
         Ok(())

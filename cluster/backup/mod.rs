@@ -118,7 +118,7 @@ pub enum BackupError {
         source: io::Error,
     },
     /// The new cluster has no cold tier for the backup's objects.
-    #[error("{} has data of a cold tier, which needs a bucket: give the new cluster's tier_url", .0.display())]
+    #[error("{} contains data from a cold tier, which needs a bucket: give the new cluster's tier_url", .0.display())]
     NeedsTier(PathBuf),
     /// Writing to the new store failed.
     #[error("the streams cannot be written to {}: {source}", path.display())]

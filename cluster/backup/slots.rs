@@ -10,7 +10,7 @@ use weir_storage::split::{Ownership, Phase};
 
 /// The error message for groups that do not form a slot table.
 pub(super) const INCONSISTENT: &str =
-    "its groups do not have every slot exactly once, as one was split while it was written";
+    "its groups do not have every slot exactly once, because a group was split during the backup";
 
 /// Whether a group is handing slots over to a child, which makes its copy unusable. A fenced split may still be aborted, and a
 /// parent that is dropping slots has rows which its child may have deleted.

@@ -163,7 +163,7 @@ impl Download {
     fn spool_frame(&mut self) -> io::Result<()> {
         if !self.disk.has_plenty() {
             return Err(io::Error::other(
-                "the download is too slow for the remaining disk space",
+                "the download is too slow, and the node has too little disk space to buffer the rest of the backup",
             ));
         }
         let frame = self.export_frame()?.unwrap_or_default();

@@ -131,8 +131,8 @@ impl Compatibility {
                 Ok(())
             } else {
                 Err(format!(
-                    "node {node} supports cluster versions {}, this node {}: bootstrap a cluster with one \
-                     version of Weir",
+                    "node {node} supports cluster versions {}, but this node supports {}: bootstrap a cluster with \
+                     one version of Weir",
                     theirs.known, ours.known
                 ))
             };
@@ -143,14 +143,14 @@ impl Compatibility {
         ] {
             if known.newest < cluster {
                 return Err(format!(
-                    "{whose} has a Weir that is too old: it supports cluster versions {known}, and the cluster \
-                     has {cluster}. Start it with the same version of Weir as the other nodes"
+                    "{whose} runs a release of Weir that is too old: it supports cluster versions {known}, and the \
+                     cluster has {cluster}. Start it with the same version of Weir as the other nodes"
                 ));
             }
             if known.oldest > cluster {
                 return Err(format!(
-                    "{whose} has a Weir that is too new: it supports cluster versions {known}, and the cluster \
-                     has {cluster}. Start it with the same version of Weir as the other nodes, and upgrade \
+                    "{whose} runs a release of Weir that is too new: it supports cluster versions {known}, and the \
+                     cluster has {cluster}. Start it with the same version of Weir as the other nodes, and upgrade \
                      through a release that supports both"
                 ));
             }
@@ -206,7 +206,10 @@ mod tests {
         // The new version is in force, but one of the nodes does not know that yet.
         assert_eq!(talk(&node(1, 2, 1), &node(1, 2, 2)), Ok(()));
         let refused = talk(&node(1, 2, 2), &old).unwrap_err();
-        assert!(refused.contains("node 2 has a Weir that is too old"), "{refused}");
+        assert!(
+            refused.contains("node 2 runs a release of Weir that is too old"),
+            "{refused}"
+        );
         let refused = talk(&node(1, 2, 1), &node(2, 3, 0)).unwrap_err();
         assert!(refused.contains("too new"), "{refused}");
         // Neither node belongs to a cluster yet.

@@ -61,9 +61,9 @@ pub enum BootstrapError {
     NotListed(String),
     /// A backup was restored on several nodes of one list.
     #[error(
-        "this data directory was restored from a backup, but a node before this one in `nodes` belongs to \
-         another cluster. Each restore creates a separate cluster: restore on one node only, and start the \
-         others with empty data directories"
+        "this data directory was restored from a backup, but a node listed earlier in `nodes` belongs to another \
+         cluster. Each restore creates a separate cluster: restore on one node only, and start the others with empty \
+         data directories"
     )]
     RestoredSeparately,
 }
@@ -128,8 +128,8 @@ pub(crate) async fn bootstrap(description: &NodeDescription, peers: &Arc<Peers>)
             }
             JoinOutcome::NotAdmitted(reasons) => tracing::warn!(
                 asked = ?reasons,
-                "a cluster exists, but has not admitted this node yet; retrying. If it has lost its majority for good, \
-                 run `weir cluster recover` on a node that has its data"
+                "a cluster exists, but has not admitted this node yet; retrying. If the cluster has permanently lost \
+                 its majority, run `weir cluster recover` on a node that has its data"
             ),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -152,7 +152,10 @@ pub(crate) async fn check_restored(
             ListedNodes::AllNew(..) => break,
             ListedNodes::InCluster => return Err(BootstrapError::RestoredSeparately),
             ListedNodes::Missing(reasons) if reminder.is_due() => {
-                tracing::warn!(asked = ?reasons, "this restored node waits for the nodes before it in the list");
+                tracing::warn!(
+                    asked = ?reasons,
+                    "this restored node is waiting for the nodes that are listed before it in `nodes`"
+                );
             }
             ListedNodes::Missing(_) => {}
         }
@@ -178,8 +181,9 @@ async fn wait_for_other_cluster(addresses: &[String], cluster: &str, peers: &Pee
         if !has_logged || reminder.is_due() {
             tracing::warn!(
                 ?nodes,
-                "this restored node waits, as nodes in its list belong to another cluster. If it replaces that cluster, \
-                 stop them, and start them with empty data directories; otherwise correct the list"
+                "this restored node is waiting, because some of the listed nodes belong to another cluster. If the \
+                 restore replaces that cluster, stop its nodes, and start them with empty data directories; otherwise \
+                 correct `nodes`"
             );
             has_logged = true;
         }

@@ -51,8 +51,8 @@ pub enum DiskError {
     /// The cluster has removed this node.
     #[error(
         "the node at {0} reports that this node was removed from the cluster. If a recovery or a forced new cluster \
-         has done that, the log says whether this node has writes that the cluster lacks. With an empty data directory \
-         and --join, it becomes a new node"
+         removed it, this node's log says whether it has writes that the cluster lacks. To add it as a new node, \
+         start it with an empty data directory and --join"
     )]
     Removed(String),
     /// Other nodes still respond. A new cluster would leave them behind.
@@ -205,12 +205,12 @@ impl Discovery {
     /// Whether another process has this isolated node's identity, and the better claim to it.
     pub(crate) async fn is_displaced(&self) -> bool {
         let responses = self.call_all().await;
-        let mut twins = responses.values().flatten().filter(|hello| self.is_twin(hello));
+        let mut twins = responses.values().flatten().filter(|hello| self.is_duplicate(hello));
         twins.any(|twin| !twin.is_isolated || twin.running_ms >= self.process.running_ms())
     }
 
     /// Whether another process runs on a copy of this node's disk, or on the original of which this is a copy.
-    fn is_twin(&self, hello: &pb::HelloReply) -> bool {
+    fn is_duplicate(&self, hello: &pb::HelloReply) -> bool {
         let is_other_process = hello.process != 0 && hello.process != self.process.id;
         is_other_process && hello.cluster == self.cluster && hello.uuid == self.uuid.to_string()
     }
@@ -225,7 +225,7 @@ impl Discovery {
             let hello = response.as_ref().ok().filter(|hello| hello.cluster == self.cluster)?;
             if hello.uuid == self.uuid.to_string() {
                 // The process that started first keeps running.
-                let is_first = self.is_twin(hello) && hello.running_ms >= running_ms;
+                let is_first = self.is_duplicate(hello) && hello.running_ms >= running_ms;
                 return is_first.then(|| DiskError::Copy(address.clone()));
             }
             // An earlier history, or one that was recovered separately, has no say.

@@ -108,7 +108,7 @@ impl Changes {
         if !self.leaderless.is_empty() {
             tracing::warn!(
                 groups = list(&self.leaderless),
-                "groups have no leader: they accept no writes until a majority of their replicas has elected one"
+                "groups have no leader: they accept no writes until a majority of their replicas has elected a leader"
             );
         }
         for (node, groups) in &self.led {

@@ -114,8 +114,8 @@ impl Identity {
             Ok(identity) => Ok(identity),
             // With a new identity, the node would register as a new one, and could not open the journal that is here.
             Err(error) if error.kind() == io::ErrorKind::NotFound && dir.join(JOURNAL_DIR).exists() => {
-                let missing = "it is missing, although there is a journal: restore it, or empty the data directory and let \
-                 this node join as a new one";
+                let missing = "it is missing, although there is a journal: restore it, or empty the data directory and let this \
+                     node join as a new node";
                 Err(failed(damage(missing)))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -56,8 +56,8 @@ impl Locator {
             if reminder.is_due() {
                 tracing::warn!(
                     asked = ?self.discovery.describe(&responses),
-                    "this node knows no leader of the meta group, which needs a majority of its members; if \
-                     nodes have new addresses, list them in nodes or join"
+                    "this node knows no leader of the meta group, which needs a majority of its members; if nodes \
+                     have new addresses, list them in the setting `nodes` or `join`"
                 );
             }
         }

@@ -314,11 +314,11 @@ impl ReplicatedState for MetaGroupState {
         let bytes = staged
             .0
             .downcast::<Bytes>()
-            .map_err(|_| invalid("unexpected kind of snapshot"))?;
+            .map_err(|_| invalid("unexpected kind of Raft snapshot"))?;
         let received = decode(&bytes)?;
         check_version(received.state.cluster_version(), self.newest_version)?;
         if received.position != position {
-            return Err(invalid("a snapshot's state does not match its metadata"));
+            return Err(invalid("a Raft snapshot's state does not match its metadata"));
         }
         let mut saved = self.lock_file();
         if let Some(mark) = &self.mark {

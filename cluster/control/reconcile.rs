@@ -240,7 +240,7 @@ impl Reconciler {
         }
         for command in &commands {
             if let Err(error) = self.commands.run(command).await {
-                tracing::debug!(?command, %error, "a planned change failed");
+                tracing::debug!(?command, %error, "a planned change to the cluster failed");
             }
         }
         if commands.is_empty()

@@ -166,7 +166,7 @@ impl Reconciler {
             let node = replica.node;
             if state.node(node).is_none_or(|info| info.state != NodeState::Active) {
                 return lasting(format!(
-                    "node {node} is being emptied, and has a replica of group {group}"
+                    "node {node} is leaving the cluster, and still has a replica of group {group}"
                 ));
             }
         }
@@ -213,8 +213,7 @@ fn tier_obstacle(group: GroupId, reports: &[&TierReport]) -> Option<String> {
     let groups = newest_tiers(reports.iter().copied());
     if groups.values().any(|group| group.is_shared) {
         return Some(
-            "the bucket is shared with the cluster that this one was recovered from: see `weir cluster tier prune`"
-                .to_owned(),
+            "the bucket is shared with the cluster from before the recovery: see `weir cluster tier prune`".to_owned(),
         );
     }
     let tier = groups.get(&group.0).filter(|tier| tier.objects > 0)?;

@@ -41,7 +41,7 @@ pub(crate) async fn elect_successor(replica: Weak<Replica>, peers: Arc<Peers>) {
             match replica.succeed().await {
                 Ok(true) => tracing::debug!(group, leader, "starting an election: the leader is gone"),
                 Ok(false) => {}
-                Err(error) => tracing::debug!(group, %error, "no succession"),
+                Err(error) => tracing::debug!(group, %error, "starting an election to replace the leader failed"),
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

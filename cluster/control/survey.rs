@@ -229,8 +229,8 @@ pub(crate) async fn run(survey: Arc<Survey>, machine: Arc<MetaGroupState>) {
             if is_wrong {
                 tracing::warn!(
                     error_ms,
-                    "this machine's clock differs from most other nodes' by more than {MAX_CLOCK_ERROR_MS} ms: \
-                     the node leads no group until it is corrected"
+                    "this machine's clock differs from most other nodes' by more than {MAX_CLOCK_ERROR_MS} ms: the \
+                     node leads no group until the clock is corrected"
                 );
             } else {
                 tracing::info!(error_ms, "this machine's clock agrees with the other nodes' again");

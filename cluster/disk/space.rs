@@ -2,7 +2,8 @@
 //!
 //! Writes are refused while some space is still free ([`DiskSpace::has_room`]). Writes accepted earlier still have to
 //! reach the stores, and redb copies pages to change them. So what memtables hold counts as used already, and so do
-//! the entries that wait to be applied. The journal allocates no segments from this reserve either ([`SparingDisk`]).
+//! the entries that wait to be applied. The journal allocates no segments from this reserve either
+//! ([`ReserveAwareDisk`]).
 //!
 //! Other programs may fill the disk all the same. The node then deletes a file that holds no data, so that the stores can
 //! write out what was acknowledged, even during a start. If that is not enough, a store waits for space.
@@ -274,14 +275,14 @@ fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
 }
 
 /// The journal's disk. It refuses to create files in the reserved space.
-pub(crate) struct SparingDisk {
+pub(crate) struct ReserveAwareDisk {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) space: Arc<DiskSpace>,
     /// Size of a new file.
     pub(crate) file_bytes: u64,
 }
 
-impl Disk for SparingDisk {
+impl Disk for ReserveAwareDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         self.disk.list(dir)
     }

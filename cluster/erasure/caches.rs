@@ -48,7 +48,7 @@ impl Eraser {
                 }
                 let on_bytes = |bytes| self.count_rewritten(bytes);
                 if let Err(error) = self.erase_store(&group, Dropped::default(), &on_bytes).await {
-                    tracing::debug!(group = id.0, %error, "a store keeps its cache from before a split for now");
+                    tracing::debug!(group = id.0, %error, "shrinking a store's cache after a split failed");
                 }
             }
             took = began.elapsed();

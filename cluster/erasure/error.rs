@@ -46,7 +46,7 @@ impl EraseError {
 }
 
 pub(super) const DAMAGED: EraseError = EraseError::Prevented("its replica is damaged");
-pub(super) const REPLACED: Fault = Fault::Unavailable("the store was replaced meanwhile");
+pub(super) const REPLACED: Fault = Fault::Unavailable("the store was replaced during the erasure");
 
 /// Repeats a part while its errors are transient.
 pub(super) async fn retried<T, F: Future<Output = Result<T, EraseError>>>(

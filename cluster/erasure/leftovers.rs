@@ -16,8 +16,8 @@ use crate::replicas::Router;
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-const INHERITED: &str =
-    "some are from before a recovery, or from a copy of the cluster, and stay until `weir cluster tier prune`";
+const INHERITED: &str = "some are from before a recovery, or from a copy of the cluster, and remain until you run \
+     `weir cluster tier prune`";
 
 impl Eraser {
     /// Describes each leftover. `groups` are those whose objects the pass has erased.
@@ -28,7 +28,8 @@ impl Eraser {
         if !covers_all_groups(router) || self.stores_user_text().await {
             let version = Feature::NameErasure.version();
             leftovers.push(format!(
-                "before cluster version {version}, names and subscriptions may stay: finish the upgrade"
+                "before cluster version {version}, deleted names and subscriptions may remain on disk: finish the \
+                 upgrade"
             ));
         }
         leftovers
@@ -62,8 +63,13 @@ impl Eraser {
             sleep(REMOVAL_POLL_INTERVAL).await;
         }
         let dirs = former().into_iter().map(|(_, dir)| dir);
-        dirs.map(|dir| format!("{} still has the files of a replica that has left", dir.display()))
-            .collect()
+        dirs.map(|dir| {
+            format!(
+                "{} still has the files of a replica that has left this node",
+                dir.display()
+            )
+        })
+        .collect()
     }
 
     /// Whether a deduplication table of earlier rules has an outcome with users' text.

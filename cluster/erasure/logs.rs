@@ -20,7 +20,8 @@ const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the journal takes to delete its own segments, on a busy disk.
 const JOURNAL_TIME: Duration = Duration::from_secs(10);
 
-const LOG_IS_NEEDED: EraseError = EraseError::Prevented("its log cannot be purged: a snapshot or a repair needs it");
+const LOG_IS_NEEDED: EraseError =
+    EraseError::Prevented("its log cannot be purged: a Raft snapshot or a repair needs it");
 
 impl Eraser {
     /// Tries all steps, and returns the first error.

@@ -40,13 +40,13 @@ const FAULT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum PendingError {
     #[error(
-        "group {0} has not removed its expired streams yet; with fewer than three nodes, that takes ten minutes for those \
-         whose Stream-Expires-At passed during an outage"
+        "group {0} has not removed its expired streams yet; with fewer than three nodes, removal takes ten minutes \
+         for streams whose Stream-Expires-At passed during an outage"
     )]
     Expiry(u64),
-    #[error("group {0} has not told the other groups of its deleted streams yet")]
+    #[error("group {0} has not notified the other groups of its deleted streams yet")]
     Delivery(u64),
-    #[error("a group that may know of deleted streams does not respond: {0}")]
+    #[error("a group that may still refer to deleted streams does not respond: {0}")]
     Group(#[from] Fault),
 }
 

@@ -67,7 +67,7 @@ async fn round(forks: Arc<Forks>, group: Arc<Group>, probes: bool) -> Duration {
         forks.relay_outbox(&group).await
     };
     if let Err(error) = result {
-        tracing::debug!(group = group.id(), %error, "forks of other groups are not settled yet");
+        tracing::debug!(group = group.id(), %error, "updating fork references in other groups failed");
     }
     Duration::MAX
 }
@@ -139,7 +139,11 @@ impl Forks {
         if exists {
             self.relay.confirm(reference.fork_id);
         } else if decided {
-            tracing::info!(source = %reference.source, fork = %reference.fork, "a source was kept for a fork that does not exist");
+            tracing::info!(
+                source = %reference.source,
+                fork = %reference.fork,
+                "releasing a source stream that was kept for a fork that does not exist"
+            );
             self.release(reference).await?;
         }
         Ok(())

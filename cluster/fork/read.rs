@@ -128,7 +128,10 @@ impl Forks {
             let range = ancestry.range_at(from);
             if range.is_lost() {
                 return Err(ReadError::Fault(Fault::Damaged {
-                    cause: format!("a recovery has lost what its forks inherited from {}", range.source),
+                    cause: format!(
+                        "the messages that forks inherited from {} were lost in a recovery",
+                        range.source
+                    ),
                     from: Some(from),
                     resume: Some(range.until),
                 }));

@@ -184,7 +184,7 @@ pub(super) fn faults_of(batch: &pb::Batch, fault: Fault) -> impl Iterator<Item =
     let lacks_room = fault == Fault::StorageFull && batch_needs_room(batch);
     batch.proposals.iter().map(move |proposal| {
         if lacks_room && !needs_room(proposal) {
-            Fault::Unavailable("the disk has no space for the writes that this one was sent with")
+            Fault::Unavailable("this write was batched with other writes for which the disk has no space; try again")
         } else {
             fault.clone()
         }

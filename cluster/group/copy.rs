@@ -66,7 +66,7 @@ async fn copy(local: &LocalReplica, request: Request) -> io::Result<pb::CopyRepl
                 blocking(move || store.require_replica()?.export_rows(&RowRange { stream_id, positions })).await?;
             reply.data = rows
                 .map_err(io_error)?
-                .ok_or_else(|| io::Error::other("the replica lacks these rows"))?;
+                .ok_or_else(|| io::Error::other("the replica does not have the requested data"))?;
         }
     }
     reply.crc32c = crc32c::crc32c(&reply.data);

@@ -164,7 +164,7 @@ async fn expire(group: &Group, local: &LocalReplica) {
     group.context.time.until_compared().await;
     let now = local.now(&group.context.time);
     let minus_grace = |at: Timestamp| Timestamp::from_millis(at.as_millis().saturating_sub(EXPIRY_GRACE_MS));
-    let wall = minus_grace(group.context.time.removable_wall().min(now.wall));
+    let wall = minus_grace(group.context.time.safe_expiry_time().min(now.wall));
     let mut cutoff = Moment {
         steady: minus_grace(now.steady),
         wall,

@@ -63,7 +63,7 @@ impl Staging {
     pub(super) fn file(self: &Arc<Self>) -> io::Result<StagedFile> {
         let mut used = self.used.lock();
         let free = (0..MAX_FILES).find(|number| !used.contains(number));
-        let number = free.ok_or_else(|| io::Error::other("too many snapshots are waiting to be installed"))?;
+        let number = free.ok_or_else(|| io::Error::other("too many Raft snapshots are waiting to be installed"))?;
         used.insert(number);
         Ok(StagedFile {
             staging: Arc::clone(self),
@@ -88,7 +88,7 @@ impl StagedFile {
 impl Drop for StagedFile {
     fn drop(&mut self) {
         if let Err(error) = remove_if_exists(&*self.staging.files, &self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "removing a snapshot file failed");
+            tracing::warn!(path = %self.path.display(), %error, "removing a Raft snapshot file failed");
         }
         let mut used = self.staging.used.lock();
         used.remove(&self.number);

@@ -512,7 +512,7 @@ impl ReplicatedState for StreamsState {
             .map_or(Ok(true), |store| store.has_room(bytes))
             .map_err(io_error)?;
         match (self.is_waiting_for_space.swap(!has_room, Ordering::Relaxed), has_room) {
-            (false, false) => tracing::warn!("committed entries wait for disk space"),
+            (false, false) => tracing::warn!("committed entries are waiting for disk space"),
             (true, true) => tracing::info!("disk space is available again, and committed entries are applied"),
             _ => {}
         }
@@ -633,7 +633,7 @@ impl ReplicatedState for StreamsState {
         let staged = staged
             .0
             .downcast::<StagedFile>()
-            .map_err(|_| io::Error::other("unexpected kind of snapshot"))?;
+            .map_err(|_| io::Error::other("unexpected kind of Raft snapshot"))?;
         let _replacing = self.replacing.lock();
         let mut replicated = self.replicated();
         // Verify the snapshot before it replaces a valid store.
@@ -650,7 +650,7 @@ impl ReplicatedState for StreamsState {
         if loaded.position != position {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "a snapshot's state does not match its metadata",
+                "a Raft snapshot's state does not match its metadata",
             ));
         }
         if let Some(mark) = &self.mark {

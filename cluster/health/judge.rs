@@ -85,7 +85,7 @@ fn judge_standing(facts: &Facts, findings: &mut Findings) {
         findings.still_ready(Cause::DiskFull, "its disk is full");
     }
     if local.is_cordoned {
-        findings.still_ready(Cause::Cordoned, "an operator keeps leadership off it");
+        findings.still_ready(Cause::Cordoned, "an operator has cordoned it");
     }
 }
 
@@ -113,7 +113,7 @@ fn judge_replicas(facts: &Facts, findings: &mut Findings) {
         ),
         ReplicaState::Diverged => (
             Cause::Diverged,
-            "a local replica has diverged from its group; `weir cluster status` says more",
+            "a local replica has diverged from its group; `weir cluster status` shows the details",
         ),
         ReplicaState::Missing => (Cause::Opening, "starting: this node has not opened all its replicas"),
     };
@@ -164,7 +164,7 @@ fn judge_progress(facts: &Facts, findings: &mut Findings) {
         findings.not_ready(Cause::ApplyStalled, detail);
     }
     if is_slow(Stage::Commit, own.commit, SLOW_COMMIT) {
-        let detail = format!("its entries take over {} s to reach a majority", own.commit.as_secs());
+        let detail = format!("its writes take over {} s to reach a majority", own.commit.as_secs());
         findings.still_ready(Cause::CommitsSlow, detail);
     }
 }
@@ -182,9 +182,9 @@ fn judge_links(facts: &Facts, broken: &[&PeerFacts], findings: &mut Findings) {
     let broken = own_broken_links(facts, broken);
     if !broken.is_empty() {
         let nodes = Vec::from_iter(broken.iter().map(|node| format!("node {node}"))).join(" and ");
-        let detail = format!("its link to {nodes} is broken");
+        let detail = format!("its network link to {nodes} is broken");
         if has_lost_a_leader || local.lacks_a_majority {
-            let detail = format!("it cannot reach the leader of some group: {detail}");
+            let detail = format!("it cannot reach the leader of at least one group: {detail}");
             findings.not_ready(Cause::LeaderUnreachable, detail);
         }
         findings.still_ready(Cause::LinkBroken, detail);

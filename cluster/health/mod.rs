@@ -81,16 +81,16 @@ impl Inner {
 impl HealthState {
     /// Judges the node by these facts and by the last round of pings.
     pub(crate) fn update(&self, local: LocalFacts) -> Verdict {
-        self.rejudge(|facts| facts.local = local)
+        self.update_verdict(|facts| facts.local = local)
     }
 
     /// Records that the node is shutting down.
     pub(crate) fn stop(&self) {
-        self.rejudge(|facts| facts.is_stopping = true);
+        self.update_verdict(|facts| facts.is_stopping = true);
     }
 
     /// The only place where the status changes.
-    fn rejudge(&self, change: impl FnOnce(&mut Facts)) -> Verdict {
+    fn update_verdict(&self, change: impl FnOnce(&mut Facts)) -> Verdict {
         let mut inner = self.inner.lock();
         change(&mut inner.facts);
         inner.facts.sicknesses = inner.sicknesses.recent();

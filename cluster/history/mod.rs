@@ -53,7 +53,7 @@ pub(crate) enum Isolation {
 }
 
 impl Isolation {
-    fn gravity(self) -> u8 {
+    fn severity(self) -> u8 {
         match self {
             Self::Interrupted => 0,
             Self::RolledBack | Self::Diverged => 1,
@@ -64,9 +64,12 @@ impl Isolation {
     /// What clients and probes are told.
     fn reason(self) -> &'static str {
         match self {
-            Self::RolledBack => "this node went back in time, and waits to rejoin; `weir cluster status` says more",
-            Self::Diverged => "this node's state differs from the cluster's; `weir cluster status` says more",
-            Self::Superseded => "the cluster was recovered without this node; its log says more",
+            Self::RolledBack => {
+                "this node went back in time (its data was rolled back), and is waiting to rejoin; \
+                 `weir cluster status` shows the details"
+            }
+            Self::Diverged => "this node's state differs from the cluster's; `weir cluster status` shows the details",
+            Self::Superseded => "the cluster was recovered without this node; see this node's log",
             Self::Interrupted => "a recovery was interrupted; repeat `weir cluster recover`",
         }
     }
@@ -98,7 +101,7 @@ const MAX_CALLERS: usize = 64;
 
 const RECOVERING: &str = "the cluster is being recovered";
 pub(crate) const LACKS_AUTH: &str =
-    "this node has no authentication, but its cluster has: give it the other nodes' auth settings";
+    "this node has no authentication, but its cluster requires it: give this node the other nodes' auth settings";
 
 /// A node's standing in its cluster.
 #[derive(Default)]
@@ -193,15 +196,17 @@ impl State {
         Verdict {
             isolation: Isolation::Interrupted,
             history: self.history.unwrap_or_default(),
-            cause: "it stands still for a recovery that was interrupted, and whose plan another node may have"
-                .to_owned(),
+            cause:
+                "it is paused by a recovery that was interrupted, because another node may already have applied the \
+                 recovery plan"
+                    .to_owned(),
         }
     }
 
-    /// Records a verdict, unless a graver one stands or a recovery has dealt with it. Returns whether it is new.
-    fn convict(&mut self, verdict: Verdict) -> bool {
-        let is_graver = |last: &Verdict| verdict.isolation.gravity() > last.isolation.gravity();
-        if self.is_earlier(verdict.history) || !self.verdict.as_ref().is_none_or(is_graver) {
+    /// Records a verdict, unless a more severe one exists or a recovery has dealt with it. Returns whether it is new.
+    fn record_isolation(&mut self, verdict: Verdict) -> bool {
+        let is_more_severe = |last: &Verdict| verdict.isolation.severity() > last.isolation.severity();
+        if self.is_earlier(verdict.history) || !self.verdict.as_ref().is_none_or(is_more_severe) {
             return false;
         }
         verdict.log();
@@ -305,7 +310,7 @@ impl Standing {
 
     /// Isolates the node.
     pub(crate) fn isolate(&self, verdict: Verdict) {
-        self.change(|state| state.convict(verdict));
+        self.change(|state| state.record_isolation(verdict));
     }
 
     /// Takes from the meta group's state whether the node may serve. A sole node needs no authentication: it is all nodes.
@@ -314,7 +319,7 @@ impl Standing {
         let lacks_auth = !has_auth && meta.auth() == Auth::Required && nodes > 1;
         self.change(|state| {
             if lacks_auth && !state.lacks_auth {
-                tracing::error!(cause = LACKS_AUTH, "this node serves no client and no admin request");
+                tracing::error!(cause = LACKS_AUTH, "this node refuses all client and admin requests");
             }
             state.lacks_auth = lacks_auth;
             state.tags_leaders = meta.has(Feature::Recovery);
@@ -367,7 +372,7 @@ impl Standing {
         self.change(|state| {
             if state.frozen_by.take_if(|frozen_by| *frozen_by == attempt).is_some() {
                 state.interrupted_in = Some(state.history.unwrap_or_default());
-                state.convict(state.interruption());
+                state.record_isolation(state.interruption());
             }
         });
     }

@@ -28,8 +28,8 @@ impl State {
             return false;
         }
         let mut cause = format!(
-            "it went back in time, as from a snapshot of its volume: node {node} has seen frame {} of its journal, which it no \
-             longer has",
+            "it went back in time, for example to a volume snapshot: node {node} has seen frame {} of its journal, \
+             but the journal no longer contains that frame",
             seen.frame
         );
         self.note_writes(guards);
@@ -38,7 +38,7 @@ impl State {
             cause += ". Since then it has accepted writes that the cluster lacks, so its files will be kept";
         }
         self.has_own_writes |= has_own_writes;
-        self.convict(Verdict {
+        self.record_isolation(Verdict {
             isolation: Isolation::RolledBack,
             history: seen.history,
             cause,

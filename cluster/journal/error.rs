@@ -50,7 +50,7 @@ pub enum SubmitError {
     #[error(transparent)]
     Failed(#[from] Failure),
     /// The submission is larger than the limit. Split it, or refuse the entry.
-    #[error("{bytes} bytes in one submission, at most {max} are possible")]
+    #[error("a journal write of {bytes} bytes exceeds the limit of {max} bytes")]
     TooLarge {
         /// Bytes submitted, overhead included.
         bytes: u64,
@@ -129,7 +129,7 @@ pub enum OpenError {
     #[error(transparent)]
     Damaged(#[from] Damage),
     /// A segment belongs to another cluster or node.
-    #[error("{} belongs to {found}, this journal to {expected}", path.display())]
+    #[error("{} belongs to {found}, but this journal belongs to {expected}", path.display())]
     Foreign {
         /// The foreign file.
         path: PathBuf,

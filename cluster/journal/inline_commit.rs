@@ -139,7 +139,7 @@ struct PanicGuard<'a>(&'a mut Writer);
 impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.fail(Failure::new("its writer ended"));
+            self.0.fail(Failure::new("its writer stopped unexpectedly"));
         }
     }
 }

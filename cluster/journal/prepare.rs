@@ -137,7 +137,9 @@ impl Drop for Preparer {
     /// Fails the journal when the preparer panics, so that the writer does not wait forever for a segment.
     fn drop(&mut self) {
         if self.context.queue().failure().is_none() {
-            self.context.fail(Failure::new("its preparer ended"));
+            self.context.fail(Failure::new(
+                "the thread that prepares its segments stopped unexpectedly",
+            ));
         }
     }
 }

@@ -208,7 +208,7 @@ pub enum MetaError {
         state: NodeState,
     },
     /// Another node in use has the peer address.
-    #[error("node {0} has this peer address")]
+    #[error("node {0} already has this peer address")]
     AddressTaken(NodeId),
     /// There are [`MAX_NODES`] nodes.
     #[error("the cluster already has {MAX_NODES} nodes")]
@@ -234,7 +234,7 @@ pub enum MetaError {
         node: NodeId,
     },
     /// The group has as many replicas as the replication factor allows.
-    #[error("group {0} has all its replicas")]
+    #[error("group {0} already has as many replicas as the replication factor allows")]
     Full(GroupId),
     /// The group would have no replica left on a node in use.
     #[error("group {0} would have no replica left on a node in use")]
@@ -251,7 +251,7 @@ pub enum MetaError {
         reasons: Vec<Reason>,
     },
     /// All 2^64 ids are used up.
-    #[error("no id is left")]
+    #[error("the cluster has run out of ids")]
     NoIdLeft,
     /// This program does not support the cluster version.
     #[error("cluster version {0} is not supported; the newest is {NEWEST_VERSION}")]
@@ -267,7 +267,8 @@ pub enum MetaError {
     TooManyTokens,
     /// The token's name has other characters than letters, digits, `-` and `.`, or something is too long.
     #[error(
-        "a token's name has up to {MAX_TOKEN_NAME_BYTES} letters, digits, '-' and '.', and a token up to {MAX_TOKEN_GRANTS} grants and limits"
+        "a token's name can have up to {MAX_TOKEN_NAME_BYTES} letters, digits, '-' and '.', and a token can have up \
+         to {MAX_TOKEN_GRANTS} grants and limits"
     )]
     InvalidToken,
 }
@@ -276,7 +277,7 @@ pub enum MetaError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Error)]
 pub enum BootstrapRefusal {
     /// The cluster id is 0.
-    #[error("it needs an id other than 0")]
+    #[error("the cluster id must not be 0")]
     NilCluster,
     /// 0 or too many groups.
     #[error("the number of groups must be from 1 to {MAX_GROUPS}")]

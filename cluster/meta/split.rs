@@ -151,7 +151,7 @@ pub enum Unsplittable {
     #[error("splits need cluster version {SPLIT_VERSION}: see `weir cluster upgrade`")]
     Version,
     /// No such group.
-    #[error("there is no group {0} of streams")]
+    #[error("there is no group {0} that holds streams")]
     Unknown(GroupId),
     /// The group has one slot.
     #[error("group {0} has only one slot")]

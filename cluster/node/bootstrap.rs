@@ -79,8 +79,9 @@ pub(super) fn check_restored_auth(data_dir: &DataDirectory, has_auth: bool) -> R
         return Ok(());
     }
     Err(OpenError::Replica(
-        "it was restored from a cluster with authentication, and this node has none. Give it the original's auth settings, or add \
-         --auth on --auth-token-file FILE with a new operator's token. After one such start, authentication can be turned off"
+        "it was restored from a cluster with authentication, and this node has none. Give this node the original \
+         cluster's auth settings, or add --auth on --auth-token-file FILE with a new operator's token. After one such \
+         start, authentication can be turned off"
             .to_owned(),
     ))
 }

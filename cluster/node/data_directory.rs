@@ -124,7 +124,8 @@ impl DataDirectory {
             restored.map_err(OpenError::Restore)?;
             self.identity = Identity::load(&*self.disk, &self.dir)?;
             let member = self.identity.member.clone();
-            return member.ok_or_else(|| OpenError::Restore("it left no cluster".to_owned()));
+            return member
+                .ok_or_else(|| OpenError::Restore("the restored data directory belongs to no cluster".to_owned()));
         }
         self.identity.member = Some(member.clone());
         self.save()?;

@@ -136,8 +136,8 @@ pub(super) fn is_superseded(standing: &Standing) -> bool {
         .is_some_and(|verdict| verdict.isolation == Isolation::Superseded);
     if is_superseded {
         tracing::warn!(
-            "force_new_cluster is ignored, because the cluster was recovered without this node. To get at its writes, run \
-             `weir cluster recover --as-copy`"
+            "force_new_cluster is ignored, because the cluster was recovered without this node. To access this node's \
+             writes, run `weir cluster recover --as-copy`"
         );
     }
     is_superseded

@@ -16,7 +16,7 @@ use super::memory::MemoryBudget;
 use super::options::OpenError;
 use crate::background::Supervisor;
 use crate::control::Member;
-use crate::disk::{DiskSpace, JOURNAL_DIR, MemoryDisk, SparingDisk};
+use crate::disk::{DiskSpace, JOURNAL_DIR, MemoryDisk, ReserveAwareDisk};
 
 /// With more segments, the journal moves live entries forward. One segment fewer is its smallest budget: 512 MiB.
 const MAX_SEGMENTS: usize = 9;
@@ -53,7 +53,7 @@ pub(super) async fn open_journal(
         options.segment_bytes = 32 << 20;
         Arc::new(MemoryDisk::default())
     } else {
-        Arc::new(SparingDisk {
+        Arc::new(ReserveAwareDisk {
             disk: Arc::clone(&data_dir.disk),
             space: Arc::clone(space),
             file_bytes: options.segment_bytes,

@@ -166,7 +166,7 @@ impl Node {
             Ok(failure) => (*failure).clone(),
             Err(_) => None,
         };
-        failure.unwrap_or_else(|| "the node's tasks ended".to_owned())
+        failure.unwrap_or_else(|| "the node's background tasks have stopped".to_owned())
     }
 
     /// Whether [`Self::failed`] has returned only because the node's identity changes. It should then be closed, and be opened

@@ -159,7 +159,7 @@ pub enum OpenError {
     #[error("a new cluster cannot be forced: the data directory {0} belongs to no cluster")]
     NothingToForce(PathBuf),
     /// The backend cannot be replicated.
-    #[error("only redb can be replicated: a cluster of several nodes needs it")]
+    #[error("only redb can be replicated: a cluster of several nodes needs storage 'redb'")]
     NotReplicated,
     /// The node could not found or join a cluster.
     #[error(transparent)]
@@ -168,7 +168,7 @@ pub enum OpenError {
     #[error("the journal cannot be opened: {0}{advice}", advice = advice(.0))]
     Journal(#[from] weir_journal::OpenError),
     /// The journal is missing, although the node had one.
-    #[error("the journal in {0} is gone: restore it, or empty the data directory and let this node join as a new one")]
+    #[error("the journal in {0} is gone: restore it, or empty the data directory and let this node join as a new node")]
     JournalLost(PathBuf),
     /// A store or a replica cannot be opened.
     #[error("{0}")]

@@ -63,7 +63,7 @@ async fn lacks_any(parts: &MemberParts, request: &pb::RejoinRequest) -> Result<b
     let is_lacking = found.contains(&Inclusion::Lacking);
     if !is_lacking && found.contains(&Inclusion::Unknown) {
         return Err(Objection::Wait(
-            "a group has not shown that it has the node's writes".to_owned(),
+            "a group has not yet confirmed that it has the rejoining node's writes".to_owned(),
         ));
     }
     Ok(is_lacking)
@@ -87,7 +87,7 @@ async fn decide(
     // Any node may refuse: a cluster that needs the damaged node has no leader to do so.
     let old = check_state(&state, uuid, &successor)?;
     if !leads {
-        let reason = "it is not the leader of a majority of the meta group";
+        let reason = "it is not the confirmed leader of the meta group";
         return Err(Objection::Wait(reason.to_owned()));
     }
     let old = old.ok_or_else(|| Objection::Refuse(format!("the cluster has no node with the UUID {uuid}")))?;
@@ -125,7 +125,7 @@ async fn decide(
     if !has_replicas && state.node(old).is_some_and(|info| info.state == NodeState::Draining) {
         let drain = MetaCommand::SetDraining(NodeId(reply.node));
         if let Err(error) = parts.commands.run_here(&drain).await {
-            tracing::warn!(node = reply.node, %error, "a decommissioned node has rejoined as an active one");
+            tracing::warn!(node = reply.node, %error, "a decommissioned node has rejoined as an active node");
         }
     }
     Ok(reply)
@@ -141,7 +141,7 @@ fn check_state(state: &MetaState, uuid: NodeUuid, successor: &NewNode) -> Result
         let needed = Feature::Rejoin.version();
         let version = state.cluster_version();
         return refuse(format!(
-            "that needs cluster version {needed}, and the cluster has {version}"
+            "rejoining needs cluster version {needed}, and the cluster has {version}"
         ));
     }
     // Set if a crash has interrupted an earlier attempt.

@@ -255,18 +255,19 @@ impl Rejoiner {
                 biased;
                 () = has_ended => {}
                 () = self.ask(verdict.cause.clone()) => {}
-                () = self.yield_to_twin() => {}
+                () = self.restart_if_duplicate() => {}
             }
         }
     }
 
     /// Restarts the node if it is a copy of one that runs, as peers could take it for that one. The start then refuses the
     /// directory. Never returns.
-    async fn yield_to_twin(&self) {
+    async fn restart_if_duplicate(&self) {
         while !self.discovery.is_displaced().await {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        self.restart.request("another process has its identity");
+        self.restart
+            .request("another process is running with this node's identity");
         std::future::pending().await
     }
 
@@ -299,8 +300,10 @@ impl Rejoiner {
             && client.ask_until_decided(&mut intent, false).await.is_some()
         {
             match intent.record(&*self.disk, &self.dir) {
-                Ok(()) => self.restart.request("it rejoins as a new node"),
-                Err(error) => tracing::error!(%error, "this node cannot record that it rejoins"),
+                Ok(()) => self.restart.request("it is rejoining as a new node"),
+                Err(error) => {
+                    tracing::error!(%error, "this node cannot record in its data directory that it is rejoining")
+                }
             }
         }
         std::future::pending().await
@@ -356,7 +359,8 @@ impl Client {
                 tracing::warn!(
                     cause = intent.cause,
                     asked = ?reasons,
-                    "this node waits for a healthy majority of its groups, to rejoin; keep its files, as they may be the last copy"
+                    "this node waits for a healthy majority of its groups before it rejoins; keep its files, as they \
+                     may be the last copy"
                 );
             }
             tokio::time::sleep(RETRY_PAUSE).await;

@@ -41,7 +41,7 @@ impl Restart {
         let has_new_id = states.wait_for(|state| state.copied_from() == Some(cluster));
         if has_new_id.await.is_ok() {
             tokio::time::sleep(COPY_DELAY).await;
-            restart.request("its cluster was a copy, and has got an id of its own");
+            restart.request("its cluster was recovered as a copy, and has a new cluster id");
         }
     }
 }

@@ -87,9 +87,9 @@ fn superseded(discovery: &Discovery, journal: &Journal, later: &MetaState) -> Ve
         format!("It has {what} that the new cluster lacks. With an empty data directory, it joins as a new node")
     } else {
         format!(
-            "It has MORE than the new cluster: its logs of {} go further, and may have acknowledged writes. Keep its data \
-             directory. To get at them, start it where it cannot reach the new cluster, and run `weir cluster recover \
-             --as-copy` on it",
+            "It has MORE than the new cluster: its logs of {} go further, and may contain acknowledged writes. Keep \
+             its data directory. To access those writes, start this node where it cannot reach the new cluster, and \
+             run `weir cluster recover --as-copy` on it",
             text::list("group", ahead)
         )
     };
@@ -133,7 +133,10 @@ impl Recoverer {
             // It must not go on with the old history. The next message of the new one makes it try again.
             let journal = &self.manager.context().journal;
             let mut verdict = superseded(&self.discovery, journal, &later);
-            verdict.cause = format!("it cannot take the recovered state, as {error}. So {}", verdict.cause);
+            verdict.cause = format!(
+                "it cannot install the recovered state: {error}. As a result, {}",
+                verdict.cause
+            );
             verdict.history = own;
             self.standing().isolate(verdict);
             self.standing().release();

@@ -72,7 +72,8 @@ impl Recoverer {
         }
         if !request.as_copy && are_superseded(&survivors) {
             return Err(RecoveryError::Refused(
-                "the cluster was recovered without these nodes, and may be running. To get at their writes, add --as-copy"
+                "the cluster was recovered without these nodes, and may be running. To access their writes, add \
+                 --as-copy"
                     .to_owned(),
             ));
         }
@@ -227,7 +228,8 @@ fn check_dropped(request: &RecoveryRequest, plan: &RecoveryPlan) -> Result<(), R
         return Ok(());
     }
     Err(RecoveryError::Refused(format!(
-        "streams and subscriptions of {} have no surviving replica: start a node that has one, or allow dropping them",
+        "streams and subscriptions of {} have no surviving replica: start a node that has a replica, or allow the \
+         recovery to drop them",
         text::list("group", dropped)
     )))
 }
@@ -357,15 +359,16 @@ impl<'a> Attempt<'a> {
             };
             for node in plan.lost_nodes.iter().filter(|node| !is_replaced(node)) {
                 notes.push(format!(
-                    "every group has a majority. If all have a leader, `weir cluster decommission {node}` moves the replicas of \
-                     that node to spare ones, without new incarnations"
+                    "every group has a majority. If every group also has a leader, you can run \
+                     `weir cluster decommission {node}` instead: it moves that node's replicas to spare nodes, and \
+                     streams keep their incarnations"
                 ));
             }
         }
         let is_meta_whole = plan.groups.first().is_none_or(|meta| meta.loss == Loss::Nothing);
         if !is_meta_whole && !plan.state.tokens().is_empty() {
             notes.push(
-                "tokens that were revoked lately may be valid again: check `weir token list` afterwards".to_owned(),
+                "tokens that were revoked recently may be valid again: check `weir token list` afterwards".to_owned(),
             );
         }
         let address = |node: &u64| Some((*node, plan.state.node(NodeId(*node))?.addresses.peer.to_string()));

@@ -172,12 +172,12 @@ impl Recoverer {
             }
             Some(Request::Install(state)) => self.adopt(state).await,
             Some(Request::Offer(state)) if self.standing().is_interrupted() => self.adopt(state).await,
-            Some(Request::Offer(_)) => Err("it waits for no plan".to_owned()),
+            Some(Request::Offer(_)) => Err("it is not waiting for a recovery plan".to_owned()),
             Some(Request::Fetch(_)) => {
                 reply.state = self.discovery.machine.encoded();
                 Ok(())
             }
-            None => Err("it does not know this request".to_owned()),
+            None => Err("it does not support this request".to_owned()),
         };
         reply.refused = result.err().unwrap_or_default();
         reply

@@ -89,16 +89,17 @@ impl Recoverer {
         } else if hello.uuid == discovery.uuid.to_string() {
             // The other nodes that respond may then be the original's.
             Caller::Obstacle(
-                "has the same identity as this one: one is a copy of the other. Cut the copy off from the original first",
+                "has the same identity as this node, so one of the two is a copy. Disconnect the copy from the \
+                 original cluster first",
             )
         } else if is_later(theirs, own) {
-            Caller::Rival("has been recovered already. To get at this node's writes, add --as-copy")
+            Caller::Rival("has been recovered already. To access this node's writes, add --as-copy")
         } else if is_removed {
             Caller::Absent("was removed from the cluster earlier, and is left out")
         } else if theirs != own && !is_later(own, theirs) {
             Caller::Rival("was recovered separately. To continue from this node instead, stop that cluster first")
         } else if !Feature::Recovery.is_in(hello.newest_version) {
-            Caller::Obstacle("runs a release of Weir that cannot recover: upgrade it first")
+            Caller::Obstacle("runs a release of Weir that does not support recovery: upgrade it first")
         } else if hello.node == 0 {
             Caller::Absent("has damaged files, and is left out. It keeps them, and needs an empty directory to join")
         } else {

@@ -156,7 +156,11 @@ impl Settler {
                     && group.id() == 1
                     && let Err(error) = self.tier.release_folder(original).await
                 {
-                    tracing::warn!(%error, "the original of this copy may need `weir cluster tier claim`");
+                    tracing::warn!(
+                        %error,
+                        "releasing the original cluster's folder in the bucket failed; you may need to run \
+                         `weir cluster tier claim` on the original cluster"
+                    );
                 }
                 let has_conflicts = state.recovery().is_some_and(|recovery| recovery.has_conflicts);
                 self.subscriptions

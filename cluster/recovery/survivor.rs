@@ -39,7 +39,7 @@ impl Recoverer {
         }
         if let Some(attempt) = attempt {
             if !self.standing().freeze(attempt) {
-                return Err("it stands still for another attempt, for at most 30 s".to_owned());
+                return Err("it is paused by another recovery attempt, for at most 30 s".to_owned());
             }
             let standing = Arc::clone(self.standing());
             tokio::spawn(async move {
@@ -77,7 +77,7 @@ impl Recoverer {
                 }
             }
             if has_ended && unknown.is_empty() {
-                tracing::warn!("the interrupted recovery has changed nothing, and this node goes on");
+                tracing::warn!("the interrupted recovery has changed nothing, so this node resumes normal operation");
                 standing.resume();
             }
             tokio::time::sleep(INQUIRY_PAUSE).await;

@@ -251,7 +251,10 @@ impl Repairs {
         let (kind, advice) = match verdict.isolation {
             Isolation::RolledBack => (
                 Kind::RolledBack,
-                format!(". It rejoins once its groups have a healthy majority without it. If they cannot, {RECOVER}"),
+                format!(
+                    ". It rejoins once its groups have a healthy majority without it. If they cannot reach a \
+                     majority, {RECOVER}"
+                ),
             ),
             Isolation::Diverged => (Kind::Diverged, format!(". It keeps its files: {RECOVER}")),
             Isolation::Superseded => (Kind::Superseded, String::new()),

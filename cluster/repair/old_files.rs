@@ -172,7 +172,7 @@ impl OldFiles {
     }
 }
 
-const NO_ROOM: &str = "the disk has no room for them, and every group has a healthy majority";
+const NO_ROOM: &str = "the disk has no room for the files, and every group has a healthy majority";
 
 /// Whether the node created this entry of one of its directories.
 fn belongs_to_node(dir: &Path, name: &str) -> bool {

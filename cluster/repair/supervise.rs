@@ -151,7 +151,10 @@ impl Repairs {
             // If a symlink has replaced the open store, its target belongs to the operator, and must not be deleted.
             let store = store_file(&dir);
             if is_displaced && let Ok(target) = fs::read_link(&store) {
-                tracing::warn!(file = %target.display(), "removing a link that replaced an open store; its target stays");
+                tracing::warn!(
+                    file = %target.display(),
+                    "removing a symbolic link that replaced an open store; the link's target is kept"
+                );
                 fs::remove_file(store)?;
             }
             disk.create_dir(&dir)

@@ -57,7 +57,7 @@ pub(super) fn first_election(
             }
             if has_response {
                 if let Err(error) = replica.elect().await {
-                    tracing::debug!(group, %error, "no first election");
+                    tracing::debug!(group, %error, "starting the group's first election failed");
                 }
                 return;
             }

@@ -95,7 +95,8 @@ impl Copies {
         };
         router.on_all(Consistency::Linearizable, others).await.map_err(|_| {
             Fault::Unavailable(
-                "the change is stored, but an unavailable group keeps the old policies until it recovers",
+                "the change is stored, but an unavailable group keeps the old policies until that group is available \
+                 again",
             )
         })?;
         Ok(true)

@@ -42,7 +42,7 @@ pub(crate) enum BuildError {
     NoRoom(u64),
     #[error("its replica of the group is not available")]
     NoParent,
-    #[error("the group has gone on without it")]
+    #[error("the split has continued without this node")]
     Obsolete,
     #[error(transparent)]
     Store(#[from] StorageError),
@@ -100,7 +100,7 @@ impl Splitter {
                 progress.built = built.map(|built| built.encode_to_vec().into());
             }),
             Err(error) => {
-                tracing::debug!(group = %split.parent, %error, "this node has not built the child of a split");
+                tracing::debug!(group = %split.parent, %error, "this node could not build the new group of a split");
                 self.report(|progress| progress.error = error.to_string());
             }
         }

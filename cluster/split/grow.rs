@@ -62,7 +62,7 @@ impl Splitter {
         let half = size(&state.half_of(id)).await?.file_bytes;
         let smaller_side = half.min(all.saturating_sub(half));
         if all > self.options.max_group_bytes && smaller_side >= all / MIN_PART {
-            tracing::info!(group = group.id(), bytes = all, "asking for a split of a large group");
+            tracing::info!(group = group.id(), bytes = all, "requesting a split of a large group");
             let request = SplitCommand::Request(id, owned.len() as u64);
             let _ = self.commands.run_split(request).await;
         }

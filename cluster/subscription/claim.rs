@@ -68,7 +68,8 @@ impl Service {
             self.add_links(&mut subscription, complete);
         }
         let fence = subscription.wake.as_ref().map(|wake| subscription.fence(wake));
-        token.fence = fence.ok_or_else(|| Refusal::new(Code::Internal, "a claim without a wake"))?;
+        token.fence = fence
+            .ok_or_else(|| Refusal::new(Code::Internal, "the claim succeeded, but the subscription has no wake"))?;
         let token = self.issue(&token_key, id, &token);
         Ok(Claimed { subscription, token })
     }
@@ -95,7 +96,7 @@ impl Service {
         let stored = loaded.map_err(|_| {
             Refusal::new(
                 Code::Unavailable,
-                "the subscription's new links are still being checked",
+                "the subscription's newly linked streams are still being checked",
             )
         })??;
         self.positions(unwatched(&stored), Some(&stored), Policy::Required)

@@ -158,7 +158,9 @@ impl Service {
             }
             let id = subscription.id.clone();
             if attempt > STEPS && began.elapsed() >= CLAIMED_WAKE_TIMEOUT {
-                let text = format!("the subscription '{id}' still names a deleted stream, as a worker holds its wake");
+                let text = format!(
+                    "the subscription '{id}' still refers to a deleted stream, because a worker holds its wake"
+                );
                 return Err(Refusal::new(Code::AlreadyClaimed, text));
             }
             if let Some(action) = next_step(&subscription, &gone, began.elapsed())

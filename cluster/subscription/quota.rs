@@ -56,8 +56,10 @@ impl Service {
         if new == 0 || (linked + new) as u64 <= limit {
             return Ok(Some(lock));
         }
-        let text =
-            format!("a policy's max_streams allows this subscription {limit} links: remove some, or raise the limit");
+        let text = format!(
+            "a policy's max_streams allows this subscription {limit} linked streams: remove some, or raise the \
+                 limit"
+        );
         Err(Refusal::new(Code::TooMany, text))
     }
 

@@ -161,7 +161,7 @@ impl Service {
 
     async fn post(&self, subscription: &Subscription, wake: &Wake, webhook: Webhook, permit: &mut Permit) -> Attempt {
         let Some(transport) = self.transport() else {
-            return Attempt::NotSent("this node posts no webhooks".to_owned());
+            return Attempt::NotSent("this node does not send webhooks".to_owned());
         };
         let headers = subscription.config.webhook_headers.clone().unwrap_or_default();
         let mut response = transport.post_with_headers(webhook, &headers);
@@ -175,7 +175,8 @@ impl Service {
                 Err(_) if began.elapsed() < WEBHOOK_SLOW_AFTER => {}
                 Err(_) if !permit.move_to_slow_pool() => {
                     let reason = format!(
-                        "the receiver did not answer within {WEBHOOK_SLOW_AFTER:?}, and too many others are slow, too"
+                        "the receiver did not answer within {WEBHOOK_SLOW_AFTER:?}, and too many other deliveries are \
+                         also slow"
                     );
                     return Attempt::Failed { status: 0, reason };
                 }
@@ -210,7 +211,7 @@ impl Service {
         let keys = secrets.signing_keys();
         let signature = keys
             .first()
-            .ok_or("there is no key to sign with")?
+            .ok_or("no key is available to sign the webhook")?
             .header(seconds, &body);
         Ok(Webhook {
             url: subscription.config.webhook_url.clone().unwrap_or_default(),

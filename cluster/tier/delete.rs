@@ -16,7 +16,8 @@ use crate::lease::{Lease, Waiter};
 
 const CONCURRENT_DELETES: usize = 8;
 
-pub(super) const LAST_COPY: Fault = Fault::Unavailable("an object may have the last copy of one that cannot be read");
+pub(super) const LAST_COPY: Fault =
+    Fault::Unavailable("an object is kept, because it may hold the last copy of another object that cannot be read");
 
 /// The facts that a store has. [`GroupFacts::missing`] stays empty.
 pub(super) fn read_facts(store: &dyn Storage, now_ms: u64) -> Result<GroupFacts, StorageError> {

@@ -188,7 +188,10 @@ impl GroupTier {
         if client.get(self.id(), object).await?.is_some() {
             Ok(())
         } else if self.state().await?.epoch > object.id.epoch {
-            Err(Fault::Unavailable("a sweep has taken the upload for an orphan").into())
+            Err(
+                Fault::Unavailable("the uploaded object was deleted as an orphan before the upload was recorded")
+                    .into(),
+            )
         } else {
             Err(client.note_wrong_copy().into())
         }

@@ -124,7 +124,7 @@ impl Leader {
                         interval
                     }
                     Err(error) => {
-                        tracing::debug!(group = self.tier.id(), %error, "a round of the cold tier failed");
+                        tracing::debug!(group = self.tier.id(), %error, "a background pass of the cold tier failed");
                         // An object may be stored, and even published. Only a sweep can tell.
                         self.sweep_at = self.sweep_at.min(Instant::now() + self.tier.options.grace);
                         backoff.next_delay()

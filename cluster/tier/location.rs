@@ -17,7 +17,7 @@ use super::{Cluster, GroupTier, Tier, TierError};
 use crate::control::in_use;
 use crate::group::Group;
 
-pub(super) const RELOCATE: &str = "If that is gone for good, run `weir cluster tier relocate`";
+pub(super) const RELOCATE: &str = "If the cold tier's bucket is permanently lost, run `weir cluster tier relocate`";
 
 /// The right value of `tier_url`, by the nodes' reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl fmt::Display for Location {
         match self {
             Self::Recorded(urls) => write!(f, "the cold tier is at {}", Vec::from_iter(urls.clone()).join(" and ")),
             Self::Majority(url) => write!(f, "most nodes have {url}"),
-            Self::Undecided => f.write_str("uploads need the same one on most nodes"),
+            Self::Undecided => f.write_str("uploads need the same tier_url on most nodes"),
         }
     }
 }
@@ -234,7 +234,8 @@ pub(super) fn wrong_url(own: &str, location: &str) -> String {
         (_, "") => "streams are in object storage, but this node has no tier_url".to_owned(),
         ("", _) => format!("streams are in object storage, but this node has no tier_url: set it to {location}"),
         _ => format!(
-            "this node's tier_url is {own}, but the cold tier is at {location}: set tier_url to that. {RELOCATE}"
+            "this node's tier_url is {own}, but the cold tier is at {location}: set tier_url to that location. \
+             {RELOCATE}"
         ),
     }
 }

@@ -12,7 +12,8 @@ use crate::group::Group;
 const MAX_LISTED_STREAMS: usize = 5;
 const MAX_LISTED_RANGES: usize = 4;
 
-pub(crate) const LOSS_ADVICE: &str = "run `weir cluster tier repair --from BACKUP`, or delete or trim what is lost";
+pub(crate) const LOSS_ADVICE: &str =
+    "run `weir cluster tier repair --from BACKUP`, or delete or trim the data that is lost";
 
 /// A stream whose own tiered data is partly lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

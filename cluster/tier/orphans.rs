@@ -115,7 +115,11 @@ impl GroupTier {
         let deleted = orphans.len();
         self.delete_all(self.id(), orphans).await?;
         if deleted > 0 {
-            tracing::info!(group = self.id(), deleted, "deleted objects that were never published");
+            tracing::info!(
+                group = self.id(),
+                deleted,
+                "deleted objects that were left by unfinished uploads"
+            );
         }
         let foreign = select(&verdicts, Verdict::Keep(Reason::Foreign));
         Ok(foreign.len() as u64 + count(&self.foreign_unowned().await?))

@@ -30,13 +30,15 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a check begins again because another node has replaced the marker.
 const ATTEMPTS: usize = 4;
 
-pub(super) const MARKER_CHANGED: Fault = Fault::Unavailable("another node is replacing the bucket's marker");
-const UNDECIDED: Fault = Fault::Unavailable("too few other nodes can compare their bucket with this one's");
-pub(super) const UNANNOUNCED: Fault =
-    Fault::Unavailable("deletes wait until any copy of this cluster has had time to object");
+pub(super) const MARKER_CHANGED: Fault = Fault::Unavailable("another node is replacing the bucket's ownership marker");
+const UNDECIDED: Fault = Fault::Unavailable("too few other nodes can compare their bucket with this node's bucket");
+pub(super) const UNANNOUNCED: Fault = Fault::Unavailable(
+    "deletes are delayed until any copy of this cluster that uses the same bucket has had time to announce itself",
+);
 
-pub(crate) const CONTESTED: &str = "another cluster with this id uses its folder in the bucket, or has used it, so no \
-    object is deleted. On the copy, run `weir cluster recover --as-copy`. If it is gone, run `weir cluster tier claim`";
+pub(crate) const CONTESTED: &str = "another cluster with this id uses the same folder in the bucket, or has used it, \
+     so no object is deleted. On the cluster that is the copy, run `weir cluster recover --as-copy`. If the other \
+     cluster no longer exists, run `weir cluster tier claim`";
 
 /// What this process knows about its bucket.
 #[derive(Default)]
@@ -79,8 +81,8 @@ impl Problem {
     pub(super) fn text(&self) -> String {
         match self {
             Self::Wrong => format!(
-                "this node's bucket is not the cluster's, or a stale copy of it, so uploads wait: give it the same \
-                 AWS_ENDPOINT_URL and tier_url as the one that has the objects. {RELOCATE}"
+                "this node's bucket is not the cluster's, or is a stale copy, so uploads are paused: give this node \
+                 the same AWS_ENDPOINT_URL and tier_url as the nodes that uploaded the objects. {RELOCATE}"
             ),
             Self::Mismatched(text) => text.clone(),
             Self::Contested => CONTESTED.to_owned(),
@@ -105,7 +107,7 @@ impl Owner {
         known.announced_at.get_or_insert_with(Instant::now);
         known.uploaded_at.take_if(|number| *number < confirmed);
         if known.problem.take().is_some() {
-            tracing::info!("the cold tier's bucket is this cluster's again");
+            tracing::info!("the cold tier's bucket belongs to this cluster again");
         }
     }
 
@@ -119,7 +121,7 @@ impl Owner {
         };
         let text = problem.text();
         if known.problem.as_ref() != Some(&problem) {
-            tracing::error!(cause = text, "this node cannot use the cold tier fully");
+            tracing::error!(cause = text, "this node's use of the cold tier is restricted");
         }
         known.accepted = None;
         known.announced_at = None;
@@ -450,7 +452,7 @@ impl Tier {
     /// must have stopped their uploads.
     async fn require_readers(&self, context: &NodeContext, readers: Readers) -> Result<(), TierError> {
         let has_all = async || self.evidence().await.map(|evidence| !evidence.lacks_some);
-        let mut is_right = readers.are_all() || (readers.are_most() && has_all().await?);
+        let mut is_right = readers.are_all() || (readers.is_majority() && has_all().await?);
         if is_right && !readers.mismatched.is_empty() {
             // Those nodes may publish another object before they stop.
             is_right = self.take_over_from(context, &readers.mismatched).await && has_all().await?;

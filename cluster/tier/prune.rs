@@ -17,8 +17,8 @@ use crate::limits::HOUSEKEEPING_INTERVAL;
 /// How long the nodes' reports may take to show that the other groups are pruned.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-const DATA_IS_LOST: &str = "data is lost, and the unknown objects may have its last copy: repair, delete or trim what \
-                            `weir cluster tier lost` lists first";
+const DATA_IS_LOST: &str = "data is lost, and the unknown objects may have its last copy: first repair, delete or \
+     trim the streams that `weir cluster tier lost` lists";
 
 impl GroupTier {
     /// Deletes the objects of other clusters, after restoring from them what the group has lost, and lets the leader

@@ -60,7 +60,7 @@ impl Readers {
         self.mismatched.is_empty() && self.silent.is_empty()
     }
 
-    pub(super) fn are_most(&self) -> bool {
+    pub(super) fn is_majority(&self) -> bool {
         self.count + 1 > self.mismatched.len() + self.silent.len()
     }
 }

@@ -98,7 +98,7 @@ impl Tier {
                 let id = cluster.id;
                 format!("copy {location}/{id} to {url}/{id}, or set tier_url to {location}")
             }
-            _ => "give it the original's AWS_ENDPOINT_URL".to_owned(),
+            _ => "give the node the original cluster's AWS_ENDPOINT_URL".to_owned(),
         };
         Err(TierError::Location(format!("its bucket has none of them: {advice}")))
     }

@@ -11,8 +11,8 @@ use super::plan::repack::{Attempts, MAX_OBJECTS, Size, fits};
 use super::verify_loss::partition_lost;
 use super::{GroupTier, TierError};
 
-const UNREADABLE: &str =
-    "an object with deleted data has other data that is lost or cannot be read: see `weir cluster status`";
+const UNREADABLE: &str = "an object with deleted data cannot be rewritten, because its other data is lost or cannot be read: see \
+     `weir cluster status`";
 
 /// Gets the size of each new object.
 pub(crate) type OnUpload<'a> = &'a (dyn Fn(u64) + Sync);

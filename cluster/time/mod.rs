@@ -65,7 +65,7 @@ pub(crate) struct ClusterTime {
     /// Recent values of `wall`, with the time of each. The lowest one does not come from a clock that was ahead for a
     /// while. `None` once most of three nodes or more have agreed, as that can be trusted.
     recent_offsets: Mutex<Option<VecDeque<(Instant, i64)>>>,
-    /// [`Self::removable_wall`] minus the time since `started`, in milliseconds. [`i64::MAX`] if it is the wall clock.
+    /// [`Self::safe_expiry_time`] minus the time since `started`, in milliseconds. [`i64::MAX`] if it is the wall clock.
     removable: AtomicI64,
     /// [`Moment::settled`] in the same form. It has a shorter confirmation time.
     settled: AtomicI64,
@@ -249,7 +249,7 @@ impl ClusterTime {
 
     /// A time of day that has certainly passed, even if this machine's clock was wrong for a while. Streams that expired
     /// before it may be removed for good.
-    pub(crate) fn removable_wall(&self) -> Timestamp {
+    pub(crate) fn safe_expiry_time(&self) -> Timestamp {
         self.confirmed_time(&self.removable)
     }
 
@@ -335,7 +335,7 @@ mod tests {
                 own.0.store(now + ahead_ms, Ordering::Relaxed);
                 time.update_from_clocks(time.own_offset_ms(), &[], 1);
             }
-            time.removable_wall().as_millis()
+            time.safe_expiry_time().as_millis()
         };
         assert_eq!(pass(50, 0).await, 0);
         assert_eq!(time.now().settled, Timestamp::default());
@@ -350,7 +350,7 @@ mod tests {
         assert_eq!(pass(620, 86_400_000).await, 3_340_000 + 86_400_000);
         // Two other nodes confirm the time, so it is trusted at once.
         time.update_from_clocks(time.own_offset_ms(), &others([0, 0]), 3);
-        assert_eq!(time.removable_wall(), time.wall());
+        assert_eq!(time.safe_expiry_time(), time.wall());
     }
 
     fn others<const N: usize>(ahead_ms: [i64; N]) -> [OtherClocks; N] {
@@ -380,7 +380,10 @@ mod tests {
         // The others are gone. What was agreed stays, and is still trusted.
         time.update_from_clocks(time.own_offset_ms(), &[], 3);
         assert_eq!((time.wall().as_millis(), time.is_wrong()), (102 * minute, true));
-        assert_eq!((time.agreed(), time.removable_wall()), (Some(time.wall()), time.wall()));
+        assert_eq!(
+            (time.agreed(), time.safe_expiry_time()),
+            (Some(time.wall()), time.wall())
+        );
     }
 
     /// Until the nodes agree, no time counts as certainly passed either.
@@ -388,14 +391,14 @@ mod tests {
     async fn isolated_node_compares_clock_before_leading() {
         let (_, time) = at(86_400_000);
         time.update_from_clocks(time.own_offset_ms(), &[], 3);
-        assert_eq!((time.agreed(), time.removable_wall()), (None, Timestamp::default()));
+        assert_eq!((time.agreed(), time.safe_expiry_time()), (None, Timestamp::default()));
         let mut compared = std::pin::pin!(time.until_compared());
         let soon = tokio::time::timeout(SURVEY_TIMEOUT / 2, &mut compared);
         assert!(soon.await.is_err());
         time.update_from_clocks(time.own_offset_ms(), &others([-86_400_000]), 3);
         compared.await;
         assert_eq!((time.wall().as_millis(), time.agreed()), (0, None));
-        assert_eq!(time.removable_wall(), Timestamp::default());
+        assert_eq!(time.safe_expiry_time(), Timestamp::default());
         time.update_from_clocks(time.own_offset_ms(), &others([-86_400_000, -86_400_000]), 3);
         assert_eq!((time.agreed(), time.is_wrong()), (Some(Timestamp::default()), true));
     }

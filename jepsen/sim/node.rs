@@ -207,7 +207,7 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
             false => failure,
         },
         _ = join(serve(listener, front_end), admin::serve(admin_listener, &node)) => String::new(),
-        _ = join3(obey(machine, &node), split::operate(&machine.goal, &node), machine.jobs.serve()) => String::new(),
+        _ = join3(run_commands(machine, &node), split::operate(&machine.goal, &node), machine.jobs.serve()) => String::new(),
         () = machine.stop.notified() => close(&node).await,
     })
 }
@@ -221,7 +221,7 @@ async fn close(node: &Node) -> String {
 }
 
 /// Executes the operator's commands.
-async fn obey(machine: &Machine, node: &Node) {
+async fn run_commands(machine: &Machine, node: &Node) {
     loop {
         machine.ordered.notified().await;
         let order = machine.order.borrow_mut().take();

@@ -279,7 +279,7 @@ impl GroupCopy {
         if self.missing.is_empty() {
             Ok(())
         } else {
-            Err(invalid("it lacks bytes of a stream"))
+            Err(invalid("part of a stream's data is missing"))
         }
     }
 }

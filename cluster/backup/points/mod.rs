@@ -73,7 +73,10 @@ pub enum PointError {
     #[error("the node's data is invalid: {0}")]
     Received(String),
     /// The cold tier has lost bytes that the chain lacks too.
-    #[error("group {0} cannot be backed up, as its cold tier has lost data. To go on, {advice}", advice = crate::tier::LOSS_ADVICE)]
+    #[error(
+        "group {0} cannot be backed up, as its cold tier has lost data. To make backups possible again, {advice}",
+        advice = crate::tier::LOSS_ADVICE
+    )]
     Lost(u64),
 }
 

@@ -41,7 +41,7 @@ pub(super) fn read_catalog(packs: &Packs, group: &GroupPoint) -> Result<Catalog,
         difference: read_difference(packs, group)?,
     };
     if catalog.digest() != group.digest {
-        return Err(packs.damaged(group.whole.pack, "a catalog differs from the one that was written"));
+        return Err(packs.damaged(group.whole.pack, "a catalog of streams does not match its checksum"));
     }
     Ok(catalog)
 }
@@ -181,8 +181,12 @@ impl Point {
         if pieces.is_complete {
             return Ok(pieces);
         }
-        let cause = self.index()?.first_damage.as_deref().unwrap_or("no pack has them");
-        Err(self.damaged(format!("it lacks bytes of group {group}, as {cause}")))
+        let cause = self
+            .index()?
+            .first_damage
+            .as_deref()
+            .unwrap_or("no pack contains the data");
+        Err(self.damaged(format!("data of group {group} is missing, because {cause}")))
     }
 
     /// Those of the wanted bytes that the packs have.

@@ -65,7 +65,7 @@ pub fn verify_points(location: &Folder, mut progress: impl FnMut(u64)) -> Result
     let last = numbers.last().copied().unwrap_or(0);
     result.missing = (1..last).filter(|number| !numbers.contains(number)).collect();
     if result.damaged.is_empty() && result.points.iter().any(|(_, is_whole)| !is_whole) {
-        let problem = "no pack has some bytes of a stream".to_owned();
+        let problem = "part of a stream's data is missing from the packs".to_owned();
         result.damaged.insert(chain.path().join(POINTS), problem);
     }
     // Later points would need the same packs. A verifier may lack the permission to write.

@@ -241,7 +241,9 @@ impl Inventory {
         listed.bytes = self.pack_bytes(chain)?;
         listed.cluster = Some(check_last(&self.folder_of(chain)?, &listed.points)?.cluster);
         if chain.is_marked_damaged {
-            return Ok(BackupState::Damaged("verify has found damage".to_owned()));
+            return Ok(BackupState::Damaged(
+                "an earlier verification has found damage".to_owned(),
+            ));
         }
         Ok(BackupState::Complete)
     }

@@ -156,10 +156,11 @@ fn describe_other_clusters(inventory: &Inventory, chain: &Chain, keep: Keep) -> 
         }
         let advice = match superseded {
             Some(other) if member.is_of(other) => format!(
-                "This cluster's own reach back far enough. If it was restored from that one, you can remove the folders and \
-                 hidden files whose names end in -{other}, which still have deleted data"
+                "This cluster's own backups cover the retention period. If this cluster was restored from the other \
+                 cluster, you can remove the folders and hidden files whose names end in -{other}. They still contain \
+                 deleted data"
             ),
-            _ => "Keep them, as they may have streams and times that this cluster's own lack".to_owned(),
+            _ => "Keep them, as they may cover streams and times that this cluster's own backups do not".to_owned(),
         };
         let name = &member.name;
         notes.push(format!(

@@ -130,7 +130,8 @@ fn explain_surplus(members: &[(&Member, Reason)]) -> Option<String> {
     let surplus = members.iter().filter(|(_, reason)| *reason == Reason::StandsIn).count();
     members.iter().find_map(|(member, reason)| match reason {
         Reason::Uncounted(problem) if surplus > 0 => Some(format!(
-            "expired backups stay, with their deleted data ({surplus} so far), as only complete ones count, and {} {problem}",
+            "expired backups are kept, including their deleted data ({surplus} so far), because only complete backups \
+             count towards --keep, and {} {problem}",
             member.name
         )),
         _ => None,

@@ -137,13 +137,13 @@ impl Inventory {
             }
             return Err(refusal(
                 &self.listing,
-                &format!("{gap}. To go without them, give {}", path.display()),
+                &format!("{gap}. To use the last backup before this gap, give {}", path.display()),
             ));
         };
         for gap in gaps {
-            found
-                .warnings
-                .push(format!("{gap}, so this may not be the last one by that time"));
+            found.warnings.push(format!(
+                "{gap}, so the selected backup may not be the last one before the requested time"
+            ));
         }
         if found.completed_at.is_none() {
             let warning = "the backup does not record when it was complete, so it may have later changes";
@@ -171,7 +171,9 @@ impl Inventory {
         if let (Scope::Series, Some(at)) = (self.scope, at)
             && let Some(later) = self.later_sibling(at)
         {
-            warnings.push(format!("the series' folder {later} may have later points by that time"));
+            warnings.push(format!(
+                "the series' folder {later} may have later points from before the requested time"
+            ));
         }
         Ok(Some((folder, warnings)))
     }

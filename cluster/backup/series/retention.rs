@@ -32,7 +32,7 @@ impl Keep {
 
 /// A run without `--keep` would remove backups that an operator has kept so far.
 #[derive(Debug, Error)]
-#[error("the series has {0} backups of this cluster: say with --keep how many are to stay")]
+#[error("the series has {0} backups of this cluster: use --keep to say how many to keep")]
 #[non_exhaustive]
 pub struct NeedsKeep(usize);
 

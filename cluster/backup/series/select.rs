@@ -42,10 +42,10 @@ pub(super) fn select<'a>(
         let mut own_choices = choices(member, details, at)?.into_iter();
         let Some(last) = own_choices.next() else { continue };
         if !is_preferred(member) {
-            refuse_rival(listing, details, member, at)?;
+            refuse_concurrent_cluster(listing, details, member, at)?;
             refuse_unrelated(listing, details, &last)?;
         }
-        warnings.extend(doubts(listing, details, member));
+        warnings.extend(selection_warnings(listing, details, member));
         let earlier = listing.before(member).iter().rev();
         let earlier = earlier.filter(|other| other.is_finished() && other.cluster() == member.cluster());
         let earlier_choices = earlier.flat_map(|other| choices(other, details, at).unwrap_or_default());
@@ -95,7 +95,7 @@ pub(super) fn time_of(choice: &Choice<'_>, details: &impl Details) -> Option<Sys
 }
 
 /// Fails if another cluster has added points since the first backup of `selected`'s, as a copy's original does.
-fn refuse_rival(
+fn refuse_concurrent_cluster(
     listing: &Listing,
     details: &impl Details,
     selected: &Member,
@@ -126,8 +126,8 @@ fn refuse_unrelated(listing: &Listing, details: &impl Details, selected: &Choice
         return Ok(());
     }
     let problem = format!(
-        "{} is of a cluster that began empty, and lacks the streams of those before it. Give that folder, or an earlier \
-         backup such as {}",
+        "{} belongs to a cluster that began empty, so it lacks the streams of the earlier clusters in this series. \
+         Give that folder explicitly, or an earlier backup such as {}",
         selected.member.name,
         listing.path.join(&foreign.name).display()
     );
@@ -177,7 +177,7 @@ fn foreign_top_level<'a>(listing: &'a Listing, details: &impl Details, member: &
 }
 
 /// Why another backup than `selected` might have been expected.
-fn doubts(listing: &Listing, details: &impl Details, selected: &Member) -> Vec<String> {
+fn selection_warnings(listing: &Listing, details: &impl Details, selected: &Member) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut earlier = listing.before(selected).iter();
     if let Some(Member { name, .. }) = earlier.find(|member| member.begun_at() > selected.begun_at()) {
@@ -199,7 +199,7 @@ fn doubts(listing: &Listing, details: &impl Details, selected: &Member) -> Vec<S
     {
         let name = &top_level.name;
         warnings.push(format!(
-            "the series' own {name} cannot be read, and may be of another cluster"
+            "{name} at the top level of the series cannot be read, and may be a backup of another cluster"
         ));
     }
     warnings
@@ -241,7 +241,7 @@ pub(super) struct LastChain<'a> {
 pub(super) fn last_chain<'a>(listing: &'a Listing, cluster: &str) -> Option<LastChain<'a>> {
     let member = listing.finished().rfind(|member| member.is_of(cluster))?;
     let ended_by = if member.is_marked_damaged {
-        Some(format!("verify has found damage in {}", member.name))
+        Some(format!("an earlier verification has found damage in {}", member.name))
     } else if member.has_packs && !member.is_chain {
         Some(format!("the points of {} are missing", member.name))
     } else {

@@ -53,7 +53,7 @@ pub(super) fn select_since<'a>(
         if !foreign.is_empty() {
             let name = &member.name;
             result.warnings.push(format!(
-                "later backups in {name} are left out, as they are of another cluster"
+                "later backups in {name} are left out, because they are backups of another cluster"
             ));
         }
     }

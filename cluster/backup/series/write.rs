@@ -15,7 +15,8 @@ use crate::backup::names::{self, Indexed, Mark, Retention};
 use crate::backup::points::{Chain, Resumed};
 use crate::backup::{BackupError, Target, failed};
 
-const NOT_THE_SERIES: &str = "it is a folder of a series. Give the series, in which it lies";
+const NOT_THE_SERIES: &str =
+    "it is a folder of a series. Give the location of the series itself, which is the parent folder";
 
 /// What a prune has done.
 #[derive(Debug, Default)]
@@ -122,7 +123,8 @@ impl Inventory {
         {
             let recorded = policy.copies;
             pruned.warnings.push(format!(
-                "the series keeps {recorded} full copies, as a job that takes points has recorded"
+                "the series keeps {recorded} full copies, because a backup job that takes points has recorded this \
+                 number"
             ));
         }
         Ok(pruned)

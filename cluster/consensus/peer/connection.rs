@@ -105,7 +105,10 @@ impl WatchedConnection {
         loop {
             ready!(self.timer.as_mut().poll(cx));
             if self.is_idle {
-                return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, "the other node is silent"));
+                return Poll::Ready(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "the other node has stopped responding",
+                ));
             }
             let now = Instant::now();
             let idle_at = self.read_at + KEEP_ALIVE_INTERVAL;

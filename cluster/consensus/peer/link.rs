@@ -233,7 +233,7 @@ async fn exchange_frames(
             let packed = waiting.pack(first, outgoing);
             was_shared = packed.message.frames.len() > 1;
             tokio::select! {
-                sent = frames.send(packed) => sent.map_err(|_| "the stream ended".to_owned())?,
+                sent = frames.send(packed) => sent.map_err(|_| "the peer connection was closed".to_owned())?,
                 // Receive responses even while sending is blocked. If both sides only waited to send, neither would
                 // ever continue.
                 received = waiting.receive_while_blocked(&mut responses) => received?,
@@ -426,7 +426,7 @@ impl PendingCalls {
     /// Passes each response in a message to its caller.
     fn complete_calls(&mut self, message: Result<Option<Frames>, tonic::Status>) -> Result<(), String> {
         let message = message.map_err(|status| status.message().to_owned())?;
-        let message = message.ok_or_else(|| "the other side ended the stream".to_owned())?;
+        let message = message.ok_or_else(|| "the other node closed the connection".to_owned())?;
         let Some(message) = self.joiner.join(message).map_err(|error| error.to_string())? else {
             return Ok(());
         };

@@ -67,7 +67,7 @@ pub(super) struct Joiner(BytesMut);
 
 /// The pieces of a body are larger than any message may be, or than they have said.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message in pieces is too large")]
+#[error("a fragmented message is too large")]
 pub(super) struct TooLarge;
 
 impl Joiner {

@@ -269,8 +269,8 @@ impl History {
         let (own_term, _) = committed.leader_rank();
         let (other_term, _) = other.leader_rank();
         Some(format!(
-            "it has applied entry {} of term {own_term}, which its leader lacks: that has entry {} from another leader, of \
-             term {other_term}",
+            "it has applied entry {} of term {own_term}, which its leader lacks: the leader has a conflicting entry \
+             {} of term {other_term}",
             committed.index, other.index
         ))
     }

@@ -80,7 +80,9 @@ impl Replica {
         }
         let members = *self.raft().metrics().borrow_watched().membership_config.log_id();
         if members.map_or(0, |members| members.index) != expected.0 {
-            return Err(WriteError::Refused("its members have changed since".to_owned()));
+            return Err(WriteError::Refused(
+                "its members have changed since this change was planned".to_owned(),
+            ));
         }
         if !self.status().is_settled {
             return Err(WriteError::Refused(

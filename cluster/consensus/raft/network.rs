@@ -267,7 +267,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let requests = self.log.backlog().defer_commits(input).map(move |request| Sent {
             bytes: payload_bytes(&request),
             response: if connection.replaces_damaged_entry(&request) {
-                let error = std::io::Error::other("the next entry is damaged; a snapshot follows");
+                let error =
+                    std::io::Error::other("the next log entry is damaged; a Raft snapshot will be sent instead");
                 Either::Left(std::future::ready(Err(unreachable(&error))))
             } else {
                 Either::Right(connection.start_append(request, timeout))
@@ -304,7 +305,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let SnapshotData::Outgoing(source) = snapshot.snapshot else {
-            let error = std::io::Error::other("a received snapshot cannot be sent on");
+            let error = std::io::Error::other("a received Raft snapshot cannot be forwarded");
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         };
         let head = pb::SnapshotChunk {

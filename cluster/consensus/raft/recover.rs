@@ -181,7 +181,7 @@ impl Replica {
         let (_, log_end) = self.log().bounds();
         let (term, _) = self.log().history().voted_for();
         if log_end >= last.index || term > last.leader_id.term() {
-            return Err(io::Error::other("the replica has gone on beyond the recovered state"));
+            return Err(io::Error::other("the replica is already ahead of the recovered state"));
         }
         let snapshot = openraft::storage::Snapshot {
             meta: SnapshotMeta {

@@ -37,8 +37,9 @@ use crate::blocking::blocking;
 use crate::peer::Peers;
 
 /// Advice for an operator whose state and log do not fit together.
-pub const ADVICE: &str = "If this directory was copied while its node was running, it cannot be used: use `weir cluster \
-                          backup` instead. Otherwise restore a backup, or empty the directory and let this node join as a new one";
+pub const ADVICE: &str = "If this directory was copied while its node was running, it cannot be used: use \
+     `weir cluster backup` instead. Otherwise restore a backup, or empty the directory and let this node join as a \
+     new node";
 
 pub(super) type WeirRaft = Raft<TypeConfig, StateMachine>;
 

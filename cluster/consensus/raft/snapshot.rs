@@ -113,7 +113,7 @@ impl SnapshotReceiver {
         if crc32c::crc32c(&chunk.data) != chunk.crc32c {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "a snapshot's chunk was damaged",
+                "a chunk of a Raft snapshot was damaged",
             ));
         }
         let leader = chunk.vote.as_ref().and_then(|vote| vote.leader.as_ref());
@@ -137,7 +137,7 @@ impl SnapshotReceiver {
             return match chunk.offset {
                 0 => Err(io::Error::new(
                     io::ErrorKind::ResourceBusy,
-                    "another snapshot is being received",
+                    "another Raft snapshot is being received",
                 )),
                 _ => Ok(Received::More(0)),
             };

@@ -44,7 +44,7 @@ pub(super) enum SendError {
     Read(#[from] io::Error),
     #[error(transparent)]
     Malformed(#[from] prost::DecodeError),
-    #[error("the receiver restarted the snapshot")]
+    #[error("the receiver restarted the transfer of the Raft snapshot")]
     Restarted,
 }
 

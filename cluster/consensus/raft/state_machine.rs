@@ -379,7 +379,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         } else {
             outgoing(
                 &self.durable.lock(),
-                Arc::new(NotSent("it was only made to purge the log")),
+                Arc::new(NotSent("this Raft snapshot only marks where the log can be purged")),
             )
         };
         Some(Builder(Some(snapshot)))
@@ -452,6 +452,6 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
         self.0
             .take()
-            .unwrap_or_else(|| Err(io::Error::other("a snapshot was built already")))
+            .unwrap_or_else(|| Err(io::Error::other("a Raft snapshot was already built")))
     }
 }

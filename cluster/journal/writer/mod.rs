@@ -353,7 +353,7 @@ impl Drop for Writer {
     /// Fails the journal when the writer panics, so that no caller waits forever.
     fn drop(&mut self) {
         if self.context.queue().failure().is_none() || !self.backlog.is_empty() {
-            self.fail(Failure::new("its writer ended"));
+            self.fail(Failure::new("its writer stopped unexpectedly"));
         }
     }
 }

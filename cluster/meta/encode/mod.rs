@@ -35,7 +35,7 @@ use crate::tokens::TokenInfo;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecodeError {
     /// The bytes are not protobuf, or a field has another type.
-    #[error("not a message: {0}")]
+    #[error("not a valid protobuf message: {0}")]
     Protobuf(#[from] prost::DecodeError),
     /// A required field is missing, a value is impossible, or the kind of a command, result or error is unknown.
     #[error("invalid or unknown: {0}")]

@@ -39,7 +39,7 @@ fn contents(state: &MetaState, groups: &[GroupPlan]) -> Vec<String> {
     if drops.is_empty() {
         return drops;
     }
-    drops.push("what forks in other groups have inherited from these streams".to_owned());
+    drops.push("the messages that forks in other groups have inherited from these streams".to_owned());
     let keys = "the keys that sign webhooks and wake tokens: receivers must fetch the new key set";
     match group_of_keys(state) {
         Some(group) if whole.contains(&group) => drops.push(keys.to_owned()),

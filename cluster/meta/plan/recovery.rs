@@ -121,7 +121,7 @@ pub enum PlanError {
     #[error("no node that responds has the cluster's state")]
     NoState,
     /// A survivor's program is too old.
-    #[error("node {0} runs a release of Weir that cannot recover: upgrade it first")]
+    #[error("node {0} runs a release of Weir that does not support recovery: upgrade it first")]
     OldProgram(NodeId),
     /// The preferred node is no survivor.
     #[error("node {0} cannot be preferred, as it is not among the survivors")]
@@ -130,7 +130,7 @@ pub enum PlanError {
     #[error("a node's report cannot be read: {0}")]
     Report(#[from] DecodeError),
     /// The reports contradict each other.
-    #[error("the survivors do not fit together, as they belong to different histories: {0}")]
+    #[error("the surviving nodes cannot be combined, because their histories conflict: {0}")]
     State(#[from] StateError),
 }
 
