@@ -94,14 +94,14 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Node,
         kind: Kind::OptionalAddress,
         default: "",
-        help: "Where other nodes connect; by default the port before that of listen, on the same IP address",
+        help: "Where other nodes connect; by default the address in listen, with a port that is 1 lower",
     },
     Key {
         name: "peer_advertise",
         scope: Scope::Node,
         kind: Kind::HostPort,
         default: "",
-        help: "Where other nodes reach this one; by default the bound address of peer_listen",
+        help: "Where other nodes reach this node; by default the bound address of peer_listen",
     },
     Key {
         name: "client_advertise",
@@ -129,7 +129,8 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
-        help: "The certificate of this server, with its intermediates, in PEM; with it, clients and operators connect by HTTPS only",
+        help: "The certificate of this server, with its intermediates, in PEM; if set, clients and operators must \
+         connect by HTTPS",
     },
     Key {
         name: "tls_key",
@@ -143,23 +144,24 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
-        help: "The CAs of clients and operators, in PEM; with it, they need a certificate",
+        help: "The CAs that sign client certificates, in PEM; if set, clients and operators must present a certificate",
     },
     Key {
         name: "peer_tls",
         scope: Scope::Cluster,
         kind: Kind::OneOf(&["off", "accept", "use", "require"]),
         default: "off",
-        help: "Whether traffic between nodes is encrypted. Move a running cluster from off to require one step at a \
-         time, on all nodes before the next step: accept allows encrypted connections, use also opens them, \
-         require refuses unencrypted ones",
+        help: "Whether traffic between nodes is encrypted: 'accept' allows encrypted connections, 'use' also opens \
+         them, and 'require' refuses unencrypted connections. In a running cluster, go through these steps in \
+         order, and finish each step on all nodes first",
     },
     Key {
         name: "peer_tls_cert",
         scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
-        help: "The certificate that authenticates this node to the others, in PEM; for servers and clients",
+        help: "The certificate that authenticates this node to its peers, in PEM; it must be valid for both server \
+         and client authentication",
     },
     Key {
         name: "peer_tls_key",
@@ -173,42 +175,47 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Cluster,
         kind: Kind::File,
         default: "",
-        help: "The CAs of all nodes' certificates, in PEM; several while the cluster moves from one to the next",
+        help: "The CAs that sign the nodes' certificates, in PEM; while you replace a CA, include both the old and \
+         the new CA",
     },
     Key {
         name: "peer_tls_name",
         scope: Scope::Cluster,
         kind: Kind::DnsName,
         default: "weir-node",
-        help: "The name that the certificates of this cluster's nodes have, and no other certificates of the same CAs",
+        help: "The name that every node's certificate must contain; no other certificate from the same CAs may \
+         contain it",
     },
     Key {
         name: "nodes",
         scope: Scope::Node,
         kind: Kind::HostPorts,
         default: "",
-        help: "The peer addresses of the nodes that form a new cluster, the same list on each; a node that is not in it joins them",
+        help: "The peer addresses of the nodes that form a new cluster. Give every node the same list; a node that \
+         is not in the list joins the cluster",
     },
     Key {
         name: "join",
         scope: Scope::Node,
         kind: Kind::HostPorts,
         default: "",
-        help: "Peer addresses of a cluster to join; a node that has this never forms a new one",
+        help: "The peer addresses of a cluster to join; a node with this setting never forms a new cluster",
     },
     Key {
         name: "discover",
         scope: Scope::Node,
         kind: Kind::HostPorts,
         default: "",
-        help: "With nodes: a name that resolves to all nodes, such as a headless Service. A new cluster is formed only once all of them have responded, and none belongs to one",
+        help: "A name that resolves to all nodes, such as a headless Service, for use with the setting nodes. A new \
+         cluster is formed only when all these nodes have responded, and none already belongs to a cluster",
     },
     Key {
         name: "force_new_cluster",
         scope: Scope::Node,
         kind: Kind::OneOf(&["no", "yes"]),
         default: "no",
-        help: "Continue with this node alone, once, and drop whatever it lacks. `weir cluster recover` uses all survivors, and shows a plan first",
+        help: "Recover the cluster from this node alone, and drop all data that this node lacks; takes effect only \
+         once. Prefer `weir cluster recover`, which uses all survivors and shows a plan first",
     },
     Key {
         name: "zone",
@@ -273,7 +280,8 @@ pub(crate) const KEYS: &[Key] = &[
             max: Duration::from_secs(30 * 24 * 3600),
         },
         default: "24h",
-        help: "How often each store, and the cold tier, is verified in the background; 0s leaves that to `weir cluster scrub`",
+        help: "How often the stores and the cold tier are verified in the background; with 0s, only `weir cluster \
+         scrub` verifies them",
     },
     Key {
         name: "erase_within",
@@ -283,7 +291,8 @@ pub(crate) const KEYS: &[Key] = &[
             max: Duration::from_secs(30 * 24 * 3600),
         },
         default: "7d",
-        help: "How soon deleted, trimmed and expired data is erased from files and objects; 0s leaves that to `weir cluster erase`",
+        help: "How soon deleted, trimmed and expired data is erased from files and objects; with 0s, run `weir \
+         cluster erase` yourself",
     },
     Key {
         name: "replace_after",
@@ -303,21 +312,22 @@ pub(crate) const KEYS: &[Key] = &[
             max: Duration::from_secs(30 * 24 * 3600),
         },
         default: "1h",
-        help: "How long all nodes must have had a newer Weir before the cluster switches to its version, after which older binaries are refused; 0s leaves that to `weir cluster upgrade`",
+        help: "How long all nodes must have run a newer Weir before the cluster version is raised, after which \
+         older binaries are refused; with 0s, run `weir cluster upgrade` yourself",
     },
     Key {
         name: "data_dir",
         scope: Scope::Node,
         kind: Kind::Directory,
         default: "./weir-data",
-        help: "Where streams are kept; relative to the working directory",
+        help: "The directory in which streams are stored; a relative path begins at the working directory",
     },
     Key {
         name: "storage",
         scope: Scope::Node,
         kind: Kind::OneOf(&["memory", "file", "redb"]),
         default: "redb",
-        help: "How streams are kept; memory forgets them when the process ends",
+        help: "The storage engine; with memory, all streams are lost when the process ends",
     },
     Key {
         name: "memory_bytes",
@@ -327,7 +337,8 @@ pub(crate) const KEYS: &[Key] = &[
             max: 1024 * GIB,
         },
         default: "0",
-        help: "The memory that this node sizes its caches and queues for, at least 128MiB; 0 is the limit of its container or machine",
+        help: "The memory budget from which this node sizes its caches and queues, at least 128MiB; 0 means the \
+         memory limit of the container or machine",
     },
     Key {
         name: "cache_bytes",
@@ -348,15 +359,17 @@ pub(crate) const KEYS: &[Key] = &[
         },
         // About a minute of a busy group.
         default: "67108864",
-        help: "How much of each group's log is kept for lagging followers, in bytes; one that is further behind gets \
-         a snapshot. All groups of a node together keep up to 8 times this, or 512 MiB if that is more",
+        help: "How much of each group's Raft log is kept for lagging followers, in bytes; a follower that is \
+         further behind gets a Raft snapshot. A node keeps up to 8 times this size in total, or 512 MiB if \
+         that is more",
     },
     Key {
         name: "tier_url",
         scope: Scope::Cluster,
         kind: Kind::Bucket,
         default: "",
-        help: "Where old data moves, the same on all nodes; the AWS_* variables give the server and the keys",
+        help: "The bucket and path of the cold tier, to which old data moves; the same on all nodes. The AWS_* \
+         variables give the endpoint and the credentials",
     },
     Key {
         name: "tier_after",
@@ -373,22 +386,24 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Node,
         kind: Kind::DirectoryOrBucket,
         default: "",
-        help: "The backup that a new cluster begins with; ignored by a node that belongs to a cluster or finds one",
+        help: "The backup that a new cluster begins with; ignored if the node already belongs to a cluster, or \
+         finds a cluster to join",
     },
     Key {
         name: "max_connections",
         scope: Scope::Node,
         kind: Kind::Integer { min: 0, max: 1 << 32 },
         default: "0",
-        help: "The maximum number of client connections, beyond which a new one displaces another or gets 503; 0 means as many as the open \
-         file limit allows",
+        help: "The maximum number of client connections; at this limit, a new connection displaces an existing \
+         connection or gets 503. 0 means as many as the open file limit allows",
     },
     Key {
         name: "max_body_bytes",
         scope: Scope::Node,
         kind: Kind::Bytes { min: 1, max: GIB },
         default: "16777216",
-        help: "The largest request body, in bytes",
+        help: "The largest request body, in bytes. A single write is also limited to about 50 MiB, even if this \
+         setting is higher",
     },
     Key {
         name: "max_inflight_body_bytes",
@@ -408,21 +423,24 @@ pub(crate) const KEYS: &[Key] = &[
             max: 1024 * GIB,
         },
         default: "536870912",
-        help: "The memory for all responses in flight, in bytes; at least max_read_bytes; the default shrinks with memory_bytes. They are read in smaller chunks as it fills up",
+        help: "The memory for all responses in flight, in bytes; at least max_read_bytes; the default shrinks with \
+         memory_bytes. As this memory fills up, responses are read in smaller chunks",
     },
     Key {
         name: "max_read_bytes",
         scope: Scope::Node,
         kind: Kind::Bytes { min: 0, max: 64 * MIB },
         default: "0",
-        help: "The most stored bytes in one catch-up response. 0 means 64 MiB, with at most 100,000 JSON messages beyond 4 MiB, or no limit with compat",
+        help: "The maximum number of stored bytes in one catch-up response. With 0, the limit is 64 MiB, and a JSON \
+         response above 4 MiB has at most 100,000 messages; compat removes these two default limits",
     },
     Key {
         name: "compat",
         scope: Scope::Cluster,
         kind: Kind::OneOf(&["off", "reference"]),
         default: "off",
-        help: "Imitates the reference server: headers.offset in state events, whole histories in one response, and bodies of 32 MiB",
+        help: "Whether to imitate the protocol's reference server: add headers.offset to state events, return a \
+         whole stream in one response, and accept bodies of 32 MiB",
     },
     Key {
         name: "long_poll_timeout",
@@ -459,7 +477,7 @@ pub(crate) const KEYS: &[Key] = &[
         // More than the 60 s after which proxies usually close an idle connection. If the server closed it first, the proxy
         // might send a request into a closing connection.
         default: "75s",
-        help: "How long an HTTP/1.1 connection waits for the whole head of its next request, idle time included",
+        help: "How long an HTTP/1.1 connection waits for all headers of its next request, including idle time",
     },
     Key {
         name: "drain_timeout",
@@ -493,7 +511,8 @@ pub(crate) const KEYS: &[Key] = &[
             max: Duration::from_secs(3600),
         },
         default: "3s",
-        help: "How long a node that reaches no majority honours tokens of `weir token`, which may have been revoked meanwhile; 0s means without limit",
+        help: "How long a node that cannot reach a majority still accepts tokens from `weir token`, although they \
+         may have been revoked; 0s means no limit",
     },
     Key {
         name: "auth_anonymous",
@@ -528,21 +547,22 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Cluster,
         kind: Kind::Text,
         default: "",
-        help: "The audience (aud) that a JWT must have; without it, JWTs that have one are refused",
+        help: "The audience (aud) that a JWT must have; if unset, JWTs with an audience are refused",
     },
     Key {
         name: "auth_jwt_issuer",
         scope: Scope::Cluster,
         kind: Kind::Text,
         default: "",
-        help: "The issuer (iss) that a JWT must have; without it, any is accepted",
+        help: "The issuer (iss) that a JWT must have; if unset, any issuer is accepted",
     },
     Key {
         name: "auth_jwt_grants",
         scope: Scope::Cluster,
         kind: Kind::GrantTemplates,
         default: "",
-        help: "What JWTs without the claim weir may do; a name in braces stands for the value of that claim",
+        help: "The permissions of JWTs that have no claim named weir; a claim's name in braces, such as {sub}, \
+         stands for its value",
     },
     Key {
         name: "auth_jwt_leeway",
@@ -559,28 +579,29 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Node,
         kind: Kind::Integer { min: 0, max: 1_000_000 },
         default: "0",
-        help: "How many requests per second a token may send to this node, or an address without one; 0 means no limit",
+        help: "How many requests per second a client may send to this node. A client is a token, a JWT subject, or \
+         else an address; 0 means no limit",
     },
     Key {
         name: "client_max_bytes",
         scope: Scope::Node,
         kind: Kind::Bytes { min: 0, max: 64 * GIB },
         default: "0",
-        help: "How many bytes per second a token or an address may append to and read from this node; 0 means no limit",
+        help: "How many bytes per second a client may append to and read from this node; 0 means no limit",
     },
     Key {
         name: "client_max_live_reads",
         scope: Scope::Node,
         kind: Kind::Integer { min: 0, max: 1_000_000 },
         default: "0",
-        help: "How many live reads a token or an address may have on this node at a time; 0 means no limit",
+        help: "How many live reads a client may have on this node at a time; 0 means no limit",
     },
     Key {
         name: "client_max_creates",
         scope: Scope::Node,
         kind: Kind::Integer { min: 0, max: 1_000_000 },
         default: "0",
-        help: "How many streams and subscriptions per minute a token or an address may create through this node; 0 means no limit",
+        help: "How many streams and subscriptions per minute a client may create through this node; 0 means no limit",
     },
     Key {
         name: "cors_allow_origin",
@@ -594,7 +615,8 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Node,
         kind: Kind::OneOf(&["public", "private", "max-age"]),
         default: "public",
-        help: "Who may cache responses: every cache, or only the reader's own; with max-age, every cache, for a while without revalidation",
+        help: "Who may cache responses: any cache (public), only the reader's own cache (private), or any cache, \
+         which may also reuse them for a while without revalidation (max-age)",
     },
     Key {
         name: "public_url",
@@ -615,7 +637,8 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Cluster,
         kind: Kind::Roots,
         default: "",
-        help: "Paths that have a __ds of their own, for tenants; a star stands for any one segment",
+        help: "Paths that have their own subscriptions under PATH/__ds, usually one path per tenant; * matches any \
+         one segment",
     },
     Key {
         name: "webhook_networks",
