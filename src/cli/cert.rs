@@ -39,7 +39,7 @@ pub(crate) enum CertError {
 /// `weir cert ...`.
 #[derive(Debug, Args)]
 pub(crate) struct CertArgs {
-    /// Where ca.crt and ca.key are, and where the files are written
+    /// The directory with ca.crt and ca.key, to which new files are written
     #[arg(long, global = true, value_name = "DIRECTORY", default_value = ".")]
     dir: PathBuf,
     #[command(subcommand)]
@@ -59,7 +59,7 @@ enum Kind {
         /// The name that all nodes of the cluster have in common, as in peer_tls_name
         #[arg(long, value_name = "NAME", default_value = "weir-node")]
         peer_name: String,
-        /// How many days it is valid
+        /// How many days the certificate is valid
         #[arg(long, default_value = "365", value_parser = clap::value_parser!(u32).range(1..=CA_DAYS as i64))]
         days: u32,
     },
@@ -67,7 +67,7 @@ enum Kind {
     Client {
         /// The client's name
         name: String,
-        /// How many days it is valid
+        /// How many days the certificate is valid
         #[arg(long, default_value = "365", value_parser = clap::value_parser!(u32).range(1..=CA_DAYS as i64))]
         days: u32,
     },
@@ -133,8 +133,10 @@ impl CertArgs {
         let path = self.dir.join(format!("{name}.crt"));
         match fs::read(&path).ok().and_then(|pem| weir_tls::purpose(&pem)) {
             Some(purpose) if purpose != expected => {
-                let text =
-                    format!("a certificate with this name exists, and is not a {kind}'s; use another name or --dir");
+                let text = format!(
+                    "a certificate with this name exists, and is not a {kind} certificate; use another name \
+                     or --dir"
+                );
                 let cause = io::Error::new(io::ErrorKind::AlreadyExists, text);
                 Err(CertError::File { path, cause })
             }

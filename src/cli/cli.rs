@@ -37,11 +37,11 @@ pub(crate) struct Cli {
 enum Command {
     /// Start a server, or a cluster, on this machine
     Dev(DevArgs),
-    /// Start a node of a cluster; with --join, add it to an existing one
+    /// Start a node of a cluster; with --join, add it to an existing cluster
     Serve(ServeArgs),
     /// Create, write, read and copy streams
     Stream(Box<StreamArgs>),
-    /// Manage subscriptions, and work on their wakes
+    /// Manage subscriptions, or act as a worker that processes them
     Subscription(SubscriptionArgs),
     /// Set retention and quotas by path prefix
     Policy(PolicyArgs),

@@ -96,7 +96,7 @@ mod tests {
         let mut command = command();
         for line in EXAMPLES.lines().filter(|line| !line.is_empty()) {
             let words = line.trim_start_matches('*').split_whitespace();
-            let words = words.take_while(|word| !["#", ">", "|"].contains(word));
+            let words = words.take_while(|word| ![">", "|"].contains(word));
             if let Err(error) = command.try_get_matches_from_mut(words.map(|word| word.trim_matches('\''))) {
                 panic!("{line}\n{error}");
             }

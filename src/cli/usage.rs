@@ -10,10 +10,10 @@ use crate::format::{count, size, table};
 /// `weir usage`.
 #[derive(Debug, Args)]
 pub(crate) struct UsageArgs {
-    /// The path to sum up, with all streams below it
+    /// The path whose usage is shown, including all streams below it
     #[arg(default_value = "/")]
     prefix: String,
-    /// The most rows in each table
+    /// The maximum number of rows in each table
     #[arg(long, value_name = "COUNT", default_value = "10", value_parser = clap::value_parser!(u16).range(1..=1000))]
     limit: u16,
     /// Print JSON

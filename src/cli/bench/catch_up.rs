@@ -23,7 +23,7 @@ pub(super) struct CatchUpArgs {
     /// How many connections read
     #[arg(long, default_value = "16", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     connections: u32,
-    /// How many streams there are
+    /// How many streams are read
     #[arg(long, default_value = "16", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     streams: u32,
     /// How long each stream is, in bytes

@@ -36,7 +36,8 @@ pub(crate) enum BenchError {
     NothingDone,
     /// The backlog of the warm-up took all the measured time.
     #[error(
-        "no operation succeeded that was due after the warm-up: the rate is too high for the server or the connections"
+        "no operation succeeded after the warm-up: the rate is too high for the server or the connections; \
+         lower --rate, or use more connections"
     )]
     Overloaded,
     /// A thread or its runtime could not be started.

@@ -17,7 +17,7 @@ pub(super) struct WriterArgs {
     /// How many messages are appended per second, to all streams together
     #[arg(long, value_name = "PER_SECOND", default_value = "20", value_parser = options::positive)]
     pub(super) rate: f64,
-    /// How many streams there are
+    /// How many streams the messages are spread over
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) streams: u32,
     /// How long each message is, in bytes
@@ -37,7 +37,7 @@ pub(super) fn measure(
     connections: u32,
     reader: impl Fn(String, prepare::Stream) -> Start,
 ) -> Result<(), BenchError> {
-    options.must_be_timed()?;
+    options.reject_count()?;
     let streams = prepare::streams(options, args.streams.into(), Format::Text.content_type())?;
     let write_address = args.write_url.as_deref().map(options::address).transpose()?;
     let destinations = streams.streams.iter().map(|stream| {

@@ -55,8 +55,8 @@ pub(super) struct Options {
 /// Operations per second, of all connections together.
 #[derive(Debug, Args)]
 pub(super) struct RateOption {
-    /// Start this many operations per second, whether or not the server keeps up; without it, each connection starts
-    /// the next one after the previous response
+    /// Start this many operations per second, whether or not the server keeps up; by default, each connection waits for
+    /// a response before its next operation
     #[arg(long, value_name = "PER_SECOND", value_parser = positive)]
     pub(super) rate: Option<f64>,
 }
@@ -76,7 +76,7 @@ impl Options {
             return Ok(addresses);
         }
         if encrypted < self.urls.len() {
-            let reason = "either all servers have https:// addresses or none";
+            let reason = "http:// and https:// addresses cannot be mixed; use the same scheme for all servers";
             return Err(BenchError::Options(reason.to_owned()));
         }
         let config = self.trust.config(&["http/1.1"]);
@@ -89,11 +89,11 @@ impl Options {
     ///
     /// # Errors
     /// When `--count` is set.
-    pub(super) fn must_be_timed(&self) -> Result<(), BenchError> {
+    pub(super) fn reject_count(&self) -> Result<(), BenchError> {
         match self.count {
             None => Ok(()),
             Some(_) => Err(BenchError::Options(
-                "--count cannot be used where messages are delivered".to_owned(),
+                "--count cannot be used with long-poll, sse or tokens; use --duration".to_owned(),
             )),
         }
     }

@@ -18,7 +18,7 @@ pub(super) enum Target {
     Weir,
     /// The Rust server of the Durable Streams project
     DurableStreams,
-    /// Ursula, each stream at its leader
+    /// Ursula; requests for each stream go to its leader
     Ursula,
 }
 

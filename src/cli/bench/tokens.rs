@@ -33,7 +33,7 @@ pub(super) struct TokensArgs {
 
 pub(super) fn run(args: &TokensArgs) -> Result<(), BenchError> {
     let options = &args.options;
-    options.must_be_timed()?;
+    options.reject_count()?;
     let streams = prepare::streams(options, args.streams.into(), Format::Json.content_type())?;
     let address = |node: usize| streams.addresses[node % streams.addresses.len()].clone();
     let size = args.size as usize;

@@ -24,10 +24,11 @@ use crate::format::{shell_quote, size};
 
 /// Append an argument, a file or standard input.
 ///
-/// An argument is appended without a line break at its end; echo and a pipe add one.
+/// An argument is appended exactly as given, without a final line break. To append a line, pipe it from echo.
 ///
-/// Input for a JSON stream is a sequence of JSON values, such as JSON Lines, and each is a message. But an array by itself
-/// is as many messages as it has elements, if it is an argument or has several lines.
+/// Input for a JSON stream is a sequence of JSON values, such as JSON Lines, and each value is a message. If the whole
+/// input is one array, each element becomes a message. The exception is a one-line array from a file or a pipe, which
+/// stays one message.
 ///
 /// Long input is sent in several appends. Each has producer headers, so that a retry never appends twice.
 #[derive(Debug, Args)]
@@ -35,7 +36,7 @@ pub(crate) struct AppendArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
     pub(super) name: StreamArg,
-    /// What to append; standard input when it is - or absent
+    /// The data to append; omit it or give - to read standard input
     #[arg(conflicts_with = "file", allow_negative_numbers = true)]
     data: Option<String>,
     /// Append this file; - is standard input
@@ -50,7 +51,7 @@ pub(crate) struct AppendArgs {
     /// Close the stream with the last append
     #[arg(long)]
     close: bool,
-    /// The approximate size limit of one append, in bytes or such as 64KiB
+    /// The approximate size limit of one append, such as 65536 or 64KiB
     #[arg(long, value_name = "BYTES", default_value = "1048576", value_parser = append_bytes)]
     append_bytes: u32,
     /// How long to retry a request while the server is unreachable or unavailable
@@ -117,7 +118,9 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
         && let Some(was_split) = pieces.was_one_array()
     {
         if was_split {
-            output::print_stderr("weir: each element of the array is a message; [[...]] appends an array as one");
+            output::print_stderr(
+                "weir: each element of the array is a message; write [[...]] to append an array as a single message",
+            );
         } else {
             output::print_stderr("weir: the line is one message; --elements appends each element of its array");
         }
@@ -131,7 +134,8 @@ pub(crate) async fn run(client: &Client, args: &AppendArgs) -> Result<(), Client
     }
     if split != Split::Json && args.data.as_deref().is_some_and(|data| data.ends_with('\r')) {
         output::print_stderr(
-            "weir: the data ends with a carriage return, as in a script with Windows line ends; it is stored",
+            "weir: the data ends with a carriage return, which is stored too; check your script for Windows \
+             line endings",
         );
     }
     if args.close && !upload.closed {

@@ -20,17 +20,17 @@ pub(crate) struct CreateArgs {
     /// The stream
     #[arg(value_parser = stream_name::new)]
     pub(super) name: StreamArg,
-    /// Its content type; by default application/octet-stream
+    /// The stream's content type; by default application/octet-stream
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
     #[command(flatten)]
     lifetime: LifetimeArgs,
     #[command(flatten)]
     retention: RetentionArgs,
-    /// Its first content; not stored if the stream exists
+    /// The initial content; not stored if the stream already exists
     #[arg(long, value_name = "TEXT")]
     data: Option<String>,
-    /// Create it closed
+    /// Create the stream closed, so that nothing can be appended
     #[arg(long)]
     closed: bool,
     /// Print JSON
@@ -44,14 +44,14 @@ pub(super) const DEFAULT_TYPE: &str = "application/octet-stream";
 /// How long a new stream lives.
 #[derive(Debug, Args)]
 pub(crate) struct LifetimeArgs {
-    /// Delete it after this long without a read or a write, in whole seconds: 3600 or 1h
+    /// Delete the stream after this long without a read or a write, in whole seconds: 3600 or 1h
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds, conflicts_with = "expires_at")]
     #[arg(help_heading = "Lifetime")]
     ttl: Option<u64>,
-    /// Delete it at this time, such as 2030-01-01T00:00:00Z
+    /// Delete the stream at this time, such as 2030-01-01T00:00:00Z
     #[arg(long, value_name = "TIME", value_parser = crate::time::parse, help_heading = "Lifetime")]
     expires_at: Option<SystemTime>,
-    /// Close it after this long without an append, in whole seconds: 30 or 5m
+    /// Close the stream after this long without an append, in whole seconds: 30 or 5m
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds, help_heading = "Lifetime")]
     writer_timeout: Option<u64>,
 }

@@ -27,10 +27,11 @@ pub(crate) struct DeleteArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing, required = true, conflicts_with = "prefix")]
     pub(super) name: Option<StreamArg>,
-    /// Delete what `weir stream list PREFIX` shows to this token, after asking; chat includes chatter, and chat/ does not
+    /// Delete all streams that `weir stream list PREFIX` shows to this token, after confirmation. The prefix matches
+    /// text: chat also matches chatter, but chat/ does not
     #[arg(long, value_parser = non_empty_prefix)]
     pub(super) prefix: Option<Prefix>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     /// Print JSON, one object per stream

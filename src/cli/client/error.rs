@@ -24,7 +24,7 @@ pub(crate) enum ClientError {
     #[error("'{0}' is not a server's address such as http://127.0.0.1:4437{1}")]
     Url(Redacted<String>, &'static str),
     /// Only `--url` is given, and the command needs the admin port.
-    #[error("give the admin port of the server at {0}, too, as --admin-url")]
+    #[error("this command also needs the admin port of the server at {0}; give it with --admin-url")]
     NoAdminUrl(Redacted<String>),
     /// The TLS files cannot be used.
     #[error(transparent)]

@@ -10,19 +10,19 @@ use crate::client::http::Client;
 use crate::client::offset;
 use crate::client::stream_name::{self, StreamArg};
 
-/// Create a stream that begins with another one's messages.
+/// Create a stream that begins with the messages of another stream.
 #[derive(Debug, Args)]
 pub(crate) struct ForkArgs {
-    /// The stream whose messages it begins with
+    /// The stream to fork
     #[arg(value_parser = stream_name::existing)]
     pub(super) source: StreamArg,
     /// The new stream
     #[arg(value_parser = stream_name::new)]
     pub(super) name: StreamArg,
-    /// Where it leaves its source: an offset, -1 for the beginning, or now (the default) for the tail
+    /// The offset at which the fork leaves its source; -1 is the beginning, and now (the default) is the tail
     #[arg(long, allow_hyphen_values = true)]
     offset: Option<String>,
-    /// How far after that offset: in messages for a JSON stream, otherwise in bytes
+    /// Fork this far after --offset: in messages for a JSON stream, otherwise in bytes
     #[arg(long, requires = "offset", value_name = "COUNT")]
     sub_offset: Option<u64>,
     #[command(flatten)]

@@ -448,7 +448,7 @@ pub(crate) fn server_address(written: &str) -> Result<Url, ClientError> {
     if let Some(above) = path.strip_suffix(weir_http::STREAM_ROOT) {
         base.set_path(above);
     } else if path.contains(&format!("{}/", weir_http::STREAM_ROOT)) {
-        return Err(refused(", but a stream's"));
+        return Err(refused("; it is a stream's URL"));
     }
     Ok(base)
 }
@@ -483,7 +483,7 @@ mod tests {
             assert_eq!(Client::new(written, &trust, &login).unwrap().url(), url, "{written}");
         }
         for (written, why) in [
-            ("http://127.0.0.1:4437/v1/stream/x", "but a stream's"),
+            ("http://127.0.0.1:4437/v1/stream/x", "it is a stream's URL"),
             ("ftp://127.0.0.1", "is not a server's address"),
             ("http://127.0.0.1:4437?a=b", "is not a server's address"),
             ("a b", "is not a server's address"),

@@ -17,7 +17,7 @@ use crate::format::{Table, size};
 /// List streams, by name or by their last update.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// Only names that begin with this; also as a path or URL
+    /// List only names that begin with this text, which may also be given as a path or URL
     #[arg(default_value = "", value_parser = stream_name::prefix)]
     pub(super) prefix: Prefix,
     /// The order of the list
@@ -26,7 +26,7 @@ pub(crate) struct ListArgs {
     /// List one level: a folder such as chat/ stands for all streams below it
     #[arg(long)]
     folders: bool,
-    /// At most this many; by default all
+    /// List at most this many streams; by default all
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
     /// Print JSON, one object per line
@@ -38,7 +38,7 @@ pub(crate) struct ListArgs {
 enum Order {
     /// By name
     Name,
-    /// The last updated first
+    /// Most recently updated first
     Updated,
 }
 
@@ -51,7 +51,7 @@ impl ListArgs {
             (Order::Name, true) => query.push(("delimiter", "/")),
             (Order::Updated, false) => query.push(("order", "updated")),
             (Order::Updated, true) => {
-                let text = "folders have no time of their own: use --folders or --order updated";
+                let text = "folders cannot be sorted by time: use either --folders or --order updated";
                 return Err(ClientError::Argument(text.to_owned()));
             }
         }

@@ -16,7 +16,7 @@ pub(crate) struct ReadArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
     pub(super) name: StreamArg,
-    /// Where to begin: an offset, also without its leading zeros, -1 for the beginning, or snapshot
+    /// The offset to read from, with or without leading zeros; -1 is the beginning, and snapshot is the latest snapshot
     #[arg(long, default_value = "-1", allow_hyphen_values = true)]
     offset: String,
     /// Print the next offset on stderr afterwards

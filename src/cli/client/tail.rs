@@ -15,7 +15,7 @@ use crate::client::pages::Pages;
 use crate::client::stream_name::{self, StreamArg};
 use crate::client::{offset, output, retry};
 
-/// Print a stream's last lines, and with -f what follows.
+/// Print a stream's last lines; with -f, keep printing new data.
 ///
 /// A line of a JSON stream is a message. A stream that does not end in text has no lines, so only new data is printed.
 #[derive(Debug, Args)]
@@ -23,10 +23,11 @@ pub(crate) struct TailArgs {
     /// The stream
     #[arg(value_parser = stream_name::existing)]
     pub(super) name: StreamArg,
-    /// Continue until the stream is closed, across server restarts; fails if it is re-created or restored
+    /// Keep printing new data until the stream is closed, even across server restarts; fails if the stream is
+    /// re-created or restored
     #[arg(short, long)]
     follow: bool,
-    /// How many lines, also as -5; +N prints from line N on
+    /// How many lines to print; -5 is short for -n 5, and +N prints from line N on
     #[arg(short = 'n', long, value_name = "COUNT", default_value = "10", value_parser = lines, allow_negative_numbers = true)]
     lines: Lines,
     /// Begin at this offset instead; -1 is the beginning

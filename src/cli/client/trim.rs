@@ -10,7 +10,7 @@ use crate::client::http::Client;
 use crate::client::stream_name::{self, StreamArg};
 use crate::client::{offset, output};
 
-/// Drop a stream's messages before an offset. The others keep their offsets.
+/// Drop a stream's messages before an offset; the remaining messages keep their offsets.
 #[derive(Debug, Args)]
 pub(crate) struct TrimArgs {
     /// The stream

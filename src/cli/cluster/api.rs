@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::tier::Tier;
 use crate::client::{Client, ClientError};
+use crate::format::duration;
 
 /// `/v1/cluster`.
 #[derive(Debug, Deserialize)]
@@ -73,7 +74,7 @@ pub(super) struct LastPoint {
 
 impl fmt::Display for LastPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let show = |seconds| humantime::format_duration(std::time::Duration::from_secs(seconds));
+        let show = |seconds| duration(std::time::Duration::from_secs(seconds));
         write!(f, "{} ago", show(self.age_seconds))?;
         if self.interval_seconds > 0 {
             write!(f, ", due every {}", show(self.interval_seconds))?;

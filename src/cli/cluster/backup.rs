@@ -32,30 +32,32 @@ const MAX_PASSES: u32 = 20;
 const SPLIT_PAUSE: Duration = Duration::from_millis(500);
 
 const SURVIVORS_ADVICE: &str =
-    "if a majority is lost, `weir cluster backup NEW_DIR --survivors` copies what the other nodes have";
+    "if a majority is lost, `weir cluster backup NEW_DIR --survivors` backs up the surviving nodes";
 
 /// Back up the running cluster to a directory or a bucket.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("points")))]
 pub(super) struct BackupArgs {
-    /// A directory on this machine, or s3://bucket/path; must be new or empty, or a series
+    /// A directory on this machine, or s3://bucket/path; must be new, be empty, or contain a series of backups
     dir: PathBuf,
-    /// Add a point with what has changed to the series in DIR at this interval, until stopped
+    /// Keep running, and add a point to the series in DIR at this interval
     #[arg(long, value_name = "DURATION", group = "points", value_parser = interval)]
     every: Option<Duration>,
-    /// Add one such point
+    /// Add a single point to the series in DIR, and exit
     #[arg(long, group = "points")]
     point: bool,
-    /// How often points begin anew with a full copy [default: 1d]
+    /// With --every or --point: how often to make a new full copy [default: 1d]
     #[arg(long, value_name = "DURATION", requires = "points", value_parser = interval)]
     full_every: Option<Duration>,
-    /// Write to a new folder in DIR, and keep this cluster's last N full copies there [default with points: as before, at first 7]
+    /// Keep a series in DIR with this cluster's last N full copies, and remove older copies [default with --every or
+    /// --point: the previous run's value, or 7]
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
-    /// Copy what the nodes that respond have, without a majority; may lack writes and groups
+    /// Back up the surviving nodes of a cluster that has lost its majority; the backup may lack recent writes and whole
+    /// groups
     #[arg(long, conflicts_with_all = ["keep", "points"])]
     survivors: bool,
-    /// Where replicas conflict, copy this node's
+    /// With --survivors: if replicas conflict, copy the replica on this node
     #[arg(long, value_name = "NODE", requires = "survivors")]
     prefer: Option<u64>,
 }

@@ -40,7 +40,7 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
         return list_points(&args.dir, chain);
     }
     let latest = inventory.latest_name().unwrap_or_else(|refusal| {
-        print_stderr(format_args!("weir: a restore does not choose a backup from {refusal}"));
+        print_stderr(format_args!("weir: a restore cannot choose a backup from {refusal}"));
         None
     });
     let mut rows = Vec::new();
@@ -154,7 +154,7 @@ pub(super) fn select_in(
         .map_err(|error| with_hint(inventory, argument, error))?
         .ok_or_else(|| ClientError::Incomplete {
             summary: format!(
-                "nothing in {} was complete by that time. `weir cluster backups {}` shows the times",
+                "nothing in {} was complete by that time. `weir cluster backups {}` lists the available times",
                 argument.display(),
                 quoted(argument)
             ),

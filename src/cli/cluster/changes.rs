@@ -13,12 +13,12 @@ use super::wait;
 /// Transfer a group's leadership to another node.
 #[derive(Debug, Args)]
 pub(super) struct TransferArgs {
-    /// The group
+    /// The group's id
     group: u64,
-    /// The node that should lead it; it must have a replica of the group
+    /// The new leader, which must have a replica of the group
     #[arg(long, value_name = "NODE")]
     to: u64,
-    /// Wait until it leads
+    /// Wait until the node leads the group
     #[arg(long)]
     wait: bool,
 }
@@ -26,7 +26,7 @@ pub(super) struct TransferArgs {
 /// Move a replica of a group to another node.
 #[derive(Debug, Args)]
 pub(super) struct MoveArgs {
-    /// The group
+    /// The group's id
     group: u64,
     /// The node that gives up its replica
     #[arg(long, value_name = "NODE")]
@@ -42,14 +42,14 @@ pub(super) struct MoveArgs {
 /// A node.
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
-    /// The node
+    /// The node's id
     pub(super) node: u64,
 }
 
 /// A node, and whether to wait.
 #[derive(Debug, Args)]
 pub(super) struct WaitNodeArgs {
-    /// The node
+    /// The node's id
     node: u64,
     /// Wait until the node can be removed
     #[arg(long)]
@@ -72,7 +72,7 @@ pub(super) struct ReplaceArgs {
 /// The arguments of `auth`.
 #[derive(Debug, Args)]
 pub(super) struct AuthArgs {
-    /// Whether a node without authentication may serve in this cluster
+    /// Whether every node must have authentication turned on in order to serve requests
     #[arg(value_parser = ["optional", "required"])]
     mode: String,
 }
@@ -81,7 +81,7 @@ pub(super) async fn auth(client: &Client, args: &AuthArgs, json: bool) -> Result
     let required = args.mode == "required";
     let response = api::post(client, "/v1/cluster/auth", &json!({ "required": required })).await?;
     let text = if required {
-        "authentication is required as soon as all nodes have it"
+        "authentication is required as soon as it is turned on for all nodes"
     } else {
         "nodes may serve without authentication: restart them one at a time with auth = \"off\""
     };
@@ -140,7 +140,8 @@ pub(super) async fn transfer(client: &Client, args: &TransferArgs, json: bool) -
 fn warn_unless_pinned(response: &Value) {
     if response["pinned"] == false {
         print_stderr(format_args!(
-            "weir: the balancer may revert this soon: an upgrade is unfinished, or the meta group did not respond"
+            "weir: the balancer may revert this transfer soon, because an upgrade is unfinished or the meta \
+             group did not respond"
         ));
     }
 }
@@ -246,7 +247,7 @@ fn removal_blockers(node: &Node) -> Option<String> {
             let first = reasons.first().map(String::as_str).unwrap_or_default();
             Some(match (stuck, reasons.len()) {
                 (0, 1) => format!("node {id}: {first}"),
-                (0, count) => format!("node {id}: {count} reasons are left, such as: {first}"),
+                (0, count) => format!("node {id}: {count} things still prevent its removal, such as: {first}"),
                 (stuck, _) => format!("node {id}: no other node can take {stuck} of its replicas; add a node"),
             })
         }

@@ -70,7 +70,7 @@ pub(super) async fn cordon(client: &Client, node: u64, json: bool) -> Result<(),
     let response = post_for_node(client, node, "cordon", &json!({})).await?;
     let remaining = until_handed_over(client, node).await.map_err(|error| {
         ClientError::Unhealthy(format!(
-            "node {node} is cordoned, but what it leads is unknown: {error}"
+            "node {node} is cordoned, but the check whether it still leads any group failed: {error}"
         ))
     })?;
     let value = json!({
@@ -106,7 +106,7 @@ async fn until_handed_over(client: &Client, node: u64) -> Result<Remaining, Clie
 
 pub(super) async fn uncordon(client: &Client, node: u64, json: bool) -> Result<(), ClientError> {
     let response = post_for_node(client, node, "uncordon", &json!({})).await?;
-    report(json, &response, &format!("node {node} has no cordon now"))
+    report(json, &response, &format!("node {node} is uncordoned"))
 }
 
 #[cfg(test)]

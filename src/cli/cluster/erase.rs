@@ -22,7 +22,7 @@ const MAX_REPEATS: usize = 10;
 
 #[derive(Debug, Args)]
 pub(super) struct EraseArgs {
-    /// Return when all nodes have erased it, and fail if one cannot
+    /// Wait until all nodes have erased the data, and fail if any node cannot
     #[arg(long)]
     wait: bool,
 }

@@ -105,17 +105,21 @@ enum Operation {
     Remove(NodeArgs),
     /// Move a node's replicas to another node, so that it can be removed
     Replace(ReplaceArgs),
-    /// Continue with the nodes that respond, after the loss of a majority or a restore from snapshots
+    /// Continue with the surviving nodes, after the loss of a majority or a restore from volume snapshots
     Recover(recover::RecoverArgs),
-    /// Let nodes without authentication serve, so that it can be turned off; or require it again
+    /// Make authentication optional, so that it can be turned off, or require it again
     Auth(changes::AuthArgs),
     /// Verify all stored data now, and wait until damaged replicas are repaired
     Scrub,
-    /// Split a group in two, or groups until there are enough
+    /// Split one group in two, or split groups until the cluster has a given number
     Split(split::SplitArgs),
     /// Erase deleted, trimmed and expired data from all files and objects now
     Erase(EraseArgs),
     /// Back up the running cluster to a directory or a bucket
+    ///
+    /// By default, the command writes one full backup. With --every or --point, it maintains a series in DIR, which
+    /// consists of full copies and points. A point stores what has changed since the previous point, and you can
+    /// restore the cluster to any point.
     Backup(BackupArgs),
     /// List the backups in a directory or a bucket; needs no server
     Backups(BackupsArgs),
@@ -123,11 +127,18 @@ enum Operation {
     Verify(VerifyArgs),
     /// Create the data directory of a new cluster from a backup; needs no server
     Restore(RestoreArgs),
-    /// Bring streams of a backup back into the running cluster
+    /// Bring streams from a backup back into the running cluster
+    ///
+    /// The command creates missing streams with their messages, offsets, content type, lifetime, limits and closed
+    /// state. If an existing stream has only the first of its messages, the command appends the rest. Each stream
+    /// appears all at once, so applications can keep running.
+    ///
+    /// Streams that have diverged from the backup are listed, and never changed. After an interruption, run the same
+    /// command again.
     RestoreStreams(Box<restore_streams::RestoreStreamsArgs>),
     /// Show or repair the cold tier, or bring its data back from the bucket
     Tier(TierArgs),
-    /// Write the status, settings, metrics and versions of all nodes into one file, without secrets or payload
+    /// Write the status, settings, metrics and versions of all nodes into one file, without secrets or messages
     Report(report::ReportArgs),
 }
 

@@ -18,7 +18,7 @@ use super::api::{self, Status};
 use super::backup::{describe, quoted, report_pruned, with_advice};
 use super::point::Contact;
 use crate::client::{Client, ClientError, print_stderr, report};
-use crate::format::size;
+use crate::format::{duration, size};
 
 /// The pause after a failure is as long as the failed attempt, within these limits. So a failing full copy loads the cluster at
 /// most half of the time.
@@ -256,7 +256,8 @@ impl Job {
             Ok(needless) => needless.abandon(),
             Err(error) => {
                 print_stderr(format_args!(
-                    "weir: the next full copy has failed, so points continue the last: {error}"
+                    "weir: the next full copy has failed, so new points still build on the previous copy: \
+                     {error}"
                 ));
                 self.next_chain = NextChain::NotBefore(Instant::now() + began.elapsed().min(MAX_PAUSE));
             }
@@ -291,9 +292,9 @@ impl Job {
             && let Keep::Recorded(retention) = keep
         {
             print_stderr(format_args!(
-                "weir: the series keeps {} full copies, and at least {}; --keep changes that",
+                "weir: the series keeps {} full copies, and at least {} of history; use --keep to change this",
                 retention.copies,
-                humantime::format_duration(retention.time)
+                duration(retention.time)
             ));
         }
         match report_pruned(self.prune(chain, keep)) {
@@ -309,9 +310,10 @@ impl Job {
         let mut pruned = after.pruned;
         if let Some(earlier) = after.before_empty_cluster {
             pruned.warnings.push(format!(
-                "this cluster began empty, and lacks the streams of another cluster in the series. Keep that one's backups, \
-                 which may be the only copy. If its nodes have lost their data, stop them all and run `weir cluster restore {} --data-dir NEW_DIR`; \
-                 otherwise give this cluster a series of its own",
+                "this cluster began empty, and lacks the streams of another cluster in the series. Keep the \
+                 other cluster's backups, which may be the only copy. If its nodes have lost their data, stop \
+                 them all and run `weir cluster restore {} --data-dir NEW_DIR`; otherwise give this cluster a \
+                 series of its own",
                 quoted(&earlier)
             ));
         }

@@ -33,16 +33,16 @@ pub(super) struct RecoverArgs {
     /// Do not ask for confirmation
     #[arg(long, short, conflicts_with = "dry_run")]
     yes: bool,
-    /// Refuse unless exactly these nodes do not respond
+    /// The ids of the lost nodes, such as 2,3; the command refuses unless exactly these nodes are unreachable
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     lost: Vec<u64>,
-    /// Allow dropping the streams and subscriptions of which no replica has survived
+    /// Allow dropping the streams and subscriptions of groups that have no surviving replica
     #[arg(long)]
     drop_lost_groups: bool,
-    /// Where replicas conflict, continue from this node's
+    /// If replicas conflict, continue from the replica on this node
     #[arg(long, value_name = "NODE")]
     prefer: Option<u64>,
-    /// Make a copy of a cluster a cluster of its own, with a new id and its own folder in the bucket
+    /// Turn a copy of a cluster into a separate cluster, with a new id and its own folder in the cold tier
     #[arg(long)]
     as_copy: bool,
 }
@@ -183,7 +183,9 @@ impl Plan {
         }
         if self.groups.iter().any(|group| !group.set_aside.is_empty()) {
             lines.push(
-                "conflicts     the other side's files are kept; --prefer NODE continues from that node".to_owned(),
+                "conflicts     the files of conflicting replicas are kept; --prefer NODE continues from that \
+                 node instead"
+                    .to_owned(),
             );
         }
         if as_copy {
@@ -218,13 +220,13 @@ pub(super) async fn recover(client: &Client, args: &RecoverArgs, json: bool) -> 
     print_stderr(format_args!("{}\n", plan.describe(args.as_copy)));
     if !plan.dropped_groups.is_empty() && !args.drop_lost_groups {
         return Err(ClientError::Argument(format!(
-            "nothing was changed: streams and subscriptions of group {} have no surviving replica. Start a node that has \
-             one, or add --drop-lost-groups",
+            "nothing was changed: streams and subscriptions of group {} have no surviving replica. Start a \
+             node that has a replica, or add --drop-lost-groups",
             numbers(&plan.dropped_groups)
         )));
     }
     if !args.yes {
-        confirm("Continue with these nodes? The lost ones can never return with their data.")?;
+        confirm("Continue with these nodes? The lost nodes can never return with their data.")?;
     }
     // The server refuses if more is lost by now than was shown.
     request["dry_run"] = json!(false);
@@ -239,7 +241,7 @@ pub(super) async fn recover(client: &Client, args: &RecoverArgs, json: bool) -> 
         Some(recovery) if recovery.count >= applied.count => {
             Some(format!("waiting for group {}", numbers(&recovery.waiting_groups)))
         }
-        _ => Some("this node has not taken the plan yet".to_owned()),
+        _ => Some("this node has not applied the recovery plan yet".to_owned()),
     };
     let mut stuck_since = None;
     let poll = async || progress(client, applied.count, &mut stuck_since).await;
@@ -291,7 +293,7 @@ async fn check_tier(client: &Client) -> Result<(), ClientError> {
             });
         }
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "it takes too long".to_owned(),
+        Err(_) => "the check timed out".to_owned(),
     };
     print_stderr(format_args!(
         "weir: cannot check the bucket now; run `weir cluster tier lost` later: {cause}"

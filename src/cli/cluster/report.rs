@@ -40,7 +40,8 @@ pub(super) async fn report(client: &Client, args: &ReportArgs, json: bool) -> Re
         Ok((_, nodes)) => nodes,
         Err(error) if error.is_transient() && error.status().is_some() => {
             print_stderr(format_args!(
-                "weir: this node knows no others yet, so they are missing from the report; run the command on each"
+                "weir: this node knows no others yet, so they are missing from the report; run the command on \
+                 each node"
             ));
             Vec::new()
         }

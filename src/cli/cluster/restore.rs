@@ -17,15 +17,16 @@ use crate::format::{count, shell_quote};
 /// Create the data directory of a new cluster from a backup.
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
+    /// The directory or s3://bucket/path that `weir cluster backup` wrote; for a series, the latest backup is the
+    /// default
     backup: PathBuf,
-    /// Take the last point that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
+    /// Restore the last point that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
     #[arg(long, value_name = "TIME", value_parser = crate::time::parse_past)]
     at: Option<SystemTime>,
     /// The data directory of the new cluster's first node; must be new or empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// The new cluster's tier_url, for a backup with data of a cold tier
+    /// The new cluster's tier_url, if the backup contains data from a cold tier
     #[arg(long, value_name = "URL", env = "WEIR_TIER_URL", hide_env_values = true)]
     tier_url: Option<String>,
 }
@@ -62,8 +63,8 @@ pub(super) fn restore(args: &RestoreArgs, json: bool) -> Result<(), ClientError>
             .join(", ");
         let more = if left_out.len() > MAX_LISTED_NAMES { ", ..." } else { "" };
         print_stderr(format_args!(
-            "weir: left out {} without a source in the backup, as happens to those created or deleted while it was \
-             written: {names}{more}",
+            "weir: left out {} without a source in the backup, which can happen if a fork is created or \
+             deleted during a backup: {names}{more}",
             count(left_out.len() as u64, "fork")
         ));
     }
@@ -98,7 +99,8 @@ fn start_advice(data_dir: &Path, tier_url: Option<&str>, requires_auth: bool) ->
         notes.push("The backup has no record of authentication. Without auth settings, the node serves everybody.");
     }
     notes.push(
-        "A backup has no settings, so add the original's others. Then `weir cluster add` shows how more nodes join.",
+        "A backup contains no settings, so add the original cluster's other settings. Then `weir cluster add` \
+         shows how more nodes join.",
     );
     format!("Start its first node with:\n\n  {command}\n\n{}", notes.join("\n"))
 }

@@ -59,7 +59,7 @@ pub(super) async fn status(client: &Client, args: &StatusArgs, json: bool) -> Re
         status.groups,
         status.wanted_replicas,
         status.moves,
-        surveyed_table(&status.nodes, &status.health)
+        node_reports_table(&status.nodes, &status.health)
     );
     report(json, &value, &text)
 }
@@ -152,13 +152,13 @@ fn unsettled(status: &Status) -> Option<String> {
             Some(format!("node {} leads and should not: {trouble}", numbers(unfit)))
         }
         ([], []) if status.missing_nodes > 0 => Some(format!(
-            "{} of the nodes that form the cluster have not joined. If one runs on an old data directory, stop it, as it \
-             serves another cluster",
+            "{} of the nodes that form the cluster have not joined. If such a node runs on an old data \
+             directory, stop it, because it serves another cluster",
             status.missing_nodes
         )),
         ([], []) if status.meta_leader.is_none() => Some("the meta group has no leader".to_owned()),
         ([], []) if status.requires_auth && status.differing_settings.contains_key("auth") => {
-            Some("a node without authentication serves nobody".to_owned())
+            Some("a node without authentication refuses all clients".to_owned())
         }
         ([], []) => status.splits.as_ref().and_then(Splits::describe),
     }
@@ -227,7 +227,7 @@ fn version(status: &Status) -> String {
 }
 
 /// The nodes, with what each reports about itself.
-fn surveyed_table(nodes: &[Node], health: &Health) -> String {
+fn node_reports_table(nodes: &[Node], health: &Health) -> String {
     let row = |node: &Node| {
         let versions = node.cluster_versions.as_ref();
         let clock = node.clock_ahead_ms.map(|ahead| match ahead.abs() {
@@ -323,18 +323,18 @@ pub(super) async fn add(client: &Client, json: bool) -> Result<(), ClientError> 
         advice += " Give it the same AWS_* variables.";
     }
     if !shared.is_empty() {
-        advice += " Files that they name must exist there too.";
+        advice += " The files that these settings name must exist on the new node too.";
     }
     let value = json!({ "join": peers, "settings": shared });
     if peers.iter().all(|peer| is_loopback(peer)) {
         let text = format!(
             "A node adds itself when it is started. The nodes of this cluster can be reached on their own machine only, so the new
-one has to run there, with an empty data directory and free ports:
+node has to run there, with an empty data directory and free ports:
 
   weir serve --join {join} --data-dir DIR --listen 127.0.0.1:PORT --admin-listen 127.0.0.1:PORT{flags}
 
 {advice}
-The port before that of --listen is taken, too. To add other machines, first restart the nodes one by one with
+Its peer port is 1 below the port of --listen. To add other machines, first restart the nodes one by one with
 --peer-listen 0.0.0.0:4436 --peer-advertise HOST:4436, where HOST is the name or address under which others reach them."
         );
         return report(json, &value, &text);
@@ -345,7 +345,7 @@ The port before that of --listen is taken, too. To add other machines, first res
   weir serve --join {join} --data-dir DIR --listen 0.0.0.0:4437 --peer-advertise HOST:4436{flags}
 
 {advice}
-HOST is the name or address under which the other nodes reach the new one. It takes its share of the replicas by itself;
+HOST is the name or address under which the other nodes reach the new node. It takes its share of the replicas by itself;
 see `weir cluster status --wait`."
     );
     report(json, &value, &text)
@@ -418,7 +418,7 @@ mod tests {
         let stalled = json!({"node": 1, "status": "stalled", "cause": "disk-stalled", "detail": "its disk hangs"});
         let sick = status(&json!({"settled": false, "node_health": [stalled], "cordoned_nodes": [1, 2]}));
         assert_eq!(unsettled(&sick).unwrap(), "node 1 is stalled (disk-stalled)");
-        let text = surveyed_table(&sick.nodes, &sick.health);
+        let text = node_reports_table(&sick.nodes, &sick.health);
         for cell in [
             "  stalled (disk-stalled), cordoned\n",
             "  cordoned\n",

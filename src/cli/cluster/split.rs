@@ -28,13 +28,13 @@ const SPLIT_WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 pub(super) struct SplitArgs {
     /// The group to split in two. Without any argument, the command shows the split in progress
     group: Option<u64>,
-    /// Split the largest groups until the cluster has N
+    /// Split the largest groups until the cluster has N groups
     #[arg(long, value_name = "N")]
     to: Option<u64>,
-    /// Withdraw the splits that were asked for, and abort the one in progress if that is still possible
+    /// Cancel all requested splits, and abort the current split if that is still possible
     #[arg(long)]
     cancel: bool,
-    /// Return when no split is left; fail after a minute without progress
+    /// Wait until all splits are finished; fail after a minute without progress
     #[arg(long)]
     wait: bool,
 }
@@ -104,7 +104,10 @@ impl Splits {
                 format!("splitting group {group}: {copied} of {total} copied for group {child}")
             }
             "cleaning" => {
-                format!("splitting group {group}: group {child} serves, and its data is removed from the old one")
+                format!(
+                    "splitting group {group}: group {child} serves requests, and its data is being removed from \
+                 group {group}"
+                )
             }
             _ => format!(
                 "aborting the split of group {group}: {}",
@@ -226,7 +229,7 @@ async fn status(client: &Client) -> Result<(Value, Splits), ClientError> {
 /// Polls until the status has at least `version`. With `waits`, also until no split is left.
 async fn follow(client: &Client, version: u64, waits: bool) -> Result<(Value, Splits), ClientError> {
     let stalled = |cause: &str| {
-        let advice = "the cluster goes on trying until `weir cluster split --cancel`";
+        let advice = "the cluster keeps trying until you run `weir cluster split --cancel`";
         Step::Stalled(Err(ClientError::Unhealthy(format!("{cause}; {advice}"))))
     };
     let mut furthest = Copied::default();

@@ -27,7 +27,7 @@ pub(super) struct TierArgs {
 enum Operation {
     /// Stop uploading, and bring all data back from the bucket to the nodes' disks
     Recall {
-        /// Wait until the bucket has none of it, so that tier_url can be removed
+        /// Wait until the bucket has no data left, so that tier_url can be removed
         #[arg(long)]
         wait: bool,
     },
@@ -37,23 +37,26 @@ enum Operation {
     Lost,
     /// Restore data that the bucket has lost, from a backup
     Repair {
-        /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
+        /// The directory or s3://bucket/path that `weir cluster backup` wrote; for a series, the latest backup is used
         #[arg(long, value_name = "BACKUP")]
         from: PathBuf,
     },
-    /// Delete the objects of another cluster with the same id, such as a copy or the one before a recovery, once that is gone for good
+    /// Delete the objects that another cluster with the same id has left in the bucket
+    ///
+    /// The other cluster may be a copy of this cluster, or the old nodes from before a recovery. It loses its data, so
+    /// run this command only when it is gone for good.
     Prune {
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
     },
-    /// Take back the cluster's folder in the bucket, once a copy of the cluster that has used it is gone
+    /// Take back the cluster's folder in the bucket from a copy of the cluster that no longer exists
     Claim {
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
     },
-    /// Accept the tier_url of most nodes as the tier's location, although it lacks objects
+    /// Accept the tier_url that most nodes have as the cold tier's location, even if objects are missing there
     Relocate {
         /// Do not ask for confirmation
         #[arg(long, short)]

@@ -339,8 +339,8 @@ pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), 
         let check = replicas.check(&groups).await?;
         replicas.sources.progress = crate::progress::Progress::new();
         confirm(&format!(
-            "Delete {} that this cluster does not know? If another cluster with the same id still runs, such as a \
-             copy or the old side of a recovery, that one loses its data.",
+            "Delete {} that this cluster does not know? If another cluster with the same id still runs, such \
+             as a copy or the old nodes from before a recovery, that cluster loses its data.",
             count(check.unknown_objects, "object")
         ))?;
     }
@@ -359,7 +359,7 @@ pub(super) async fn prune(client: &Client, yes: bool, json: bool) -> Result<(), 
 
 pub(super) async fn relocate(client: &Client, yes: bool, json: bool) -> Result<(), ClientError> {
     if !yes {
-        confirm("Use the tier_url of most nodes from now on? Data that is not there counts as lost.")?;
+        confirm("Use the tier_url that most nodes have from now on? Data that is missing there counts as lost.")?;
     }
     let response = api::post(client, "/v1/cluster/tier/relocate", &json!({})).await?;
     let url = response["url"].as_str().unwrap_or_default();
@@ -376,17 +376,21 @@ pub(super) async fn claim(client: &Client, yes: bool, json: bool) -> Result<(), 
     }
     if !yes {
         confirm(
-            "Delete objects again? If this cluster is the copy, and the original is only stopped, that loses its data.",
+            "Let this cluster delete objects again? If this cluster is the copy, and the original is only \
+             stopped, the original loses its data.",
         )?;
     }
     let response = api::post(client, "/v1/cluster/tier/claim", &json!({})).await?;
-    let pending = |(_, status): &(Value, Status)| is_contested(status).then(|| "waiting for a new marker".to_owned());
-    let text = "the folder is still contested: the other cluster is running, or the bucket takes no marker";
+    let pending = |(_, status): &(Value, Status)| {
+        is_contested(status).then(|| "waiting for the nodes to see the new ownership marker in the bucket".to_owned())
+    };
+    let text = "the folder is still contested: the other cluster is running, or the ownership marker cannot be written \
+     to the bucket";
     let claimed = timeout(CLAIM_TIMEOUT, wait::until(get_status, pending)).await;
     claimed.map_err(|_| ClientError::Unhealthy(text.to_owned()))??;
     report(
         json,
         &response,
-        "the folder is this cluster's, unless the other one runs and contests it again",
+        "the folder belongs to this cluster, unless the other cluster runs and contests it again",
     )
 }

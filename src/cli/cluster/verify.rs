@@ -18,9 +18,11 @@ use crate::progress::Progress;
 /// Check that a backup is complete and intact.
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
-    /// The directory or s3://bucket/path that `weir cluster backup` wrote; of a series, the latest backup
+    /// The directory or s3://bucket/path that `weir cluster backup` wrote; for a series, the latest backup is the
+    /// default
     backup: PathBuf,
-    /// Check the full copy and all points around the last one that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'
+    /// Select the last point that was complete by this time, such as 2026-12-24T14:05:00Z or '10m ago'; its full copy
+    /// and all points of that copy are checked
     #[arg(long, value_name = "TIME", value_parser = crate::time::parse_past)]
     at: Option<SystemTime>,
 }
@@ -61,7 +63,7 @@ fn verify_selected(latest: &LatestBackup, gaps: Value, json: bool) -> Result<(),
         return report_points(
             &points,
             value,
-            &format!("; the chosen one was begun {}", latest.when()),
+            &format!("; the selected point was begun {}", latest.when()),
             json,
         );
     }
@@ -131,9 +133,12 @@ fn report_points(verified: &VerifiedPoints, mut value: Value, detail: &str, json
     let _ = report(json, &value, &lines.join("\n"));
     let lost = verified.points.iter().filter(|(_, is_whole)| !is_whole).count() + verified.missing.len();
     let advice = match verified.points.last() {
-        Some((_, false)) if verified.is_ended => ". No job continues these points: it makes a full copy",
+        Some((_, false)) if verified.is_ended => {
+            ". The backup job will make a new full copy instead of building on these points"
+        }
         Some((_, false)) => {
-            ". Later points may need the same files, so run `weir cluster backup SERIES --keep N` to begin anew"
+            ". Later points may need the same files, so run `weir cluster backup SERIES --keep N` to make a \
+             new full copy"
         }
         _ => "",
     };

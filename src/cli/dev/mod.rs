@@ -44,7 +44,7 @@ const COMMON: [(&str, &str); 7] = [
     ("storage", "redb, file or memory [default: redb]"),
     ("log_filter", "Log level, such as warn or debug"),
     (NODES, "Start a cluster of this many nodes"),
-    (BASE_PORT, "Client port of its first node"),
+    (BASE_PORT, "Client port of the first node"),
 ];
 
 fn shorten(flag: Arg) -> Arg {

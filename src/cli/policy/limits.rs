@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::format::{count, size};
+use crate::format::{count, duration, size};
 
 /// The fields of a policy in the admin API.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -104,12 +104,7 @@ impl Limits {
     }
 }
 
-/// Formats an age. Whole days are shown as days: `humantime` would show 90 days as months of 30.44 days and a remainder.
+/// Formats an age.
 pub(super) fn age(seconds: u64) -> String {
-    const DAY: u64 = 24 * 3600;
-    if seconds.is_multiple_of(DAY) {
-        format!("{}d", seconds / DAY)
-    } else {
-        humantime::format_duration(Duration::from_secs(seconds)).to_string()
-    }
+    duration(Duration::from_secs(seconds))
 }

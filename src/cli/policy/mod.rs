@@ -33,20 +33,22 @@ pub(crate) struct PolicyArgs {
 
 #[derive(Debug, Subcommand)]
 enum Operation {
-    /// Replace the whole policy of a prefix; asks first if that drops messages, or ends a protection or a limit
+    /// Replace the whole policy of a path; asks for confirmation if the change drops messages, or removes a protection
+    /// or a limit
     Set(SetArgs),
     /// List the policies, and how much of each quota is used
     List,
-    /// Delete the policy of a prefix, after asking
+    /// Delete the policy of a path, after confirmation
     Delete(ChangeArgs),
 }
 
 #[derive(Debug, Args)]
 struct ChangeArgs {
-    /// A path: chat covers chat and chat/1, but not chatter; / covers all streams; 'users/*' covers each user apart
+    /// A path: chat covers chat and chat/1, but not chatter; / covers all streams; 'users/*' covers each user
+    /// separately
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     prefix: String,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     /// Only show what would change
@@ -70,7 +72,7 @@ struct SetArgs {
     change: ChangeArgs,
     #[command(flatten)]
     retention: RetentionArgs,
-    /// Keep all messages, whatever the policy of a shorter prefix says
+    /// Keep all messages, even if the policy of a parent path would drop them
     #[arg(long, conflicts_with_all = ["retain_bytes", "retain_age"], help_heading = "Retention")]
     retain_all: bool,
     /// Delete a stream once its last message is older than --retain-age
@@ -82,7 +84,7 @@ struct SetArgs {
     /// Refuse creates once there are this many streams
     #[arg(long, value_name = "COUNT", help_heading = "Quota")]
     max_streams: Option<u64>,
-    /// Refuse new subscriptions once this many have ids below the prefix, as those of a root do
+    /// Refuse new subscriptions once this many have ids below the path, such as the subscriptions of a tenant's root
     #[arg(long, value_name = "COUNT", help_heading = "Quota")]
     max_subscriptions: Option<u64>,
 }
@@ -268,7 +270,7 @@ impl Current {
         match self.removed_by(new).join(", ") {
             flags if flags.is_empty() => text,
             flags if *new == Limits::default() => format!("{text}\nThis ends {flags}."),
-            flags => format!("{text}\nThis ends {flags}: the new policy replaces all that applied."),
+            flags => format!("{text}\nThis ends {flags}: the new policy replaces all limits that applied before."),
         }
     }
 }
@@ -329,7 +331,7 @@ impl Preview {
         };
         let reaches = |limit: Option<u64>, amount: u64| limit.is_some_and(|limit| amount >= limit);
         let deletes = match policy.delete_when_empty {
-            true => "\nStreams whose last message is older are deleted.",
+            true => "\nStreams whose last message is older than --retain-age are deleted.",
             false => "",
         };
         let quota = if weir_cluster::parent_of_pattern(&self.prefix).is_some() {

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::api::{self, shown};
 use crate::client::{Client, ClientError, report};
+use crate::format::duration;
 
 /// Claim a subscription's wake as a worker, and print it.
 ///
@@ -32,7 +33,7 @@ pub(super) struct ClaimArgs {
 /// The worker's identity.
 #[derive(Debug, Args)]
 pub(super) struct WorkerArgs {
-    /// The name that others see while the wake is held
+    /// The worker's name, which others see while it holds the wake
     #[arg(long = "worker", value_name = "NAME", default_value_t = format!("weir-{}", std::process::id()))]
     pub(super) name: String,
 }
@@ -112,7 +113,7 @@ impl HeldWake {
 
 pub(super) async fn run(client: &Client, args: &ClaimArgs) -> Result<(), ClientError> {
     let (mut value, held) = claim(client, &args.id, &args.worker).await?;
-    let lease = humantime::format_duration(Duration::from_millis(held.lease_ttl_ms));
+    let lease = duration(Duration::from_millis(held.lease_ttl_ms));
     let mut text = format!("{}: wake {}, generation {}", args.id, held.wake_id, held.generation);
     if args.ack {
         let tails = held.pending().map(|stream| (&*stream.path, &*stream.tail_offset));

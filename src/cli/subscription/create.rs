@@ -18,27 +18,29 @@ use crate::format::shell_quote;
 
 /// Create a subscription, or confirm that it exists as described.
 ///
-/// It wakes a worker when its streams have new messages: by a webhook, or by an event in a wake stream, for `claim` and
-/// `tail`. Existing streams are read from their tail, later ones from their beginning.
+/// A subscription wakes a worker when its streams have new messages. It either calls a webhook, or appends an event to
+/// a wake stream, which `claim` and `tail` need. Existing streams are read from their tail, and streams that are
+/// created later from their beginning.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("source").args(["pattern", "streams"]).multiple(true).required(true))]
 #[command(group = clap::ArgGroup::new("target").args(["webhook", "wake_stream"]).required(true))]
 pub(super) struct CreateArgs {
-    /// Its id; with ROOT//ID, it and all names are below that root
+    /// The subscription's id; with ROOT//ID, the subscription and all its stream names are below that root
     id: String,
-    /// Link all streams that match, including later ones: * is one segment, ** any number of them
+    /// Link all streams that match, including streams that are created later: * matches one segment, ** any number of
+    /// segments
     #[arg(long, value_name = "GLOB")]
     pattern: Option<String>,
     /// Link this stream, which need not exist yet; may be repeated
     #[arg(long = "stream", value_name = "NAME", value_parser = existing_stream)]
     streams: Vec<StreamArg>,
-    /// Where the server posts wakes
+    /// The URL to which the server posts wakes
     #[arg(long, value_name = "URL")]
     webhook: Option<Redacted<String>>,
     /// Send the headers in this file with each webhook, one `Name: value` per line
     #[arg(long, value_name = "PATH", conflicts_with = "wake_stream", value_parser = headers_file)]
     headers_file: Option<Headers>,
-    /// Wakes name only the streams with pending data, instead of all linked ones
+    /// List only the streams with pending data in each wake, instead of all linked streams
     #[arg(long)]
     pending_only: bool,
     /// The stream in which the server announces wakes

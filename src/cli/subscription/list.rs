@@ -12,10 +12,10 @@ use crate::format::{Table, size};
 /// List subscriptions by id, with their condition and lag.
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Only ids that begin with this
+    /// List only ids that begin with this text
     #[arg(default_value = "")]
     prefix: String,
-    /// At most this many; by default all
+    /// List at most this many subscriptions; by default all
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
     /// Print JSON, one object per line

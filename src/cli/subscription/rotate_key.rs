@@ -9,11 +9,12 @@ use weir_auth::secret::Redacted;
 
 use crate::client::{Client, ClientError, DEFAULT_URL, ServerArgs, or_default, report};
 use crate::cluster::{DEFAULT_ADMIN_URL, api};
+use crate::format::duration;
 
 /// Rotate the key that signs webhooks, without disrupting receivers.
 ///
-/// The new key is published at once, and signs once every receiver can have read it. The old one stays published for as long as
-/// its signatures may be accepted.
+/// The new key is published at once, and starts signing when every receiver has had time to fetch it. The old key stays
+/// published for as long as its signatures may be accepted.
 #[derive(Debug, Args)]
 pub(super) struct RotateKeyArgs {
     /// The admin address of any node; needed with --url
@@ -41,7 +42,7 @@ pub(super) async fn run(server: &ServerArgs, args: &RotateKeyArgs) -> Result<(),
     let value = api::post(&client, "/v1/subscriptions/rotate-key", &json!({})).await?;
     let next = NextKey::deserialize(&value);
     let next = next.map_err(|_| ClientError::NoAdminPort(client.url().to_owned()))?;
-    let left = humantime::format_duration(Duration::from_secs(next.signs_in_seconds));
-    let text = format!("{} is published, and signs in {left}", next.next_key);
+    let left = duration(Duration::from_secs(next.signs_in_seconds));
+    let text = format!("{} is published, and starts signing in {left}", next.next_key);
     report(args.json, &value, &text)
 }

@@ -7,7 +7,7 @@ use weir_server::text;
 
 use super::api::{self, Link, Subscription, shown};
 use crate::client::{Client, ClientError, report};
-use crate::format::{count, size, table};
+use crate::format::{count, duration, size, table};
 
 pub(super) async fn run(client: &Client, id: &str, json: bool) -> Result<(), ClientError> {
     let (value, subscription) = api::get(client, id).await?;
@@ -33,7 +33,7 @@ fn describe(subscription: &Subscription) -> String {
         pending.count(),
         count(subscription.streams.len() as u64, "stream")
     );
-    let left_out = "some that match the pattern: there are too many";
+    let left_out = "some streams that match the pattern, because there are too many";
     let lease = Duration::from_millis(subscription.lease_ttl_ms);
     let headers = subscription
         .webhook
@@ -52,7 +52,7 @@ fn describe(subscription: &Subscription) -> String {
         ("headers", headers.map(|names| names.join(", "))),
         ("wakes name", wake_contents),
         ("pattern", subscription.pattern.clone()),
-        ("lease", Some(humantime::format_duration(lease).to_string())),
+        ("lease", Some(duration(lease))),
         ("created", Some(subscription.created_at.clone())),
         ("created by", subscription.created_by()),
         ("suspended", subscription.suspended.clone()),

@@ -15,8 +15,8 @@ use crate::client::{Client, ClientError, Pages, delays, in_incarnation, print_pa
 
 /// Process every wake until Ctrl-C: print the streams' new messages, and acknowledge them.
 ///
-/// Messages are acknowledged after they are printed, so one may repeat after a failure. Their stream's name goes to
-/// stderr.
+/// Messages are acknowledged after they are printed, so a message may be printed again after a failure. The names of
+/// the streams go to stderr.
 #[derive(Debug, Args)]
 pub(super) struct TailArgs {
     /// The subscription
@@ -30,7 +30,10 @@ pub(super) async fn run(client: &Client, args: &TailArgs) -> Result<(), ClientEr
     let wakes = match subscription.wake_stream {
         Some(stream) if subscription.webhook.is_none() => Wakes::new(client, api::name(&stream)?).await?,
         _ => {
-            let text = format!("the wakes of '{}' are posted to its webhook", args.id);
+            let text = format!(
+                "the wakes of '{}' are posted to its webhook; this command needs a subscription with a wake stream",
+                args.id
+            );
             return Err(ClientError::BadInput(text));
         }
     };

@@ -11,22 +11,22 @@ use weir_subscription::Headers;
 use super::api::{self, Subscription};
 use crate::client::{Client, ClientError, report};
 
-/// Change how the wakes of a subscription are delivered. Its links and cursors stay.
+/// Change how the wakes of a subscription are delivered; its linked streams and cursors stay.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("change").multiple(true).required(true))]
 pub(super) struct UpdateArgs {
     /// The subscription
     id: String,
-    /// Where the server posts wakes; stored headers must be given again, or removed
+    /// The URL to which the server posts wakes; if the webhook has headers, also give --headers-file or --no-headers
     #[arg(long, value_name = "URL", group = "change")]
     webhook: Option<Redacted<String>>,
-    /// Replace the webhook's headers by those in this file, one `Name: value` per line
+    /// Replace the webhook's headers with the headers in this file, one `Name: value` per line
     #[arg(long, value_name = "PATH", group = "change", value_parser = headers_file)]
     headers_file: Option<Headers>,
     /// Remove the webhook's headers
     #[arg(long, group = "change", conflicts_with = "headers_file")]
     no_headers: bool,
-    /// Whether wakes name only the streams with pending data
+    /// Whether a wake lists only the streams with pending data
     #[arg(long, value_name = "BOOL", group = "change", num_args = 0..=1, default_missing_value = "true")]
     pending_only: Option<bool>,
     /// Print JSON

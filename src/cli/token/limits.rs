@@ -10,7 +10,7 @@ use crate::cluster::api;
 use crate::format::size;
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Limits on each node, in place of client_max_*; 0 means no limit")]
+#[command(next_help_heading = "Limits per node, which override client_max_*; 0 means no limit")]
 pub(super) struct LimitFlags {
     /// Requests per second
     #[arg(long, value_name = "COUNT")]

@@ -31,10 +31,10 @@ const CHECKED_VALIDITY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(super) struct LinkArgs {
-    /// The stream, or its URL as its readers know it, such as https://example.org/v1/stream/chat/lobby
+    /// The stream's name, or the URL at which readers reach it, such as https://example.org/v1/stream/chat/lobby
     #[arg(value_parser = existing_stream)]
     stream: StreamArg,
-    /// The server's address as the stream's readers know it
+    /// The address at which readers reach the server
     #[arg(long, env = "WEIR_URL", hide_env_values = true, value_name = "URL", default_value = DEFAULT_URL)]
     url: Redacted<String>,
     /// How long the link is valid
@@ -46,8 +46,8 @@ pub(super) async fn run(admin: &AdminArgs, args: &LinkArgs, json: bool) -> Resul
     let credentials = admin.login.find(false)?;
     let token = credentials.token.as_ref().map_or("", |token| token.expose());
     let Some(name) = token::name_of(token) else {
-        let wrong_kind = "a link must be signed with a token of `weir token create NAME --allow read:PREFIX`, not the \
-                          operator's: give its file with --token-file";
+        let wrong_kind = "a link must be signed with a token from `weir token create NAME --allow read:PREFIX`, not the \
+         operator's token: give its file with --token-file";
         return Err(ClientError::BadInput(
             credentials.unreadable.unwrap_or_else(|| wrong_kind.to_owned()),
         ));

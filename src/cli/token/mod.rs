@@ -42,23 +42,24 @@ enum Operation {
     Create(CreateArgs),
     /// List the tokens and what they allow
     List,
-    /// Replace a token's own limits; those that are not given are each node's again
+    /// Replace a token's own limits; for a limit that you omit, the node's setting applies
     Limit(limits::LimitArgs),
     /// Revoke a token; all nodes refuse it within a second
     Revoke(revoke::RevokeArgs),
-    /// Print a signed URL that lets anyone read one stream for a limited time. It is signed with a token of `weir token
-    /// create`, from --token-file or WEIR_TOKEN
+    /// Print a signed URL that lets anyone read one stream for a limited time
+    ///
+    /// The URL is signed with the token in --token-file or WEIR_TOKEN, which must come from `weir token create`.
     Link(link::LinkArgs),
 }
 
 #[derive(Debug, Args)]
 struct CreateArgs {
-    /// Its name: letters, digits, '-' and '.'
+    /// The token's name: letters, digits, '-' and '.'
     name: String,
-    /// What it allows, such as read+append:chat/lobby, all:orders or administer:/; may be repeated
+    /// What the token allows, such as read+append:chat/lobby, all:orders or administer:/; may be repeated
     #[arg(long, value_name = "GRANT", required = true, value_delimiter = ',', value_parser = new_grant)]
     allow: Vec<Grant>,
-    /// How long it is valid; by default until it is revoked
+    /// How long the token is valid; by default until it is revoked
     #[arg(long, value_name = "DURATION", value_parser = config::duration)]
     expires_in: Option<Duration>,
     #[command(flatten)]

@@ -16,7 +16,7 @@ use crate::cluster::api;
 
 #[derive(Debug, Args)]
 pub(super) struct RevokeArgs {
-    /// Its name, or the token itself
+    /// The token's name, or the token itself
     #[arg(value_parser = secret)]
     name: Secret<String>,
 }
@@ -62,8 +62,8 @@ async fn check_value(client: &Client, name: &str, value: &Secret<String>) -> Res
 
 pub(super) fn unknown(name: &str) -> ClientError {
     let summary = if looks_like_secret(name) || !token::is_name(name) {
-        "there is no token with this name or value. The operator's token and JWTs are not revoked: replace the file or \
-         the key"
+        "there is no token with this name or value. The operator's token and JWTs cannot be revoked: replace \
+         auth_token_file or the signing key instead"
             .to_owned()
     } else {
         format!("there is no token '{name}'; `weir token list` shows all")

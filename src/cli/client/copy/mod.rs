@@ -55,14 +55,15 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 ///
 /// Copies the messages, the content type, the TTL or expiry time, and the closed state. Offsets change.
 ///
-/// After an interruption, run the same command again: it compares what the target has with the source, and appends only
-/// the rest. It never changes a target that differs from its source. At its end it compares the incarnation, the range and
-/// the end of every source and target.
+/// After an interruption, run the same command again. It compares the target with the source, and appends only the
+/// missing data. It never changes a target that differs from its source. Before it exits, it checks whether any source
+/// or target was re-created, trimmed or written to in the meantime.
 #[derive(Debug, Args)]
 pub(crate) struct CopyArgs {
     #[command(flatten)]
     source: SourceArgs,
-    /// The target stream, by default named like the source; with --names or --prefix, a path to put the copies below
+    /// The target stream, by default with the source's name; with --names or --prefix, the path below which the copies
+    /// are created
     #[arg(value_parser = stream_name::new)]
     pub(super) name: Option<StreamArg>,
     /// Keep copying new messages and streams; Ctrl-C makes a last pass and exits
@@ -226,7 +227,9 @@ fn report(transfers: &Transfers, json: bool) -> Result<(), ClientError> {
         ),
         None if transfers.is_empty() => ("there is no stream to copy".to_owned(), Exit::NotFound),
         None if transfers.values().all(Transfer::may_be_unrouted) => (
-            "every source is gone, or the route to them is".to_owned(),
+            "every source is gone, or a proxy does not route requests to the source server; check the \
+             source's URL"
+                .to_owned(),
             Exit::NotFound,
         ),
         None => return printed,

@@ -58,7 +58,7 @@ impl Checkpoint {
         gaps.target_has_grown = target_tail != self.target || target.closed() != was_closed;
         if gaps.target_has_grown && !gaps.source_has_grown {
             return Err(CopyError::Differs(
-                "in its end, as another client wrote to it".to_owned(),
+                "at its end, because another client wrote to it".to_owned(),
             ));
         }
         // A source may serve longer messages than it stores, which only makes this larger.
@@ -116,8 +116,8 @@ mod tests {
             (&head("new", 0, 10, None), &target, Err("the source was re-created")),
             (&source, &head("new", 0, 10, None), Err("the target was deleted")),
             (&source, &head("t", 0, 8, None), Err("the target was deleted")),
-            (&source, &head("t", 0, 12, None), Err("in its end")),
-            (&source, &head("t", 0, 10, closed), Err("in its end")),
+            (&source, &head("t", 0, 12, None), Err("at its end")),
+            (&source, &head("t", 0, 10, closed), Err("at its end")),
         ] {
             match (checkpoint.compare(false, Some(source), target), expected) {
                 (Ok(gaps), Ok(expected)) => assert_eq!((gaps.source_has_grown, gaps.trimmed_bytes), expected),

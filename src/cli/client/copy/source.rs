@@ -28,10 +28,10 @@ pub(super) struct SourceArgs {
     /// The URL of the source stream; with --names or --prefix, the URL that the names are relative to
     #[arg(value_parser = source_url)]
     source: Url,
-    /// Copy the streams in this file, one name per line; - is standard input
+    /// Copy the streams listed in this file, one name per line; - is standard input
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     names: Option<PathBuf>,
-    /// Copy the streams whose names begin with this, or all with ''; the source must be Weir
+    /// Copy the streams whose names begin with this text, or all streams with ''; the source must be Weir
     #[arg(long, conflicts_with = "names", value_parser = source_prefix, help_heading = HEADING)]
     prefix: Option<Prefix>,
     /// A file with the source's bearer token; the source never gets the target's credentials
@@ -43,7 +43,7 @@ pub(super) struct SourceArgs {
     /// A client certificate for the source, in PEM
     #[arg(long, value_name = "FILE", requires = "source_key", help_heading = HEADING)]
     source_cert: Option<String>,
-    /// The private key of that certificate, in PEM
+    /// The private key of --source-cert, in PEM
     #[arg(long, value_name = "FILE", requires = "source_cert", help_heading = HEADING)]
     source_key: Option<String>,
 }
@@ -221,7 +221,11 @@ impl<'a> Source<'a> {
 }
 
 fn copy_loop_error() -> ClientError {
-    ClientError::Argument("the copies would be among the streams to copy, as the target is the same cluster".to_owned())
+    ClientError::Argument(
+        "the copies would themselves be copied, because they match --prefix in the same cluster; choose a target \
+     outside the prefix"
+            .to_owned(),
+    )
 }
 
 fn is_same_incarnation(one: &FullResponse, other: &FullResponse) -> bool {

@@ -155,7 +155,7 @@ impl<'a> Target<'a> {
         match self.send(probe).await {
             Err(CopyError::Raced) if origin.is_none() => Err(all_trimmed()),
             Err(CopyError::Raced) => Err(CopyError::Differs(
-                "by an unknown distance, as the source was trimmed or re-created after the copy began".to_owned(),
+                "by an unknown offset, because the source was trimmed or re-created after the copy began".to_owned(),
             )),
             response => response.map(drop),
         }
@@ -180,7 +180,9 @@ impl<'a> Target<'a> {
             return Ok(());
         }
         if self.is_closed {
-            return Err(CopyError::Differs("by being closed before the source's end".to_owned()));
+            return Err(CopyError::Differs(
+                "because it was closed before the source's end".to_owned(),
+            ));
         }
         if self.batch_bytes + message.len() + ",]".len() > self.context.args.append_bytes as usize {
             self.flush().await?;
@@ -321,7 +323,7 @@ fn marked(request: RequestBuilder, mark: &str) -> RequestBuilder {
 
 /// The error for a target without any message left to prove that it is a copy.
 pub(super) fn all_trimmed() -> CopyError {
-    CopyError::Differs("as all its messages were trimmed".to_owned())
+    CopyError::Differs("or cannot be compared with it, because all its messages were trimmed".to_owned())
 }
 
 /// Whether a source's `Stream-TTL` may be the remaining time, as the protocol allows. Weir reports the full TTL.

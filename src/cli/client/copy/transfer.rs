@@ -155,9 +155,9 @@ impl Transfer {
             // It may have been created again meanwhile.
             _ => match source.client.send(source.request(Method::HEAD, self.url.clone())).await {
                 Ok(head) => Ok(Some(head)),
-                Err(_) => Err(CopyError::Source(
-                    error.and("Weir has not said so: check the proxy before the source"),
-                )),
+                Err(_) => Err(CopyError::Source(error.and(
+                    "this response did not come from Weir: check the proxy in front of the source",
+                ))),
             },
         }
     }
@@ -201,7 +201,7 @@ impl Transfer {
             self.state = match self.attempt(context, Pass::Full).await? {
                 State::Gone => {
                     return Err(CopyError::Outdated(
-                        "the source is gone, and the target's end is not compared",
+                        "the source is gone, so the end of the target could not be compared with it",
                     ));
                 }
                 state => state,
@@ -344,7 +344,7 @@ impl Transfer {
             }
             if !has_advanced {
                 let error = if target.is_ahead() {
-                    CopyError::Differs(format!("by having data after byte {}", target.position))
+                    CopyError::Differs(format!("because it has extra data after byte {}", target.position))
                 } else if !unfinished.is_empty() {
                     CopyError::Source(ClientError::BadInput(format!(
                         "reads end at {offset}, within a message"

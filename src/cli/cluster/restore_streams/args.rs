@@ -14,13 +14,9 @@ use crate::format::shell_quote;
 use crate::time;
 
 /// A URL could name another server than `--admin-url` does.
-const NO_URLS: &str = "give names without a server: the cluster is the one at --admin-url";
+const NO_URLS: &str = "give names without a server, because --admin-url selects the cluster";
 
-/// Bring streams of a backup back into the running cluster.
-///
-/// Creates the streams that are missing, with their messages, offsets, content type, lifetime, limits and closed state, and
-/// completes those that have only a beginning. Each appears whole, so applications can keep running. Lists those that have
-/// diverged, and never changes them. After an interruption, run the same command again.
+/// The arguments of `restore-streams`.
 #[derive(Debug, Clone, Args)]
 #[command(
     group(ArgGroup::new("streams").required(true)),
@@ -32,22 +28,25 @@ pub(in super::super) struct RestoreStreamsArgs {
     /// The streams to bring back
     #[arg(group = "streams", value_name = "NAME", value_parser = existing_stream)]
     names: Vec<StreamArg>,
-    /// Bring back all streams whose names begin with this
+    /// Bring back all streams whose names begin with this text
     #[arg(long, group = "streams", value_parser = stream_prefix)]
     pub(super) prefix: Option<Prefix>,
-    /// Bring back the streams in this file, which has one name per line; - is standard input
+    /// Bring back the streams listed in this file, one name per line; - is standard input
     #[arg(long, group = "streams", value_name = "FILE")]
     names_from: Option<PathBuf>,
-    /// Undo the deletes since this time, such as 2026-12-24T14:05:00Z: each stream returns as the last point that had it
+    /// Bring back the streams that were deleted since this time, such as 2026-12-24T14:05:00Z, each from the last point
+    /// that contains it
     #[arg(long, value_name = "TIME", value_parser = Time::parse, conflicts_with = "at")]
     pub(super) deleted_since: Option<Time>,
-    /// Take the last point that was complete by this time; a series of points needs it or --deleted-since, except with --dry-run, which also takes '10m ago'
+    /// Use the last point that was complete by this time. A series of points requires --at or --deleted-since with a
+    /// fixed time. With --dry-run, the time is optional and may be relative, such as '10m ago'
     #[arg(long, value_name = "TIME", value_parser = Time::parse)]
     pub(super) at: Option<Time>,
-    /// Another name for a single stream, or a prefix in the place of --prefix
+    /// Restore a single stream under this name; with --prefix, replace the prefix with this text
     #[arg(long, value_name = "NAME", value_parser = stream_prefix, conflicts_with = "names_from")]
     to: Option<Prefix>,
-    /// Where a name is taken by a stream that has diverged, bring the backup's back with this before its name, such as diverged/
+    /// If an existing stream has diverged from the backup, restore the backup's version with this prefix before its
+    /// name, such as diverged/
     #[arg(long, value_name = "PREFIX", value_parser = stream_prefix)]
     diverged_to: Option<Prefix>,
     /// Only show what would be created, and what differs
@@ -115,7 +114,7 @@ impl RestoreStreamsArgs {
         let lacks_slash = is_from_folder && !to.value.is_empty() && !to.value.ends_with('/');
         let advice = match &to.advice {
             Some(advice) => advice,
-            None if self.names.len() > 1 => "several streams cannot get one name",
+            None if self.names.len() > 1 => "several streams cannot be restored under one name",
             None if lacks_slash => "end it with a slash, as --prefix does",
             None => return Ok(()),
         };

@@ -23,8 +23,9 @@ use crate::progress::Progress;
 const MAX_LATER_POINTS: usize = 60;
 const MAX_LATER_BYTES: u64 = 4 << 20;
 
-const OTHER_HISTORY: &str = "nothing was changed: the backups of that time are from before a recovery or a restore, or of another \
-     cluster, so a stream's last point may not be its longest. Choose a point with --at instead";
+const OTHER_HISTORY: &str = "nothing was changed: the backups of that time are from before a recovery or a restore, \
+    or belong to another cluster. A stream's last point may therefore lack messages that an earlier point has. \
+    Choose a point with --at instead";
 
 pub(super) struct Choice {
     /// The point, or the first of those that were read.
@@ -116,9 +117,10 @@ impl Choice {
         // After an interruption, the same command would take a point from after the delete, and find nothing missing.
         if !args.dry_run && !is_fixed && !choice.streams.is_empty() {
             return Err(ClientError::Argument(format!(
-                "give --at a date in the past, so that the command can be repeated; or, to undo deletes, give --deleted-since \
-                 the time at which they began. For this point, which has {}, it is {}",
-                count(choice.streams.len() as u64, "such stream"),
+                "give --at a date in the past, so that the command can be repeated. To undo deletes, give \
+                 --deleted-since the time at which they began instead. To restore from this point, which has \
+                 {}, use {}",
+                count(choice.streams.len() as u64, "matching stream"),
                 choice.flag
             )));
         }

@@ -98,7 +98,7 @@ impl<'a> Messages<'a> {
         while at < positions.end {
             let from = at;
             let read = || in_incarnation(client.read(name, &offset_at(from), None), Some(incarnation));
-            let page = match retry(RETRY_TIME, || client.send(read()), is_worth_waiting).await {
+            let page = match retry(RETRY_TIME, || client.send(read()), is_retryable).await {
                 // None of its messages begins there.
                 Err(error) if error.status() == Some(StatusCode::BAD_REQUEST) => return Ok(Some(at)),
                 page => page?,
@@ -118,7 +118,7 @@ impl<'a> Messages<'a> {
 }
 
 /// Lost data does not return by waiting, and may affect thousands of streams.
-fn is_worth_waiting(error: &ClientError) -> bool {
+fn is_retryable(error: &ClientError) -> bool {
     error.is_transient() && error.status() != Some(StatusCode::INTERNAL_SERVER_ERROR)
 }
 

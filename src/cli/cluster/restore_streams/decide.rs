@@ -175,7 +175,7 @@ fn compare_ends(facts: &Facts, shift: u64) -> Step {
     } else if end < wanted.end && facts.existing.is_closed {
         Outcome::Diverged(format!("it is closed, and lacks the last {}", size(wanted.end - end)))
     } else if end > wanted.end && facts.wanted.is_closed {
-        Outcome::Diverged("it was not closed where the backup's is".to_owned())
+        Outcome::Diverged("it continues past the offset at which the backup's stream is closed".to_owned())
     } else if trimmed_bytes > 0 && !facts.accepts_trims {
         Outcome::Trimmed(format!("it is trimmed, and lacks the first {}", size(trimmed_bytes)))
     } else if end < wanted.end && shift > 0 && !facts.is_marked {

@@ -49,7 +49,8 @@ pub(super) async fn until_signal<T>(target: &Target<'_>, work: impl Future<Outpu
         signal = signals.next() => signal,
     };
     print_stderr(
-        "weir: stopping; the same command continues. Ctrl-C again leaves unfinished streams, which refuse writers",
+        "weir: stopping; run the same command to continue. A second Ctrl-C exits at once, and leaves \
+         unfinished streams that refuse writers",
     );
     signals.end_at_once_on_the_next();
     target.is_stopping.set(true);

@@ -57,7 +57,7 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
     };
     if choice.backup.manifest.cluster != target.cluster {
         print_stderr(format_args!(
-            "weir: the backup is of another cluster than {}",
+            "weir: the backup is of another cluster; the running cluster is {}",
             target.cluster
         ));
     }
@@ -97,7 +97,7 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
     result.and(report.print(json))
 }
 
-fn have_one_name(one: &Transfer<'_>, other: &Transfer<'_>) -> bool {
+fn have_same_name(one: &Transfer<'_>, other: &Transfer<'_>) -> bool {
     name_of(one.source) == name_of(other.source)
 }
 
@@ -109,8 +109,8 @@ async fn prepare(
 ) -> Result<Vec<Spool>, ClientError> {
     // Streams of one name are first compared with each other.
     let alone = transfers
-        .chunk_by_mut(have_one_name)
-        .filter(|namesakes| namesakes.len() == 1);
+        .chunk_by_mut(have_same_name)
+        .filter(|same_name| same_name.len() == 1);
     let examine = async |transfer: &mut Transfer<'_>| transfer.run(None).await;
     jobs::each(target, alone.flatten(), "looked at", examine).await?;
     let needed = || transfers.iter().filter(|transfer| transfer.outcome.is_none());
@@ -137,7 +137,7 @@ async fn prepare(
 /// longer comes back. Of unrelated ones, the first gets the name.
 fn merge<'a>(transfers: &mut Vec<Transfer<'a>>, mut next: Transfer<'a>, spools: &[Spool]) -> Result<(), ClientError> {
     for earlier in transfers.iter_mut().rev() {
-        if !have_one_name(earlier, &next) {
+        if !have_same_name(earlier, &next) {
             break;
         }
         if earlier.outcome.is_some() || next.outcome.is_some() {

@@ -27,7 +27,7 @@ pub(super) struct Report<'a> {
     pub(super) not_found: Vec<&'a String>,
 }
 
-fn bounded(mut lines: impl Iterator<Item = String>) -> Vec<String> {
+fn truncated(mut lines: impl Iterator<Item = String>) -> Vec<String> {
     let mut shown = Vec::from_iter(lines.by_ref().take(MAX_LINES));
     let rest = lines.count();
     if rest > 0 {
@@ -54,7 +54,7 @@ fn side_effects(transfer: &Transfer<'_>) -> String {
 impl Report<'_> {
     /// Fails if the cluster may still lack any of the data.
     pub(super) fn print(&self, json: bool) -> Result<(), ClientError> {
-        let lines = [self.attention(), self.summary()].concat();
+        let lines = [self.stream_notes(), self.summary()].concat();
         let printed = report(json, &self.json(), &shown_lines(&lines.join("\n")));
         self.warn();
         match self.failure() {
@@ -126,16 +126,20 @@ impl Report<'_> {
         Some(match (outcome, &transfer.divergence) {
             _ if outcome.exit().is_some() => format!("{name}: {reason}"),
             (Outcome::Expired(_), _) if !matches!(source.lifetime(), Lifetime::ExpiresAt(_)) => {
-                format!("{name}: {reason}; --at {} has it", self.point_of(transfer))
+                format!(
+                    "{name}: {reason}; use --at {} to bring it back anyway",
+                    self.point_of(transfer)
+                )
             }
             (Outcome::GrownAndTrimmed(_), _) => {
-                format!("{name}: {reason}; with --to, they come back under another name")
+                format!("{name}: {reason}; use --to to restore the trimmed messages under another name")
             }
             _ if !outcome.is_written() && transfer.shift == 0 => return None,
             (_, Some(divergence)) => format!("{} goes to {name}, as {divergence}", source.name()),
             _ if transfer.shift > 0 => {
                 format!(
-                    "{name}: its offsets are {} lower than they were, as it was begun at 0",
+                    "{name}: its offsets are {} lower than in the backup, because it was re-created from \
+                     offset 0",
                     transfer.shift
                 )
             }
@@ -143,20 +147,20 @@ impl Report<'_> {
                 format!("{name}: {}", side_effects(transfer))
             }
             (Outcome::Created, _) if self.args.dry_run => format!("{name}: missing, {}", size(transfer.bytes())),
-            _ if self.args.dry_run => format!("{name}: has at most a beginning of its {}", size(transfer.bytes())),
+            _ if self.args.dry_run => format!("{name}: incomplete; the backup has {}", size(transfer.bytes())),
             _ => return None,
         })
     }
 
-    fn attention(&self) -> Vec<String> {
+    fn stream_notes(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for kind in Outcome::KINDS {
             let of_kind = self.decided().filter(|(_, outcome)| outcome.kind() == kind);
-            lines.extend(bounded(
+            lines.extend(truncated(
                 of_kind.filter_map(|(transfer, outcome)| self.note(transfer, outcome)),
             ));
         }
-        lines.extend(bounded(
+        lines.extend(truncated(
             self.not_found.iter().map(|name| format!("{name}: not in the backup")),
         ));
         lines
@@ -172,7 +176,7 @@ impl Report<'_> {
         );
         let mut totals = vec![(
             self.total(|outcome| *outcome == Outcome::Completed),
-            "of them by completing what was there",
+            "of them by completing an existing stream",
         )];
         for kind in &Outcome::KINDS[1..] {
             totals.push((self.total(|outcome| outcome.kind() == *kind), kind));
@@ -205,13 +209,18 @@ impl Report<'_> {
         }
         lines.extend(self.possibly_deleted_earlier());
         if self.args.dry_run {
-            lines.push(format!("{} chooses the same point later", self.choice.flag));
+            lines.push(format!(
+                "to use the same point in a later run, give {}",
+                self.choice.flag
+            ));
         }
         if self.total(|outcome| matches!(outcome, Outcome::Unchanged | Outcome::Grown(_)))
             == self.transfers.len() as u64
         {
             let first = &self.choice.backup.manifest.begun_at;
-            lines.push(format!("streams that were deleted before {first} need an earlier time"));
+            lines.push(format!(
+                "to find streams that were deleted before {first}, give an earlier time"
+            ));
         }
         lines
     }
@@ -233,15 +242,18 @@ impl Report<'_> {
 
     /// Prints the reasons for which streams may have come back short.
     pub(super) fn warn(&self) {
-        let mut lines = bounded(self.choice.gaps.iter().cloned());
+        let mut lines = truncated(self.choice.gaps.iter().cloned());
         // Groups are copied one after the other, so a stream may also lack its mark.
         if !self.choice.marks.is_empty() {
             lines.push(
-                "an earlier restore-streams was unfinished at this point, which may have only part of its streams"
+                "an earlier restore-streams was unfinished when this point was made, so the point may contain \
+                 incomplete streams"
                     .to_owned(),
             );
         }
-        lines.extend(bounded(self.unfinished().map(|name| format!("{name} was unfinished"))));
+        lines.extend(truncated(
+            self.unfinished().map(|name| format!("{name} was unfinished")),
+        ));
         let undo = self
             .args
             .command_with(&format!("--deleted-since {}", show(self.choice.times[0])));
@@ -249,13 +261,18 @@ impl Report<'_> {
             let streams = count(self.later.streams.len() as u64, "deleted stream");
             let at_least = if self.later.is_partial { "at least " } else { "" };
             lines.push(format!(
-                "later points have more of {at_least}{streams}, such as {example}. To get it, run: {undo}"
+                "later points contain more data for {at_least}{streams}, such as {example}. To restore that \
+                 data, run: {undo}"
             ));
         } else if self.later.is_other_history {
-            lines.push("later points may have more. To get it, repeat the command with a later time".to_owned());
+            lines.push(
+                "later points may contain more data. To restore that data, repeat the command with a later time"
+                    .to_owned(),
+            );
         } else if self.later.is_partial {
             lines.push(format!(
-                "not every later point was read, and they may have more. To get it, run: {undo}"
+                "not every later point was read, and the unread points may contain more data. To restore that \
+                 data, run: {undo}"
             ));
         }
         for line in lines {
@@ -268,8 +285,8 @@ impl Report<'_> {
         let unfinished = self.unfinished().count() as u64;
         if unfinished > 0 {
             let summary = format!(
-                "{} may lack messages: a run had begun to bring them back, and this point is from after that. To get all, give a \
-                 time before they were first deleted",
+                "{} may lack messages: this point was made after an earlier restore-streams had begun, but \
+                 not finished. To get all messages, give a time before the streams were first deleted",
                 count(unfinished, "stream")
             );
             return Some((summary, Exit::Failed));
@@ -283,8 +300,8 @@ impl Report<'_> {
             ));
         }
         if !self.choice.gaps.is_empty() {
-            let summary =
-                "points are lost or unreadable, so streams that were deleted just after them may be short or missing";
+            let summary = "points are lost or unreadable, so streams that were deleted just after them may be \
+                 incomplete or missing";
             return Some((summary.to_owned(), Exit::Failed));
         }
         if !self.not_found.is_empty() {
@@ -301,15 +318,17 @@ impl Report<'_> {
         let flag = &self.choice.flag;
         let mut advice = String::new();
         if self.total(|outcome| matches!(outcome, Outcome::Trimmed(_))) > 0 {
-            advice.push_str(&format!(". With --to and {flag}, a trimmed stream gets another name"));
+            advice.push_str(&format!(
+                ". To restore a trimmed stream under another name, use --to and {flag}"
+            ));
         }
         let has_diverged = self.total(|outcome| matches!(outcome, Outcome::Diverged(_))) > 0;
         if has_diverged && self.args.diverged_to().is_some() {
-            advice.push_str(". Their other names are taken too, so choose another prefix for those");
+            advice.push_str(". Their names below --diverged-to are taken too, so choose another prefix for them");
         } else if has_diverged {
             let command = self.args.command_with(&format!("{flag} --diverged-to diverged/"));
             advice.push_str(&format!(
-                ". To get those that have diverged under other names, run: {command}"
+                ". To restore the diverged streams under other names, run: {command}"
             ));
         }
         advice

@@ -119,7 +119,7 @@ impl<'a> Target<'a> {
         while matches!(self.find(name).await?, Found::Held) {
             if self.waiting_since.get_or_init(Instant::now).elapsed() > RETRY_TIME || self.is_stopping.get() {
                 return Ok(Some(
-                    "those of its deleted forks, or ones that the token cannot read".to_owned(),
+                    "forks of its deleted forks, or forks that the token cannot read".to_owned(),
                 ));
             }
             tokio::time::sleep(RELEASE_INTERVAL).await;

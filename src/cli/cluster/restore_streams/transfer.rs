@@ -79,7 +79,7 @@ impl<'a> Transfer<'a> {
                 Some(Outcome::Expired(format!("it has expired at {}", end.to_rfc3339())))
             }
             _ if self.args.deleted_since.is_some() && self.source.may_have_expired => Some(Outcome::Expired(
-                "its TTL or its policy has removed it, unless it was renewed after its last point".to_owned(),
+                "its TTL or its policy was due to remove it, according to its last point".to_owned(),
             )),
             _ => None,
         }
@@ -95,7 +95,7 @@ impl<'a> Transfer<'a> {
             Err(ClientError::Cancelled) => None,
             Err(error) if affects_all(&error) => {
                 return Err(ClientError::Incomplete {
-                    summary: format!("{error}; the same command continues"),
+                    summary: format!("{error}; run the same command to continue"),
                     exit: error.exit(),
                 });
             }
@@ -110,7 +110,7 @@ impl<'a> Transfer<'a> {
             && let Some(prefix) = self.args.diverged_to()
             && self.divergence.is_none()
         {
-            self.put_aside(prefix)?;
+            self.use_diverged_name(prefix)?;
             self.divergence = Some(reason.clone());
             outcome = self.retry(spools).await?;
         }
@@ -120,7 +120,7 @@ impl<'a> Transfer<'a> {
         Ok(outcome)
     }
 
-    fn put_aside(&mut self, prefix: &str) -> Result<(), ClientError> {
+    fn use_diverged_name(&mut self, prefix: &str) -> Result<(), ClientError> {
         let mut name = format!("{prefix}{}", self.name);
         if std::mem::take(&mut self.is_displaced) {
             let created_at = self.source.backed_up.stream.incarnation().created_at;
@@ -134,7 +134,8 @@ impl<'a> Transfer<'a> {
 
     async fn retry(&mut self, spools: Spools<'_>) -> Result<Option<Outcome>, ClientError> {
         let mut last_error = ClientError::Incomplete {
-            summary: "it keeps changing, as if another command were bringing it back from another point".to_owned(),
+            summary: "it keeps changing; check whether another command is restoring it from a different point"
+                .to_owned(),
             exit: Exit::Conflict,
         };
         for _ in 0..MAX_ATTEMPTS {
@@ -152,7 +153,8 @@ impl<'a> Transfer<'a> {
         if last_error.status() == Some(StatusCode::CONFLICT) {
             return Err(ClientError::Incomplete {
                 summary: format!(
-                    "{last_error}. It refuses writers until the interrupted command is repeated with the backup that it had"
+                    "{last_error}. The stream refuses writers until you repeat the interrupted command with \
+                     the same backup"
                 ),
                 exit: Exit::Conflict,
             });
@@ -177,7 +179,8 @@ impl<'a> Transfer<'a> {
             }
             Found::Held => match self.target.wait_for_release(&self.name).await? {
                 Some(forks) => Ok(Some(Outcome::Diverged(format!(
-                    "it is deleted, but its forks still hold its name ({forks}): delete them first, or give it another name"
+                    "it is deleted, but its forks still hold its name ({forks}): delete them first, or \
+                     restore the stream under another name"
                 )))),
                 None => Err(ImportError::Raced),
             },

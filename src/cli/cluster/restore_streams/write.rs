@@ -124,7 +124,8 @@ impl Write<'_> {
 fn needs_importer(reason: &str) -> ClientError {
     ClientError::Incomplete {
         summary: format!(
-            "{reason}, so it needs cluster version {} to come back as it was. Finish the upgrade, and repeat",
+            "{reason}, so it needs cluster version {} to be restored exactly. Finish the upgrade, and repeat \
+             the command",
             Feature::Imports.version()
         ),
         exit: Exit::Conflict,
