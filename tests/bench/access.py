@@ -3,11 +3,10 @@
 import secrets
 import socket
 import ssl
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from launcher import Failure, environment
+from weir_kit import Failure, environment, run
 
 TIMEOUT_S = 30
 
@@ -55,8 +54,7 @@ def new_token() -> str:
 
 def run_weir(weir: Path, *args: object, variables: dict[str, str] | None = None) -> str:
     """Runs a command that must succeed, and returns its output."""
-    env = environment() | (variables or {})
-    done = subprocess.run([weir, *map(str, args)], check=False, capture_output=True, text=True, env=env)
+    done = run(weir, args, timeout_s=None, env=environment() | (variables or {}))
     if done.returncode:
         raise Failure(f"weir {args[0]} ended with {done.returncode}: {done.stderr}")
     return done.stdout.strip()

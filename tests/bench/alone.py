@@ -6,10 +6,11 @@ import statistics
 import threading
 import time
 
+from weir_kit import Failure, Process, wait_until
+
 import scaling
 from figures import Figure, say
-from launcher import Failure, Process, wait_until
-from processes import Home, cpu_seconds, kill_pid, resident_bytes
+from processes import Home, cpu_seconds, resident_bytes
 from servers import WeirCluster, WeirDev, data_bytes
 from side_by_side import bench
 
@@ -91,7 +92,7 @@ def restart(context):
 def restart_once(context, home, server):
     """One kill under load and one restart, in seconds."""
     load = [context.weir, "bench", "append", "--url", server.urls[0], "--duration", "60s", "--connections", "16"]
-    load = Process([*load, "--json"], home / "load.log")
+    load = Process([*load, "--json"], home / "load.log").start()
     time.sleep(3)
     load.must_live()
     server.process.kill()
@@ -167,15 +168,15 @@ def kill_once(context, home, server, prefix):
     load = [context.weir, "bench", "append", "--duration", "60s", "--connections", "16", "--streams", "100"]
     for port in others:
         load += ["--url", f"http://127.0.0.1:{port}"]
-    load = Process([*load, "--json"], home / "load.log")
+    load = Process([*load, "--json"], home / "load.log").start()
     time.sleep(3)
     load.must_live()
     begin = time.monotonic()
-    kill_pid(server.pid(victim))
+    server.process.kill_node(victim)
     seconds, errors = write_all(prefix, others, begin)
     load.must_live()
     load.kill()
-    server.start_again(victim)
+    server.process.restart_node(victim)
     server.settle()
     return seconds, led[victim], errors
 
@@ -212,7 +213,7 @@ def idle_cpu(context):
     seconds = 10 if context.quick else 30
     with Home(context.directory) as home, WeirCluster(context.weir, home, []).start() as server:
         time.sleep(5 if context.quick else SETTLE_S)
-        pids = [server.pid(node) for node in range(1, server.COUNT + 1)]
+        pids = [server.process.node_pid(node) for node in range(1, server.COUNT + 1)]
         before, begin = [cpu_seconds(pid) for pid in pids], time.monotonic()
         time.sleep(seconds)
         used = [cpu_seconds(pid) - was for pid, was in zip(pids, before)]

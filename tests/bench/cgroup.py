@@ -4,7 +4,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from launcher import Failure
+from weir_kit import Failure
 
 
 def own_cgroup(memberships: str, mounts: str, controller: str = "memory") -> Path:

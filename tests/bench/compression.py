@@ -18,10 +18,12 @@ from contextlib import ExitStack
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, wait_until
 
 import peers
 from figures import say
-from launcher import Failure, wait_until
 from load import ROOT
 from minio import BUCKET, Minio
 from options import positive, program

@@ -8,15 +8,17 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, Process
 
 import peers
 from figures import say
-from launcher import Failure, Process
 from lines import APPEND, READ
 from options import positive, program
 from processes import Home
@@ -84,11 +86,10 @@ class Counted(WeirServe):
         super().__init__(options.weir, home, nodes, ["--groups", str(options.groups)] if options.groups else [])
         self.first_counted = nodes - counted
 
-    def spawn(self, command: Sequence[object], log: Path) -> Process:
+    def launch(self, process: Process) -> Process:
         if len(self.processes) >= self.first_counted:
-            command = [*CALLGRIND, f"--callgrind-out-file={self.home}/callgrind.%p", *command]
-        process: Process = super().spawn(command, log)
-        return process
+            process.wrapper = [*CALLGRIND, f"--callgrind-out-file={self.home}/callgrind.%p"]
+        return super().launch(process)
 
     def control(self, *args: str) -> None:
         pids = map(str, self.pids()[self.first_counted :])

@@ -10,10 +10,12 @@ import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, wait_until
 
 import peers
 from figures import say
-from launcher import Failure, wait_until
 from processes import Home, resident_bytes
 from servers import WeirDev
 
@@ -208,7 +210,7 @@ def measure(weir, directory, name, size):
     work, _, groups = LINES[name]
     with Home(directory) as home, WeirDev(weir, home, ["--groups", groups or size]) as server:
         server.start()
-        memory = resident_bytes(server.process.child.pid)
+        memory = resident_bytes(server.process.pid)
         taken = work(server, size)
         child = server.process.child
         return taken, memory if child.poll() is not None else resident_bytes(child.pid)

@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 
-from launcher import Failure
+from weir_kit import Failure
 
 CLIENTS = 64
 ROOT = "/v1/stream"

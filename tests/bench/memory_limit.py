@@ -3,10 +3,11 @@
 from argparse import Namespace
 from contextlib import ExitStack
 
+from weir_kit import Failure
+
 import sides
 from cgroup import Cgroup
 from figures import Figure, Run, errors, say, show_run
-from launcher import Failure
 from lines import SEARCHED, Workload
 from processes import Home
 from side_by_side import bench

@@ -8,7 +8,8 @@ import time
 from pathlib import Path
 from typing import Self
 
-from launcher import Failure, free_base_port, wait_until
+from weir_kit import Failure, Process, free_base_port, wait_until
+
 from servers import Server
 
 BUCKET, REGION = "weir-bench", "us-east-1"
@@ -29,9 +30,8 @@ class Minio(Server):
     def start(self) -> Self:
         settings = [f"MINIO_ROOT_USER={KEY}", f"MINIO_ROOT_PASSWORD={SECRET}", "MINIO_UPDATE=off", "MINIO_BROWSER=off"]
         command = ["env", *settings, self.program, "server", self.home / "minio", "--address", self.address]
-        self.wait_for_port(
-            self.spawn([*command, "--certs-dir", self.home / "certs"], self.home / "minio.log"), self.port
-        )
+        command += ["--certs-dir", self.home / "certs"]
+        self.launch(Process(command, self.home / "minio.log")).wait_for_port(self.port)
         wait_until(lambda: self.request(self.connect(), "PUT", "").status == 200, "a bucket", poll_s=0.3)
         return self
 

@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from launcher import Failure
+from weir_kit import Failure
 
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()

@@ -22,10 +22,12 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, environment, wait_until
 
 import peers
 from figures import say
-from launcher import Failure, environment, wait_until
 from minio import BUCKET, Minio
 from options import positive, program
 from processes import Home

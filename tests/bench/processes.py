@@ -1,31 +1,12 @@
-"""Other processes, and the directories of a run."""
+"""What processes use, and the directories of a run."""
 
 import contextlib
 import os
 import shutil
-import signal
-import socket
 import tempfile
 from pathlib import Path
 
-from launcher import END_TIMEOUT_S, Failure, wait_until
-
-
-def kill_pid(pid):
-    """kill -9 of a process that is not our child, and waits until it is gone."""
-    try:
-        os.kill(pid, signal.SIGKILL)
-    except ProcessLookupError:
-        return
-    wait_until(lambda: not is_there(pid), f"process {pid} to end", END_TIMEOUT_S)
-
-
-def is_there(pid):
-    """Whether a process is there; one that ended and was not waited for is not."""
-    try:
-        return not Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].startswith(" Z")
-    except (FileNotFoundError, ProcessLookupError):
-        return False
+from weir_kit import Failure
 
 
 def children(pid: int) -> list[int]:
@@ -50,13 +31,6 @@ def cpu_seconds(pid):
     """What the process has used of the processors, in user and system time."""
     fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-def answers(port):
-    """Whether somebody listens on the port."""
-    with socket.socket() as probe:
-        probe.settimeout(1)
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 class Home:

@@ -9,8 +9,9 @@ import ssl
 import time
 from collections.abc import Sequence
 
+from weir_kit import Failure
+
 from access import Access
-from launcher import Failure
 
 STAMP = re.compile(rb"@(\d{13}\.\d)")
 LAST_CHUNK = b"0\r\n\r\n"

@@ -3,8 +3,9 @@
 from pathlib import Path
 from typing import Self
 
+from weir_kit import Process, free_base_port, wait_until
+
 from access import Access
-from launcher import free_base_port, wait_until
 from servers import Server
 
 REPLICAS = 2
@@ -31,7 +32,7 @@ class Redis(Server):
         command = ["node", self.gateway, *self.urls, *self.ports]
         if certificates := self.access.certificates:
             command += [certificates.cert, certificates.key]
-        self.wait_for_port(self.spawn(command, self.home / "log-gateway"), self.ports[0])
+        self.launch(Process(command, self.home / "log-gateway")).wait_for_port(self.ports[0])
         return self
 
     def start_node(self, port: int) -> None:
@@ -49,7 +50,7 @@ class Redis(Server):
             command += ["--port", port]
         if token := self.access.token:
             command += ["--requirepass", token, "--masterauth", token]
-        self.wait_for_port(self.spawn(command, self.home / f"log-{port}"), port)
+        self.launch(Process(command, self.home / f"log-{port}")).wait_for_port(port)
 
     def settle(self) -> None:
         wait_until(lambda: self.online_replicas() == REPLICAS, "the replicas of Redis", poll_s=0.2)

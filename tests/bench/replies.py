@@ -14,12 +14,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure
 
 import peers
 import reply_backend
 from access import Access, Certificates, new_token
 from figures import say
-from launcher import Failure
 from options import positive, program
 from processes import Home, cpu_seconds
 from readers import Readers, Reply, raise_file_limit

@@ -8,8 +8,9 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from weir_kit import Failure, environment
+
 import peers
-from launcher import Failure, environment
 
 SOURCES = Path(__file__).resolve().parent / "backends"
 CLIENT = peers.ROOT / "src/client"

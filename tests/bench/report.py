@@ -10,11 +10,13 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure
 
 import alone
 from chart import Panel, draw
 from figures import DISTURBED_CORES, Run, errors, median, number, p99_ms, say, server_us, spread
-from launcher import Failure
 from lines import LINES, SEARCHED, SIDES
 from side_by_side import FULL_RUNS, FULL_SECONDS
 from tokens import LIMIT_MS, runs_at

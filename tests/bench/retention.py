@@ -13,10 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure
 
 import peers
 from figures import say
-from launcher import Failure
 from load import ROOT, Connection
 from processes import Home, resident_bytes
 from servers import WeirCluster, WeirDev, data_bytes
@@ -85,7 +87,7 @@ def write(cluster: WeirCluster, options: argparse.Namespace, total_mb: float) ->
         writers = [pool.submit(writer, first) for first in range(WRITERS)]
         while True:
             disk.append(disk_mb(cluster))
-            memory.append(max(resident_bytes(cluster.pid(node)) for node in NODES) / MB)
+            memory.append(max(resident_bytes(cluster.process.node_pid(node)) for node in NODES) / MB)
             if not wait(writers, timeout=0.5).not_done:
                 break
     latencies = [latency for each in writers for latency in each.result()]

@@ -14,11 +14,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure
 
 import alone
 from compare import compare
 from figures import Figure, say
-from launcher import Failure
 from lines import LINES, SEARCHED, SIDES, TOKENS_300, by_workload
 from memory_limit import limited
 from options import parse, positive, program

@@ -4,10 +4,11 @@ import statistics
 from argparse import Namespace
 from contextlib import ExitStack
 
+from weir_kit import Failure
+
 import sides
 from cgroup import CpuCgroup
 from figures import Figure, Run, errors, median, p99_ms, show_run, throughput
-from launcher import Failure
 from lines import CLUSTER_APPEND
 from processes import Home
 from side_by_side import bench, turns

@@ -6,11 +6,14 @@ import json
 import sys
 import threading
 import urllib.request
+from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, wait_until
 
 import figures
-from launcher import Failure, wait_until
 from options import parse
 from processes import Home
 from servers import WeirCluster

@@ -2,14 +2,12 @@
 
 import contextlib
 import json
-import shlex
 import subprocess
 import urllib.error
 import urllib.request
 from pathlib import Path
 
-from launcher import Failure, Process, free_base_port, wait_until
-from processes import answers, is_there, kill_pid
+from weir_kit import DevCluster, Failure, Node, Process, free_base_port, free_dev_addresses, wait_until
 
 
 class Server:
@@ -53,20 +51,11 @@ class Server:
     def pids(self) -> list[int]:
         return [process.pid for process in self.processes]
 
-    def spawn(self, command, log):
+    def launch(self, process: Process) -> Process:
         """Starts a process of this server."""
-        process = Process(command, log, self.environment)
-        self.processes.append(process)
+        process.variables |= self.environment
+        self.processes.append(process.start())
         return process
-
-    def wait_for_port(self, process, port):
-        """Waits until the server takes connections."""
-
-        def ready():
-            process.must_live()
-            return answers(port)
-
-        wait_until(ready, f"{process.command[0]} to listen on {port}")
 
 
 class Remote(Server):
@@ -90,18 +79,18 @@ class WeirDev(Server):
 
     def __init__(self, weir, home, args=(), port=None):
         super().__init__()
-        self.port = port or free_base_port([0, 2, -1])
-        self.urls = [f"http://127.0.0.1:{self.port}"]
-        self.weir, self.home, self.args = weir, home, args
-        self.process = None
+        [addresses] = free_dev_addresses(1, port)
+        self.process = Node(weir, ["dev", "--data-dir", home / "data", *args], home / "log", addresses=addresses)
+        self.port = addresses.client
+        self.urls = [self.process.url]
+        self.weir, self.home = weir, home
 
     def start(self, wait=True):
         """Starts it, or starts it again on the same data."""
-        command = [self.weir, "dev", "--data-dir", self.home / "data", "--listen", f"127.0.0.1:{self.port}"]
-        command += ["--admin-listen", f"127.0.0.1:{self.port + 2}", "--peer-listen", f"127.0.0.1:{self.port - 1}"]
-        self.process = self.spawn([*command, *self.args], self.home / "log")
+        self.processes.clear()
+        self.launch(self.process)
         if wait:
-            self.process.wait_until_ready(f"http://127.0.0.1:{self.port + 2}")
+            self.process.wait_until_ready()
         return self
 
 
@@ -128,39 +117,23 @@ class WeirCluster(Server):
 
     def __init__(self, weir, home, args=(), port=None):
         super().__init__()
-        self.weir, self.home, self.args = weir, home, args
-        starts = range(0, self.COUNT * 10, 10)
-        self.base = port or free_base_port([start + offset for start in starts for offset in (-1, 0, 2)])
-        self.urls = [f"http://127.0.0.1:{self.base + start}" for start in starts]
-        self.again = []
+        self.weir, self.home = weir, home
+        addresses = free_dev_addresses(self.COUNT, port)
+        self.process = DevCluster(weir, home, addresses, args)
+        self.urls = [f"http://127.0.0.1:{each.client}" for each in addresses]
 
     def start(self):
         """Starts all nodes and waits until every group has its replicas."""
-        command = [self.weir, "dev", "--nodes", self.COUNT, "--base-port", self.base, "--data-dir", self.home / "data"]
-        process = self.spawn([*command, *self.args], self.home / "log")
-        for node in range(1, self.COUNT + 1):
-            self.wait_for_port(process, self.client_port(node))
+        self.launch(self.process)
+        self.process.wait_for_nodes()
         self.settle()
         return self
 
-    def __exit__(self, *arguments):
-        pids = [self.pid(node) for node in range(1, self.COUNT + 1)]
-        super().__exit__(*arguments)
-        # The nodes end with their parent process. This handles any that does not.
-        for pid in pids:
-            if pid and is_there(pid):
-                kill_pid(pid)
-
     def client_port(self, node):
-        return self.base + (node - 1) * 10
+        return self.process.addresses[node].client
 
     def admin_url(self, node):
-        return f"http://127.0.0.1:{self.client_port(node) + 2}"
-
-    def pid(self, node):
-        """The process that has the node's data directory."""
-        lock = self.home / "data" / f"node-{node}" / "LOCK"
-        return int(lock.read_text()) if lock.exists() and lock.read_text().strip() else None
+        return f"http://127.0.0.1:{self.process.addresses[node].admin}"
 
     def cluster(self, *args, node=1):
         """`weir cluster`, as JSON."""
@@ -188,22 +161,6 @@ class WeirCluster(Server):
             raise Failure("the group has no leader")
         return places[leader]
 
-    def start_again(self, node):
-        """Starts a node that was killed, with the command that `weir dev` prints for that."""
-        marker = f"weir: node {node} ended"
-
-        def command():
-            lines = (self.home / "log").read_text(errors="replace").splitlines()
-            places = [place for place, line in enumerate(lines) if line.startswith(marker)]
-            after = lines[places[-1] + 1 :] if places else []
-            return next((line for line in after if line.strip().startswith("weir serve ")), None)
-
-        wait_until(lambda: command() is not None, f"node {node}'s command")
-        words = shlex.split(command())
-        process = self.spawn([self.weir, *words[1:]], self.home / f"log-{node}")
-        self.wait_for_port(process, self.client_port(node))
-        return process
-
 
 class DurableStreams(Server):
     """Crate `durable-streams` with its defaults: `--durability wal`."""
@@ -217,8 +174,8 @@ class DurableStreams(Server):
     def start(self):
         port = free_base_port([0])
         self.urls = [f"http://127.0.0.1:{port}"]
-        self.process = self.spawn([self.program, "--port", port, "--data-dir", self.home / "data"], self.home / "log")
-        self.wait_for_port(self.process, port)
+        self.process = Process([self.program, "--port", port, "--data-dir", self.home / "data"], self.home / "log")
+        self.launch(self.process).wait_for_port(port)
 
 
 URSULA = """[server]
@@ -266,9 +223,9 @@ class Ursula(Server):
                 fsync=f'fsync = "{fsync}"' if fsync else "",
             )
             config.write_text(text)
-            self.spawn([program, "server", "--config", config], home / f"log-{node}")
+            self.launch(Process([program, "server", "--config", config], home / f"log-{node}"))
         for process, port in zip(self.processes, ports):
-            self.wait_for_port(process, port)
+            process.wait_for_port(port)
             wait_until(lambda at=port: ursula_is_ready(at), "Ursula to be ready", poll_s=0.2)
 
 
@@ -300,7 +257,7 @@ class Etcd(Server):
             command += ["--initial-cluster-state", "new", "--initial-cluster-token", home.name]
             command += ["--listen-client-urls", client[name], "--advertise-client-urls", client[name]]
             command += ["--listen-peer-urls", peer[name], "--initial-advertise-peer-urls", peer[name]]
-            self.spawn([*command, "--log-level", "error"], home / f"log-{name}")
+            self.launch(Process([*command, "--log-level", "error"], home / f"log-{name}"))
         for url in self.urls:
             wait_until(lambda at=url: etcd_is_healthy(at), "etcd to be healthy", poll_s=0.2)
 

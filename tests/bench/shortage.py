@@ -14,9 +14,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, wait_until
 
 from greedy import SUBSCRIPTIONS
-from launcher import Failure, wait_until
 from options import program
 from shortage_loads import LOAD_TIMEOUT_S, REFUSALS, Loads, status_of
 from tenant import CUT, Session, Tenant, allow_many_connections, be_quiet_until

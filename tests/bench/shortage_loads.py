@@ -8,9 +8,10 @@ import time
 import uuid
 from collections.abc import Callable, Iterator, Sequence
 
+from weir_kit import Failure, wait_until
+
 import http2_frames
 from greedy import JSON, LARGE_STREAMS, MAX_BODY, MAX_HEADER, MAX_NAMES, SUBSCRIPTIONS, Greedy, large_body
-from launcher import Failure, wait_until
 from tenant import CUT, TIMEOUT_S, receive
 
 MIB = 1 << 20

@@ -10,11 +10,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, Process
 
 import peers
 import reply_backend
 from figures import say
-from launcher import Failure, Process
 from options import positive, program
 from processes import Home
 from sick_clients import PACKAGES, WRITER_TIMEOUT_S, Chats, Probe, longest_pause, probing
@@ -154,7 +156,7 @@ def terms(cluster: Cluster) -> set[str]:
 
 def saturate(cluster: Cluster, seconds: int) -> None:
     command = [cluster.weir, "bench", "append", f"--duration={seconds}s", f"--connections={FULL_LOAD_CONNECTIONS}"]
-    load = Process([*command, *(f"--url={url}" for url in cluster.urls)], cluster.home / "log-load")
+    load = Process([*command, *(f"--url={url}" for url in cluster.urls)], cluster.home / "log-load").start()
     try:
         if load.child.wait() != 0:
             raise Failure(f"the load failed: {load.output_end()}")

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Generic, TypeVar
 
-from launcher import Failure, Process, wait_until
+from weir_kit import Failure, Process, wait_until
+
 from reply_backend import PROJECT
 from sick_cluster import NODES, Cluster
 
@@ -97,7 +98,8 @@ class Chats:
             "short_words": SHORT_REPLY_WORDS,
             "report": str(report),
         }
-        backend = Process([*PACKAGES[self.package], json.dumps(plan)], self.cluster.home / f"log-{self.package}")
+        command = [*PACKAGES[self.package], json.dumps(plan)]
+        backend = Process(command, self.cluster.home / f"log-{self.package}").start()
 
         def has_begun() -> bool:
             backend.must_live()

@@ -6,11 +6,11 @@ import itertools
 import json
 import subprocess
 from collections import defaultdict
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from launcher import Failure, Process, wait_until
+from weir_kit import Failure, Process, wait_until
+
 from sick_links import Links
 from weir_serve import WeirServe
 
@@ -94,14 +94,9 @@ class SickCluster(Cluster):
         self._library = home / "preload.so"
         subprocess.run(["cc", "-shared", "-fPIC", "-o", self._library, PRELOAD], check=True)
 
-    def spawn(self, command: Iterable[object], log: Path) -> Process:
-        process = Process(command, log, self._variables(len(self.processes)))
-        self.processes.append(process)
-        return process
-
-    def restart(self, node: int) -> None:
-        ended = self.processes[node]
-        self.processes[node] = Process(ended.command, ended.log, self._variables(node))
+    def launch(self, process: Process) -> Process:
+        process.variables |= self._variables(len(self.processes))
+        return super().launch(process)
 
     def delay_syncs(self, node: int, delay_ms: int) -> None:
         with self._sync_file(node).open("ab") as file:

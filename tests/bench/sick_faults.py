@@ -1,7 +1,6 @@
 """The faults of sick.py. Each is a function that causes it, waits, and heals it."""
 
 import os
-import signal
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -39,18 +38,19 @@ class Scene:
 
 
 def kill(scene: Scene) -> None:
-    scene.cluster.processes[scene.victim].kill()
+    node = scene.cluster.nodes[scene.victim]
+    node.kill()
     time.sleep(FAULT_S)
-    scene.cluster.restart(scene.victim)
+    node.start()
 
 
 def freeze(scene: Scene, frozen_s: float, period_s: float) -> None:
-    process = scene.cluster.processes[scene.victim].child
+    node = scene.cluster.nodes[scene.victim]
     end = time.monotonic() + FAULT_S
     while time.monotonic() < end:
-        process.send_signal(signal.SIGSTOP)
+        node.freeze()
         time.sleep(frozen_s)
-        process.send_signal(signal.SIGCONT)
+        node.thaw()
         time.sleep(period_s - frozen_s)
 
 

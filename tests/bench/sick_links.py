@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from launcher import free_base_port
+from weir_kit import free_base_port
 
 CHUNK_BYTES = 4096
 # Loopback's own buffers would hold many seconds of a narrow link.

@@ -4,8 +4,9 @@ import json
 import subprocess
 from collections.abc import Sequence
 
+from weir_kit import Failure
+
 import figures
-from launcher import Failure
 from processes import Home
 
 FULL_RUNS, FULL_SECONDS, QUICK_SECONDS = 3, 8, 4

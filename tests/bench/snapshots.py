@@ -7,10 +7,13 @@ import contextlib
 import statistics
 import sys
 import time
+from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
-from launcher import free_base_port
+from weir_kit import Addresses, Node, free_base_port
+
 from options import parse
 from processes import Home
 from side_by_side import bench
@@ -62,12 +65,11 @@ async def join(first: WeirServe, round_trip_s: float) -> float:
     """Adds a node behind a proxy, and returns the MiB per second that it receives."""
     port = free_base_port(range(4))
     proxy = Proxy(port + 1, round_trip_s / 2)
-    command = [first.weir, "serve", "--data-dir", first.home / "new", *first.args]
-    command += [f"--join=127.0.0.1:{first.ports[0] - 1}"]
-    for offset, flag in enumerate(["peer-advertise", "peer-listen", "listen", "admin-listen"]):
-        command += [f"--{flag}=127.0.0.1:{port + offset}"]
+    arguments = ["serve", "--data-dir", first.home / "new", *first.args]
+    arguments += [f"--join=127.0.0.1:{first.addresses[0].peer}", f"--peer-advertise=127.0.0.1:{port}"]
+    new = Node(first.weir, arguments, first.home / "log-new", addresses=Addresses(port + 1, port + 2, port + 3))
     with contextlib.closing(await asyncio.start_server(proxy.serve, "127.0.0.1", port, limit=MIB)):
-        first.spawn(command, first.home / "log-new")
+        first.launch(new)
         await asyncio.wait_for(proxy.done.wait(), TIMEOUT_S)
         return (SNAPSHOT_MIB - 1) / (time.monotonic() - proxy.began)
 

@@ -14,10 +14,12 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, Node, free_addresses, wait_until
 
 import peers
 from figures import say
-from launcher import Failure, free_base_port, wait_until
 from load import ROOT, Connection
 from options import positive, program
 from processes import Home
@@ -42,11 +44,11 @@ class Cluster(WeirServe):
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
     def join(self) -> None:
-        node, port = len(self.processes), free_base_port(range(3))
-        command = [str(self.weir), "serve", "--data-dir", str(self.home / f"node-{node}")]
-        command += ["--peer-listen", f"127.0.0.1:{port}", "--listen", f"127.0.0.1:{port + 1}"]
-        command += ["--admin-listen", f"127.0.0.1:{port + 2}", "--join", f"127.0.0.1:{self.ports[0] - 1}"]
-        self.wait_for_port(self.spawn(command, self.home / f"log-{node}"), port + 2)
+        index = len(self.processes)
+        [addresses] = free_addresses(1)
+        arguments = ["serve", "--data-dir", self.home / f"node-{index}", f"--join=127.0.0.1:{self.addresses[0].peer}"]
+        node = Node(self.weir, arguments, self.home / f"log-{index}", addresses=addresses)
+        self.launch(node).wait_for_port(addresses.admin)
 
     def disk_mb(self, node: int, group: str = "*") -> int:
         files = (self.home / f"node-{node}" / "groups").glob(f"{group}-*/streams.redb")

@@ -10,11 +10,13 @@ import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, wait_until
 
 import figures
 from alone import is_served
 from figures import say
-from launcher import Failure, wait_until
 from load import ROOT, Connection, Load, Receiver, in_threads
 from options import parse
 from processes import Home, cpu_seconds, resident_bytes

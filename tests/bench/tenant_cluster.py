@@ -11,7 +11,8 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-from launcher import Failure
+from weir_kit import Failure
+
 from processes import cpu_seconds
 from tenant import Session, Tenant
 from weir_serve import WeirServe

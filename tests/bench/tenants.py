@@ -12,12 +12,14 @@ from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure
 
 import greedy
 import impatient
 from cgroup import Cgroup, CpuCgroup, NodeCgroup
 from figures import say
-from launcher import Failure
 from options import parse, positive, program
 from processes import Home
 from side_by_side import turns

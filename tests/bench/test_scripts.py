@@ -1,13 +1,17 @@
 """Tests what decides the published figures, without servers: `python3 -B -m unittest discover tests/bench`."""
 
+import sys
 import unittest
 from collections.abc import Callable
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure
+
 import report
 from cgroup import own_cgroup
 from figures import Run
-from launcher import Failure
 from readers import Reply
 from replies import Figures, Load, rows, warm_delays
 from side_by_side import turns

@@ -19,10 +19,12 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, wait_until
 
 import peers
 from figures import say
-from launcher import Failure, wait_until
 from load import ROOT
 from minio import BUCKET, Minio
 from options import positive, program
@@ -152,13 +154,13 @@ def speeds(cluster: WeirServe, minio: Minio, streams: list[Stream]) -> str:
 
 def replace(cluster: WeirServe) -> str:
     """Kills the last node, empties its disk, and waits until it has all replicas again."""
-    old, directory = cluster.processes.pop(), cluster.home / f"node-{NODES - 1}"
-    old.kill()
+    node = cluster.nodes[-1]
+    directory = cluster.home / f"node-{NODES - 1}"
+    node.kill()
     for entry in directory.iterdir():
         shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
     begun = time.monotonic()
-    new = cluster.spawn(old.command, cluster.home / "log-replacement")
-    new.wait_until_ready(cluster.url(cluster.ports[-1] + 1))
+    node.start().wait_until_ready()
     wait_until(lambda: status(cluster)["settled"], "its replicas", 600, 0.2)
     return f"{time.monotonic() - begun:.0f} s"
 

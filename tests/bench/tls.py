@@ -2,8 +2,10 @@
 """Runs the TLS lines of run.py, with the same options: `tls.py catch-up` is `run.py tls-catch-up`."""
 
 import sys
+from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
 import run
 from lines import LINES

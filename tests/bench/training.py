@@ -15,10 +15,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure
 
 from access import run_weir
 from figures import say
-from launcher import Failure
 from options import program
 from processes import Home
 from readers import Readers, raise_file_limit

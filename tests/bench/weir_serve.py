@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Self
 
+from weir_kit import Failure, Node, Process, cluster_of, free_addresses, free_base_port, wait_until
+
 import peers
 from access import Access, Certificates, new_token, run_weir
 from cgroup import NodeCgroup
-from launcher import Failure, Process, free_base_port, wait_until
 from processes import children
 from servers import Server, ask_cluster
 
@@ -53,9 +54,10 @@ class WeirServe(Server):
     def __init__(self, weir: Path, home: Path, nodes: int = 1, args: Sequence[str] = ()) -> None:
         super().__init__()
         self.weir, self.home, self.args = weir, home, list(args)
-        base = free_base_port(range(3 * nodes))
+        self.addresses = free_addresses(nodes)
         # A node's peer port is the one before its client port, and its admin port the one after.
-        self.ports = range(base + 1, base + 3 * nodes, 3)
+        self.ports = [each.client for each in self.addresses]
+        self.nodes: list[Node] = []
         self.tls: ssl.SSLContext | None = None
         self.access = Access()
         # What an operator's commands need besides the URL.
@@ -67,16 +69,14 @@ class WeirServe(Server):
     def start(self, cgroups: Sequence[NodeCgroup] = ()) -> Self:
         """Starts the nodes, each in its cgroup if there are any, and waits until they serve."""
         self.urls = [self.url(port) for port in self.ports]
-        for node, port in enumerate(self.ports):
-            command = cgroups[node].launcher() if cgroups else []
-            command += [str(self.weir), "serve", "--data-dir", str(self.home / f"node-{node}"), *self.args]
-            command += ["--listen", f"127.0.0.1:{port}", "--admin-listen", f"127.0.0.1:{port + 1}"]
-            command += ["--peer-listen", f"127.0.0.1:{port - 1}"]
-            if len(self.ports) > 1:
-                command += ["--nodes", ",".join(f"127.0.0.1:{other - 1}" for other in self.ports)]
-            self.spawn(command, self.home / f"log-{node}")
-        for process, port in zip(self.processes[-len(self.ports) :], self.ports, strict=True):
-            process.wait_until_ready(self.url(port + 1), self.tls)
+        self.nodes = cluster_of(self.weir, self.home, self.addresses, self.args)
+        for index, node in enumerate(self.nodes):
+            node.tls = self.tls
+            if cgroups:
+                node.wrapper = cgroups[index].launcher()
+            self.launch(node)
+        for node in self.nodes:
+            node.wait_until_ready()
         if len(self.ports) > 1:
             self.ask("status", "--wait")
         return self
@@ -153,8 +153,8 @@ class BehindNginx(WeirServe):
         self.urls = [f"https://127.0.0.1:{port}"]
         (home / "nginx.conf").write_text(NGINX.format(home=home, port=port, to=self.ports[0]))
         command = [peers.nginx(), "-c", home / "nginx.conf", "-p", home, "-e", home / "error.log"]
-        self.nginx = self.spawn(command, home / "nginx.log")
-        self.wait_for_port(self.nginx, port)
+        self.nginx = self.launch(Process(command, home / "nginx.log"))
+        self.nginx.wait_for_port(port)
         return self
 
     def pids(self) -> list[int]:

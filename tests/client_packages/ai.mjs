@@ -6,8 +6,9 @@ import { streamText, validateUIMessages } from "ai"
 import { MockLanguageModelV3 } from "ai/test"
 import { Weir } from "weir-client"
 import { INTERRUPTED, readReply, respond, resume, stop, WeirChatTransport } from "weir-client/ai"
+import { until } from "../kit/node/waiting.mjs"
 import { Page, textOf } from "./chat.mjs"
-import { describe, newName, nodes, range, test, token, until, weir, withResolvers } from "./support.mjs"
+import { describe, newName, nodes, range, test, token, weir, withResolvers } from "./support.mjs"
 
 const counted = (count) => range(count).map((n) => `${n} `).join("")
 

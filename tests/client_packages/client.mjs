@@ -6,8 +6,10 @@ import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import { DurableStream, IdempotentProducer } from "@durable-streams/client"
 import { RestartError, Weir } from "weir-client"
+import { listen } from "../kit/node/ports.mjs"
+import { until } from "../kit/node/waiting.mjs"
 import { FAULTS, isBulk, randomFaults, seeded, startProxy } from "./proxy.mjs"
-import { describe, jwt, newName, nodes, range, stored, test, token, until, weir } from "./support.mjs"
+import { describe, jwt, newName, nodes, range, stored, test, token, weir } from "./support.mjs"
 
 const TEXT = `Grüße 🌊 \u2028 \u0085 \r\n data: "x" \\ \ud800`
 
@@ -90,9 +92,9 @@ await describe("the client", () => {
   test("a write follows no redirect", async () => {
     const { name } = await created()
     const balancer = createServer((request, response) => response.writeHead(301, { Location: url, Connection: "close" }).end())
-    await once(balancer.listen(0, "127.0.0.1").unref(), "listening")
+    const port = await listen(balancer)
     const url = await weir.link(name, 600)
-    await assert.rejects(new Weir({ nodes: `http://127.0.0.1:${balancer.address().port}` }).append(name, [1]), { type: "redirected" })
+    await assert.rejects(new Weir({ nodes: `http://127.0.0.1:${port}` }).append(name, [1]), { type: "redirected" })
   })
 
   test("a node of an earlier release gives no wrong result", async () => {
@@ -386,8 +388,8 @@ await describe("the client", () => {
       signed = { headers: request.headers, body: await text(request) }
       response.setHeader("Connection", "close").end(`{"done":true}`)
     })
-    await once(receiver.listen(0, "127.0.0.1").unref(), "listening")
-    const url = `http://127.0.0.1:${receiver.address().port}`
+    const port = await listen(receiver)
+    const url = `http://127.0.0.1:${port}`
     const body = JSON.stringify({ type: "webhook", pattern: "hooked/*", webhook: { url } })
     await weir.fetch("/v1/stream/__ds/subscriptions/hook", { method: "PUT", body })
     await weir.create("hooked/1", { messages: [1] })

@@ -18,11 +18,15 @@ import time
 import unittest
 import weakref
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from unittest import mock
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
 import httpx
-from support import NODES, PATIENT, PROXIES, TEXT, TOKEN, Case, collect, new_name, run_program, until, weir
+from support import NODES, PATIENT, PROXIES, TEXT, TOKEN, Case, collect, new_name, run_program, weir
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
+from weir_kit import wait_until
 
 
 def plan(number):
@@ -240,7 +244,7 @@ next(suspended := tokens())
 
         writer = asyncio.run(fail())
         # The sender's thread may still be in the turn that has ended it.
-        until(is_freed)
+        wait_until(is_freed)
 
     def test_dropped_writer_lets_its_stream_close(self):
         async def drop_both():
@@ -250,7 +254,7 @@ next(suspended := tokens())
                 first.append(1)
                 (await client.writer(name)).append(2)
                 # The first one keeps the stream open for the second one's message.
-                until(lambda: len(weir.read(name).messages) == 2, pause=0.1)
+                wait_until(lambda: len(weir.read(name).messages) == 2, poll_s=0.1)
                 del first
                 return [message async for batch in client.follow(name) for message in batch.messages]
 

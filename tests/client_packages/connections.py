@@ -12,8 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from gateway import NDJSON, Gateway
-from support import NODES, PATIENT, UNHURRIED, UnhurriedCase, collect, new_name, timing_out, until, weir
+from support import NODES, PATIENT, UNHURRIED, UnhurriedCase, collect, new_name, timing_out, weir
 from weir_client import AsyncWeir, Weir
+from weir_kit import wait_until
 
 
 class Connections(UnhurriedCase):
@@ -88,7 +89,7 @@ class Connections(UnhurriedCase):
             attempts = itertools.count()
             with timing_out(lambda request: self.name in request.url.path and next(attempts) == 0):
                 client.head(self.name)
-        until(lambda: tried)
+        wait_until(lambda: tried)
         self.assertEqual(len(tried), 1)
 
     def test_writer_and_follower_leave_a_node_that_falls_silent(self):

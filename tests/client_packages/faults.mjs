@@ -3,8 +3,9 @@
 import assert from "node:assert/strict"
 import { createInterface } from "node:readline"
 import { Weir } from "weir-client"
+import { until } from "../kit/node/waiting.mjs"
 import { FAULTS, isBulk, seeded, startProxy } from "./proxy.mjs"
-import { newName, nodes, range, stored, token, until } from "./support.mjs"
+import { newName, nodes, range, stored, token } from "./support.mjs"
 
 const random = seeded(Number(process.env.SEED))
 let bulkAppends = 0

@@ -2,63 +2,31 @@
 
 import itertools
 import os
-import secrets
-import subprocess
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from gateway import Gateway
-from support import Case, until
+from support import Case
 from weir_client import Weir
+from weir_kit import cluster_of, free_addresses, running, settle, wait_until
 
 FAULTS = ["lost", "cut", "ended early", "buffered"]
 
 
-class Cluster:
-    """Three nodes on a loopback address of their own, where no other test takes their ports."""
-
-    def __init__(self, directory):
-        host = ".".join(["127", *(str(1 + secrets.randbelow(254)) for _ in range(3))])
-        self.clients, self.peers, self.admins = (
-            [f"{host}:{base + node}" for node in range(3)] for base in [22900, 22910, 22920]
-        )
-        self.directory = directory
-        self.processes = {}
-
-    def start(self, node):
-        addresses = [
-            "--listen",
-            self.clients[node],
-            "--peer-listen",
-            self.peers[node],
-            "--admin-listen",
-            self.admins[node],
-        ]
-        flags = [*addresses, "--nodes", ",".join(self.peers), "--data-dir", f"{self.directory}/{node}"]
-        self.processes[node] = subprocess.Popen([os.environ["WEIR"], "serve", *flags], env={"WEIR_LOG_FILTER": "error"})
-
-    def kill(self, node):
-        self.processes[node].kill()
-        self.processes[node].wait()
-
-    def run(self, *arguments):
-        command = [os.environ["WEIR"], "cluster", *arguments, "--admin-url", f"http://{self.admins[2]}"]
-        done = subprocess.run(command, env={}, check=False, capture_output=True, text=True, timeout=300)
-        assert done.returncode == 0, done.stdout + done.stderr
-
-
 class Outages(Case):
     def setUp(self):
-        self.cluster = Cluster(self.enterContext(tempfile.TemporaryDirectory()))
-        for node in range(3):
-            self.cluster.start(node)
-            self.addCleanup(self.cluster.kill, node)
-        self.cluster.run("status", "--wait")
+        home = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.nodes = cluster_of(Path(os.environ["WEIR"]), home, free_addresses(3))
+        for node in self.nodes:
+            node.variables = {"WEIR_LOG_FILTER": "error"}
+        self.enterContext(running(self.nodes, forward_logs=True))
+        settle(self.nodes)
         self.faults = itertools.cycle([step for fault in FAULTS for step in [fault, None, None]])
         self.faults_met = set()
         self.streams_in_bulk = set()
-        self.gateways = [self.enterContext(Gateway(f"http://{node}", self.spoil)) for node in self.cluster.clients]
+        self.gateways = [self.enterContext(Gateway(node.url, self.spoil)) for node in self.nodes]
 
     def spoil(self, exchange):
         """Each fault strikes after the node has stored the items."""
@@ -88,15 +56,15 @@ class Outages(Case):
                 writer.flush()
             self.faults_met.clear()
             self.streams_in_bulk.clear()
-            until(lambda: len(self.faults_met) == len(FAULTS) and len(self.streams_in_bulk) == len(writers))
+            wait_until(lambda: len(self.faults_met) == len(FAULTS) and len(self.streams_in_bulk) == len(writers))
 
         await_progress()
-        self.cluster.run("split", "1", "--wait")
-        for node in range(2):
+        self.nodes[2].require("cluster", "split", "1", "--wait")
+        for node in self.nodes[:2]:
             await_progress()
-            self.cluster.kill(node)
+            node.kill()
             await_progress()
-            self.cluster.start(node)
+            node.start()
         await_progress()
 
     def test_each_message_is_stored_once_through_kills_and_a_split(self):

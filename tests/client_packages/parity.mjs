@@ -2,8 +2,9 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { createUIMessageStream, jsonSchema, lastAssistantMessageIsCompleteWithToolCalls, streamText } from "ai"
+import { until } from "../kit/node/waiting.mjs"
 import { application, asJson, script, textOf } from "./chat.mjs"
-import { describe, test, until, withResolvers } from "./support.mjs"
+import { describe, test, withResolvers } from "./support.mjs"
 
 const { version } = JSON.parse(readFileSync("node_modules/ai/package.json"))
 const isOldest = version.endsWith(".0.0")

@@ -1,8 +1,8 @@
 // A proxy that drops, delays, buffers and cuts requests and responses. As a program, it prints the URL of one for each node.
-import { once } from "node:events"
 import { createServer, request as forward } from "node:http"
 import { buffer } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
+import { listen } from "../kit/node/ports.mjs"
 
 export const FAULTS = ["drop request", "cut request", "late request", "drop response", "cut response", "silence", "slow", "buffer", "502", "503"]
 
@@ -42,9 +42,9 @@ export async function startProxy(node, choose, random = Math.random) {
     if (fault === "cut request") return upstream.write(body.subarray(0, body.length / 2), () => upstream.destroy())
     upstream.on("response", (answer) => relay(answer, response, fault, random)).end(body)
   })
-  await once(server.listen(0, "127.0.0.1"), "listening")
-  server.unref().on("connection", (socket) => socket.unref())
-  proxy.url = `http://127.0.0.1:${server.address().port}`
+  const port = await listen(server)
+  server.on("connection", (socket) => socket.unref())
+  proxy.url = `http://127.0.0.1:${port}`
   return proxy
 }
 

@@ -4,8 +4,9 @@ import { readFileSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Weir } from "weir-client"
 import { readReply, respond, resume, stop } from "weir-client/ai"
+import { until } from "../kit/node/waiting.mjs"
 import { application, asJson, script, textOf } from "./chat.mjs"
-import { describe, jwt, newName, nodes, range, stored, test, token, until, weir, withResolvers } from "./support.mjs"
+import { describe, jwt, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
 
 const { cases } = JSON.parse(readFileSync("replies.json"))
 const isVersion6 = JSON.parse(readFileSync("node_modules/ai/package.json")).version.startsWith("6.")

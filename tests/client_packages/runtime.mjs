@@ -2,13 +2,13 @@
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { randomUUID } from "node:crypto"
-import { once } from "node:events"
 import { readFileSync, writeFileSync } from "node:fs"
 import { request as forward } from "node:http"
 import { createSecureServer } from "node:http2"
 import { connect, createServer } from "node:net"
 import { describe, test } from "node:test"
 import { promisify } from "node:util"
+import { listen } from "../kit/node/ports.mjs"
 import { newName, nodes, stored } from "./support.mjs"
 
 const execute = promisify(execFile)
@@ -52,11 +52,6 @@ async function run(program, values) {
   writeFileSync(file, `${imports}; await (${program})({ Weir, useVirtualTime: ${useVirtualTime}, token: process.env.TOKEN, ...${JSON.stringify(values)} })`)
   const authority = `${CERTIFICATES}/ca.crt`
   await execute(runtime, [...flags, file], { timeout: 120_000, env: { ...process.env, NODE_EXTRA_CA_CERTS: authority, DENO_CERT: authority } })
-}
-
-async function listen(server) {
-  await once(server.listen(0, "127.0.0.1").unref(), "listening")
-  return server.address().port
 }
 
 /** Offers the first node with TLS, over HTTP/2 and HTTP/1.1. */

@@ -3,8 +3,9 @@ import assert from "node:assert/strict"
 import { AsyncLocalStorage } from "node:async_hooks"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Weir } from "weir-client"
+import { until } from "../kit/node/waiting.mjs"
 import { isBulk } from "./proxy.mjs"
-import { describe, jwt, newName, nodes, range, stored, test, token, until, weir, withResolvers } from "./support.mjs"
+import { describe, jwt, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
 
 /** Longer than any test, so that nothing passes because a timer has run out. */
 const NEVER_MS = 3_600_000

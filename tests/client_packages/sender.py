@@ -9,8 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from gateway import NDJSON, Gateway, problem
-from support import NODES, TEXT, UNHURRIED, UnhurriedCase, new_name, timing_out, until, weir
+from support import NODES, TEXT, UNHURRIED, UnhurriedCase, new_name, timing_out, weir
 from weir_client import AsyncWeir, Weir, WeirError
+from weir_kit import wait_until
 
 # What an older node or a proxy may do with a bulk request.
 WITHOUT_ROUTE = {
@@ -73,7 +74,7 @@ class Sender(UnhurriedCase):
         with stalled_sender(writers[0]):
             for writer in writers:
                 writer.append(message)
-        until(lambda: len(self.gateway.bulks) > before)
+        wait_until(lambda: len(self.gateway.bulks) > before)
 
     def on_bulk(self, rule):
         self.gateway.rule = lambda exchange: rule(exchange) if exchange.items else None
@@ -114,7 +115,7 @@ class Sender(UnhurriedCase):
     def test_interval_holds_back_neither_the_first_message_nor_a_flush(self):
         [name, _], [writer, other] = self.open_async(2, send_interval=3600)
         writer.append(1)
-        until(lambda: weir.read(name).messages == [1])
+        wait_until(lambda: weir.read(name).messages == [1])
         for number in [2, 3]:
             writer.append(number)
             other.append(number)
@@ -158,7 +159,7 @@ class Sender(UnhurriedCase):
             self.append_together(writers, 1)
             self.finish(*(writer.flush() for writer in writers))
         # The gateway may read a request after the client has given it up.
-        until(lambda: min(attempts()) >= 2)
+        wait_until(lambda: min(attempts()) >= 2)
         self.assertEqual(attempts(), [2, 2])
         self.assertCountEqual(self.gateway.singles, names)
 
@@ -181,7 +182,7 @@ class Sender(UnhurriedCase):
         self.on_item(name, lambda: None if self.gate.is_set() else refusal(503, "unavailable"))
         self.append_together([unlucky], 1)
         unlucky.append(2)
-        until(lambda: other.append(0) or len(attempts()) >= 4)
+        wait_until(lambda: other.append(0) or len(attempts()) >= 4)
         self.finish(other.close())
         self.assertEqual(attempts()[:4], [attempts()[0]] * 4)
         self.gate.set()
@@ -210,7 +211,7 @@ class Sender(UnhurriedCase):
         second.rule = lambda exchange: self.hold() if name.encode() in exchange.body else None
         self.on_item(name, lambda: refusal(503, "unavailable"))
         unlucky.append(1)
-        until(lambda: second.bulks)
+        wait_until(lambda: second.bulks)
         other.append(1)
         self.assertEqual([item["stream"] for items in second.bulks for item in items], [name])
 
@@ -279,15 +280,15 @@ class Sender(UnhurriedCase):
         self.on_bulk(limit_checks)
         writer = self.connect().writer(name := new_name(), create={"writer_timeout_seconds": 600})
         with self.assertLogs("weir_client") as logs, writer:
-            until(lambda: self.gateway.keep_alives(name) == 1)
+            wait_until(lambda: self.gateway.keep_alives(name) == 1)
             aborted = writer.aborted
-            until(lambda: repetitions() == 1)
+            wait_until(lambda: repetitions() == 1)
             # It makes the next one due, without a writer timeout that could run out.
             writer._outbox._keep_alive_at = 0
-            until(lambda: self.gateway.keep_alives(name) == 2)
-            until(lambda: repetitions() == 2)
+            wait_until(lambda: self.gateway.keep_alives(name) == 2)
+            wait_until(lambda: repetitions() == 2)
             writer.append(1)
-            until(lambda: weir.read(name).messages)
+            wait_until(lambda: weir.read(name).messages)
             self.assertFalse(aborted.is_set())
 
     def test_refusal_alone_tells_a_timeout_from_a_stop(self):
@@ -314,10 +315,10 @@ class Sender(UnhurriedCase):
             # A flush could let the next message skip the interval.
             empty = writer.position
             writer.append(0)
-            until(lambda: writer.position != empty)
+            wait_until(lambda: writer.position != empty)
             began, before = time.monotonic(), len(self.gateway.bulks)
             self.append_together([writer], 0)
-            until(lambda: writer.append(0) or len(self.gateway.bulks) >= before + 2)
+            wait_until(lambda: writer.append(0) or len(self.gateway.bulks) >= before + 2)
         self.assertGreater(time.monotonic() - began, 0.39)
 
     def test_large_message_goes_alone(self):
@@ -325,7 +326,7 @@ class Sender(UnhurriedCase):
         self.gateway.rule = lambda exchange: self.hold() if len(exchange.body) > 100_000 else None
         large.append("x" * 100_000)
         other.append(1)
-        until(lambda: self.gateway.singles)
+        wait_until(lambda: self.gateway.singles)
         self.finish(other.close())
         self.gate.set()
         self.finish(large.flush())
@@ -372,7 +373,7 @@ class Sender(UnhurriedCase):
         names, writers = self.open_async(4)
         with stalled_sender(writers[0]):
             events = [writer.aborted for writer in writers[:3]]
-        until(lambda: self.gateway.bulks)
+        wait_until(lambda: self.gateway.bulks)
         self.assertEqual(len(self.gateway.bulks[0]), 3)
         weir.delete(names[0])
         self.finish(events[0].wait())
@@ -383,7 +384,7 @@ class Sender(UnhurriedCase):
     def test_idle_writer_survives_a_full_disk(self):
         self.on_item(name := new_name(), lambda: None if len(self.gateway.bulks) > 1 else refusal(507, "storage-full"))
         with self.connect().writer(name, create={"writer_timeout_seconds": 300}):
-            until(lambda: self.gateway.bulks)
+            wait_until(lambda: self.gateway.bulks)
 
     def test_writers_fall_back_and_return(self):
         def fall_back(rule):
@@ -403,7 +404,7 @@ class Sender(UnhurriedCase):
                 writer = client.writer(name := new_name(), create={})
                 self.assertEqual([append(), append(), append()], [False] * 3)
                 gateway.rule = lambda _: None
-                until(append, pause=0.25)
+                wait_until(append, poll_s=0.25)
             self.assertEqual(weir.read(name).messages, sent)
 
         with ThreadPoolExecutor(5) as pool:
@@ -433,7 +434,7 @@ class Sender(UnhurriedCase):
         self.gateway.rule = rule
         began = time.monotonic()
         self.append_together(stuck, 1)
-        until(lambda: len(self.gateway.singles) == len(stuck))
+        wait_until(lambda: len(self.gateway.singles) == len(stuck))
         # They have not all begun at once.
         self.assertGreater(time.monotonic() - began, 0.09)
         healthy.append(1)

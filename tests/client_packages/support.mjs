@@ -23,14 +23,6 @@ export function withResolvers() {
   return { promise, ...resolvers }
 }
 
-export async function until(condition) {
-  for (const deadline = Date.now() + 120_000; Date.now() < deadline; await sleep(20)) {
-    const result = await condition()
-    if (result) return result
-  }
-  assert.fail(`timed out: ${condition}`)
-}
-
 const tests = new Map()
 
 export function test(name, body) {

@@ -3,7 +3,6 @@
 import os
 import subprocess
 import sys
-import time
 import unittest
 import uuid
 from unittest import mock
@@ -32,14 +31,6 @@ def new_name():
 
 def collect(batches):
     return [message for batch in batches for message in batch.messages]
-
-
-def until(condition, pause=0.01):
-    deadline = time.monotonic() + 120
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "the condition was not met in time"
-        time.sleep(pause)
-    return result
 
 
 def timing_out(is_unanswered):

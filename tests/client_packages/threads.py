@@ -9,8 +9,9 @@ import threading
 from unittest import mock
 
 from gateway import Gateway
-from support import NODES, TOKEN, UNHURRIED, UnhurriedCase, collect, new_name, run_program, until, weir
+from support import NODES, TOKEN, UNHURRIED, UnhurriedCase, collect, new_name, run_program, weir
 from weir_client import AsyncWeir, Weir, WeirError
+from weir_kit import wait_until
 
 GEVENT = """
 import asyncio, gevent, time
@@ -84,7 +85,7 @@ class Threads(UnhurriedCase):
                 await asyncio.sleep(0)
                 writer.append(1)
                 enough = gateway.keep_alives(kept) + 4
-                until(lambda: all(gateway.keep_alives(name) >= enough for name in [kept, opening]))
+                wait_until(lambda: all(gateway.keep_alives(name) >= enough for name in [kept, opening]))
                 self.assertEqual(weir.read(kept).messages, [1])
                 writer.append(2)
                 async with await second as late:
@@ -110,8 +111,8 @@ class Threads(UnhurriedCase):
 
         is_connected = threading.Event()
         with Gateway(NODES[0], cut_off) as gateway, Weir(gateway.url, **UNHURRIED) as distant:
-            lost, unlucky = until(open_writer)
-            until(lambda: weir.head(lost).abandoned, pause=0.25)
+            lost, unlucky = wait_until(open_writer)
+            wait_until(lambda: weir.head(lost).abandoned, poll_s=0.25)
             is_connected.set()
             for work in [lambda: unlucky.append(1), lambda: weir.writer(lost)]:
                 error = self.assert_fails("stream-closed", work)
@@ -141,7 +142,7 @@ class Threads(UnhurriedCase):
             ):
                 writer.append(1)
                 if token is plain:
-                    until(lambda: weir.read(name).messages)
+                    wait_until(lambda: weir.read(name).messages)
 
         for token, thread in [(plain, None), (asynchronous, threading.current_thread())]:
             calls = []
@@ -264,7 +265,7 @@ with contextlib.suppress(ValueError):
             with interruption:
                 writer.append(1)
             writer.append(2)
-            until(lambda: weir.read(name).messages in ([1, 2], [2]))
+            wait_until(lambda: weir.read(name).messages in ([1, 2], [2]))
             await writer.close()
 
         async def close(writer, name, interruption):

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { announceFault } from "../kit/node/cluster.mjs"
+import { eventually } from "../kit/node/waiting.mjs"
 import {
   button,
   card,
@@ -14,7 +16,6 @@ import {
   showsMessages,
 } from "./support/browser.mjs"
 import { admin, append, create, nodes, subscribe } from "./support/cluster.mjs"
-import { eventually } from "./support/options.mjs"
 
 const groups = async () => (await admin("cluster/groups")).groups
 const nodeRow = ({ id }) => row(`Node ${id}`, card("Nodes"))
@@ -178,6 +179,7 @@ test("the console works through a killed leader, a lost quorum and a restart of 
     assert.deepEqual(others, [])
   })
 
+  announceFault()
   await leader.kill()
   await produce(1)
   await showsMessages([0, 1])

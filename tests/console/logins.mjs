@@ -2,6 +2,8 @@
 import assert from "node:assert/strict"
 import { createHash, randomBytes } from "node:crypto"
 import { before, test } from "node:test"
+import { announceFault } from "../kit/node/cluster.mjs"
+import { eventually } from "../kit/node/waiting.mjs"
 import {
   button,
   card,
@@ -21,7 +23,6 @@ import {
   showsMessages,
 } from "./support/browser.mjs"
 import { admin, create, encoded, nodes, read, startCluster, subscribe } from "./support/cluster.mjs"
-import { eventually } from "./support/options.mjs"
 
 const operator = randomBytes(32).toString("hex")
 const reader = `weir_reader_${randomBytes(32).toString("base64url")}`
@@ -192,6 +193,7 @@ test("a token gets limits, and the overview names it once it is refused", async 
 })
 
 test("the operator can sign in without a quorum", async () => {
+  announceFault()
   await Promise.all(nodes.slice(1).map((node) => node.kill()))
   await open("")
   await signIn(operator)

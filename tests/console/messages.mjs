@@ -1,5 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { eventually } from "../kit/node/waiting.mjs"
 import {
   button,
   confirm,
@@ -15,7 +16,6 @@ import {
   showsMessages,
 } from "./support/browser.mjs"
 import { append, create, encoded, read } from "./support/cluster.mjs"
-import { eventually } from "./support/options.mjs"
 
 const range = (from, to) => Array.from({ length: to - from }, (_, index) => from + index)
 const TEXT = { "Content-Type": "text/plain" }

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { eventually } from "../kit/node/waiting.mjs"
 import { button, card, confirm, dialog, fill, link, MARKUP, open, page, row, shows } from "./support/browser.mjs"
 import { admin, create } from "./support/cluster.mjs"
-import { eventually } from "./support/options.mjs"
 
 test("usage leads to a prefix, whose policy is previewed, set, edited and deleted", async () => {
   const prefix = `tenants/${MARKUP}`

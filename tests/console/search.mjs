@@ -1,9 +1,9 @@
 import assert from "node:assert/strict"
 import { before, test } from "node:test"
 import { text } from "node:stream/consumers"
+import { eventually } from "../kit/node/waiting.mjs"
 import { button, fill, link, MARKUP, open, page, shows, showsMessages, showsText } from "./support/browser.mjs"
 import { append, create, remove } from "./support/cluster.mjs"
-import { eventually } from "./support/options.mjs"
 
 const TEXT = { "Content-Type": "text/plain" }
 const marks = () => page.locator("mark").allTextContents()

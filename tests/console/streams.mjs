@@ -1,5 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { eventually } from "../kit/node/waiting.mjs"
 import {
   button,
   card,
@@ -16,7 +17,6 @@ import {
   showsMessages,
 } from "./support/browser.mjs"
 import { admin, append, create, head, read, remove } from "./support/cluster.mjs"
-import { eventually } from "./support/options.mjs"
 
 test("empty and unknown pages say what to do", async () => {
   for (const [text, ...route] of [

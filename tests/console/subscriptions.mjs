@@ -1,5 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { eventually } from "../kit/node/waiting.mjs"
 import {
   button,
   card,
@@ -15,7 +16,6 @@ import {
   showsMessages,
 } from "./support/browser.mjs"
 import { admin, append, claim, create, encoded, remove, serve, subscribe } from "./support/cluster.mjs"
-import { eventually } from "./support/options.mjs"
 
 test("a claimed subscription shows its holder, and links to its pending messages", async () => {
   const name = `jobs/${MARKUP}`

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { eventually } from "../kit/node/waiting.mjs"
 import { button, dialog, link, MARKUP, open, page, row, shows, showsMessages } from "./support/browser.mjs"
 import { admin, create, read, remove, subscribe } from "./support/cluster.mjs"
-import { eventually } from "./support/options.mjs"
 
 const hasFocus = (locator) => locator.evaluate((element) => element === document.activeElement)
 

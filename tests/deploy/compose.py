@@ -5,11 +5,18 @@ import json
 import shutil
 import sys
 from contextlib import closing
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, announce_fault, wait_until
 
 from rules import FLUSH_SECONDS, HAND_OVER_SECONDS, seconds
-from sandbox import Container, Sandbox, Unavailable, eventually, parser, run
+from sandbox import Container, Sandbox, Unavailable, parser, run
 
 PATH = "/v1/stream/chat/lobby"
+PATIENCE_S = 180
+POLL_S = 0.2
 
 
 class Stream:
@@ -27,7 +34,7 @@ class Stream:
                 response = connection.getresponse()
                 return response.status != 503 and (response.status, response.read().decode())
 
-        status, text = eventually(f"{method} on {node.host}", attempt)
+        status, text = wait_until(attempt, f"{method} on {node.host}", PATIENCE_S, POLL_S, tolerate=(OSError,))
         assert status in (200, 201, 204), (method, node.host, status, text)
         return text
 
@@ -45,10 +52,10 @@ class Stream:
 def wait_for_cluster(nodes, is_ready):
     def all_ready():
         for node in nodes:
-            assert node.process.poll() is None, f"{node.host} exited: {node.log.read_text()}"
+            assert not node.is_over(), f"{node.host} exited: {node.log.read_text()}"
         return all(map(is_ready, nodes))
 
-    eventually("ready nodes", all_ready)
+    wait_until(all_ready, "ready nodes", PATIENCE_S, POLL_S, tolerate=(Failure, OSError))
     nodes[0].weir("cluster", "status", "--wait", "--nodes", len(nodes))
 
 
@@ -61,9 +68,9 @@ def exercise(nodes, start, grace):
     nodes[0] = start(0)
     stream.check(nodes)
     for node in nodes:
-        node.process.terminate()
+        node.child.terminate()
     for node in nodes:
-        assert node.process.wait(grace) == 0, node.log.read_text()
+        assert node.child.wait(grace) == 0, node.log.read_text()
 
 
 def run_compose(sandbox, root):
@@ -105,9 +112,10 @@ def main():
         return
     run_compose(sandbox, options.root)
     print("deploy: passed: three nodes of the compose file")
-    # tests/harness/program.rs looks for false alarms there.
+    # tests/kit/rust/program.rs looks for false alarms there.
     logs = [log.read_text() for log in sandbox.logs.iterdir()]
-    print("test: injecting a fault", *logs, sep="\n", file=sys.stderr)
+    announce_fault()
+    print(*logs, sep="\n", file=sys.stderr)
 
 
 if __name__ == "__main__":

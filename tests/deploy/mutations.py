@@ -218,4 +218,8 @@ DOCKERFILE = [
 ]
 
 # Of what the build may see: (a line that is left out, a word of the complaint).
-CONTEXT = [("!tests/properties\n", "cannot read the workspace"), ("!Cargo.lock\n", "Cargo.lock"), ("!src\n", "cannot read")]
+CONTEXT = [
+    ("!tests/properties\n", "cannot read the workspace"),
+    ("!Cargo.lock\n", "Cargo.lock"),
+    ("!src\n", "cannot read"),
+]

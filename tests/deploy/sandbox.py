@@ -10,17 +10,14 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 from pathlib import Path
+
+from weir_kit import Failure, Process
 
 import dockerfile
 
 GATEWAY = "10.44.0.1"
 INSIDE = "DEPLOY_SANDBOX"
-
-
-class Failed(Exception):
-    """A command failed, with this output."""
 
 
 class Unavailable(Exception):
@@ -30,21 +27,8 @@ class Unavailable(Exception):
 def run(*command, **options):
     done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=600, **options)
     if done.returncode:
-        raise Failed(f"{' '.join(map(str, command))} ended with {done.returncode}: {done.stdout}{done.stderr}")
+        raise Failure(f"{' '.join(map(str, command))} ended with {done.returncode}: {done.stdout}{done.stderr}")
     return done.stdout
-
-
-def eventually(what, attempt, seconds=180):
-    """The first true result of `attempt`."""
-    deadline, last = time.monotonic() + seconds, None
-    while time.monotonic() < deadline:
-        try:
-            if result := attempt():
-                return result
-        except (Failed, OSError) as error:
-            last = error
-        time.sleep(0.2)
-    raise AssertionError(f"timed out waiting for {what}") from last
 
 
 def absolute(text):
@@ -67,7 +51,7 @@ def enter():
     unshare = ["unshare", *user, "--mount", "--net", "--pid", "--kill-child", "--mount-proc"]
     try:
         run(*unshare, "true")
-    except (Failed, OSError) as error:
+    except (Failure, OSError) as error:
         raise Unavailable(f"needs root or user namespaces on Linux: {error}") from error
     environment = {INSIDE: "1", "PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin"}
     os.execvpe("unshare", [*unshare, sys.executable, "-B", "-u", *sys.argv], environment)
@@ -107,15 +91,16 @@ class Sandbox:
             hosts.write("".join(f"{address:15} {name}\n" for name, address in self.addresses.items()))
 
 
-class Container:
+class Container(Process):
     """A running container of the image, at a new address. `mounts` maps paths in it to directories."""
 
     def __init__(self, sandbox, names, arguments, environment, mounts):
         number = next(sandbox.numbers)
         self.host, self.address = names[0], f"10.44.0.{number}"
-        self.log = sandbox.logs / f"{self.host}.log"
-        self.entrypoint, self.arguments = sandbox.image.entrypoint, arguments or sandbox.image.command
-        self.environment = sandbox.image.environment | environment
+        self.entrypoint = sandbox.image.entrypoint
+        super().__init__([*self.entrypoint, *(arguments or sandbox.image.command)], sandbox.logs / f"{self.host}.log")
+        # A container inherits no variables.
+        self.variables = sandbox.image.environment | environment
 
         network, root = sandbox.scratch / f"net-{number}", sandbox.directory(f"root-{number}")
         network.touch()
@@ -133,18 +118,12 @@ class Container:
             target.touch()
             run("mount", "--rbind", source, target)
         run("mount", "-o", "remount,bind,ro", root)
-        self.prefix = [shutil.which("nsenter"), f"--net={network}", shutil.which("chroot"), root]
-        with self.log.open("a") as log:
-            command = [*self.prefix, *self.entrypoint, *self.arguments]
-            self.process = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+        self.wrapper = [shutil.which("nsenter"), f"--net={network}", shutil.which("chroot"), root]
+        self.start()
 
     def execute(self, *command):
         """As `docker compose exec`."""
-        return run(*self.prefix, *command, env=self.environment)
+        return run(*self.wrapper, *command, env=self.variables)
 
     def weir(self, *arguments):
         return self.execute(*self.entrypoint, *map(str, arguments))

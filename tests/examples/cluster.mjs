@@ -1,11 +1,12 @@
 // The examples on the three nodes of "Getting started". The tests build on each other.
 import assert from "node:assert/strict"
-import { once } from "node:events"
 import { writeFileSync } from "node:fs"
 import { createServer } from "node:http"
 import { join } from "node:path"
 import { text } from "node:stream/consumers"
 import { before, test } from "node:test"
+import { announceFault } from "../kit/node/cluster.mjs"
+import { listen } from "../kit/node/ports.mjs"
 import { startModel } from "./model.mjs"
 import { ask, basePort, blocks, home, openChat, replyGrows, run, shows, start, until } from "./reader.mjs"
 
@@ -76,8 +77,8 @@ test("the webhook worker refuses unsigned, altered and foreign wakes", async () 
     signed = { signature: request.headers["webhook-signature"], body: await text(request) }
     response.setHeader("Connection", "close").end(`{"done":true}`)
   })
-  await once(receiver.listen(0, "127.0.0.1").unref(), "listening")
-  const url = `http://127.0.0.1:${receiver.address().port}`
+  const port = await listen(receiver)
+  const url = `http://127.0.0.1:${port}`
   await operator(`weir subscription create other --pattern 'other/*' --webhook ${url}`)
   await operator(firstOrder.replaceAll("orders/", "other/"))
   const { signature, body } = await until(() => signed)
@@ -110,7 +111,7 @@ test("a reply survives a reload and a killed node", async () => {
   await replyGrows(page)
   await page.reload()
   await replyGrows(page)
-  console.error("test: injecting a fault")
+  announceFault()
   const moved = page.waitForResponse((response) => response.url().includes("/replies/") && !response.url().startsWith(nodes[0]))
   await Promise.all([moved, run(killNode)])
   await replyGrows(page)

@@ -1,32 +1,23 @@
 // A reply arrives whole and once through faults of three nodes. One chat reaches them directly, and one through nginx.
 import assert from "node:assert/strict"
-import { readFileSync, writeFileSync } from "node:fs"
+import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { before, test } from "node:test"
+import { announceFault, clusterOf } from "../kit/node/cluster.mjs"
+import { devPorts } from "../kit/node/ports.mjs"
 import { startModel } from "./model.mjs"
-import { ask, basePort, blocks, click, home, openChat, openTab, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
+import { args, ask, basePort, blocks, click, home, openChat, openTab, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
 
 const KILLS = 20
 const KILLS_PER_REPLY = 5
 
-const indexes = [0, 1, 2]
-const address = (node, step = 0) => `127.0.0.1:${basePort + 10 * node + step}`
+const ports = [0, 1, 2].map((index) => devPorts(basePort, index))
+const nodes = clusterOf(args.weir, home, ports, ["--config=weir.toml", "--groups=2", "--auth-jwt-leeway=0s"])
 const proxy = `127.0.0.1:${basePort + 5}`
-const operator = (script, node = 0) =>
-  run(script, { WEIR_ADMIN_URL: `http://${address(node, 2)}`, WEIR_TOKEN_FILE: "operator.token" })
+const operator = (script) => run(script, { WEIR_ADMIN_URL: `http://${nodes[0].admin}`, WEIR_TOKEN_FILE: "operator.token" })
 const settled = () => operator("weir cluster status --wait --nodes 3")
 
-const nodes = []
 const chats = []
-
-async function startNode(node) {
-  const peers = indexes.map((node) => address(node, -1))
-  const addresses = `--listen ${address(node)} --admin-listen ${address(node, 2)} --peer-listen ${peers[node]} --nodes ${peers}`
-  nodes[node] = start(`exec weir serve --config weir.toml --data-dir node-${node} --groups 2 --auth-jwt-leeway 0s ${addresses}`)
-  await nodes[node].prints(/listening on/)
-}
-
-const signal = (node, name) => process.kill(Number(readFileSync(join(home, `node-${node}/LOCK`), "utf8")), name)
 
 function startBackend({ urls, model, port }) {
   const secrets = { WEIR_TOKEN_FILE: "chat.token", JWT_SECRET_FILE: "jwt.secret", JWT_SECONDS: 5 }
@@ -52,7 +43,7 @@ async function duringReply(faults) {
 
 before(async () => {
   await run(blocks("application.md", "sh")[0].replace(/^weir dev.*/m, ""))
-  await Promise.all(indexes.map(startNode))
+  await Promise.all(nodes.map((node) => node.start().serves()))
   await settled()
   await operator("umask 077 && weir token create chat --allow all:users > chat.token")
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((kind) => `${kind}_temp_path ${home}/nginx-${kind};`)
@@ -60,7 +51,7 @@ before(async () => {
   const configuration = `daemon off; master_process off; pid nginx.pid; events {} http { access_log off; ${temporary.join(" ")} ${server} }`
   writeFileSync(join(home, "nginx.conf"), configuration)
   start(`nginx -p "$PWD" -c nginx.conf -e nginx.log`)
-  for (const addresses of [indexes.map((node) => address(node)), [proxy]]) {
+  for (const addresses of [nodes.map((node) => node.client), [proxy]]) {
     const chat = { urls: addresses.map((address) => `http://${address}`), model: await startModel(), port: basePort + 25 + chats.length }
     chat.backend = startBackend(chat)
     chat.page = await openChat(chat.backend)
@@ -79,10 +70,10 @@ test("a split", () => duringReply(() => operator("weir cluster split --to 4 --wa
 
 test("a rolling restart", () =>
   duringReply(async () => {
-    for (const node of indexes) {
-      signal(node, "SIGTERM")
-      await nodes[node].ended
-      await startNode(node)
+    for (const node of nodes) {
+      node.signal("SIGTERM")
+      await node.ended
+      await node.start().serves()
       await settled()
     }
   }))
@@ -113,17 +104,17 @@ test("a stop from another tab aborts the model within a second", async () => {
 
 test("a frozen node", () =>
   duringReply(async () => {
-    console.error("test: injecting a fault")
+    announceFault()
     const { page } = chats[0]
     const live = await page.waitForResponse((response) => response.url().includes("/replies/") && response.ok())
-    const node = indexes.find((node) => live.url().includes(address(node)))
-    signal(node, "SIGSTOP")
+    const node = nodes.find((node) => live.url().includes(node.client))
+    node.signal("SIGSTOP")
     try {
-      await page.waitForResponse((response) => response.url().includes("/replies/") && !response.url().includes(address(node)))
+      await page.waitForResponse((response) => response.url().includes("/replies/") && !response.url().includes(node.client))
       // nginx goes on sending every third request there, so the other reply may stall until the node is back.
       await replyGrows(page)
     } finally {
-      signal(node, "SIGCONT")
+      node.signal("SIGCONT")
     }
     await settled()
   }))
@@ -132,10 +123,10 @@ test("killed nodes", async () => {
   for (let kills = 0; kills < KILLS; ) {
     await duringReply(async (grow) => {
       do {
-        const node = kills++ % indexes.length
-        await nodes[node].kill()
+        const node = nodes[kills++ % nodes.length]
+        await node.kill()
         await grow()
-        await startNode(node)
+        await node.start().serves()
         await settled()
       } while (kills % KILLS_PER_REPLY > 0)
     })

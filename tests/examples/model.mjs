@@ -1,8 +1,8 @@
 // A model with OpenAI's API, whose replies last as long as a test needs, on a machine of any speed.
-import { once } from "node:events"
 import { createServer } from "node:http"
 import { json } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
+import { listen } from "../kit/node/ports.mjs"
 
 /**
  * It replies "re: QUESTION". To "count" it counts until `finish` is called, and after "fail" it breaks off. `calls` has each
@@ -27,9 +27,9 @@ export async function startModel() {
     else send({ delta: {}, finish_reason: "stop" })
     response.end("data: [DONE]\n\n")
   })
-  await once(server.listen(0, "127.0.0.1").unref(), "listening")
+  const port = await listen(server)
   return {
-    variables: { MODEL_URL: `http://127.0.0.1:${server.address().port}`, MODEL: "test" },
+    variables: { MODEL_URL: `http://127.0.0.1:${port}`, MODEL: "test" },
     calls,
     /** Ends a call, by default the last. Returns its whole reply. */
     finish(call = calls.at(-1)) {

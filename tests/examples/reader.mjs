@@ -1,25 +1,19 @@
 // What a reader of the manual has: a copy of the examples, terminals and a browser. mod.rs passes the options.
 import assert from "node:assert/strict"
-import { spawn } from "node:child_process"
-import { randomInt } from "node:crypto"
-import { once } from "node:events"
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs"
+import { cpSync, mkdirSync, readFileSync, symlinkSync } from "node:fs"
 import { createRequire } from "node:module"
-import { createServer } from "node:net"
-import { tmpdir } from "node:os"
 import { basename, join } from "node:path"
 import { after } from "node:test"
-import { setTimeout as sleep } from "node:timers/promises"
 import { isDeepStrictEqual, parseArgs } from "node:util"
-
-const TIMEOUT_MS = 120_000
-const PORT_SPAN = 30
+import { freeBasePort } from "../kit/node/ports.mjs"
+import { killAll, Process, recentOutput, scratch } from "../kit/node/process.mjs"
+import { TIMEOUT_MS, until as waitUntil } from "../kit/node/waiting.mjs"
 
 const names = ["weir", "packages", "clients", "python", "python-path", "nextjs", "chromium", "base-port"]
 export const args = parseArgs({ options: Object.fromEntries(names.map((name) => [name, { type: "string" }])) }).values
 
 export const docs = new URL("../../src/docs/", import.meta.url)
-const root = mkdtempSync(join(tmpdir(), "weir-examples-"))
+const root = scratch("weir-examples-")
 export const home = join(root, "weir-chat")
 const ignored = ["node_modules", ".venv", "weir-data", "certs", ".next", "chats.db"]
 cpSync(new URL("examples", docs), home, { recursive: true, filter: (path) => !ignored.includes(basename(path)) })
@@ -27,22 +21,8 @@ symlinkSync(join(args.packages, "node_modules"), join(home, "node_modules"))
 mkdirSync(join(root, "bin"))
 symlinkSync(args.weir, join(root, "bin/weir"))
 
-/** Reserves a span of ports by listening on its first. The range lies above the other tests' and below the system's. */
-async function reservePorts() {
-  for (let attempt = 0; attempt < 100; attempt++) {
-    const first = 32_100 + randomInt(20) * PORT_SPAN
-    try {
-      await once(createServer().listen(first, "127.0.0.1").unref(), "listening")
-      return first + 2
-    } catch (error) {
-      if (error.code !== "EADDRINUSE") throw error
-    }
-  }
-  throw new Error("no free ports")
-}
-
 /** Stands for the manual's port 4437. */
-export const basePort = Number(args["base-port"] ?? (await reservePorts()))
+export const basePort = Number(args["base-port"] ?? (await freeBasePort()))
 
 /** A page's code blocks in one language, by default with this test's ports. */
 export function blocks(page, language, base = basePort) {
@@ -52,50 +32,25 @@ export function blocks(page, language, base = basePort) {
   return parts.map((part) => part.split("```")[0].trim())
 }
 
-const terminals = []
-
 /** Runs a shell script in the background. */
 export function start(script, variables = {}) {
   const PATH = `${root}/bin:${process.env.PATH}:/usr/sbin`
   const env = { PATH, HOME: root, PYTHON: args.python, PYTHONPATH: args["python-path"], npm_config_update_notifier: "false", ...variables }
-  const child = spawn("bash", ["-euc", script], { cwd: home, env, detached: true, stdio: ["ignore", "pipe", "pipe"] })
-  let running = true
-  const terminal = {
-    output: "",
-    ended: once(child, "close").finally(() => (running = false)),
-    prints: (pattern) =>
-      until(() => terminal.output.match(pattern) ?? assert.ok(running, `${script} ended:\n${terminal.output}`)),
-    kill() {
-      if (running) process.kill(-child.pid, "SIGKILL")
-      running = false
-      return terminal.ended
-    },
-  }
-  for (const pipe of [child.stdout, child.stderr]) pipe.setEncoding("utf8").on("data", (s) => (terminal.output += s))
-  // tests/harness/program.rs looks for false alarms there.
-  child.stderr.on("data", (text) => running && process.stderr.write(text))
-  terminals.push(terminal)
-  return terminal
+  return new Process(["bash", "-euc", script], { cwd: home, env, detached: true }).start()
 }
 
 /** Runs a shell script that must succeed, and returns its output. */
 export async function run(script, variables) {
   const terminal = start(script, variables)
-  const timer = setTimeout(terminal.kill, TIMEOUT_MS)
+  const timer = setTimeout(() => terminal.kill(), TIMEOUT_MS)
   const [code] = await terminal.ended
   clearTimeout(timer)
   assert.equal(code, 0, `${script}\n${terminal.output}`)
   return terminal.output
 }
 
-/** Waits for a truthy result of `condition`, and returns it. */
-export async function until(condition) {
-  for (const deadline = Date.now() + TIMEOUT_MS; Date.now() < deadline; await sleep(50)) {
-    const result = await condition()
-    if (result) return result
-  }
-  assert.fail(`timed out: ${condition}\n${terminals.map(({ output }) => output.slice(-2000)).join("\n")}`)
-}
+/** Asks the browser less often than the kit would, and shows the terminals after a timeout. */
+export const until = (condition) => waitUntil(condition, { pollMs: 50, explain: recentOutput })
 
 let browser
 
@@ -148,9 +103,4 @@ export async function replyGrows(page) {
   await until(async () => (await length()) > earlier + 10)
 }
 
-after(() => Promise.all([browser?.close(), ...terminals.map((terminal) => terminal.kill())]))
-process.on("SIGINT", () => process.exit(130))
-process.on("exit", () => {
-  for (const terminal of terminals) terminal.kill()
-  rmSync(root, { recursive: true, force: true, maxRetries: 10 })
-})
+after(() => Promise.all([browser?.close(), killAll()]))

@@ -1,10 +1,11 @@
 // One scenario for the Next.js and the FastAPI example, on the three nodes of "Getting started". The tests build on each other.
 import assert from "node:assert/strict"
-import { readFileSync, rmSync, symlinkSync } from "node:fs"
+import { rmSync, symlinkSync } from "node:fs"
 import { join } from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { before, test } from "node:test"
 import { isDeepStrictEqual } from "node:util"
+import { announceFault, signalNode } from "../kit/node/cluster.mjs"
 import { startModel } from "./model.mjs"
 import { args, ask, basePort, blocks, click, home, newPage, openTab, run, shows, start, texts, until } from "./reader.mjs"
 
@@ -19,7 +20,7 @@ const chats = [
 let cluster
 
 const inBoth = (work) => Promise.all(chats.map(work))
-const signal = (node, name) => process.kill(Number(readFileSync(join(home, `weir-data/node-${node}/LOCK`), "utf8")), name)
+const signal = (node, name) => signalNode(join(home, `weir-data/node-${node}`), name)
 const operator = { WEIR_ADMIN_URL: `https://127.0.0.1:${basePort + 2}`, WEIR_CA: "certs/ca.crt", WEIR_TOKEN_FILE: "operator.token" }
 const settled = () => run("weir cluster status --wait --nodes 3", operator)
 
@@ -219,7 +220,7 @@ test("the reply of a killed backend is saved by the next question, or by a reloa
 // Each node takes its turn, so that the faults hit both a stream's leader and the node that a backend uses.
 test("frozen nodes", async () => {
   await inBoth(beginStored)
-  console.error("test: injecting a fault")
+  announceFault()
   for (const node of NODES) {
     await survives(() => signal(node, "SIGSTOP")).finally(() => signal(node, "SIGCONT"))
     await settled()

@@ -1,6 +1,6 @@
 // A stand-in for a Kubernetes Service: it chooses a pod for each connection, and keeps that choice.
-import { once } from "node:events"
 import { connect, createServer } from "node:net"
+import { listen } from "../kit/node/ports.mjs"
 
 // As Weir's own.
 const UNAVAILABLE = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
@@ -25,7 +25,7 @@ export async function startService(port, target, { unavailable = 0 } = {}) {
       upstream.destroy()
     })
   })
-  await once(server.listen(port, "127.0.0.1").unref(), "listening")
+  await listen(server, port)
   function silence() {
     for (const [upstream, request] of open) {
       // A browser would try its spare connections in turn, which only adds a timeout for each.

@@ -1,10 +1,10 @@
 // The manual's snippets and the chats, on `weir dev` without TLS and authentication.
 import assert from "node:assert/strict"
-import { once } from "node:events"
 import { globSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
 import { createServer } from "node:http"
 import { join } from "node:path"
 import { before, test } from "node:test"
+import { listen } from "../kit/node/ports.mjs"
 import { startModel } from "./model.mjs"
 import { args, ask, basePort, blocks, click, docs, home, newPage, openChat, openTab, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
 
@@ -76,14 +76,14 @@ test("the plain EventSource reconnects, and tells how a stream ends", async () =
   await server.prints(/listening on/)
   const html = blocks("application.md", "html")[0].replace(node, `http://${address}`)
   const site = createServer((_, response) => response.setHeader("Content-Type", "text/html").end(html))
-  await once(site.listen(0, "127.0.0.1").unref(), "listening")
+  const port = await listen(site)
   async function send(method, messages, headers) {
     const request = { method, body: JSON.stringify(messages), headers: { "Content-Type": "application/json", ...headers } }
     assert.ok((await fetch(`http://${address}/v1/stream/replies/1`, request)).ok)
   }
 
   const page = await newPage()
-  await page.goto(`http://127.0.0.1:${site.address().port}`)
+  await page.goto(`http://127.0.0.1:${port}`)
   await shows(page, ["(refused)"], "output")
 
   await send("PUT", hello)
@@ -229,7 +229,8 @@ test("the page keeps reading after many tab switches, and follows only its reply
       document.dispatchEvent(new Event("visibilitychange"))
     }, step % 2 === 1)
     await page.waitForTimeout(300)
-    if (step % 2 === 1) await until(() => live.size === 0)
+    // Each switch must take effect, or the next one has no live read to end or to resume.
+    await until(() => (step % 2 === 1 ? live.size === 0 : live.size > 0))
   }
   const script = readFileSync(join(home, "model.ts"), "utf8").match(/SCRIPT = `([^`]*)`/)[1].replaceAll("\\\n", "")
   await shows(page, ["away", `You asked: “away” ${script}`])

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from launcher import Failure
+from weir_kit import Failure
 
 MAX_ATTEMPTS = 30
 T = TypeVar("T")

@@ -10,7 +10,8 @@ import tarfile
 from pathlib import Path
 from typing import Any
 
-from launcher import Failure
+from weir_kit import Failure
+
 from shell import run
 
 

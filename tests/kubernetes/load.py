@@ -15,8 +15,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from threading import Event, Thread
 
+from weir_kit import wait_until
+
 from client import Access, Client, Retries, Timeouts
-from launcher import wait_until
 from shell import expect
 
 STREAMS = 12

@@ -10,6 +10,10 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure
+
 import images
 import page
 import pod_logs
@@ -18,7 +22,6 @@ import steps_faults
 import steps_recovery
 import steps_release
 import steps_security
-from launcher import Failure
 from release import Release
 from shell import ROOT, expect, kubectl
 

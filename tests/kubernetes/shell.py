@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from launcher import Failure, wait_until
+from weir_kit import Failure, wait_until
 
 ROOT = Path(__file__).parents[2]
 TIMEOUT_S = 600
@@ -73,14 +73,8 @@ def expect(is_so: object, otherwise: str) -> None:
 
 
 def eventually(is_so: Callable[[], object], what: str, timeout_s: float = 180) -> None:
-    """Waits until `is_so` is true. A command in it may fail meanwhile."""
-
-    def attempt() -> object:
-        with contextlib.suppress(Failure):
-            return is_so()
-        return False
-
-    wait_until(attempt, what, timeout_s, poll_s=2)
+    """Waits for a condition that runs commands. They are slow, and may fail meanwhile."""
+    wait_until(is_so, what, timeout_s, poll_s=2, tolerate=(Failure,))
 
 
 @contextlib.contextmanager

@@ -3,14 +3,14 @@
 import re
 import secrets
 import shutil
-import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from weir_kit import Process
+
 import images
 import volumes
-from launcher import Process
 from page import blocks
 from release import Release, merged
 from shell import eventually, expect, get, kubectl
@@ -21,18 +21,13 @@ MINIO = ("10.200.0.1", 9000)
 
 @contextmanager
 def minio(bucket: str, key: str, secret: str) -> Iterator[None]:
-    def is_listening() -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(MINIO) == 0
-
     shutil.rmtree("minio", ignore_errors=True)
     Path("minio", bucket).mkdir(parents=True)
     settings = {"MINIO_ROOT_USER": key, "MINIO_ROOT_PASSWORD": secret, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
-    server = Process(
-        ["minio", "server", "minio", "--address", f"{MINIO[0]}:{MINIO[1]}"], Path("logs/minio.log"), settings
-    )
+    host, port = MINIO
+    server = Process(["minio", "server", "minio", "--address", f"{host}:{port}"], Path("logs/minio.log"), settings)
     try:
-        eventually(is_listening, "MinIO")
+        server.start().wait_for_port(port, host)
         yield
     finally:
         server.kill()

@@ -9,7 +9,9 @@ import sys
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
-from launcher import Process, wait_until
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Node, running, wait_until
 
 WEIR, HOME, CASE = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
 LIBRARY = HOME / "machine.so"
@@ -26,26 +28,13 @@ READS = 40
 CONTENT = b"0123456789abcdef" * 4096
 
 
-class Node(Process):
-    def __init__(self, budget, groups):
-        ports = [f"--{port}=127.0.0.1:0" for port in ("listen", "admin-listen", "peer-listen")]
-        command = [WEIR, "serve", *ports, "--data-dir", HOME / budget, "--memory-bytes", budget, "--groups", groups]
-        super().__init__(command, HOME / f"{budget}.log", {"LD_PRELOAD": str(LIBRARY), "BUSY_FILE": str(BUSY_FILE)})
-
-    def status(self, field):
-        return int(re.search(rf"^{field}:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text(), re.MULTILINE)[1])
+def node_with(budget, groups):
+    arguments = ["serve", "--data-dir", HOME / budget, "--memory-bytes", budget, "--groups", groups]
+    return Node(WEIR, arguments, HOME / f"{budget}.log", {"LD_PRELOAD": str(LIBRARY), "BUSY_FILE": str(BUSY_FILE)})
 
 
-@contextlib.contextmanager
-def running(budget, groups):
-    node = Node(budget, groups)
-    try:
-        url, admin_url = node.urls()
-        node.wait_until_ready(admin_url)
-        yield node, url.removeprefix("http://")
-    finally:
-        node.kill()
-        sys.stderr.write(node.log.read_text())
+def status(node, field):
+    return int(re.search(rf"^{field}:\s*(\d+)", Path(f"/proc/{node.pid}/status").read_text(), re.MULTILINE)[1])
 
 
 def connect(address):
@@ -70,12 +59,13 @@ def call(connection, method, stream, body=None):
 
 def idle():
     for budget, workers in WORKERS.items():
-        with running(budget, groups=2) as (node, _):
-            threads = node.status("Threads")
-            used_mib = node.status("RssAnon") >> 10
+        node = node_with(budget, groups=2)
+        with running([node], forward_logs=True):
+            threads = status(node, "Threads")
+            used_mib = status(node, "RssAnon") >> 10
             print(f"{budget}: {threads} threads, {used_mib} MiB")
             assert used_mib <= MAX_IDLE_MIB
-            assert node.status("THP_enabled") == 0
+            assert status(node, "THP_enabled") == 0
             assert workers < threads < workers + POOL_THREADS_AT_256_MIB
 
 
@@ -90,19 +80,20 @@ def catch_up_and_write(address, reader):
 
 def busy():
     # With more groups than the pool has threads, they have to take turns.
-    with running("256MiB", groups=100) as (node, address), ThreadPoolExecutor(READERS) as pool:
-        with connect(address) as connection:
+    node = node_with("256MiB", groups=100)
+    with running([node], forward_logs=True), ThreadPoolExecutor(READERS) as pool:
+        with connect(node.client) as connection:
             call(connection, "PUT", "history", CONTENT)
         BUSY_FILE.touch()
-        readers = [pool.submit(catch_up_and_write, address, reader) for reader in range(READERS)]
+        readers = [pool.submit(catch_up_and_write, node.client, reader) for reader in range(READERS)]
         samples = []
         while wait(readers, timeout=0.05).not_done:
-            samples.append(node.status("Threads"))
+            samples.append(status(node, "Threads"))
         for reader in readers:
             reader.result()
         # Not the maximum: a thread that has left the pool is still counted until it has exited.
         threads = statistics.median_low(samples)
-        print(f"{threads} threads, {node.status('RssAnon') >> 10} MiB")
+        print(f"{threads} threads, {status(node, 'RssAnon') >> 10} MiB")
         assert threads <= WORKERS["256MiB"] + POOL_THREADS_AT_256_MIB + OTHER_THREADS
 
 

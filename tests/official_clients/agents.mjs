@@ -1,9 +1,11 @@
 // Agents that sleep until their stream has news, with a subscription each, and workers that die. The first argument is the
 // server's base URL.
 import assert from "node:assert/strict"
+import { setTimeout as sleep } from "node:timers/promises"
 import { DurableStream } from "@durable-streams/client"
+import { until } from "../kit/node/waiting.mjs"
 import { Runner, control, isGenuine, receiver, work } from "./runner.mjs"
-import { done, restartServer, until } from "./talk.mjs"
+import { done, restartServer } from "./talk.mjs"
 
 const server = process.argv[2]
 // A machine that stands still for some seconds must not end a lease, as its work would be done twice.
@@ -11,7 +13,6 @@ const LEASE_MS = 10_000
 const json = { contentType: "application/json" }
 const create = (name) => DurableStream.create({ url: `${server}/v1/stream/${name}`, ...json })
 const subscription = (id) => control(server, "GET", `subscriptions/${encodeURIComponent(id)}`)
-const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
 
 /** Creates a stream for an agent, and the subscription that wakes its worker. */
 async function agent(name, delivery) {
@@ -26,11 +27,10 @@ async function agent(name, delivery) {
 /** Waits until everything is acknowledged and nobody is awake. */
 async function asleep(agents) {
   for (const { id } of agents) {
-    let now
-    do {
-      await pause(20)
-      now = await subscription(id)
-    } while (now.condition !== "idle" || now.streams.some((one) => one.acked_offset !== one.tail_offset))
+    await until(async () => {
+      const { condition, streams } = await subscription(id)
+      return condition === "idle" && streams.every((one) => one.acked_offset === one.tail_offset)
+    })
   }
 }
 
@@ -40,7 +40,7 @@ const busy = new Set()
 const handle = async (path, job) => {
   assert.ok(!busy.has(path), `two workers have ${path}`)
   busy.add(path)
-  await pause(job.takes ?? 1)
+  await sleep(job.takes ?? 1)
   busy.delete(path)
   ;(did[path] ??= []).push(job.n)
 }
@@ -82,7 +82,7 @@ for (const mortal of mortals) {
 }
 for (let n = 11; held.size < 2; n += 1) {
   await send(crowd, n)
-  await pause(100)
+  await sleep(100)
 }
 for (const mortal of mortals) mortal.die()
 survivor.handle = handle
@@ -139,7 +139,7 @@ done("webhooks are signed and acknowledged")
 
 isBroken = true
 await send(hooked, "again")
-for (const { id } of hooked) while ((await subscription(id)).status !== "failed") await pause(20)
+for (const { id } of hooked) await until(async () => (await subscription(id)).status === "failed")
 await restartServer("kill")
 isBroken = false
 await until(() => have(hooked, ["again"]))

@@ -1,6 +1,7 @@
 // A page that reads through its browser's cache, straight from the server and through a caching proxy. Arguments: the server's
 // base URL, the proxy's, and the browser.
 import assert from "node:assert/strict"
+import { setTimeout as sleep } from "node:timers/promises"
 import { openPage } from "./page.mjs"
 import { done } from "./talk.mjs"
 
@@ -94,7 +95,7 @@ const following = page.run(
   url
 )
 for (let n = 1; n < 20; n += 1) {
-  await new Promise((resolve) => setTimeout(resolve, 400))
+  await sleep(400)
   await write("POST", url, String(n))
 }
 await write("POST", url, undefined, { "Stream-Closed": "true" })

@@ -1,7 +1,8 @@
 // npm @durable-streams/client against the server whose base URL is the first argument.
 import assert from "node:assert/strict"
 import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client"
-import { done, restartServer, until } from "./talk.mjs"
+import { until } from "../kit/node/waiting.mjs"
+import { done, restartServer } from "./talk.mjs"
 
 const url = (name) => `${process.argv[2]}/v1/stream/js/${name}`
 const json = { contentType: "application/json" }

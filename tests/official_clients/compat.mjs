@@ -1,7 +1,8 @@
 // The official client against a server with --compat reference, whose base URL is the argument.
 import assert from "node:assert/strict"
 import { DurableStream, stream } from "@durable-streams/client"
-import { done, until } from "./talk.mjs"
+import { until } from "../kit/node/waiting.mjs"
+import { done } from "./talk.mjs"
 
 const url = (name) => `${process.argv[2]}/v1/stream/${name}`
 const read = (name, live = false) => stream({ url: url(name), offset: "-1", live })

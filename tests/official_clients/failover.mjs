@@ -1,12 +1,13 @@
 // npm @durable-streams/client through a proxy over several nodes, while leaders are killed: the base URL is the first
 // argument. Writes and follows until it is told to stop, and then checks that everything came once and in order.
 import assert from "node:assert/strict"
+import { setTimeout as sleep } from "node:timers/promises"
 import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client"
-import { done, told, until } from "./talk.mjs"
+import { until } from "../kit/node/waiting.mjs"
+import { done, told } from "./talk.mjs"
 
 const url = (name) => `${process.argv[2]}/v1/stream/js-failover/${name}`
 const json = { contentType: "application/json" }
-const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
 const range = (count) => Array.from({ length: count }, (_, n) => ({ n }))
 
 /**
@@ -60,7 +61,7 @@ await Promise.all(
         each.producer.append(JSON.stringify({ n: each.count }))
         each.count += 1
       }
-      await pause(20)
+      await sleep(20)
       // At most about a second ahead, so that memory stays bounded while there is no leader.
       if (each.count % 500 === 0) await each.producer.flush()
     }

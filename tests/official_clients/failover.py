@@ -8,9 +8,13 @@ no answer is sent again with the same ones.
 import sys
 import threading
 import time
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
 import httpx
 from durable_streams import DurableStream, DurableStreamError, stream
+from weir_kit import attempts
 
 URL = f"{sys.argv[1]}/v1/stream/py-failover/a"
 JSON = "application/json"
@@ -85,9 +89,9 @@ expected = [{"n": n} for n in range(writer.seq)]
 with stream(URL, offset="-1", live=False) as response:
     assert list(response.iter_json()) == expected
 for reader in readers:
-    deadline = time.monotonic() + 60
-    while len(reader.items) < len(expected) and reader.failure is None and time.monotonic() < deadline:
-        time.sleep(0.05)
+    for _ in attempts(60, 0.05):
+        if reader.failure or len(reader.items) >= len(expected):
+            break
     assert reader.failure is None, reader.failure
     assert reader.items == expected, (reader.live, len(reader.items), len(expected))
 assert writer.seq > 100, writer.seq

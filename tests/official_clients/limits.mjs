@@ -2,7 +2,8 @@
 import assert from "node:assert/strict"
 import { createHmac } from "node:crypto"
 import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client"
-import { done, until } from "./talk.mjs"
+import { until } from "../kit/node/waiting.mjs"
+import { done } from "./talk.mjs"
 
 const [base, secret] = process.argv.slice(2)
 const url = `${base}/v1/stream/chat`

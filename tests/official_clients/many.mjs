@@ -2,8 +2,9 @@
 // stream would wait for ever. Arguments: the server's base URL, and the browser.
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
+import { until } from "../kit/node/waiting.mjs"
 import { openPage } from "./page.mjs"
-import { done, until } from "./talk.mjs"
+import { done } from "./talk.mjs"
 
 const STREAMS = 20
 const [base, executable] = process.argv.slice(2)

@@ -2,6 +2,7 @@
 import { readFile } from "node:fs/promises"
 import { createServer } from "node:http"
 import { chromium } from "playwright-core"
+import { listen } from "../kit/node/ports.mjs"
 
 const built = (name) => readFile(new URL(`node_modules/@durable-streams/${name}/dist/index.js`, import.meta.url))
 
@@ -29,14 +30,14 @@ export async function openPage(executablePath, api = {}) {
     const [type, body] = files[request.url] ?? ["text/plain"]
     response.writeHead(body ? 200 : 404, { "Content-Type": type }).end(body)
   })
-  await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve))
+  const port = await listen(server)
   // Tests run as root in containers, where the browser's own sandbox cannot be set up.
   // It does not know the CAs of tests either.
   const args = ["--no-sandbox", "--ignore-certificate-errors"]
   const browser = await chromium.launch({ executablePath, args, timeout: TIMEOUT_MS })
   const page = await browser.newPage()
   page.setDefaultTimeout(TIMEOUT_MS)
-  await page.goto(`http://127.0.0.1:${server.address().port}/`)
+  await page.goto(`http://127.0.0.1:${port}/`)
   return {
     run: (program, argument) => page.evaluate(program, argument),
     reload: () => page.reload(),

@@ -2,6 +2,7 @@
 import { createPublicKey, verify } from "node:crypto"
 import { createServer } from "node:http"
 import { stream } from "@durable-streams/client"
+import { listen } from "../kit/node/ports.mjs"
 
 /** Calls the control plane; returns the HTTP status as `code`, and what the server says. */
 export async function control(server, method, path, body, token) {
@@ -101,6 +102,6 @@ export async function receiver(answer) {
     const [status, reply] = await answer(JSON.parse(body), { body, signature: request.headers["webhook-signature"] })
     response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(reply))
   })
-  await new Promise((listening) => server.listen(0, "127.0.0.1", listening))
-  return `http://127.0.0.1:${server.address().port}/wakes`
+  const port = await listen(server)
+  return `http://127.0.0.1:${port}/wakes`
 }

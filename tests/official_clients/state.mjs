@@ -3,7 +3,8 @@ import assert from "node:assert/strict"
 import { DurableStream } from "@durable-streams/client"
 import { createStateSchema } from "@durable-streams/state"
 import { createStreamDB } from "@durable-streams/state/db"
-import { done, restartServer, until } from "./talk.mjs"
+import { until } from "../kit/node/waiting.mjs"
+import { done, restartServer } from "./talk.mjs"
 
 const url = `${process.argv[2]}/v1/stream/js/address-book`
 

@@ -19,8 +19,3 @@ export async function restartServer(how) {
   console.log(`restart ${how}`)
   await told("restarted")
 }
-
-/** Waits until `condition` holds; the test that runs this has the time limit. */
-export async function until(condition) {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 10))
-}

@@ -1,10 +1,12 @@
 // The official Yjs server over the server whose base URL is the first argument, and its provider: a document that is
 // compacted again and again, and people who open it later.
 import assert from "node:assert/strict"
+import { setTimeout as sleep } from "node:timers/promises"
 import { YjsProvider } from "@durable-streams/y-durable-streams"
 import { YjsServer } from "@durable-streams/y-durable-streams/server"
 import * as Y from "yjs"
-import { done, until } from "./talk.mjs"
+import { until } from "../kit/node/waiting.mjs"
+import { done } from "./talk.mjs"
 
 // The server logs to stdout, where the test waits for steps.
 const say = console.log
@@ -37,7 +39,7 @@ for (let round = 0; snapshots.size < 5; round += 1) {
   const line = `line ${round}: ${"word ".repeat(10)}\n`
   first.text.insert(first.text.length, line)
   written += line
-  await new Promise((resolve) => setTimeout(resolve, 50))
+  await sleep(50)
   snapshots.add(await snapshot())
 }
 done("a document is compacted")

@@ -2,20 +2,23 @@
 
 import contextlib
 import re
-import signal
 import subprocess
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-from launcher import Process, free_base_port, wait_until
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Addresses, Process, announce_fault, cluster_of, free_base_port, running, wait_until
+
 from load import CLIENT_ADDRESS, Load, succeeds
 
 WEIR, HOME, PROXY = map(Path, sys.argv[1:])
 MANUAL = Path(__file__).parents[2] / "src/docs/proxy.md"
 BASE_PORT = free_base_port(range(-1, 31))
-NODE_PORTS = [BASE_PORT, BASE_PORT + 10, BASE_PORT + 20]
+ADDRESSES = [Addresses.dev(BASE_PORT, index) for index in range(3)]
+NODE_PORTS = [each.client for each in ADDRESSES]
 PROXY_PORT = BASE_PORT + 30
 CHECKS_HEALTH = PROXY.name == "haproxy"
 # Behind HAProxy nobody times out, so only the health check can free the clients of a frozen node.
@@ -41,15 +44,12 @@ def from_manual(language):
     return re.sub(r":?\b8080\b", f"127.0.0.1:{PROXY_PORT}", text)
 
 
-def start_node(port):
-    file = HOME / f"{port}.toml"
+def configure_nodes():
+    file = HOME / "weir.toml"
     file.write_text(from_manual("toml"))
-    peers = ",".join(f"127.0.0.1:{other - 1}" for other in NODE_PORTS)
-    command = [WEIR, "serve", "--config", file, "--data-dir", HOME / str(port), "--nodes", peers, "--groups=3"]
-    command += [f"--listen=127.0.0.1:{port}", f"--admin-listen=127.0.0.1:{port + 2}"]
     # Live reads outlast the test, so a proxy that buffers them delivers nothing.
-    command += [f"--peer-listen=127.0.0.1:{port - 1}", "--access-log=on", "--sse-max-duration=1h"]
-    return Process(command, HOME / f"{port}.log")
+    flags = ["--config", file, "--groups=3", "--access-log=on", "--sse-max-duration=1h"]
+    return cluster_of(WEIR, HOME, ADDRESSES, flags)
 
 
 def start_proxy():
@@ -57,10 +57,10 @@ def start_proxy():
     text = from_manual(PROXY.name)
     if CHECKS_HEALTH:
         file.write_text("global\n maxconn 200\n" + re.sub(r"(timeout (client|server)) \w+", r"\1 1h", text))
-        return Process([PROXY, "-db", "-f", file], HOME / "proxy.log")
+        return Process([PROXY, "-db", "-f", file], HOME / "proxy.log").start()
     paths = "".join(f"{kind}_temp_path {kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     file.write_text(f"daemon off; master_process off; pid pid; events {{}} http {{ access_log off; {paths} {text} }}")
-    return Process([PROXY, "-p", HOME, "-c", file, "-e", "stderr"], HOME / "proxy.log")
+    return Process([PROXY, "-p", HOME, "-c", file, "-e", "stderr"], HOME / "proxy.log").start()
 
 
 def connections_to_nodes():
@@ -114,9 +114,9 @@ def check_frozen_node(nodes):
         load.start()
     wait_for_messages(loads, 10, "before the freeze")
     frozen, _ = find_in_logs(nodes, loads[0].read_id)
-    frozen.child.send_signal(signal.SIGSTOP)
+    frozen.freeze()
     wait_for_messages(loads, 20 if CHECKS_HEALTH else 4, "while a node is frozen")
-    frozen.child.send_signal(signal.SIGCONT)
+    frozen.thaw()
     wait_for_messages(loads, 10, "after the freeze")
     for load in loads:
         load.is_stopping = True
@@ -156,25 +156,15 @@ def check_writes_are_sent_once(nodes):
     assert received == paths, received
 
 
-@contextlib.contextmanager
-def running(process):
-    try:
-        yield process
-    finally:
-        process.kill()
-        lines = process.log.read_text().splitlines(keepends=True)
-        sys.stderr.writelines(line for line in lines if "weir_http::access" not in line)
-
-
 def main():
-    with contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(running(start_node(port))) for port in NODE_PORTS]
-        for node in nodes:
-            node.wait_until_ready(node.urls()[1])
-        proxy = stack.enter_context(running(start_proxy()))
+    nodes = configure_nodes()
+    with running(nodes, forward_logs=True), contextlib.ExitStack() as stack:
+        proxy = start_proxy()
+        stack.callback(lambda: sys.stderr.write(proxy.log.read_text()))
+        stack.callback(proxy.kill)
         eventually(lambda: proxy.must_live() or reuses_connections(), "the proxy to reuse its connections")
         check_addresses(nodes)
-        print("test: injecting a fault", file=sys.stderr)
+        announce_fault()
         check_frozen_node(nodes)
         if CHECKS_HEALTH:
             check_lost_majority(nodes, proxy)

@@ -6,11 +6,11 @@ import subprocess
 import urllib.request
 from pathlib import Path
 
-from launcher import Process
+from weir_kit import Addresses, Node, running
 
 ROOT = Path(__file__).resolve().parents[2]
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
-NODE_FLAGS = ["--groups=1", *(f"--{port}=127.0.0.1:0" for port in ("listen", "admin-listen", "peer-listen"))]
+NODE_FLAGS = ["--groups=1", *Addresses().flags()]
 
 
 def run(*command, cwd=None, code=0, **variables):
@@ -24,14 +24,11 @@ def run(*command, cwd=None, code=0, **variables):
 @contextlib.contextmanager
 def node(command, data, **variables):
     """Yields the URLs of a ready node. Afterwards, SIGTERM must shut it down gracefully."""
-    server = Process([*command, *NODE_FLAGS, "--data-dir", data], data.with_suffix(".log"), variables)
-    try:
-        url, admin_url = server.urls()
-        server.wait_until_ready(admin_url)
-        yield url, admin_url
-    finally:
-        code = server.end()
-    assert code == 0, server.output_end()
+    program, *arguments = command
+    server = Node(program, [*arguments, "--groups=1", "--data-dir", data], data.with_suffix(".log"), variables)
+    with running([server]):
+        yield server.url, server.admin_url
+        server.stop()
 
 
 def check_stream(url):

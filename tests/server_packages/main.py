@@ -8,6 +8,8 @@ import tempfile
 import tomllib
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
 import developer
 import service
 from commands import ROOT, run

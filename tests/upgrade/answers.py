@@ -8,11 +8,12 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from weir_kit import Failure, Node, claimed, wait_until
+
 import tokens
 from commands import Item, fields
 from exchanges import ROOTED, SUBSCRIPTIONS, TOKENS
-from launcher import Failure, wait_until
-from nodes import Node, Request, claimed, send
+from nodes import Request, send
 from story import BYTES, JSON, ROOT, TEXT
 from subscriptions import ask, receiving, say
 

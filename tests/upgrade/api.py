@@ -15,9 +15,12 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure
+
 import listing
 from items import Api
-from launcher import Failure
 from listing import Parts
 from signatures import Json
 

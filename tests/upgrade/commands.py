@@ -12,8 +12,9 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
-from launcher import Failure, environment, wait_until
-from nodes import Node, Request, run, send
+from weir_kit import Failure, Node, environment, run, wait_until
+
+from nodes import Request, send
 
 ANYWHERE = "127.0.0.1:0"
 # Nobody listens there.

@@ -11,10 +11,11 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
+from weir_kit import Addresses, Node, claimed
+from weir_kit.bucket import Bucket, serving
+
 import tokens
 import version6
-from bucket import Bucket, serving
-from nodes import Node, claimed
 
 DATA = Path(__file__).parent / "data"
 
@@ -140,7 +141,7 @@ def servers(recording: Recording, weir: Path, home: Path, more: Sequence[str] = 
         operator = home / "operator"
         operator.write_text(tokens.OPERATOR)
         for node in nodes:
-            node.variables = {
+            node.variables |= {
                 "WEIR_AUTH": "on",
                 "WEIR_AUTH_TOKEN_FILE": str(operator),
                 "WEIR_AUTH_ANONYMOUS": tokens.ANONYMOUS,
@@ -153,17 +154,14 @@ def servers(recording: Recording, weir: Path, home: Path, more: Sequence[str] = 
 
 
 def _servers(recording: Recording, weir: Path, home: Path, more: Sequence[str]) -> Iterator[Node]:
-    anywhere = "127.0.0.1:0"
-    common = ["--listen", anywhere, "--admin-listen", anywhere, "--storage", recording.storage, *more]
+    common = ["--storage", recording.storage, *more]
     if recording.nodes == 1:
-        arguments = ["dev", *common, "--peer-listen", anywhere, "--data-dir", str(home / "node-1")]
-        yield Node(weir, arguments, home / "node-1.log")
+        yield Node(weir, ["dev", *common, "--data-dir", home / "node-1"], home / "node-1.log")
         return
-    peers = [f"127.0.0.1:{port}" for port in PORTS[1:]]
-    nodes = ["--groups", str(GROUPS), "--nodes", ",".join(peers)]
-    for number, peer in enumerate(peers, 1):
-        arguments = ["serve", *common, *nodes, "--peer-listen", peer, "--data-dir", str(home / f"node-{number}")]
-        yield Node(weir, arguments, home / f"node-{number}.log")
+    nodes = ["--groups", str(GROUPS), "--nodes", ",".join(f"127.0.0.1:{port}" for port in PORTS[1:])]
+    for number, port in enumerate(PORTS[1:], 1):
+        arguments = ["serve", *common, *nodes, "--data-dir", home / f"node-{number}"]
+        yield Node(weir, arguments, home / f"node-{number}.log", addresses=Addresses(peer=port))
 
 
 def pack(name: str, home: Path) -> None:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import hashlib
 import json
-import time
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import groupby
 from typing import Any
 
-from launcher import POLL_S, Failure
-from nodes import Answer, Node, Request, send
+from weir_kit import Failure, Node, attempts
+
+from nodes import Answer, Request, send
 
 # Headers that depend on the stored data: if one of these appears or disappears, the stream has changed. All other headers
 # belong to the interface, which interface.txt describes.
@@ -117,13 +117,12 @@ def _record(address: str, request: Request, wanted: int | bytes | None) -> Recor
         recorded["with"] = dict(request.headers)
     if request.body:
         recorded["send"] = request.body.decode()
-    end = time.monotonic() + PATIENCE_S
-    answer = send(address, request)
-    while not _has(answer, wanted):
-        if time.monotonic() > end:
-            raise Failure(f"{recorded['ask']}: {answer.status} {answer.body!r}, not {wanted!r} after {PATIENCE_S} s")
-        time.sleep(POLL_S)
+    for _ in attempts(PATIENCE_S):
         answer = send(address, request)
+        if _has(answer, wanted):
+            break
+    else:
+        raise Failure(f"{recorded['ask']}: {answer.status} {answer.body!r}, not {wanted!r} after {PATIENCE_S} s")
     if wanted is not None:
         recorded["by_itself"] = True
     recorded["answer"] = describe(answer, request)
@@ -174,8 +173,7 @@ def _difference(asked: tuple[Node, Recorded]) -> str | None:
 
 def _ask(address: str, request: Request, exchange: Recorded) -> Recorded:
     """The answer, or the last one where it may take a while to be the right one."""
-    end = time.monotonic() + PATIENCE_S
-    while True:
+    for _ in attempts(PATIENCE_S):
         found = describe(send(address, request), request)
         before_restore = exchange.get("before_restore", {})
         for name, old in before_restore.items():
@@ -184,9 +182,9 @@ def _ask(address: str, request: Request, exchange: Recorded) -> Recorded:
         if INCARNATION not in exchange["answer"]["headers"] | before_restore:
             found["headers"].pop(INCARNATION, None)
         may_change = exchange.get("by_itself") or _was_not_served(found, exchange)
-        if is_same(found, exchange["answer"]) or not may_change or time.monotonic() > end:
-            return found
-        time.sleep(POLL_S)
+        if is_same(found, exchange["answer"]) or not may_change:
+            break
+    return found
 
 
 def _was_not_served(found: Recorded, exchange: Recorded) -> bool:

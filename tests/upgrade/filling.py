@@ -8,6 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from weir_kit import Failure, Node, running, settle
+from weir_kit.bucket import Bucket
+
 import points
 import retention
 import series
@@ -17,11 +20,9 @@ import tier
 import tokens
 import version6
 import version7
-from bucket import Bucket
 from directories import GROUPS, Recording, servers, unpack
 from exchanges import address
-from launcher import Failure
-from nodes import Node, running, send, settle, split, upgrade
+from nodes import send, split, upgrade
 
 # Longer than the interval of checkpoints and of the removal of expired streams.
 UPKEEP_S = 8
@@ -179,7 +180,7 @@ def fill_one(recording: Recording, weir: Path, home: Path, bucket: Bucket | None
         if recording.is_killed:
             node.kill()
         else:
-            node.end()
+            node.stop()
     if recording.is_backup:
         shutil.rmtree(home / "node-1")
         if bucket:
@@ -205,7 +206,7 @@ def fill_three(recording: Recording, weir: Path, home: Path, bucket: Bucket | No
             time.sleep(UPKEEP_S)
             write([first, second], story.between(turn))
         last.start()
-        last.wait()
+        last.wait_until_serving()
         settle(nodes)
         if "install_full_snapshot" not in last.log.read_text():
             raise Failure("the last node got no snapshot")
@@ -214,7 +215,7 @@ def fill_three(recording: Recording, weir: Path, home: Path, bucket: Bucket | No
         erase_and_split(recording, nodes)
         write(nodes, second_chapter(recording))
         clients = work(recording, second)
-        first.end()
+        first.stop()
         last_chapter([second, last], bucket)
         write([second, last], [story.post("text", story.TEXT, b"written by two\n")] * 2)
         for node in (second, last):

@@ -14,16 +14,18 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, Node, running
+from weir_kit.bucket import serving
+
 import answers
 import commands
 import tier
 import tokens
 import version6
-from bucket import serving
 from directories import RECORDINGS, servers
-from launcher import Failure
 from listing import Parts, grouped, parse, render
-from nodes import Node, running
 
 FILE = Path(__file__).parent / "interface.txt"
 REFERENCE = Path(__file__).parents[2] / "src" / "docs" / "reference"
@@ -34,11 +36,9 @@ Section = tuple[str, str, Iterable[commands.Item]]
 
 def sections(weir: Path, home: Path) -> Iterator[Section]:
     """All sections. In this order: each finds what the ones before it left."""
-    anywhere = commands.ANYWHERE
-    listen = ["--listen", anywhere, "--admin-listen", anywhere, "--peer-listen", anywhere]
     yield "commands", "weir help, command by command", commands.flags(weir)
     yield "configuration", "weir config --json, told each key in turn", commands.configuration(weir)
-    node = Node(weir, ["dev", *listen, *answers.SETTINGS, "--data-dir", str(home / "data")], home / "weir.log")
+    node = Node(weir, ["dev", *answers.SETTINGS, "--data-dir", str(home / "data")], home / "weir.log")
     with running([node]):
         answers.wait_for_sizes(node)
         yield "printed JSON", "the fields of what --json prints", printed(node)
@@ -53,12 +53,12 @@ def sections(weir: Path, home: Path) -> Iterator[Section]:
         yield "metrics", "GET /metrics after all that", answers.metrics(node)
     operator = home / "operator"
     operator.write_text(tokens.OPERATOR)
-    arguments = ["dev", *listen, "--data-dir", str(home / "other")]
+    arguments = ["dev", "--data-dir", str(home / "other")]
     node = Node(weir, arguments, home / "logins.log", {"WEIR_AUTH": "on", "WEIR_AUTH_TOKEN_FILE": str(operator)})
     with running([node]):
         yield "printed JSON of tokens", "the fields of what --json prints", commands.printed_of_tokens(node)
         yield "logins", "requests to both ports of a server that needs them", answers.logins(node)
-    node = Node(weir, ["dev", *listen, "--data-dir", str(home / "tiered")], home / "tiered.log")
+    node = Node(weir, ["dev", "--data-dir", str(home / "tiered")], home / "tiered.log")
     with serving(home / "bucket") as bucket:
         tier.connect([node], bucket, tier.AT_ONCE)
         with running([node]):
@@ -67,7 +67,7 @@ def sections(weir: Path, home: Path) -> Iterator[Section]:
             metrics = (item for item in answers.metrics(node) if item[0].startswith("weir_tier_"))
             yield "metrics of the cold tier", "GET /metrics after that", metrics
             yield "recall", "requests to the admin port", answers.recall(node)
-        arguments = ["dev", *listen, *answers.SETTINGS, "--data-dir", str(home / "split")]
+        arguments = ["dev", *answers.SETTINGS, "--data-dir", str(home / "split")]
         node = Node(weir, arguments, home / "split.log", {"WEIR_STREAM_ROOTS": version6.STREAM_ROOTS})
         tier.connect([node], bucket, tier.NEVER)
         with running([node]):

@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping
 
-from launcher import Failure
+from weir_kit import Failure
+
 from listing import REQUIRES, Parts, grouped
 from signatures import Json, Printer, enclosed
 

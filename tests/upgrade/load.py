@@ -11,7 +11,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from threading import Event, Thread
 
-from launcher import Failure
+from weir_kit import Failure
+
 from nodes import Answer, Request, send_on
 from story import JSON, ROOT, TEXT, trim
 from story import offset as offset_at

@@ -1,19 +1,15 @@
-"""Weir's processes: started, ended by their own ids, and asked over HTTP."""
+"""Requests to nodes, and the operations that these tests run on a cluster."""
 
 from __future__ import annotations
 
 import http.client
 import json
-import socket
-import subprocess
-import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from launcher import POLL_S, START_TIMEOUT_S, Failure, Process, environment, wait_until
+from weir_kit import Failure, Node, attempts, run, settle, wait_until
 
 ANSWER_TIMEOUT_S = 60
 
@@ -54,136 +50,15 @@ def send_on(connection: http.client.HTTPConnection, request: Request) -> Answer:
     return Answer(answer.status, headers, answer.read())
 
 
-def run(
-    program: Path,
-    arguments: Sequence[str],
-    timeout_s: float = START_TIMEOUT_S,
-    variables: Mapping[str, str] | None = None,
-) -> subprocess.CompletedProcess[str]:
-    """Runs a command of the program to its end."""
-    return subprocess.run(
-        [program, *arguments],
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        env=environment() | dict(variables or {}),
-        timeout=timeout_s,
-        check=False,
-    )
-
-
-class Node:
-    """A server: one process after the other, with the same arguments and the same log."""
-
-    def __init__(
-        self, program: Path, arguments: Sequence[str], log: Path, variables: Mapping[str, str] | None = None
-    ) -> None:
-        self.program = program
-        self.arguments = list(arguments)
-        self.log = log
-        self.variables = dict(variables or {})
-        self.client = ""
-        self.admin = ""
-        self._process: Process | None = None
-
-    def start(self) -> None:
-        """Starts the process; it may have to wait for others before it serves."""
-        self._process = Process([self.program, *self.arguments], self.log, self.variables)
-
-    @property
-    def process(self) -> Process:
-        if self._process is None:
-            raise Failure(f"{self.log.name} has no process")
-        return self._process
-
-    def wait(self) -> None:
-        """Waits until the server says where it listens, which is when it serves."""
-        self.client, self.admin = (url.removeprefix("http://") for url in self.process.urls())
-
-    def wait_until_ready(self) -> None:
-        self.process.wait_until_ready(f"http://{self.admin}")
-
-    def operate(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Runs a command for operators, such as `cluster status`, on this node."""
-        return run(self.program, [*arguments, "--admin-url", f"http://{self.admin}"], variables=self.variables)
-
-    def require(self, *arguments: str) -> str:
-        """The same for a command that must succeed. Returns its output."""
-        done = self.operate(*arguments)
-        if done.returncode != 0:
-            raise Failure(f"weir {' '.join(arguments)} ended with {done.returncode}: {done.stdout}{done.stderr}")
-        return done.stdout
-
-    def kill(self) -> None:
-        """Ends the process as a crash does."""
-        if self._process is not None:
-            self._process.kill()
-            self._process = None
-
-    def end(self) -> None:
-        """Ends the process as an operator does; it must end with 0."""
-        code = self.process.end()
-        self._process = None
-        if code != 0:
-            raise Failure(f"after SIGTERM the server ended with {code}: {self.log_end()}")
-
-    def log_end(self) -> str:
-        """The last lines of the log."""
-        return self.log.read_text(errors="replace")[-4000:]
-
-
-@contextmanager
-def running(nodes: Sequence[Node]) -> Iterator[None]:
-    """Starts servers together and waits until they are ready; whatever happens, none is left behind."""
-    try:
-        for node in nodes:
-            node.start()
-        for node in nodes:
-            node.wait()
-        for node in nodes:
-            node.wait_until_ready()
-        yield
-    finally:
-        for node in nodes:
-            node.kill()
-
-
-@contextmanager
-def claimed(port: int) -> Iterator[socket.socket]:
-    """Waits for this port, which serves as a lock, and holds it. Until the socket listens, connections to it are refused."""
-    with socket.socket() as claim:
-
-        def is_mine() -> bool:
-            try:
-                claim.bind(("127.0.0.1", port))
-            except OSError:
-                return False
-            return True
-
-        # All recordings of clusters take turns on one port, and some need minutes on a busy machine.
-        wait_until(is_mine, f"port {port}, which another run of these tests may have", 1800)
-        yield claim
-
-
-def settle(nodes: Sequence[Node]) -> None:
-    """Waits until every group has its replicas, and all have caught up."""
-    done = nodes[0].operate("cluster", "status", "--wait")
-    if done.returncode != 0:
-        raise Failure(f"the cluster does not settle: {done.stdout}{done.stderr}")
-    for node in nodes:
-        node.wait_until_ready()
-
-
 def compare_replicas(node: Node) -> None:
     """Checks that all replicas are equal. If nodes have new ports, waits until the cluster knows them."""
-    end = time.monotonic() + START_TIMEOUT_S
-    while True:
+    for _ in attempts():
         done = node.operate("cluster", "groups", "--hash")
         if done.returncode == 0:
             return
-        if "DIFFERENT" in done.stdout or time.monotonic() > end:
-            raise Failure(f"the replicas are not equal: {done.stdout}{done.stderr}")
-        time.sleep(POLL_S)
+        if "DIFFERENT" in done.stdout:
+            break
+    raise Failure(f"the replicas are not equal: {done.stdout}{done.stderr}")
 
 
 def scrub(node: Node) -> None:

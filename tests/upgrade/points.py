@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from weir_kit import Failure, Node
+
 import series
 from exchanges import Recorded, describe, record
-from launcher import Failure
-from nodes import Node, Request, send
+from nodes import Request, send
 from story import ROOT, TEXT, put
 from version7 import UNDONE
 

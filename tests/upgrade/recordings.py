@@ -17,6 +17,11 @@ from itertools import chain
 from pathlib import Path
 from typing import Protocol
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, Node, environment, run, running
+from weir_kit.bucket import TIER_URL, Bucket
+
 import points
 import probes
 import retention
@@ -27,12 +32,10 @@ import tokens
 import version6
 import version7
 import version8
-from bucket import TIER_URL, Bucket
 from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack
 from exchanges import IDENTITY, LIST, Probe, Recorded, compare, covers, lasting, record
 from filling import Clients, fill_one, fill_three
-from launcher import Failure
-from nodes import Node, compare_replicas, has_upgrade, run, running, scrub, split, upgrade
+from nodes import compare_replicas, has_upgrade, scrub, split, upgrade
 
 
 class Examiner(Protocol):
@@ -151,7 +154,7 @@ def restore(weir: Path, home: Path, bucket: Bucket | None) -> None:
     arguments = ["cluster", "restore", str(home / "backup"), "--data-dir", str(home / "node-1")]
     if bucket:
         arguments += ["--tier-url", TIER_URL]
-    done = run(weir, arguments, variables=bucket.variables if bucket else None)
+    done = run(weir, arguments, env={**environment(), **bucket.variables} if bucket else None)
     if done.returncode != 0:
         raise Failure(f"the backup was not restored: {done.stderr}")
 
@@ -201,7 +204,7 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
             if recording.nodes > 1:
                 compare_replicas(nodes[0])
             # The other nodes of a cluster are killed.
-            nodes[0].end()
+            nodes[0].stop()
         with running(nodes):
             examiner.ask("stored still", nodes)
             if has_upgrade(weir):

@@ -12,11 +12,13 @@ import sys
 import tempfile
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import TIMEOUT_S, Failure, Node, environment, running
+
 from directories import DATA, Recording, pack, servers, unpack
 from exchanges import covers
 from filling import in_the_past
-from launcher import START_TIMEOUT_S, Failure, environment
-from nodes import Node, running
 
 NAME = "7/replies"
 FILE = DATA / f"{NAME}.jsonl"
@@ -32,7 +34,7 @@ def run_adapter(project: Path, work: str, node: Node) -> str:
         encoding="utf-8",
         cwd=project,
         env=environment(),
-        timeout=START_TIMEOUT_S,
+        timeout=TIMEOUT_S,
     )
 
 

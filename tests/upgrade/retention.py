@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
+from weir_kit import Node
+
 from exchanges import LIST, POLICIES, USAGE, Probe, record
-from nodes import Node, Request, send
+from nodes import Request, send
 from story import CENTURY_S, DAY_S, JSON, ROOT, TEXT, Producer, Write, delete, fork, long_text, offset, post, put, trim
 from tokens import OPERATOR, login
 

@@ -17,11 +17,14 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
+
+from weir_kit import Failure, Node, cluster_of, free_addresses, run, running, settle, wait_until
+from weir_kit.bucket import Bucket, serving
+
 import tier
-from bucket import Bucket, serving
-from launcher import Failure, free_base_port, wait_until
 from load import Load, during
-from nodes import Node, compare_replicas, has_upgrade, run, running, settle, upgrade
+from nodes import compare_replicas, has_upgrade, upgrade
 
 ROOT = Path(__file__).parents[2]
 NODES = 3
@@ -52,41 +55,37 @@ def _cargo(tree: Path, target: Path) -> None:
     subprocess.run(command, cwd=tree, check=True)
 
 
-class Cluster:
-    """Three nodes, each with a program that can be another one's."""
-
-    def __init__(self, old: Path, home: Path, groups: int) -> None:
-        base = free_base_port(range(NODES * 3))
-        ports = list(range(base, base + NODES * 3))
-        address = [f"127.0.0.1:{port}" for port in ports]
-        peers = address[2::3]
-        self.nodes: list[Node] = []
-        for number, (client, admin, peer) in enumerate(zip(address[::3], address[1::3], peers, strict=True), 1):
-            listen = ["--listen", client, "--admin-listen", admin, "--peer-listen", peer, "--nodes", ",".join(peers)]
-            more = ["--groups", str(groups), "--data-dir", str(home / f"node-{number}"), *FLAGS]
-            self.nodes.append(Node(old, ["serve", *listen, *more], home / f"node-{number}.log"))
-
-    def replace(self, node: Node, program: Path, is_killed: bool) -> None:
-        """Ends a node's process, and goes on with another program; returns when the next node may be replaced."""
-        if is_killed:
-            node.kill()
-        else:
-            node.end()
-        node.program = program
-        node.start()
-        node.wait()
-        node.wait_until_ready()
+def replace(node: Node, program: Path, is_killed: bool) -> None:
+    """Ends a node's process, and goes on with another program; returns when the next node may be replaced."""
+    if is_killed:
+        node.kill()
+    else:
+        node.stop()
+    node.program = program
+    node.start()
+    node.wait_until_serving()
+    node.wait_until_ready()
 
 
-def roll(cluster: Cluster, load: Load, program: Path, name: str, pause_s: float) -> None:
+def keep_serving(load: Load, pause_s: float) -> None:
+    """Lets the load run. Requests that were served before a replacement say nothing about the new mix of programs."""
+    counts = load.tally.counts[load.tally.step]
+    before = counts["served"]
+    time.sleep(pause_s)
+    load.check()
+    if counts["served"] == before:
+        raise Failure(f"{load.tally.step}: nothing was served after the replacement")
+
+
+def roll(nodes: Sequence[Node], load: Load, program: Path, name: str, pause_s: float) -> None:
     """Replaces one node after the other; the one in the middle is not asked to end, but killed."""
-    for number, node in enumerate(cluster.nodes, 1):
+    for number, node in enumerate(nodes, 1):
         is_killed = number == 2
         how = "killed" if is_killed else "ended"
 
         def step(node: Node = node, is_killed: bool = is_killed) -> None:
-            cluster.replace(node, program, is_killed)
-            time.sleep(pause_s)
+            replace(node, program, is_killed)
+            keep_serving(load, pause_s)
 
         during(step, load, f"{name}, node {number} {how} and replaced")
 
@@ -98,11 +97,11 @@ def wait_for_upload(bucket: Bucket | None) -> None:
         wait_until(lambda: any(tier.is_object(key) for key in bucket.sizes().keys() - before), "a new object")
 
 
-def finish(cluster: Cluster, load: Load, when: str) -> None:
+def finish(nodes: Sequence[Node], load: Load, when: str) -> None:
     """Ends the load, and compares all that there is to compare."""
     count = load.finish()
-    settle(cluster.nodes)
-    compare_replicas(cluster.nodes[0])
+    settle(nodes)
+    compare_replicas(nodes[0])
     print(f"{when}: {count} messages are there, once and in order; all replicas are equal", flush=True)
 
 
@@ -111,31 +110,31 @@ def rehearse(old: Path, new: Path, groups: int, pause_s: float, seed: int) -> No
     # Trims and the cold tier came with the same release.
     has_tier = run(old, ["cluster", "tier", "--help"]).returncode == 0
     with tempfile.TemporaryDirectory(prefix="weir-upgrade-") as directory, ExitStack() as stack:
-        cluster = Cluster(old, Path(directory), groups)
+        nodes = cluster_of(old, Path(directory), free_addresses(NODES), ["--groups", groups, *FLAGS])
         bucket = stack.enter_context(serving(Path(directory, "bucket"))) if has_tier else None
         if bucket:
-            tier.connect(cluster.nodes, bucket, tier.AT_ONCE)
-        with running(cluster.nodes):
-            settle(cluster.nodes)
-            clients = [node.client for node in cluster.nodes]
+            tier.connect(nodes, bucket, tier.AT_ONCE)
+        with running(nodes):
+            settle(nodes)
+            clients = [node.client for node in nodes]
             load = Load(clients, seed, has_trims=has_tier)
             during(lambda: time.sleep(pause_s), load, "before")
             wait_for_upload(bucket)
             for program, name in ((new, "forth"), (old, "back"), (new, "forth again")):
-                roll(cluster, load, program, name, pause_s)
+                roll(nodes, load, program, name, pause_s)
                 wait_for_upload(bucket)
-            finish(cluster, load, "after the nodes were replaced")
+            finish(nodes, load, "after the nodes were replaced")
             if not has_upgrade(new):
                 print("the new program has no `weir cluster upgrade`: nothing more to do")
                 return
             load.go_on()
-            during(lambda: upgrade(cluster.nodes[0]), load, "the cluster version is raised")
+            during(lambda: upgrade(nodes[0]), load, "the cluster version is raised")
             during(lambda: time.sleep(pause_s), load, "after that")
             wait_for_upload(bucket)
-            finish(cluster, load, "after the upgrade")
+            finish(nodes, load, "after the upgrade")
             if bucket:
-                tier.recall(cluster.nodes[0])
-                finish(cluster, load, "after the cold tier was recalled")
+                tier.recall(nodes[0])
+                finish(nodes, load, "after the cold tier was recalled")
 
 
 def programs(options: argparse.Namespace) -> Sequence[Path]:

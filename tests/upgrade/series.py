@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+from weir_kit import Failure, Node, run
+
 from exchanges import Recorded, lasting
-from launcher import Failure
-from nodes import Node, run
 
 KEEP = 2
 # Fields that depend on where and when a recording is read.

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from launcher import Failure
+from weir_kit import Failure
 
 Json = Any
 

@@ -12,9 +12,10 @@ from queue import Empty, Queue
 from threading import Thread
 from typing import Any
 
+from weir_kit import Failure, Node, wait_until
+
 from exchanges import SUBSCRIPTIONS, WAKES, Probe, Recorded
-from launcher import Failure, wait_until
-from nodes import Node, Request, send
+from nodes import Request, send
 from story import JSON, TEXT, Write, post, put
 
 HELD, IDLE, QUIET, OWED = "held", "idle", "team%2Fgr%C3%B6%C3%9Fe%20%2B", "owed"

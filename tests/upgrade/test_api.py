@@ -7,10 +7,13 @@ from __future__ import annotations
 import json
 import re
 import subprocess
+import sys
 import tempfile
 import unittest
 from collections.abc import Mapping
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
 import listing
 from api import RUSTDOC, breaks

@@ -10,10 +10,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import deepcopy
 from typing import Any
 
-from bucket import TIER_URL, Bucket
+from weir_kit import Failure, Node, wait_until
+from weir_kit.bucket import TIER_URL, Bucket
+
 from exchanges import USAGE, Probe, Recorded
-from launcher import Failure, wait_until
-from nodes import Node, Request, send
+from nodes import Request, send
 from retention import FORKS, MESSAGES, read
 from story import BYTES, JSON, ROOT, TEXT, Write, delete, fork, long_text, post, put, trim
 from tokens import OPERATOR, login

@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
+from weir_kit import Node
+
 from exchanges import LIST, ROOTED, USAGE, Probe, record
-from nodes import Node, Request
+from nodes import Request
 from retention import FORKS, LINES, MESSAGES, policy, read
 from story import DAY_S, JSON, ROOT, TEXT, Write, delete, fork, offset, post, put, trim
 from subscriptions import HOST, LEASE_MS

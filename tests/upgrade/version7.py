@@ -7,10 +7,11 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
-from bucket import Bucket
+from weir_kit import Failure, Node, run, wait_until
+from weir_kit.bucket import Bucket
+
 from exchanges import ROOTED, Probe, Recorded, lasting
-from launcher import Failure, wait_until
-from nodes import Node, Request, run, send
+from nodes import Request, send
 from retention import policy
 from story import BYTES, ROOT, TEXT, Write, delete, fork, post, put
 from tokens import OPERATOR, create, login, order

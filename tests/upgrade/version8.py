@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 
-from launcher import Failure
-from nodes import Node, Request, run, send
+from weir_kit import Failure, Node, run
+
+from nodes import Request, send
 from story import ROOT, TEXT
 from tokens import OPERATOR, login
 from version7 import REFUSED

@@ -5,8 +5,10 @@ import { createRequire } from "node:module"
 import { join } from "node:path"
 import { after, afterEach } from "node:test"
 import { promisify } from "node:util"
+import { killAll } from "../../kit/node/process.mjs"
+import { eventually, TIMEOUT_MS } from "../../kit/node/waiting.mjs"
 import { nodes } from "./cluster.mjs"
-import { args, eventually, TIMEOUT_MS } from "./options.mjs"
+import { args } from "./options.mjs"
 
 /** Special to HTML, URLs and shells. */
 export const MARKUP = `<img id=injected src=x onerror=alert(1)> 100%25 ?#&+'"$HOME é`
@@ -28,7 +30,7 @@ await page.addInitScript(() => {
   new MutationObserver(check).observe(document, { childList: true, subtree: true })
 })
 afterEach(() => assert.deepEqual(faults.splice(0), []))
-after(() => browser.close())
+after(() => browser.close().finally(killAll))
 
 export async function open(view, params) {
   await page.goto(`${origin}/#/${view}${params ? `?${new URLSearchParams(params)}` : ""}`)

@@ -1,57 +1,39 @@
 // Three nodes in three zones, and requests to them from outside the browser.
 import assert from "node:assert/strict"
-import { spawn } from "node:child_process"
-import { once } from "node:events"
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { writeFileSync } from "node:fs"
 import { createServer } from "node:http"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { args, eventually, TIMEOUT_MS } from "./options.mjs"
+import { clusterOf } from "../../kit/node/cluster.mjs"
+import { listen } from "../../kit/node/ports.mjs"
+import { scratch } from "../../kit/node/process.mjs"
+import { eventually, TIMEOUT_MS } from "../../kit/node/waiting.mjs"
+import { args } from "./options.mjs"
 
-const root = mkdtempSync(join(tmpdir(), "weir-console-"))
-const addresses = args.ports.split(",").map((port) => `127.0.0.1:${port}`)
-const flags = ["--groups=3", "--webhook-networks=loopback", "--stream-roots=teams/*", "--log-filter=error"]
+const root = scratch("weir-console-")
+const ports = args.ports.split(",")
 const credentials = {}
 
-class Node {
-  constructor(zone) {
-    const [peer, client, admin] = addresses.splice(0, 3)
-    Object.assign(this, { zone, peer, client, admin })
-  }
-
-  start() {
-    const own = [
-      `--listen=${this.client}`,
-      `--admin-listen=${this.admin}`,
-      `--peer-listen=${this.peer}`,
-      `--nodes=${nodes.map(({ peer }) => peer)}`,
-      `--zone=${this.zone}`,
-      `--data-dir=${join(root, this.zone)}`,
-    ]
-    this.process = spawn(args.weir, ["serve", ...own, ...flags], { env: {}, stdio: ["ignore", "ignore", "inherit"] })
-    this.process.unref()
-  }
-
-  async kill() {
-    // See tests/harness/program.rs.
-    console.error("test: injecting a fault")
-    this.process.ref()
-    this.process.kill("SIGKILL")
-    await once(this.process, "exit")
-  }
-}
-
 /** The browser and the requests below use the first. */
-export const nodes = ["zone-a", "zone-b", "zone-c"].map((zone) => new Node(zone))
+export const nodes = clusterOf(
+  args.weir,
+  root,
+  [0, 3, 6].map((first) => ({ peer: ports[first], client: ports[first + 1], admin: ports[first + 2] })),
+  ["--groups=3", "--webhook-networks=loopback", "--stream-roots=teams/*", "--log-filter=error"],
+)
+for (const [index, zone] of ["zone-a", "zone-b", "zone-c"].entries()) nodes[index].zone = zone
 
 /** With the operator's token, authentication is on. */
 export async function startCluster(operatorToken) {
+  const flags = []
   if (operatorToken) {
     writeFileSync(join(root, "token"), operatorToken, { mode: 0o600 })
     flags.push("--auth=on", `--auth-token-file=${join(root, "token")}`)
     credentials.Authorization = `Bearer ${operatorToken}`
   }
-  for (const node of nodes) node.start()
+  for (const node of nodes) {
+    node.command.push(`--zone=${node.zone}`, ...flags)
+    node.start()
+  }
   await eventually(async () => {
     const cluster = await admin("cluster")
     assert.ok(cluster.settled && cluster.wanted_replicas === 3, JSON.stringify(cluster))
@@ -94,15 +76,8 @@ export const subscribe = (id, settings, root = "") =>
 export const claim = (id, worker) => append(`__ds/subscriptions/${id}/claim`, JSON.stringify({ worker }))
 
 /** Serves `respond` on a loopback port until the test ends, and returns the port. */
-export async function serve(t, respond) {
-  const server = createServer(respond).listen(0, "127.0.0.1")
+export function serve(t, respond) {
+  const server = createServer(respond)
   t.after(() => server.close().closeAllConnections())
-  await once(server, "listening")
-  return server.address().port
+  return listen(server)
 }
-
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1))
-process.on("exit", () => {
-  for (const node of nodes) node.process?.kill("SIGKILL")
-  rmSync(root, { recursive: true, force: true, maxRetries: 10 })
-})

@@ -1,0 +1,32 @@
+"""Starts, kills and restarts nodes for the Python tests and benchmarks, finds ports, and waits for conditions.
+
+The kit needs only the standard library. A script that is run directly appends `tests/kit/python` to `sys.path`.
+The module `bucket` has an S3 server for cold tiers.
+"""
+
+from .cluster import DevCluster, cluster_of, running, settle
+from .node import Node, announce_fault
+from .ports import Addresses, claimed, free_addresses, free_base_port, free_dev_addresses
+from .process import Process, environment, run
+from .waiting import TIMEOUT_S, Failure, attempts, wait_until
+
+__all__ = [
+    "TIMEOUT_S",
+    "Addresses",
+    "DevCluster",
+    "Failure",
+    "Node",
+    "Process",
+    "announce_fault",
+    "attempts",
+    "claimed",
+    "cluster_of",
+    "environment",
+    "free_addresses",
+    "free_base_port",
+    "free_dev_addresses",
+    "run",
+    "running",
+    "settle",
+    "wait_until",
+]
