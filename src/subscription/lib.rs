@@ -23,6 +23,7 @@
 //! | `render` | the JSON that clients and receivers get |
 //! | `service` | the traits `Subscriptions` and `Transport` |
 //! | `error` | refusals, with the protocol's codes |
+//! | `wording` | the messages that clients get for stored refusals |
 //! | `limits` | fixed limits and intervals |
 //!
 //! Invariants:
@@ -50,6 +51,7 @@ mod state;
 mod target;
 mod token;
 mod watch;
+mod wording;
 
 pub use apply::{Change, Now};
 pub use command::{

@@ -291,7 +291,7 @@ pub fn event(subscription: &Subscription, wake: &Wake, now: Timestamp) -> Value 
 /// The error envelope of the control paths.
 #[must_use]
 pub fn refused(refusal: &Refusal) -> Value {
-    let mut error = json!({"code": refusal.code.name(), "message": refusal.message});
+    let mut error = json!({"code": refusal.code.name(), "message": crate::wording::message(refusal)});
     if let (Code::AlreadyClaimed, Some((holder, generation))) = (refusal.code, &refusal.holder) {
         error["current_holder"] = json!(holder);
         error["generation"] = json!(generation);
