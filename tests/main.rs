@@ -2,7 +2,6 @@
 //!
 //! | directory | what it holds |
 //! |---|---|
-//! | `harness` | Starts, kills and restarts servers; runs nginx, Node and Python; raw sockets |
 //! | `conformance` | The official test suite: on each storage backend, each node of a cluster, and a proxy over the nodes |
 //! | `official_clients` | The official clients, unmodified, across restarts of the server, and a real browser |
 //! | `client_packages` | Weir's own client packages: installed, and run behind a proxy that breaks requests and responses |
@@ -16,9 +15,10 @@
 //! | `large_machine` | Memory and threads of a node that sees 96 cores and transparent huge pages |
 //! | `crash` | SIGKILL at random moments under load: no acknowledged write is lost, duplicated or reordered |
 //! | `low_memory` | A node of 256 MiB among greedy tenants: it stays within its memory, and a quiet tenant gets no error |
+//! | `false_alarms` | A node that logs an error without an injected fault fails its test |
 //! | `upgrade` | Data and interfaces of a released version: both must keep working |
 //!
-//! `bench`, `checks`, `fuzz` and `runner` are separate programs and packages.
+//! The tests start their nodes with the crate in `kit/rust`. The other folders hold separate programs and packages.
 //!
 //! Tests connect only to this machine's loopback. The exceptions are the package managers, which install pinned versions.
 
@@ -39,7 +39,7 @@ mod deploy;
 #[cfg(test)]
 mod examples;
 #[cfg(test)]
-mod harness;
+mod false_alarms;
 #[cfg(test)]
 mod large_machine;
 #[cfg(test)]

@@ -2,10 +2,6 @@
 //!
 //! Tests share a process, so an event belongs to the test whose runtime logs it. An event from another thread counts for all.
 
-#[allow(unreachable_pub, reason = "the fault tests export it")]
-#[path = "../../jepsen/history/alarm.rs"]
-mod alarm;
-
 use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Weak};
 
@@ -17,8 +13,7 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer};
-
-use self::alarm::Alarm;
+use weir_test_kit::alarms::{Alarm, Injected};
 
 static TESTS: Mutex<Vec<(Id, Weak<Alarms>)>> = Mutex::new(Vec::new());
 
@@ -28,9 +23,10 @@ pub(crate) struct Alarms(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    has_fault: bool,
-    has_damage: bool,
+    injected: Injected,
     raised: Vec<String>,
+    /// The lines that openraft has logged, if the test has asked for them.
+    raft_lines: Option<Vec<String>>,
 }
 
 impl Alarms {
@@ -54,13 +50,23 @@ impl Alarms {
 
     /// Allows errors from now on, as the test injects a fault.
     pub(crate) fn expect_errors(&self) {
-        self.0.lock().has_fault = true;
+        let mut state = self.0.lock();
+        state.injected = state.injected.max(Injected::Fault);
     }
 
     /// Also allows reports of damage, and repairs.
     pub(crate) fn expect_damage(&self) {
-        let mut state = self.0.lock();
-        (state.has_fault, state.has_damage) = (true, true);
+        self.0.lock().injected = Injected::Damage;
+    }
+
+    /// Keeps the lines that openraft logs from now on.
+    pub(crate) fn record_raft_lines(&self) {
+        self.0.lock().raft_lines = Some(Vec::new());
+    }
+
+    pub(crate) fn count_raft_lines(&self, is_wanted: impl Fn(&str) -> bool) -> usize {
+        let state = self.0.lock();
+        state.raft_lines.iter().flatten().filter(|line| is_wanted(line)).count()
     }
 
     /// The false alarms since the last call.
@@ -76,23 +82,40 @@ impl<S: Subscriber> Layer<S> for Collector {
         let (level, target) = (*event.metadata().level(), event.metadata().target());
         // What the server's default filter leaves out of its log.
         if (level != Level::ERROR && target.starts_with("openraft")) || target == "openraft::raft::api::management" {
+            for_concerned_tests(|state| {
+                if let Some(lines) = &mut state.raft_lines {
+                    lines.push(line_of(event));
+                }
+            });
             return;
         }
-        let mut line = Line(format!("00:00Z {level} {target}:"));
-        event.record(&mut line);
-        let Some(alarm) = Alarm::of(&line.0) else {
+        let line = line_of(event);
+        let Some(alarm) = Alarm::of(&line) else {
             return;
         };
-        let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
-        let tests = TESTS.lock();
-        let concerned = tests.iter().filter(|(id, _)| runtime.is_none_or(|own| own == *id));
-        for alarms in concerned.filter_map(|(_, alarms)| alarms.upgrade()) {
-            let mut state = alarms.0.lock();
-            if !(state.has_damage || state.has_fault && alarm == Alarm::Error) {
-                state.raised.push(line.0.clone());
+        for_concerned_tests(|state| {
+            if state.injected < Injected::needed_for(alarm) {
+                state.raised.push(line.clone());
             }
-        }
+        });
     }
+}
+
+/// Updates the tests to which an event on this thread belongs.
+fn for_concerned_tests(update: impl Fn(&mut State)) {
+    let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
+    let tests = TESTS.lock();
+    let concerned = tests.iter().filter(|(id, _)| runtime.is_none_or(|own| own == *id));
+    for alarms in concerned.filter_map(|(_, alarms)| alarms.upgrade()) {
+        update(&mut alarms.0.lock());
+    }
+}
+
+fn line_of(event: &Event<'_>) -> String {
+    let metadata = event.metadata();
+    let mut line = Line(format!("00:00Z {} {}:", metadata.level(), metadata.target()));
+    event.record(&mut line);
+    line.0
 }
 
 /// An event as a line of a node's log.

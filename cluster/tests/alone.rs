@@ -3,8 +3,9 @@
 use futures_util::future::join_all;
 use weir_cluster::meta::{MetaCommand, NodeId};
 use weir_cluster::{DiskError, Node, OpenError};
+use weir_test_kit::wait::eventually_async;
 
-use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led};
+use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until_led};
 
 async fn crash(nodes: Vec<Node>) {
     for closed in join_all(nodes.iter().map(Node::close)).await {
@@ -49,7 +50,7 @@ async fn forced_cluster_of_one_survivor_grows_again() {
         refused.err()
     );
     second.close().await.unwrap();
-    until("the second node has ended", || async {
+    eventually_async("the second node has ended", || async {
         tokio::net::TcpStream::connect(&rest[0].address).await.is_err()
     })
     .await;
@@ -86,7 +87,7 @@ async fn forced_cluster_of_one_survivor_grows_again() {
         let join = join.clone();
         nodes.push(place.open(move |options| options.join = join).await.unwrap());
     }
-    until("every group has three replicas", || async {
+    eventually_async("every group has three replicas", || async {
         let groups = nodes[0].admin().groups().await;
         groups
             .iter()
@@ -141,7 +142,7 @@ async fn stale_copy_ends_when_original_returns() {
     for place in &mut places[..2] {
         nodes.push(place.open(|_| {}).await.unwrap());
     }
-    until("the copy ends", || async { stale.wants_restart() }).await;
+    eventually_async("the copy ends", || async { stale.wants_restart() }).await;
     crash(vec![stale]).await;
     let refused = elsewhere.open(|_| {}).await;
     assert!(matches!(refused, Err(OpenError::Disk(DiskError::Copy(_)))));
@@ -161,7 +162,7 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
         })
     });
     let mut nodes = Vec::from_iter(join_all(opened).await.into_iter().map(Result::unwrap));
-    until("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    eventually_async("it has settled", || async { nodes[0].admin().status().await.settled }).await;
     nodes[0].streams().create(&name("s"), create_text()).await.unwrap();
     places[0].expect_damage();
     let snapshot = tempfile::tempdir().unwrap();
@@ -185,14 +186,14 @@ async fn replaced_replica_is_kept_if_its_group_has_lost_its_writes() {
     until_led(&third).await;
     let _spare = spare.open(move |options| options.join = join).await.unwrap();
     third.admin().run(&MetaCommand::SetDraining(first)).await.unwrap();
-    until("the first node is replaced", || async {
+    eventually_async("the first node is replaced", || async {
         let group = third.admin().groups().await.remove(0);
         group.change.is_none() && group.replicas.iter().all(|replica| replica.node != first.0)
     })
     .await;
 
     let _first = places[0].open(|_| {}).await.unwrap();
-    until("the status names its files", || async {
+    eventually_async("the status names its files", || async {
         let warnings = third.admin().health().warnings;
         warnings.concat().contains(&format!("node {first} keeps the files"))
     })

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use weir_cluster::{Node, NodeOptions};
+use weir_test_kit::wait::eventually_async;
 
 use crate::partition::Partition;
-use crate::support::{Place, append, create_text, name, places, replicas_are_equal, until};
+use crate::support::{Place, append, create_text, name, places, replicas_are_equal};
 
 /// Three nodes with one group, and the id of the first, which leads it.
 pub(crate) async fn three(partition: &Partition) -> (Vec<Place>, Vec<Node>, u64) {
@@ -28,10 +29,10 @@ pub(crate) async fn three_with(wish: impl Fn(usize, &mut NodeOptions)) -> (Vec<P
     });
     let nodes: Vec<Node> = join_all(opened).await.into_iter().map(Result::unwrap).collect();
     let (blocked, other) = (nodes[0].admin(), nodes[1].admin());
-    until("the cluster has settled", || async { other.status().await.settled }).await;
+    eventually_async("the cluster has settled", || async { other.status().await.settled }).await;
     nodes[1].streams().create(&name("a"), create_text()).await.unwrap();
     let id = blocked.status().await.answered_by;
-    until("the first node leads", || async {
+    eventually_async("the first node leads", || async {
         let _ = blocked.transfer(1, id).await;
         other.groups().await[0].leader_node == Some(id)
     })
@@ -40,7 +41,7 @@ pub(crate) async fn three_with(wish: impl Fn(usize, &mut NodeOptions)) -> (Vec<P
 }
 
 pub(crate) async fn until_handed_over(node: &Node, from: u64) {
-    until("another node leads", || async {
+    eventually_async("another node leads", || async {
         node.admin().groups().await[0]
             .leader_node
             .is_some_and(|leader| leader != from)
@@ -50,7 +51,7 @@ pub(crate) async fn until_handed_over(node: &Node, from: u64) {
 }
 
 async fn until_leads_nothing(node: &Node) {
-    until("the node reports no leadership", || async {
+    eventually_async("the node reports no leadership", || async {
         let replicas = node.admin().report().replicas;
         replicas
             .iter()
@@ -73,7 +74,7 @@ async fn leader_with_blocked_port_transfers_leadership() {
     let partition = Partition::default();
     let (places, nodes, id) = three(&partition).await;
     partition.block_port(&places[0].address);
-    until("the node is not ready", || async {
+    eventually_async("the node is not ready", || async {
         nodes[0].admin().is_ready().is_err()
     })
     .await;
@@ -83,7 +84,7 @@ async fn leader_with_blocked_port_transfers_leadership() {
     until_leads_nothing(&nodes[0]).await;
 
     partition.heal();
-    until("the node is ready", || async { nodes[0].admin().is_ready().is_ok() }).await;
+    eventually_async("the node is ready", || async { nodes[0].admin().is_ready().is_ok() }).await;
     replicas_are_equal(&nodes).await;
 }
 
@@ -104,7 +105,7 @@ async fn blocked_leader_stays_until_others_have_majority() {
     };
     let before = term();
     partition.block_port(&places[0].address);
-    until("the node has noticed", || async {
+    eventually_async("the node has noticed", || async {
         let mut surveyed = admin.status().await.nodes.into_iter().filter_map(|node| node.surveyed);
         surveyed.any(|node| node.trouble.contains("cannot connect"))
     })
@@ -112,7 +113,7 @@ async fn blocked_leader_stays_until_others_have_majority() {
     tokio::time::sleep(Duration::from_secs(4)).await;
     append(&nodes[0], "a", "kept").await;
     assert_eq!(term(), before);
-    until("the only node that serves is ready", || async {
+    eventually_async("the only node that serves is ready", || async {
         admin.is_ready().is_ok()
     })
     .await;

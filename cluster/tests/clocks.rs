@@ -8,9 +8,10 @@ use weir_cluster::{Node, NodeStatus, SystemClock};
 use weir_protocol::{Clock, Consistency, Create, CreateStreamResult, HeadError, Lifetime, Payload, Timestamp};
 
 use weir_subscription::Linked;
+use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, pull};
-use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, until, until_led};
+use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, until_led};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -78,12 +79,12 @@ async fn lone_start_with_wrong_clock_empties_no_stream() {
         assert_eq!(created.status, CreateStreamResult::AlreadyExists);
         assert_eq!(read_all(&nodes[0], stream, Consistency::Linearizable).await, "precious");
     }
-    until("the node notices its clock", || async {
+    eventually_async("the node notices its clock", || async {
         nodes[0].admin().report().clock_ahead_ms > DAY_MS / 2
     })
     .await;
     assert!(nodes[1].admin().report().clock_ahead_ms < DAY_MS / 2);
-    until("it leads nothing, the meta group included", || async {
+    eventually_async("it leads nothing, the meta group included", || async {
         let status = nodes[1].admin().status().await;
         status.settled && status.meta_leader != Some(1) && status.unfit_leaders.is_empty()
     })
@@ -118,14 +119,14 @@ async fn join_with_wrong_clock_keeps_cluster_time() {
     let second = places[1].open(move |options| (options.join, options.clock) = (join, Arc::new(Wrong(-DAY_MS))));
     let nodes = [first, second.await.unwrap()];
     for node in &nodes {
-        until("the stream ends on every node", || async {
+        eventually_async("the stream ends on every node", || async {
             let head = node.streams().head(&name("short"), Consistency::Linearizable).await;
             matches!(head, Err(HeadError::NotFound))
         })
         .await;
         assert_eq!(read_all(node, "hour", Consistency::Linearizable).await, "precious");
     }
-    until("the new node notices its clock", || async {
+    eventually_async("the new node notices its clock", || async {
         nodes[1].admin().report().clock_ahead_ms < -DAY_MS / 2
     })
     .await;
@@ -158,13 +159,13 @@ async fn pattern_matches_streams_hidden_by_wrong_clock() {
             .is_ok()
     };
     ahead_ms.store(DAY_MS, Ordering::SeqCst);
-    until("the stream is hidden", || async { !is_there().await }).await;
+    eventually_async("the stream is hidden", || async { !is_there().await }).await;
     let created = node.subscriptions().create("s", pull("in/*"), BASE_URL).await;
     created.unwrap();
     ahead_ms.store(0, Ordering::SeqCst);
-    until("the stream is back", || async { is_there().await }).await;
+    eventually_async("the stream is back", || async { is_there().await }).await;
     append(&node, "in/1", "news").await;
-    until("the stream wakes the subscription", || async {
+    eventually_async("the stream wakes the subscription", || async {
         let links = node.subscriptions().get("s").await.unwrap().links;
         links.get("in/1").is_some_and(Linked::is_pending)
     })

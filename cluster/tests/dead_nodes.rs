@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use weir_cluster::{Node, RepairOptions};
 use weir_protocol::Consistency;
+use weir_test_kit::wait::eventually_async;
 
-use crate::support::{Place, append, create_text, name, places, read_all, until};
+use crate::support::{Place, append, create_text, name, places, read_all};
 
 async fn in_zones(zones: &[&str]) -> (Vec<Place>, Vec<Node>) {
     let (mut places, addresses) = places(zones.len()).await;
@@ -13,7 +14,7 @@ async fn in_zones(zones: &[&str]) -> (Vec<Place>, Vec<Node>) {
         place.open(|options| (options.nodes, options.zone) = (addresses.clone(), (*zone).to_owned()))
     });
     let nodes = futures_util::future::try_join_all(opened).await.unwrap();
-    until("the cluster is settled", || async {
+    eventually_async("the cluster is settled", || async {
         nodes[0].admin().status().await.settled
     })
     .await;
@@ -41,11 +42,16 @@ async fn dead_node_replicas_move_within_zone_unless_disabled() {
 
     replace_after(&nodes, 0);
     nodes.pop().unwrap().close().await.unwrap();
+    eventually_async("the node is missed", || async {
+        !admin.status().await.nodes[4].answers
+    })
+    .await;
+    // Nothing moves, although more time passes than the setting below allows.
     tokio::time::sleep(Duration::from_secs(7)).await;
     assert!(replicas(4) > 0 && !admin.status().await.settled);
 
     replace_after(&nodes, 5);
-    until("the replicas have moved", || async {
+    eventually_async("the replicas have moved", || async {
         replicas(4) == 0 && admin.status().await.settled
     })
     .await;
@@ -54,7 +60,7 @@ async fn dead_node_replicas_move_within_zone_unless_disabled() {
     assert_eq!(read_all(&nodes[3], "kept", Consistency::Linearizable).await, "data");
 
     let returned = places[4].open(|options| options.zone = "c".to_owned()).await.unwrap();
-    until("it has its share again", || async {
+    eventually_async("it has its share again", || async {
         replicas(4) > 0 && admin.status().await.settled
     })
     .await;

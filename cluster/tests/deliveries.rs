@@ -3,9 +3,10 @@
 use futures_util::future::join_all;
 use weir_protocol::Offset;
 use weir_subscription::{Acknowledgement, Code, Config, Update};
+use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, finish, pull, write};
-use crate::support::{Place, append, name, places, scattered, until, until_led};
+use crate::support::{Place, append, name, places, scattered, until_led};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn callback_url_names_live_node() {
@@ -27,14 +28,14 @@ async fn callback_url_names_live_node() {
         subscriptions.create("proxied", pull("a"), base_url).await.unwrap();
     }
     let names = async |id, url: &str| subscriptions.get(id).await.is_ok_and(|found| found.base_url == url);
-    until("the creating node is named", || names("direct", direct)).await;
+    eventually_async("the creating node is named", || names("direct", direct)).await;
     nodes[0].set_client_scheme("https");
     drop(nodes.pop());
-    until("another node stands in", || {
+    eventually_async("another node stands in", || {
         names("direct", "https://node0.example:80/v1/stream")
     })
     .await;
-    until("the proxy is still named", || names("proxied", BASE_URL)).await;
+    eventually_async("the proxy is still named", || names("proxied", BASE_URL)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,7 +51,7 @@ async fn callback_url_follows_address_change() {
         if address.starts_with("old") {
             subscriptions.create("s", pull("a"), &url).await.unwrap();
         }
-        until("its address is named", || async {
+        eventually_async("its address is named", || async {
             subscriptions.get("s").await.unwrap().base_url == url
         })
         .await;
@@ -109,7 +110,7 @@ async fn pending_only_claim_omits_quiet_links() {
     };
     let subscriptions = nodes[0].subscriptions();
     subscriptions.create("s", config, BASE_URL).await.unwrap();
-    until("the link is quiet", || async {
+    eventually_async("the link is quiet", || async {
         subscriptions.get("s").await.unwrap().links["in/quiet"].watched
     })
     .await;

@@ -10,10 +10,11 @@ use weir_protocol::{
     Clock, Consistency, Create, ForkRequest, HeadError, Lifetime, Offset, Payload, Precondition, Retention,
 };
 use weir_subscription::{Code, Config};
+use weir_test_kit::wait::eventually_async;
 
 use crate::partition::Partition;
 use crate::subscriptions::{BASE_URL, create_json, pull, write};
-use crate::support::{Place, Still, create_text, name, places, read_all, replicas_are_equal, until, until_led};
+use crate::support::{Place, Still, create_text, name, places, read_all, replicas_are_equal, until_led};
 
 /// The duration of the TTLs, age limits and leases.
 const SECONDS: u64 = 30;
@@ -37,7 +38,7 @@ impl Cluster {
             configure,
         };
         cluster.open(&[0, 1, 2]).await;
-        until("the cluster is settled", || async {
+        eventually_async("the cluster is settled", || async {
             cluster.node(0).admin().status().await.settled
         })
         .await;
@@ -84,7 +85,7 @@ impl Cluster {
         let nodes = admin.nodes();
         let own = nodes.iter().find(|node| node.peer_address == self.places[at].address);
         let id = own.unwrap().id;
-        until("the node leads", || async {
+        eventually_async("the node leads", || async {
             let leads = admin.groups().await[0].leader_node == Some(id);
             if !leads {
                 let _ = admin.transfer(1, id).await;
@@ -99,7 +100,7 @@ impl Cluster {
         let (streams, stream) = (self.node(at).streams(), name(stream));
         // After a partition, the failure detector may still refuse a read that follows a successful one.
         let last = std::sync::Mutex::new(None);
-        until("the node serves reads", || async {
+        eventually_async("the node serves reads", || async {
             let head = streams.head(&stream, Consistency::Linearizable).await;
             let is_served = !matches!(head, Err(HeadError::Fault(_)));
             *last.lock().unwrap() = Some(head);
@@ -129,7 +130,7 @@ impl Cluster {
         let witness = format!("witness/{leader}");
         create_aging(node, &witness, 1).await;
         self.clock.pass_seconds(2);
-        until("the leader sweeps", || is_trimmed(node, &witness)).await;
+        eventually_async("the leader sweeps", || is_trimmed(node, &witness)).await;
         for at in 0..3 {
             assert!(self.has(at, "ttl").await, "the TTL has ended on node {at}");
         }
@@ -143,8 +144,8 @@ impl Cluster {
             assert!(!self.has(at, "ttl").await, "the TTL lasts on node {at}");
         }
         let node = self.node(0);
-        until("the age limit ends", || is_trimmed(node, "age")).await;
-        until("the lease ends", || async {
+        eventually_async("the age limit ends", || is_trimmed(node, "age")).await;
+        eventually_async("the lease ends", || async {
             node.subscriptions().claim("s", "other".to_owned()).await.is_ok()
         })
         .await;

@@ -10,8 +10,9 @@ use parking_lot::{Condvar, Mutex};
 use redb::StorageBackend;
 use weir_cluster::Node;
 use weir_storage::{RealFiles, StoreFiles};
+use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
-use crate::support::{PATIENCE, Place, append_text, create_text, name, three, until, until_led};
+use crate::support::{Place, append_text, create_text, name, three, until_led};
 
 const GROUPS: u64 = 16;
 
@@ -78,7 +79,7 @@ impl StorageBackend for SlowFile {
             let mut begun = syncs.begun.lock();
             *begun += 1;
             syncs.more.notify_all();
-            let waited = (syncs.more).wait_while_for(&mut begun, |begun| *begun < TOGETHER, PATIENCE);
+            let waited = (syncs.more).wait_while_for(&mut begun, |begun| *begun < TOGETHER, IN_PROCESS_PATIENCE);
             if waited.timed_out() {
                 syncs.is_slow.store(false, Ordering::SeqCst);
             }
@@ -143,7 +144,7 @@ async fn restart_and_shutdown_under_load_log_no_error() {
         }
         drop(node);
         nodes.insert(at, places[at].open(|_| {}).await.unwrap());
-        until("the node has caught up", || async {
+        eventually_async("the node has caught up", || async {
             nodes[at].admin().is_ready().is_ok()
         })
         .await;

@@ -2,8 +2,9 @@
 
 use weir_cluster::Node;
 use weir_protocol::{Consistency, Create, CreateStreamResult, ForkRequest, HeadError, Offset, Read, ReadFrom};
+use weir_test_kit::wait::eventually_async;
 
-use crate::support::{append, create_text, name, read_all, scattered, until};
+use crate::support::{append, create_text, name, read_all, scattered};
 
 fn fork(source: &str, offset: u64, sub_offset: u64) -> Create {
     Create {
@@ -76,7 +77,7 @@ async fn forks_between_groups_on_different_nodes() {
     // The leaders' background tasks release one source after the other.
     for at in (0..10).rev() {
         let name = at.to_string();
-        until("a hidden source is collected", || async {
+        eventually_async("a hidden source is collected", || async {
             head(node(at), &name).await == Err(HeadError::NotFound)
         })
         .await;

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use weir_cluster::{Node, NodeOptions, OpenError, RecoveryRequest, Versions};
+use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::alarms::Alarms;
-use crate::support::{
-    PATIENCE, Place, append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led,
-};
+use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until_led};
 
 /// One of the nodes starts late.
 #[tokio::test(flavor = "multi_thread")]
@@ -22,6 +21,8 @@ async fn bootstrap_in_any_order_forms_one_cluster() {
     });
     let started = join_all(started);
     let late = async {
+        // The delay counts from the moment at which the others look for this node.
+        first[0].refuse_one_peer().await;
         tokio::time::sleep(Duration::from_millis(1500)).await;
         let addresses = addresses.clone();
         first[0].open(move |options| options.nodes = addresses).await
@@ -78,7 +79,7 @@ async fn node_with_empty_disk_joins_as_new_node() {
     assert!(["lost", "removed"].contains(&&*after.nodes[0].state), "{after:?}");
     assert_eq!(read_all(&node, "a", Default::default()).await, "kept");
     // It replaces the lost node, and gets the same data again.
-    until("the new node hosts all groups", || async {
+    eventually_async("the new node hosts all groups", || async {
         let groups = node.admin().groups().await;
         let on_new = |group: &weir_cluster::GroupStatus| {
             group.change.is_none() && group.replicas.iter().any(|replica| replica.node == own.id)
@@ -86,7 +87,7 @@ async fn node_with_empty_disk_joins_as_new_node() {
         groups.iter().all(|group| on_new(group) && group.replicas.len() == 3)
     })
     .await;
-    until("the lost node is removed", || async {
+    eventually_async("the lost node is removed", || async {
         node.admin().nodes()[0].state == "removed"
     })
     .await;
@@ -100,7 +101,7 @@ async fn listed_nodes_with_empty_disks_join_discovered_survivors() {
     let (mut places, all) = places(5).await;
     let listed = &all[..3];
     let mut nodes = join_all(places.iter_mut().map(|place| place.open_discovering(listed, &all))).await;
-    until("it has settled", || async {
+    eventually_async("it has settled", || async {
         let status = nodes[4].admin().status().await;
         status.settled && status.nodes.len() == 5
     })
@@ -117,7 +118,7 @@ async fn listed_nodes_with_empty_disks_join_discovered_survivors() {
         let mut request = RecoveryRequest::default();
         request.dry_run = true;
         let admin = survivors[0].admin();
-        until("the three wait with empty disks", || async {
+        eventually_async("the three wait with empty disks", || async {
             let notes = admin.recover(request.clone()).await.unwrap().notes;
             notes.iter().filter(|note| note.contains("empty")).count() == 3
         })
@@ -131,7 +132,7 @@ async fn listed_nodes_with_empty_disks_join_discovered_survivors() {
         admin.recover(request).await.unwrap();
     };
     let opened = join_all(lost.iter_mut().map(|place| place.open_discovering(listed, &all)));
-    let (opened, ()) = tokio::join!(tokio::time::timeout(PATIENCE, opened), recover);
+    let (opened, ()) = tokio::join!(tokio::time::timeout(IN_PROCESS_PATIENCE, opened), recover);
     for node in opened.unwrap() {
         assert_eq!(node.admin().status().await.cluster, cluster);
     }
@@ -204,7 +205,7 @@ async fn damaged_first_node_rejoins_from_new_address() {
         nodes.push(place.open(|options| options.join = join).await.unwrap());
     }
     let dir = places[0].dir.path().to_owned();
-    until("all three have everything", || async {
+    eventually_async("all three have everything", || async {
         let status = nodes[0].admin().status().await;
         let voters = status.nodes.iter().filter(|node| node.votes_in_meta_group);
         let identity = std::fs::read_to_string(dir.join("identity.json")).unwrap();
@@ -216,7 +217,7 @@ async fn damaged_first_node_rejoins_from_new_address() {
     places[0].move_away().await;
     let node = places[0].open(|_| {}).await.unwrap();
     assert_eq!(read_all(&node, "a", Default::default()).await, "kept");
-    until("the old node is removed", || async {
+    eventually_async("the old node is removed", || async {
         let states = node.admin().nodes().into_iter().map(|node| node.state);
         states.eq(["removed", "active", "active", "active"])
     })
@@ -300,6 +301,6 @@ async fn abandoned_joins_without_a_majority_replace_nobody() {
         place.dir = volume;
         nodes.push(place.open(|_| {}).await.unwrap());
     }
-    until("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    eventually_async("it has settled", || async { nodes[0].admin().status().await.settled }).await;
     assert_eq!(nodes[0].admin().status().await.nodes.len(), 3);
 }

@@ -7,9 +7,10 @@ use async_trait::async_trait;
 use weir_cluster::Node;
 use weir_protocol::Consistency;
 use weir_subscription::{Code, Config, Refusal, Transport, Webhook};
+use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, pull, write};
-use crate::support::{Place, append, name, read_all, scattered, until, until_led};
+use crate::support::{Place, append, name, read_all, scattered, until_led};
 
 fn group_of(node: &Node, name: &str) -> u64 {
     node.admin().states().borrow().group_of(name).unwrap().0
@@ -40,7 +41,7 @@ async fn subscribe(node: &Node, id: &str, stream: &str, wake_stream: &str) {
 }
 
 async fn until_watching(node: &Node, id: &str) {
-    until("the stream is watched", || async {
+    eventually_async("the stream is watched", || async {
         let subscription = node.subscriptions().get(id).await.unwrap();
         subscription.links.values().all(|link| link.watched)
     })
@@ -48,7 +49,7 @@ async fn until_watching(node: &Node, id: &str) {
 }
 
 async fn until_announced(node: &Node, wake_stream: &str, id: &str) {
-    until("the wake is announced", || async {
+    eventually_async("the wake is announced", || async {
         let events = read_all(node, wake_stream, Consistency::Linearizable).await;
         events.contains(&format!("\"{id}\""))
     })
@@ -86,7 +87,7 @@ async fn unresponsive_group_delays_no_other_wakes() {
     append(node, stream, "more").await;
     until_announced(node, wakes, told).await;
     // The events of all the others come before this one, and have nowhere to go.
-    until("the others are awake", || async {
+    eventually_async("the others are awake", || async {
         let last = node.subscriptions().get(&stuck[stuck.len() - 1]).await.unwrap();
         last.wake.is_some()
     })
@@ -114,7 +115,7 @@ async fn failed_claim_takes_no_wake() {
     subscribe(node, id, &streams[0], &streams[1]).await;
     until_watching(node, id).await;
     append(node, &streams[0], "more").await;
-    until("it is awake", || async {
+    eventually_async("it is awake", || async {
         node.subscriptions().get(id).await.unwrap().wake.is_some()
     })
     .await;
@@ -167,14 +168,14 @@ async fn slow_webhook_host_delays_no_other_hosts() {
     subscribe("quick".to_owned(), "second", "quick").await;
     append(&node, "first", "more").await;
     for number in 0..1100 {
-        until("it is awake", || async {
+        eventually_async("it is awake", || async {
             let subscription = node.subscriptions().get(&format!("slow{number}")).await.unwrap();
             subscription.wake.is_some()
         })
         .await;
     }
     append(&node, "second", "more").await;
-    until("the quick one is posted to", || async {
+    eventually_async("the quick one is posted to", || async {
         receiver.0.load(Ordering::Relaxed) == 1
     })
     .await;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use weir_protocol::{Clock, Create, Lifetime, Payload};
 use weir_subscription::Linked;
+use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, finish, pull};
-use crate::support::{Place, Still, create_text, name, until, until_led};
+use crate::support::{Place, Still, create_text, name, until_led};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn link_stays_while_stream_can_be_renewed() {
@@ -33,12 +34,12 @@ async fn link_stays_while_stream_can_be_renewed() {
         let subscription = node.subscriptions().get("s").await.unwrap();
         subscription.links.get("in/a").cloned()
     };
-    until("the stream is watched", || async {
+    eventually_async("the stream is watched", || async {
         link().await.expect("the stream is lost").watched
     })
     .await;
     assert!(link().await.unwrap().seen.exists());
     clock.pass_seconds(5);
-    until("the end is told", || async { link().await.is_none() }).await;
+    eventually_async("the end is told", || async { link().await.is_none() }).await;
     node.close().await.unwrap();
 }

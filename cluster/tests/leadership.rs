@@ -2,12 +2,13 @@
 
 use weir_cluster::Node;
 use weir_cluster::meta::NodeId;
+use weir_test_kit::wait::eventually_async;
 
-use crate::support::{places, three, until, until_led};
+use crate::support::{places, three, until_led};
 
 async fn lead(asked: &Node, node: u64) {
     let admin = asked.admin();
-    until("the node leads, and is pinned", || async {
+    eventually_async("the node leads, and is pinned", || async {
         let _ = admin.transfer(1, node).await;
         admin.groups().await[0].leader_node == Some(node) && admin.pinned_leader(1) == Some(node)
     })
@@ -38,13 +39,13 @@ async fn pin_outlasts_failed_transfer_and_cordon_outlasts_restart() {
     let stopped = id(&third);
     let admin = nodes[0].admin();
     let leader = id(&nodes[1]);
-    until("the cluster has settled", || async { admin.status().await.settled }).await;
+    eventually_async("the cluster has settled", || async { admin.status().await.settled }).await;
     third.close().await.unwrap();
-    until("the others have a meta leader", || async {
+    eventually_async("the others have a meta leader", || async {
         admin.uncordon(stopped).await.is_ok()
     })
     .await;
-    until("a transfer fails, and leaves the pin", || async {
+    eventually_async("a transfer fails, and leaves the pin", || async {
         // A leader accepts the stopped node as its successor until it has missed some heartbeats.
         lead(&nodes[0], leader).await;
         admin.transfer(1, stopped).await.is_err() && admin.pinned_leader(1) == Some(leader)
@@ -53,7 +54,7 @@ async fn pin_outlasts_failed_transfer_and_cordon_outlasts_restart() {
 
     admin.cordon(stopped).await.unwrap();
     let third = places[2].open(|_| {}).await.unwrap();
-    until("the restarted node is cordoned", || async {
+    eventually_async("the restarted node is cordoned", || async {
         third.admin().states().borrow().is_cordoned(NodeId(stopped)) && !third.admin().node_health().may_lead
     })
     .await;
@@ -74,7 +75,7 @@ async fn transfer_works_without_meta_leader() {
             .into_iter()
             .find(|group| group.leader_node == Some(2))
     };
-    until("the second node has a group", || async {
+    eventually_async("the second node has a group", || async {
         led().await.is_some() && admin.status().await.settled
     })
     .await;

@@ -41,9 +41,6 @@ mod owners;
 #[cfg(test)]
 mod partition;
 #[cfg(test)]
-#[path = "../../tests/harness/ports.rs"]
-mod ports;
-#[cfg(test)]
 mod preconditions;
 #[cfg(test)]
 mod recovery;

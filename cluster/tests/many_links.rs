@@ -9,9 +9,10 @@ use futures_util::{StreamExt as _, stream};
 use weir_cluster::{Node, PolicyState};
 use weir_protocol::Offset;
 use weir_subscription::{Acknowledgement, Action, Code, Config, MAX_WAKE_STREAMS, StreamPosition, StreamPositions};
+use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
-use crate::support::{Place, name, scattered, until, until_led};
+use crate::support::{Place, name, scattered, until_led};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backlog_is_worked_off_in_several_wakes() {
@@ -27,7 +28,7 @@ async fn backlog_is_worked_off_in_several_wakes() {
         .for_each_concurrent(64, |stream| write(&node, stream))
         .await;
     let pending = async || subscriptions.pending("s").await.unwrap().unwrap().streams;
-    until("all streams are pending", || async {
+    eventually_async("all streams are pending", || async {
         pending().await == STREAMS as u64
     })
     .await;
@@ -96,7 +97,7 @@ async fn delete_and_create_with_many_links() {
     assert!(created.is_new);
     assert_eq!(created.subscription.link_count(), 0);
     // The links fill three pages or more, of which the delete has removed one.
-    until("the leader has removed the other links", || async {
+    eventually_async("the leader has removed the other links", || async {
         REMOVALS.load(Ordering::Relaxed) >= 2
     })
     .await;
@@ -154,7 +155,7 @@ async fn policy_limits_subscriptions_of_all_groups() {
         nodes[0].admin().set_policy_with_options(&policy).await.unwrap();
     }
     for node in &nodes {
-        until("the node knows the last policy", || async {
+        eventually_async("the node knows the last policy", || async {
             node.admin().quota("teams/red").await.is_some()
         })
         .await;

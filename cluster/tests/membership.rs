@@ -5,8 +5,9 @@ use std::time::Duration;
 use weir_cluster::meta::{GroupId, MetaCommand, NodeId};
 use weir_cluster::{GroupStatus, Node};
 use weir_protocol::Consistency;
+use weir_test_kit::wait::eventually_async;
 
-use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until, until_led};
+use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, three, until_led};
 
 fn is_settled(groups: &[GroupStatus], replicas: usize) -> bool {
     let settled = |group: &GroupStatus| {
@@ -58,11 +59,11 @@ async fn growth_from_one_node_to_three_keeps_streams() {
             append(new, &stream, "-").await;
         }
     }
-    until("every group has three replicas", || async {
+    eventually_async("every group has three replicas", || async {
         is_settled(&nodes[0].admin().groups().await, 3)
     })
     .await;
-    until("all three vote in the meta group", || async {
+    eventually_async("all three vote in the meta group", || async {
         nodes[0]
             .admin()
             .nodes()
@@ -87,7 +88,7 @@ async fn growth_from_one_node_to_three_keeps_streams() {
 async fn replica_move_and_decommission_complete() {
     let (_places, nodes, fourth) = three_and_one_more().await;
     let id = fourth.admin().status().await.answered_by;
-    until("the new node has its share", || async {
+    eventually_async("the new node has its share", || async {
         let groups = fourth.admin().groups().await;
         let share = groups
             .iter()
@@ -99,7 +100,7 @@ async fn replica_move_and_decommission_complete() {
     // The first node is removed for good.
     let leaving = NodeId(nodes[0].admin().status().await.answered_by);
     fourth.admin().run(&MetaCommand::SetDraining(leaving)).await.unwrap();
-    until("nothing is in the way of removing the node", || async {
+    eventually_async("nothing is in the way of removing the node", || async {
         let nodes = fourth.admin().nodes();
         let leaving = nodes.iter().find(|node| node.id == leaving.0).unwrap();
         leaving.in_the_way.as_ref().is_some_and(Vec::is_empty)
@@ -126,7 +127,7 @@ async fn leadership_transfer_on_request() {
         .find(|replica| Some(replica.id) != group.leader)
         .unwrap();
     let target = target.node;
-    until("the target of the transfer leads", || async {
+    eventually_async("the target of the transfer leads", || async {
         // Repeated, as a target that lacks entries at that moment refuses.
         let _ = nodes[1].admin().transfer(group.id, target).await;
         let now = nodes[2].admin().groups().await;
@@ -176,7 +177,7 @@ async fn leadership_transfer_avoids_unresponsive_node() {
     let gone = nodes.pop().unwrap();
     let id = gone.admin().status().await.answered_by;
     gone.close().await.unwrap();
-    until("the others lead", || async {
+    eventually_async("the others lead", || async {
         let groups = nodes[0].admin().groups().await;
         groups
             .iter()
@@ -202,7 +203,7 @@ async fn decommission_during_move_keeps_quorum() {
     // The delays range from the first step of the first move to the last step of the second.
     for delay_ms in [0, 400, 800, 1200, 1600, 2000] {
         nodes[0].admin().run(&MetaCommand::SetActive(id)).await.unwrap();
-        until("something moves to the new node", || async {
+        eventually_async("something moves to the new node", || async {
             let groups = nodes[0].admin().groups().await;
             groups
                 .iter()
@@ -211,7 +212,7 @@ async fn decommission_during_move_keeps_quorum() {
         .await;
         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         nodes[0].admin().run(&MetaCommand::SetDraining(id)).await.unwrap();
-        until("all groups are as they should be without it", || async {
+        eventually_async("all groups are as they should be without it", || async {
             let groups = nodes[0].admin().groups().await;
             let mut replicas = groups.iter().flat_map(|group| &group.replicas);
             is_settled(&groups, 3) && replicas.all(|replica| replica.node != id.0)

@@ -3,8 +3,9 @@
 use std::cell::Cell;
 
 use weir_cluster::Node;
+use weir_test_kit::wait::eventually_async;
 
-use crate::support::{Place, append, create_text, name, read_all, replicas_are_equal, three, until, until_led};
+use crate::support::{Place, append, create_text, name, read_all, replicas_are_equal, three, until_led};
 
 /// Opens all nodes at once. Each gets the current addresses of all.
 async fn open_all(places: &mut [Place]) -> Vec<Node> {
@@ -27,7 +28,7 @@ async fn close_all(nodes: Vec<Node>) {
 async fn all_take_part(places: &[Place], nodes: &[Node]) {
     until_led(&nodes[0]).await;
     for node in nodes {
-        until("every node knows where all are", || async {
+        eventually_async("every node knows where all are", || async {
             let known = node.admin().nodes();
             let is_known = |place: &Place| known.iter().any(|node| node.peer_address == place.address);
             places.iter().all(is_known)
@@ -76,7 +77,7 @@ async fn moved_node_reaches_leader_elected_without_it() {
     let (mut fourth, join) = (Place::new().await, vec![places[0].address.clone()]);
     let node = fourth.open(move |options| options.join = join).await.unwrap();
     let leader = Cell::new(None);
-    until("the fourth node knows the leader", || async {
+    eventually_async("the fourth node knows the leader", || async {
         leader.set(node.admin().status().await.meta_leader);
         leader.get().is_some()
     })
@@ -89,7 +90,7 @@ async fn moved_node_reaches_leader_elected_without_it() {
         old += 1;
     }
     nodes.remove(old).close().await.unwrap();
-    until("another node leads", || async {
+    eventually_async("another node leads", || async {
         let status = nodes[0].admin().status().await;
         status.meta_leader.is_some_and(|now| now != leader)
     })

@@ -4,9 +4,10 @@ use weir_cluster::Node;
 use weir_cluster::meta::{MetaCommand, TokenInfo};
 use weir_protocol::Consistency;
 use weir_subscription::{Acknowledgement, Claimed, Code, Config, Owner, Refusal, parse_streams};
+use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, pull, write};
-use crate::support::{Place, append, name, read_all, three, until, until_led};
+use crate::support::{Place, append, name, read_all, three, until_led};
 
 async fn create_token(node: &Node, grants: &[&str]) {
     let token = TokenInfo {
@@ -49,7 +50,7 @@ async fn claim(node: &Node) -> Result<(), Refusal> {
 }
 
 async fn until_suspended(nodes: &[Node], reason: Option<&str>) {
-    until(&format!("all nodes say that it is suspended: {reason:?}"), || async {
+    eventually_async(&format!("all nodes say that it is suspended: {reason:?}"), || async {
         let mut all_say_so = true;
         for node in nodes {
             let suspended = node.subscriptions().get("s").await.unwrap().suspended;
@@ -74,7 +75,7 @@ async fn subscription_is_suspended_without_owner_permission() {
     let revoked = Some("the token 'web' that created it was revoked");
     until_suspended(&nodes, revoked).await;
     write(&nodes[0], "in/a").await;
-    until("the leader has tried to announce the wake", || async {
+    eventually_async("the leader has tried to announce the wake", || async {
         let subscription = nodes[2].subscriptions().get("s").await.unwrap();
         subscription.failures > 0 && Some(subscription.last_failure.as_str()) == revoked
     })
@@ -93,7 +94,7 @@ async fn subscription_is_suspended_without_owner_permission() {
     revoke_token(&nodes[0]).await;
     create_token(&nodes[0], &["all:/"]).await;
     until_suspended(&nodes, None).await;
-    until("the wake is announced", || async { events().await.contains("in/a") }).await;
+    eventually_async("the wake is announced", || async { events().await.contains("in/a") }).await;
     claim(&nodes[1]).await.unwrap();
 
     // Who wants the same subscription, and may have it, takes it over.
@@ -102,7 +103,7 @@ async fn subscription_is_suspended_without_owner_permission() {
     create(&nodes[2], None).await;
     until_suspended(&nodes, None).await;
     append(&nodes[0], "in/a", "more").await;
-    until("the lease of before has ended", || async {
+    eventually_async("the lease of before has ended", || async {
         claim(&nodes[0]).await.is_ok()
     })
     .await;
@@ -119,7 +120,7 @@ async fn create_takes_over_subscription_that_quiet_link_suspends() {
     let other = parse_streams(br#"{"streams": ["other"]}"#).unwrap();
     node.subscriptions().link("s", other).await.unwrap();
     let get = async || node.subscriptions().get("s").await.unwrap();
-    until("the link is quiet", || async { get().await.links["other"].watched }).await;
+    eventually_async("the link is quiet", || async { get().await.links["other"].watched }).await;
     assert!(get().await.suspended.is_some());
     create(&node, None).await;
     assert_eq!(get().await.suspended, None);
@@ -137,7 +138,7 @@ async fn unreadable_added_stream_suspends_subscription() {
     let other = parse_streams(br#"{"streams": ["other"]}"#).unwrap();
     node.subscriptions().link("s", other).await.unwrap();
     // It has no news, but the worker of another stream's wake would get to know it.
-    until("the added stream is watched", || async {
+    eventually_async("the added stream is watched", || async {
         let subscription = node.subscriptions().get("s").await.unwrap();
         subscription.links["other"].watched
     })
@@ -198,7 +199,7 @@ async fn worker_lease_needs_valid_logins() {
     assert_eq!(report(&node, &expired, true).await, Ok(true));
 
     revoke_token(&node).await;
-    until("the revocation is known", || async {
+    eventually_async("the revocation is known", || async {
         report(&node, &claimed, false).await.is_err()
     })
     .await;
@@ -206,7 +207,7 @@ async fn worker_lease_needs_valid_logins() {
     assert_eq!(report(&node, &owned, true).await, Err(Code::Forbidden));
     // Another token with the same name resumes the subscription, but not the claim.
     create_token(&node, &["all:owned", "all:wakes"]).await;
-    until("the new token is known", || async {
+    eventually_async("the new token is known", || async {
         report(&node, &owned, false).await.is_ok()
     })
     .await;

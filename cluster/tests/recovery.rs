@@ -6,9 +6,10 @@ use weir_cluster::meta::Slot;
 use weir_cluster::meta::plan::Loss;
 use weir_cluster::{AdminError, Node, RecoveryReport, RecoveryRequest};
 use weir_protocol::Consistency;
+use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
-use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, scattered, until};
+use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, scattered};
 
 const STREAMS: usize = 30;
 
@@ -39,7 +40,7 @@ async fn five() -> (Vec<Place>, Vec<Node>) {
     });
     let nodes = futures_util::future::join_all(opened).await;
     let nodes: Vec<Node> = nodes.into_iter().map(Result::unwrap).collect();
-    until("it has settled", || async { nodes[0].admin().status().await.settled }).await;
+    eventually_async("it has settled", || async { nodes[0].admin().status().await.settled }).await;
     (places, nodes)
 }
 
@@ -67,7 +68,7 @@ async fn assert_wake_token_is_shared(issuer: &Node, verifier: &Node) {
 
 async fn until_recovered(nodes: &[Node]) {
     let has_recovered = |node: &Node| node.admin().recovery_status().is_some() && node.admin().refusal().is_none();
-    until("all serve", || async { nodes.iter().all(has_recovered) }).await;
+    eventually_async("all serve", || async { nodes.iter().all(has_recovered) }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,7 +110,7 @@ async fn two_survivors_of_five_keep_every_group_that_either_has() {
             "kept, and more"
         );
     }
-    until("it has settled again", || async {
+    eventually_async("it has settled again", || async {
         nodes[0].admin().status().await.settled
     })
     .await;

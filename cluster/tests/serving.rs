@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use futures_util::future::select_ok;
 use weir_cluster::Node;
 use weir_protocol::{AppendError, Consistency, Fault, ListRequest, Offset, Read, ReadError, ReadFrom, TailEvent};
 use weir_storage::retention::{PolicyState, Totals};
+use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::support::{
-    PATIENCE, append, append_by, append_text, create_text, name, read_all, replicas_are_equal, scattered, three, until,
-    until_led,
+    append, append_by, append_text, create_text, name, read_all, replicas_are_equal, scattered, three, until_led,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,7 +104,9 @@ async fn watch_reports_writes_on_other_nodes() {
         let mut watch = nodes[reader].streams().watch(&name("w")).await.unwrap();
         let appended = append(&nodes[writer], "w", "x").await;
         loop {
-            let event = tokio::time::timeout(PATIENCE, watch.changed()).await.unwrap();
+            let event = tokio::time::timeout(IN_PROCESS_PATIENCE, watch.changed())
+                .await
+                .unwrap();
             match event {
                 TailEvent::Tail { next_offset, .. } if next_offset >= appended.next_offset => break,
                 TailEvent::Tail { .. } => {}
@@ -134,7 +135,14 @@ async fn leader_loss_delays_writes_but_loses_none() {
     });
     // Nodes shut down one after the other, among them the leader of the stream's group, and restart.
     for round in 0..3 {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        let written = async || {
+            read_all(&nodes[0], "load", Consistency::Linearizable)
+                .await
+                .matches(',')
+                .count()
+        };
+        let before = written().await;
+        eventually_async("the writer makes progress", || async { written().await >= before + 20 }).await;
         let victim = 1 + round % 2;
         let node = nodes.remove(victim);
         node.close().await.unwrap();
@@ -159,7 +167,7 @@ pub(crate) async fn limit_users(node: &Node, max_bytes: u64) {
     state.policy.max_bytes = Some(max_bytes);
     state.each_child = true;
     node.admin().set_policy_with_options(&state).await.expect("a policy");
-    until("the policy is in force", || async {
+    eventually_async("the policy is in force", || async {
         let is_pending = node.admin().policies().await.expect("policies")[0].pending;
         !is_pending && node.admin().quota("users/nobody").await.is_some()
     })
@@ -194,7 +202,7 @@ async fn child_quota_counts_group_without_leader() {
     });
     let (available, _) = select_ok(heads).await.unwrap();
     append(node, available, "01234").await;
-    until("the append counts", || async {
+    eventually_async("the append counts", || async {
         used(node, "users/ada").await.bytes == 245
     })
     .await;

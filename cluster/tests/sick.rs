@@ -4,19 +4,20 @@ use std::sync::Arc;
 
 use weir_cluster::Node;
 use weir_protocol::{Consistency, TailEvent};
+use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::blocked_port::{three, three_with, until_handed_over};
 use crate::hanging_disk::HangingDisk;
 use crate::partition::Partition;
-use crate::support::{PATIENCE, append, append_text, name, read_all, replicas_are_equal, until};
+use crate::support::{append, append_text, name, read_all, replicas_are_equal};
 
 async fn until_status(node: &Node, status: &str) {
-    until(status, || async { node.admin().node_health().status == status }).await;
+    eventually_async(status, || async { node.admin().node_health().status == status }).await;
 }
 
 /// Waits for a status with this warning, which must not be settled. One that lacks a node's response has neither.
 async fn until_warned(node: &Node, text: &str) {
-    until(text, || async {
+    eventually_async(text, || async {
         let is_settled = node.admin().status().await.settled;
         let warnings = node.admin().health().warnings;
         !is_settled && warnings.iter().any(|warning| warning.contains(text))
@@ -59,7 +60,7 @@ async fn nodes_stay_ready_when_all_disks_hang() {
     let hang = disk.hang();
     let streams = nodes[0].streams();
     let waiting = tokio::spawn(async move { streams.append(&name("a"), append_text("late")).await });
-    until("the sync has hung for longer than a stall takes", || async {
+    eventually_async("the sync has hung for longer than a stall takes", || async {
         assert!(nodes.iter().all(|node| node.admin().is_ready().is_ok()));
         nodes[0].admin().progress().unfinished_sync.as_secs() >= 5
     })
@@ -77,18 +78,18 @@ async fn third_node_leads_when_a_link_breaks() {
     partition.break_link(&places[0].address, &places[1].address);
     until_warned(&nodes[2], &format!("its link to node {id} is broken")).await;
     let third = Some(nodes[2].admin().node_health().node);
-    until("the third node leads all groups", || async {
+    eventually_async("the third node leads all groups", || async {
         let admin = nodes[2].admin();
         admin.groups().await[0].leader_node == third && admin.status().await.meta_leader == third
     })
     .await;
-    until("a transfer to a sick node is refused", || async {
+    eventually_async("a transfer to a sick node is refused", || async {
         let transferred = nodes[2].admin().transfer(1, id).await;
         transferred.is_err_and(|error| error.to_string().contains("back at once: its link to node"))
     })
     .await;
     for node in &nodes {
-        until("the node is ready", || async { node.admin().is_ready().is_ok() }).await;
+        eventually_async("the node is ready", || async { node.admin().is_ready().is_ok() }).await;
         append(node, "a", "x").await;
     }
     assert_eq!(read_all(&nodes[1], "a", Consistency::Linearizable).await, "xxx");
@@ -104,7 +105,7 @@ async fn isolated_node_ends_its_watches_and_is_not_ready() {
     let mut watch = nodes[1].streams().watch(&name("a")).await.unwrap();
     partition.isolate(&places[1].address);
     assert_eq!(
-        tokio::time::timeout(PATIENCE, watch.changed()).await,
+        tokio::time::timeout(IN_PROCESS_PATIENCE, watch.changed()).await,
         Ok(TailEvent::Gone)
     );
     assert!(nodes[1].streams().is_cut_off(&name("a")));
@@ -113,7 +114,7 @@ async fn isolated_node_ends_its_watches_and_is_not_ready() {
 
     partition.heal();
     until_status(&nodes[1], "healthy").await;
-    until("heartbeats resume", || async {
+    eventually_async("heartbeats resume", || async {
         !nodes[1].streams().is_cut_off(&name("a"))
     })
     .await;

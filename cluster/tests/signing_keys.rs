@@ -9,8 +9,9 @@ use parking_lot::Mutex;
 use weir_cluster::{Node, SystemClock};
 use weir_protocol::{Clock, Timestamp};
 use weir_subscription::{Config, Refusal, Transport, Webhook};
+use weir_test_kit::wait::eventually_async;
 
-use crate::support::{append, create_text, name, places, replicas_are_equal, until, until_led};
+use crate::support::{append, create_text, name, places, replicas_are_equal, until_led};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -54,7 +55,7 @@ async fn published(node: &Node) -> Vec<String> {
 }
 
 async fn all_publish(nodes: &[Node], expected: &[&String]) {
-    until("all nodes publish the same keys", || async {
+    eventually_async("all nodes publish the same keys", || async {
         let mut are_equal = true;
         for node in nodes {
             are_equal &= published(node).await.iter().eq(expected.iter().copied());
@@ -101,7 +102,7 @@ async fn key_rotation_publishes_both_keys() {
     let signed_by = async |expected: &String| {
         let before = receiver.0.lock().len();
         append(&nodes[0], "a", "news").await;
-        until("the webhook is posted", || async { receiver.0.lock().len() > before }).await;
+        eventually_async("the webhook is posted", || async { receiver.0.lock().len() > before }).await;
         assert_eq!(receiver.0.lock().last(), Some(expected));
     };
     let old = published(&nodes[0]).await.remove(0);

@@ -1,8 +1,11 @@
 //! A replica gets a snapshot if it lacks more than the log still has.
 
 use weir_protocol::Consistency;
+use weir_test_kit::raft_log::purges_entry;
+use weir_test_kit::wait::eventually_async;
 
-use crate::support::{append, append_by, create_text, name, places, read_all, replicas_are_equal, until};
+use crate::alarms::Alarms;
+use crate::support::{append, append_by, create_text, name, places, read_all, replicas_are_equal};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_absent_node_catches_up_by_snapshot() {
@@ -22,6 +25,11 @@ async fn long_absent_node_catches_up_by_snapshot() {
     // The node has the stream before it stops, so it only lags.
     assert_eq!(read_all(&nodes[2], "s", Consistency::Linearizable).await, "first;");
     nodes.remove(2).close().await.unwrap();
+    let alarms = Alarms::of_this_test();
+    alarms.record_raft_lines();
+    // The stopped node lacks this entry, whichever node has led.
+    let last_index = |node: &weir_cluster::Node| node.admin().report().replicas[1].last_log;
+    let missed = nodes.iter().map(last_index).max().unwrap() + 1;
     let mut expected = "first;".to_owned();
     let big = "x".repeat(20_000);
     for seq in 0..60 {
@@ -30,19 +38,25 @@ async fn long_absent_node_catches_up_by_snapshot() {
         nodes[0].streams().append(&name("s"), append).await.unwrap();
         expected.push_str(&text);
     }
-    // After some checkpoints, the log no longer has the entries that the stopped node lacks.
-    tokio::time::sleep(std::time::Duration::from_secs(4)).await;
+    nodes[0].streams().create(&name("filler"), create_text()).await.unwrap();
+    eventually_async("both logs have lost an entry that the stopped node lacks", || async {
+        // A log is purged only up to a checkpoint that enough data follows.
+        append(&nodes[0], "filler", &big).await;
+        alarms.count_raft_lines(|line| purges_entry(line, missed)) >= 2
+    })
+    .await;
     append(&nodes[1], "s", "last").await;
     expected.push_str("last");
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     let node = places[2]
         .open(|options| options.keep_log_bytes = 64 * 1024)
         .await
         .unwrap();
-    until("the node has everything", || async {
+    eventually_async("the node has everything", || async {
         read_all(&node, "s", Consistency::Eventual).await == expected
     })
     .await;
+    let snapshots = alarms.count_raft_lines(|line| line.contains("install complete snapshot"));
+    assert!(snapshots > 0, "the node has caught up without a snapshot");
     nodes.push(node);
     replicas_are_equal(&nodes).await;
     // The snapshot includes the producer's state, so a repeated append stores nothing on any node.

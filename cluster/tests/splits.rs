@@ -7,23 +7,24 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use weir_cluster::{AdminError, Node, Versions};
 use weir_protocol::{Consistency, Create, ForkRequest, HeadError, ListRequest, Offset, StreamMetadata, TailEvent};
+use weir_test_kit::wait::eventually_async;
 
 use crate::serving::{limit_users, used};
 use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
 use crate::support::{
-    Place, append, append_by, create_text, name, read_all, replicas_are_equal, scattered, three, until, until_led,
+    Place, append, append_by, create_text, name, read_all, replicas_are_equal, scattered, three, until_led,
 };
 
 const STREAMS: usize = 24;
 
 /// Splits until the cluster has this many groups, and every node knows that.
 async fn split_to(nodes: &[Node], groups: usize) {
-    until("the split is accepted", || async {
+    eventually_async("the split is accepted", || async {
         nodes[0].admin().split_to(groups as u64).await.is_ok()
     })
     .await;
     for node in nodes {
-        until("the splits have ended", || async {
+        eventually_async("the splits have ended", || async {
             let status = node.admin().splits().await;
             status.groups == groups && status.current.is_none()
         })
@@ -125,7 +126,7 @@ async fn split_under_load(nodes: &[Node], groups: usize) {
         }
     }
     for stream in &names {
-        until("the source is released", || async {
+        eventually_async("the source is released", || async {
             head(node(0), stream).await == Err(HeadError::NotFound)
         })
         .await;
@@ -235,7 +236,7 @@ async fn growth_to_three_and_six_nodes_has_no_warning() {
             nodes.push(place.open_automatic(u64::MAX, |options| options.join = join).await);
             places.push(place);
         }
-        until("the cluster is balanced", || async {
+        eventually_async("the cluster is balanced", || async {
             let admin = nodes[0].admin();
             let leaders = admin.groups().await.into_iter().map(|group| group.leader_node);
             BTreeSet::from_iter(leaders.flatten()).len() == size && admin.status().await.settled
@@ -256,7 +257,7 @@ async fn oversized_store_is_split() {
         node.streams().create(&name(&stream), create_text()).await.unwrap();
         append(&node, &stream, &text).await;
     }
-    until("the group is split", || async {
+    eventually_async("the group is split", || async {
         node.admin().splits().await.groups > 1
     })
     .await;

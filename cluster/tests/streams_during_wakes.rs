@@ -7,9 +7,10 @@ use serde_json::Value;
 use weir_cluster::Node;
 use weir_protocol::{Consistency, Offset};
 use weir_subscription::{Acknowledgement, Code, Config, Refusal, Transport, Webhook};
+use weir_test_kit::wait::eventually_async;
 
 use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
-use crate::support::{Place, append, name, until, until_led};
+use crate::support::{Place, append, name, until_led};
 
 /// A receiver that reads each stream with news. It does not find `in/a`.
 struct Reader;
@@ -44,13 +45,13 @@ async fn webhook_for_deleted_stream_delays_no_other() {
     let subscriptions = node.subscriptions();
     subscriptions.create("s", config, BASE_URL).await.unwrap();
     write(&node, "in/a").await;
-    until("the receiver has failed", || async {
+    eventually_async("the receiver has failed", || async {
         subscriptions.get("s").await.unwrap().failures > 0
     })
     .await;
     node.streams().delete(&name("in/a")).await.unwrap();
     write(&node, "in/b").await;
-    until("the other stream is delivered", || async {
+    eventually_async("the other stream is delivered", || async {
         let subscription = subscriptions.get("s").await.unwrap();
         let link = subscription.links.get("in/b");
         link.is_some_and(|link| link.cursor.is_some()) && subscription.wake.is_none() && subscription.failures == 0
@@ -98,13 +99,13 @@ async fn unclaimed_wake_for_deleted_stream_ends() {
     let node = subscribed(&mut place, 1000).await;
     let subscriptions = node.subscriptions();
     write(&node, "in/a").await;
-    until("the wake is announced", || async {
+    eventually_async("the wake is announced", || async {
         let wake = subscriptions.get("s").await.unwrap().wake;
         wake.is_some_and(|wake| wake.deliveries > 0)
     })
     .await;
     node.streams().delete(&name("in/a")).await.unwrap();
-    until("the wake is over", || async {
+    eventually_async("the wake is over", || async {
         subscriptions.get("s").await.unwrap().wake.is_none()
     })
     .await;
@@ -119,7 +120,7 @@ async fn claim_reports_appends_since_wake_began() {
     for stream in ["in/a", "in/b"] {
         write(&node, stream).await;
     }
-    until("both have woken it", || async {
+    eventually_async("both have woken it", || async {
         let links = subscriptions.get("s").await.unwrap().links;
         links.len() == 2 && links.values().all(|link| !link.watched)
     })

@@ -12,10 +12,9 @@ use weir_protocol::{Consistency, ContentType, Create, Offset, Payload};
 use weir_subscription::{
     Acknowledgement, Action, Claimed, Code, Config, Linked, Refusal, Subscription, Transport, Webhook,
 };
+use weir_test_kit::wait::eventually_async;
 
-use crate::support::{
-    Place, append, create_text, name, read_all, replicas_are_equal, scattered, three, until, until_led,
-};
+use crate::support::{Place, append, create_text, name, read_all, replicas_are_equal, scattered, three, until_led};
 
 pub(crate) const BASE_URL: &str = "http://weir.example/v1/stream";
 
@@ -100,7 +99,7 @@ async fn wake_survives_loss_of_any_node() {
     write(&nodes[2], "in/last").await;
     drop(nodes.pop());
     let event = |text: &str| text.contains("in/last");
-    until("the wake is announced", || async {
+    eventually_async("the wake is announced", || async {
         event(&read_all(&nodes[0], "wakes", Consistency::Linearizable).await)
     })
     .await;
@@ -192,7 +191,7 @@ async fn leader_retries_webhooks_until_accepted() {
     }
     append(&nodes[0], "named", "more").await;
     append(&nodes[0], "in/old", "more").await;
-    until("all of it is acknowledged", || async {
+    eventually_async("all of it is acknowledged", || async {
         let subscription = nodes[0].subscriptions().get("hook é/1").await.unwrap();
         let is_done = |link: &Linked| link.seen.exists() && !link.is_pending();
         subscription.links.len() == 5 && subscription.links.values().all(is_done) && subscription.wake.is_none()
@@ -217,7 +216,7 @@ async fn events_in_text_stream_are_lines() {
         node.subscriptions().create(id, pull("in/*"), BASE_URL).await.unwrap();
     }
     write(&node, "in/a").await;
-    until("both wakes are announced", || async {
+    eventually_async("both wakes are announced", || async {
         let events = read_all(&node, "wakes", Consistency::Linearizable).await;
         let ids = events.lines().filter_map(|line| {
             let event: Value = serde_json::from_str(line).ok()?;
@@ -249,7 +248,7 @@ async fn public_url_replaces_base_url_of_creator() {
     let listed = subscriptions.list("", None, 1).await.unwrap().subscriptions;
     assert_eq!([&again.subscription.base_url, &listed[0].base_url], [public; 2]);
     write(&node, "in/a").await;
-    until("the webhook is posted", || async { !receiver.0.lock().is_empty() }).await;
+    eventually_async("the webhook is posted", || async { !receiver.0.lock().is_empty() }).await;
     let url = format!("{public}/__ds/subscriptions/s/callback");
     assert_eq!(receiver.0.lock()[0]["callback_url"], url);
     node.close().await.unwrap();
@@ -288,7 +287,7 @@ async fn subscriptions_need_their_version_and_survive_restart() {
         // The wake stream comes late, and gets what it is owed.
         write(&node, "b").await;
         node.streams().create(&name("wakes"), create_json()).await.unwrap();
-        until("the wake is announced", || async {
+        eventually_async("the wake is announced", || async {
             read_all(&node, "wakes", Consistency::Linearizable)
                 .await
                 .contains("\"b\"")
@@ -339,7 +338,7 @@ async fn deleted_subscription_leaves_no_state() {
     let subscriptions = node.subscriptions();
     subscriptions.create("s", config, BASE_URL).await.unwrap();
     let until_watched = async |gone: usize| {
-        until("all streams are watched as they are", || async {
+        eventually_async("all streams are watched as they are", || async {
             let links = subscriptions.get("s").await.unwrap().links;
             let are_gone = links.values().filter(|link| link.seen.gone).count();
             are_gone == gone && links.values().all(|link| link.watched)
@@ -399,7 +398,7 @@ async fn subscription_misses_no_append_after_create_returns() {
         .unwrap();
     writer.await.unwrap();
     let before = created.subscription.links.len();
-    until("every stream is linked", || async {
+    eventually_async("every stream is linked", || async {
         nodes[1].subscriptions().get("racer").await.unwrap().links.len() == 60
     })
     .await;

@@ -1,11 +1,10 @@
-//! Starts nodes, and waits for conditions.
+//! Opens nodes inside the test's process, and calls them.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tempfile::TempDir;
@@ -15,21 +14,11 @@ use weir_protocol::{
     Append, Appended, Clock, Consistency, ContentType, Create, Lifetime, Payload, ProducerHeaders, Read, ReadFrom,
     StreamName, Timestamp,
 };
+use weir_test_kit::paths::scratch_on_tmpfs;
+use weir_test_kit::ports::port;
+use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::alarms::Alarms;
-use crate::ports::port;
-
-/// Elections take a few seconds, and the machine may be busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Waits until `holds` returns true.
-pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
-    let end = Instant::now() + PATIENCE;
-    while !holds().await {
-        assert!(Instant::now() < end, "waited in vain: {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
 
 /// A clock that only the test moves.
 #[derive(Default)]
@@ -84,10 +73,7 @@ impl Place {
 
     /// Moves an unused place to a tmpfs, if there is a large one. On the disk that other tests write to, a sync can take a second.
     pub(crate) fn use_tmpfs(&mut self) {
-        const TMPFS: &str = "/dev/shm";
-        if rustix::fs::statvfs(TMPFS).is_ok_and(|space| space.f_bavail * space.f_frsize >= 4 << 30) {
-            self.dir = tempfile::tempdir_in(TMPFS).unwrap();
-        }
+        self.dir = scratch_on_tmpfs();
     }
 
     /// The node is about to be lost.
@@ -118,14 +104,13 @@ impl Place {
             return listener;
         }
         // The previous node may take a moment to close it.
-        let end = Instant::now() + PATIENCE;
-        loop {
-            match TcpListener::bind(&self.address).await {
-                Ok(listener) => return listener,
-                Err(error) => assert!(Instant::now() < end, "{error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        eventually_async("the node's port is free", || TcpListener::bind(&self.address)).await
+    }
+
+    /// Waits until another node connects to this unused place, and closes that connection.
+    pub(crate) async fn refuse_one_peer(&self) {
+        let accepted = tokio::time::timeout(IN_PROCESS_PATIENCE, self.listener.as_ref().unwrap().accept());
+        accepted.await.expect("a node connects").unwrap();
     }
 
     /// Opens the node.
@@ -233,7 +218,7 @@ pub(crate) async fn three() -> (Vec<Place>, Vec<Node>) {
     });
     let nodes = futures_util::future::join_all(opened).await;
     let nodes: Vec<Node> = nodes.into_iter().map(Result::unwrap).collect();
-    until("all three vote in the meta group", || async {
+    eventually_async("all three vote in the meta group", || async {
         nodes[0]
             .admin()
             .nodes()
@@ -309,8 +294,7 @@ pub(crate) async fn append(node: &Node, stream: &str, text: &str) -> Appended {
 pub(crate) async fn replicas_are_equal(nodes: &[Node]) {
     let groups = nodes[0].admin().groups().await;
     for group in std::iter::once(0).chain(groups.iter().map(|group| group.id)) {
-        let end = Instant::now() + PATIENCE;
-        loop {
+        eventually_async("all replicas of a group are at the same index", || async {
             // This node's state may still have a move that is finished.
             let groups = nodes[0].admin().groups().await;
             let placed = groups.iter().find(|known| known.id == group);
@@ -328,20 +312,17 @@ pub(crate) async fn replicas_are_equal(nodes: &[Node]) {
                 );
             }
             if states.len() == replicas && hashes.len() == 1 {
-                break;
+                return Ok(());
             }
-            assert!(
-                Instant::now() < end,
-                "of {replicas} replicas of a group some are not at the same index: {states:?}, {groups:?}"
-            );
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+            Err(format!("{replicas} replicas, {states:?}, {groups:?}"))
+        })
+        .await;
     }
 }
 
 /// Waits until every group has a leader.
 pub(crate) async fn until_led(node: &Node) {
-    until("every group has a leader", || async {
+    eventually_async("every group has a leader", || async {
         node.admin().groups().await.iter().all(|group| group.leader.is_some())
     })
     .await;

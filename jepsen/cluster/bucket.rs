@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
+use weir_test_kit::s3;
 
 use super::admin::Admin;
 use super::error::Error;
-use super::s3;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 

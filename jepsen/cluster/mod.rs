@@ -9,7 +9,6 @@
 //! | `binary` | Finds or builds the program to test |
 //! | `certificates` | The certificate of nodes that encrypt |
 //! | `bucket` | The bucket of the cold tier |
-//! | `s3` | The S3 server behind it |
 //! | `plain` | Requests for streams outside of the history |
 //! | `admin` | Client of the admin API |
 //! | `command` | Runs helper programs |
@@ -24,12 +23,6 @@ pub(crate) mod disk;
 pub(crate) mod error;
 pub(crate) mod node;
 pub(crate) mod plain;
-#[allow(
-    dead_code,
-    clippy::unwrap_used,
-    reason = "a test double, whose faults the end-to-end tests use"
-)]
-pub(crate) mod s3;
 pub(crate) mod sandbox;
 pub(crate) mod scratch;
 

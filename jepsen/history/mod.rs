@@ -47,7 +47,6 @@
 //! - **Faults** come in pairs with the same `id`: `begin` and `end`. The `end` (or the `begin` of an instantaneous fault)
 //!   says in `effect` whether the fault had an effect, and in `evidence` how that is known.
 
-mod alarm;
 mod edn;
 mod event;
 mod fault;
@@ -64,7 +63,6 @@ mod subscription;
 mod tests;
 mod undelete;
 
-pub use alarm::Alarm;
 pub use edn::write_edn;
 pub use event::{Body, Event, Phase, Process};
 pub use fault::{CRASH, Fault, Mark, Stage, StateHash};
@@ -80,3 +78,4 @@ pub use run::{Limits, LogFile, Run};
 pub use sample::{Case, Leader, Sample, Service};
 pub use subscription::{Ack, Link, Told};
 pub use undelete::{Page, ReadMode, RestoreStep, UndeleteStep};
+pub use weir_test_kit::alarms::Alarm;

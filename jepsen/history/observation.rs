@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::alarm::Alarm;
+use super::Alarm;
 use super::sample::Sample;
 use super::undelete::{RestoreStep, UndeleteStep};
 

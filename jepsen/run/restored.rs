@@ -4,10 +4,12 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use weir_test_kit::s3;
+
 use crate::cluster::admin::Admin;
 use crate::cluster::bucket::{Bucket, listen};
 use crate::cluster::node::{Addresses, Launch, Node};
-use crate::cluster::{Cluster, Error, Setup, s3};
+use crate::cluster::{Cluster, Error, Setup};
 
 /// For the restore and the start.
 const LIMIT: Duration = Duration::from_secs(120);

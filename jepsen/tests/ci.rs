@@ -6,8 +6,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use weir_test_kit::announce;
 
-use super::programs::{announce, jepsen, machine, weir};
+use super::programs::{jepsen, machine, weir};
 
 /// Time limit for all runs together. They take a quarter of it on a slow machine.
 const LIMIT: Duration = Duration::from_secs(1200);

@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use rustix::process::{Pid, Signal, kill_process};
+use weir_test_kit::announce;
+use weir_test_kit::wait::within;
 
-use super::programs::{announce, jepsen, machine, weir};
+use super::programs::{jepsen, machine, weir};
 
 /// Time limit for a run to clean up.
 const STOP_LIMIT: Duration = Duration::from_secs(90);
@@ -71,10 +73,9 @@ fn interrupted_run_leaves_nothing_behind() {
         assert!(run.try_wait().unwrap().is_none(), "{case:?}: it ended by itself");
         send(&run, case.signal);
         let began = Instant::now();
-        while run.try_wait().unwrap().is_none() {
-            assert!(began.elapsed() < STOP_LIMIT, "{case:?}: it does not end");
-            thread::sleep(Duration::from_millis(50));
-        }
+        within(STOP_LIMIT, &format!("{case:?} ends"), || {
+            run.try_wait().unwrap().is_some()
+        });
         assert!(!run.wait().unwrap().success(), "{case:?}: it has a verdict");
         let stopped = began.elapsed();
         if case.signal == Signal::KILL {
@@ -82,11 +83,11 @@ fn interrupted_run_leaves_nothing_behind() {
             wait_gone(&names, None, case);
             // An exiting process has no command line any more but still counts as alive, so the first sweep may come too
             // early.
-            let killed = Instant::now();
-            while !scratch_names(&temporary).is_empty() && killed.elapsed() < GONE_LIMIT {
+            within(GONE_LIMIT, &format!("the folder of {case:?} is swept"), || {
                 let swept = jepsen().arg("doctor").env("TMPDIR", &temporary).output().unwrap();
                 assert!(swept.status.success(), "{swept:?}");
-            }
+                scratch_names(&temporary).is_empty()
+            });
         }
         wait_gone(&names, Some(&temporary), case);
         announce(&format!(
@@ -131,19 +132,14 @@ fn scratch_names(temporary: &Path) -> Vec<String> {
 
 /// Waits until nothing with one of these names is left. With `temporary`, this includes folders and control groups.
 fn wait_gone(names: &[String], temporary: Option<&Path>, case: Case) {
-    let began = Instant::now();
-    loop {
+    within(GONE_LIMIT, &format!("{case:?} leaves nothing"), || {
         let mut left: Vec<String> = names.iter().flat_map(|name| leftovers(name)).collect();
         if let Some(temporary) = temporary {
             left.extend(scratch_names(temporary));
             left.extend(names.iter().flat_map(|name| control_groups(name)));
         }
-        if left.is_empty() {
-            return;
-        }
-        assert!(began.elapsed() < GONE_LIMIT, "{case:?} leaves {left:#?}");
-        thread::sleep(Duration::from_millis(100));
-    }
+        if left.is_empty() { Ok(()) } else { Err(left.join("\n")) }
+    });
 }
 
 /// Control groups whose names contain `name`.

@@ -1,12 +1,13 @@
 //! The programs: `jepsen`, which cargo has built for these tests, and `weir`.
 
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
 use parking_lot::{Mutex, MutexGuard};
+use weir_test_kit::announce;
+
 /// Allows only one run at a time, as runs are sensitive to other load on the machine.
 static MACHINE: Mutex<()> = Mutex::new(());
 
@@ -85,11 +86,4 @@ fn build(folder: &Path) {
         Some(profile) => drop(command.args(["--profile", profile])),
     }
     assert!(command.status().unwrap().success(), "weir cannot be built");
-}
-
-/// Prints a line that is visible even if the test passes.
-pub(crate) fn announce(line: &str) {
-    let mut out = std::io::stdout().lock();
-    out.write_all(format!("\n{line}\n").as_bytes()).unwrap();
-    out.flush().unwrap();
 }

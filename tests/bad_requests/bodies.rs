@@ -1,7 +1,8 @@
 //! Request bodies: their content and their size.
 
+use weir_test_kit::wire::Step;
+
 use super::case::{Case, Expect, JSON, TEXT, Talk, append, request, stream};
-use crate::harness::wire::Step;
 
 const CLOSED: (&str, &str) = ("Stream-Closed", "true");
 

@@ -1,9 +1,9 @@
 //! One malformed request, and the expected response.
 
 use serde_json::Value;
-
-use crate::harness::Weir;
-use crate::harness::wire::{self, Reply, Step};
+use weir_test_kit::server::Server;
+use weir_test_kit::wire;
+use weir_test_kit::wire::{Reply, Step};
 
 use super::frames;
 use super::http2::Whole;
@@ -69,7 +69,7 @@ impl Case {
     }
 
     /// Sends the request. The error describes an unexpected response.
-    pub(super) fn check(&self, weir: &Weir) -> Result<(), String> {
+    pub(super) fn check(&self, weir: &Server) -> Result<(), String> {
         let outcome = match &self.talk {
             Talk::Http1(steps) => {
                 let is_head = matches!(self.expect, Expect::HeadStatus(_));

@@ -1,8 +1,10 @@
 //! HTTP/2 frames that no client library would send.
 
+use weir_test_kit::server::Server;
+use weir_test_kit::wire;
+use weir_test_kit::wire::Step;
+
 use super::case::{Case, Expect, Talk};
-use crate::harness::Weir;
-use crate::harness::wire::{self, Step};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -211,7 +213,7 @@ fn connections() -> Vec<Case> {
 }
 
 /// Sends frames, and checks the expected reset or close.
-pub(super) fn judge(weir: &Weir, steps: Vec<Step>, expect: Expect) -> Result<(), String> {
+pub(super) fn judge(weir: &Server, steps: Vec<Step>, expect: Expect) -> Result<(), String> {
     let received = wire::converse(weir.address(), steps, |received| verdict(received).is_some());
     let fits = match (verdict(&received), expect) {
         (Some((RST_STREAM, found)), Expect::Reset(code)) | (Some((GOAWAY, found)), Expect::GoAway(code)) => {

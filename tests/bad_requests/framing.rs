@@ -1,7 +1,8 @@
 //! Broken HTTP/1.1: invalid heads, and bodies with invalid framing.
 
+use weir_test_kit::wire::Step;
+
 use super::case::{Case, Expect, TEXT, Talk, append, request, stream};
-use crate::harness::wire::Step;
 
 pub(super) fn cases() -> Vec<Case> {
     let mut cases = heads();

@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use reqwest::{Body, Client};
+use weir_test_kit::server::Server;
+use weir_test_kit::wire::Reply;
 
 use super::case::{Case, Expect, JSON, TEXT, Talk};
-use crate::harness::Weir;
-use crate::harness::wire::Reply;
 
 /// The body of a request.
 #[derive(Debug, Clone)]
@@ -61,7 +61,7 @@ impl Whole {
     }
 
     /// Sends the request and returns the response.
-    pub(super) fn exchange(&self, weir: &Weir) -> Reply {
+    pub(super) fn exchange(&self, weir: &Server) -> Reply {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -74,7 +74,7 @@ impl Whole {
                 .timeout(Duration::from_secs(20))
                 .build()
                 .unwrap();
-            let url = format!("{}{}", weir.url(), self.target);
+            let url = format!("{}{}", weir.url, self.target);
             let mut request = client.request(self.method.parse().unwrap(), url);
             for (name, value) in &self.headers {
                 request = request.header(*name, value);

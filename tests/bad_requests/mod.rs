@@ -16,10 +16,11 @@ mod store;
 use std::collections::BTreeSet;
 use std::thread;
 
+use weir_test_kit::announce;
+use weir_test_kit::server::{Server, Storage};
+
 use case::Case;
 use store::Snapshot;
-
-use crate::harness::{Storage, Weir, announce};
 
 /// Short enough to wait for, and much longer than a valid request takes here.
 const FLAGS: &[&str] = &[
@@ -36,7 +37,7 @@ const MIN_CASES: usize = 80;
 
 #[test]
 fn bad_requests_leave_memory_store_unchanged() {
-    let weir = Weir::start_with(Storage::Memory, FLAGS, None);
+    let weir = Server::start_with(Storage::Memory, FLAGS);
     store::fill(&weir);
     let before = Snapshot::over_http(&weir);
     refuses_all(&weir);
@@ -54,15 +55,15 @@ fn bad_requests_leave_redb_store_unchanged() {
 }
 
 fn refuses_and_keeps_every_byte(storage: Storage) {
-    let mut origin = Weir::start_with(storage, FLAGS, None);
+    let mut origin = Server::start_with(storage, FLAGS);
     store::fill(&origin);
     origin.stop();
 
-    let mut control = Weir::start_with(storage, FLAGS, Some(&origin.data_dir()));
+    let mut control = Server::start_on_copy(storage, FLAGS, &origin.data_dir());
     let before = Snapshot::over_http(&control);
     control.stop();
 
-    let mut weir = Weir::start_with(storage, FLAGS, Some(&origin.data_dir()));
+    let mut weir = Server::start_on_copy(storage, FLAGS, &origin.data_dir());
     refuses_all(&weir);
     assert_eq!(Snapshot::over_http(&weir), before);
     weir.stop();
@@ -82,7 +83,7 @@ fn refuses_and_keeps_every_byte(storage: Storage) {
     assert_eq!(Snapshot::over_http(&weir), before);
 }
 
-fn refuses_all(weir: &Weir) {
+fn refuses_all(weir: &Server) {
     let slow = slow::cases();
     let quick: Vec<Case> = [
         names::cases(),

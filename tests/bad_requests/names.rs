@@ -1,7 +1,8 @@
 //! Paths and methods.
 
+use weir_test_kit::wire::Step;
+
 use super::case::{Case, Expect, TEXT, Talk, get, put, request, stream};
-use crate::harness::wire::Step;
 
 pub(super) fn cases() -> Vec<Case> {
     let mut cases = invalid_names();

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use weir_test_kit::wire::Step;
+
 use super::case::{Case, Expect, TEXT, Talk, append, request, stream};
 use super::http2::Whole;
-use crate::harness::wire::Step;
 
 /// Ten bytes per second: the client is never silent, but never finishes.
 const DRIP: Duration = Duration::from_millis(100);

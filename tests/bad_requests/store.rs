@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use reqwest::blocking::{Client, Response};
 use serde_json::Value;
 use weir_storage::{RedbOptions, RedbStorage, Storage as _};
-
-use crate::harness::{Weir, http};
+use weir_test_kit::requests::http;
+use weir_test_kit::server::Server;
 
 /// Creates all kinds of streams that a malformed request may affect.
-pub(super) fn fill(weir: &Weir) {
+pub(super) fn fill(weir: &Server) {
     let client = http().build().unwrap();
     let send = |method: &str, name: &str, headers: &[(&str, &str)], body: &str| {
         let mut request = client
@@ -62,10 +62,10 @@ struct View {
 }
 
 impl Snapshot {
-    pub(super) fn over_http(weir: &Weir) -> Self {
+    pub(super) fn over_http(weir: &Server) -> Self {
         let client = http().build().unwrap();
         let page = client
-            .get(format!("{}/v1/streams?limit=1000", weir.url()))
+            .get(format!("{}/v1/streams?limit=1000", weir.url))
             .send()
             .unwrap();
         let list: Value = serde_json::from_slice(&page.bytes().unwrap()).unwrap();
@@ -83,7 +83,7 @@ impl Snapshot {
 }
 
 impl View {
-    fn of(client: &Client, weir: &Weir, name: &str) -> Self {
+    fn of(client: &Client, weir: &Server, name: &str) -> Self {
         let url = weir.stream_url(name);
         let head = client.head(&url).send().unwrap();
         let read = client.get(format!("{url}?offset=-1")).send().unwrap();

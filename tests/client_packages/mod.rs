@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use tempfile::TempDir;
-
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::process::{command, program, require};
-use crate::harness::program::{Program, run};
-use crate::harness::{packages, scratch, seeded, tests_dir};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::{binary, scratch, tests_dir};
+use weir_test_kit::process::{command, program, require};
+use weir_test_kit::program::{Program, run};
+use weir_test_kit::{packages, seeded};
 
 const JWT_SECRET: &str = "the secret that signs the JWTs of this test";
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -41,7 +41,7 @@ impl Fixture {
             ["--auth-jwt-leeway", "0s"],
             ["--webhook-networks", "loopback"],
         ];
-        // The harness waits for a new cluster without a token.
+        // The kit waits for a new cluster without a token.
         let mut cluster = Cluster::start(&[]);
         cluster.stop_all();
         cluster.set_flags(flags.as_flattened());
@@ -79,7 +79,7 @@ impl Fixture {
 }
 
 /// A directory with the npm packages of `set`, the TypeScript package and its tests.
-fn typescript_project(set: &str) -> TempDir {
+fn typescript_project(set: &str) -> packages::Project {
     let project = packages::npm_with_client(set);
     for entry in fs::read_dir(tests_dir().join("client_packages"))
         .unwrap()
@@ -196,7 +196,7 @@ fn test_python(interpreter: &str) {
     let proxies = proxy.line(PATIENCE).unwrap();
     let mut test = command(&python);
     test.arg("-B").arg(here.join("client.py")).env("PROXIES", proxies);
-    test.env("WEIR", env!("CARGO_BIN_EXE_weir"));
+    test.env("WEIR", binary());
     run(test.env("PYTHONPATH", site.path()).envs(variables));
 }
 

@@ -1,15 +1,13 @@
 //! One node goes on alone, by the procedure of src/docs/kubernetes.md, "Lost majority".
 
 use std::fs;
-use std::thread;
-use std::time::Duration;
 
 use fastrand::Rng;
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::process::program;
+use weir_test_kit::wait::eventually;
 
-use crate::harness::cluster::Cluster;
-use crate::harness::process::{eventually, program};
-
-use super::load::Load;
+use super::load::{Load, wait_for_writes};
 
 /// Not the first of the list, which would form a new cluster if it found none.
 const SURVIVOR: usize = 1;
@@ -25,7 +23,7 @@ fn forced_cluster_under_load_gets_new_nodes() {
     let mut cluster = Cluster::start(&["--groups", "4"]);
     let (urls, mut rng) = (cluster.urls(), Rng::new());
     let mut load = Load::create(&urls[0]);
-    load.during(&urls, &mut rng, |_| thread::sleep(Duration::from_secs(1)));
+    load.during(&urls, &mut rng, |_| wait_for_writes(&urls[0]));
     // Nothing that was acknowledged is only on the others.
     cluster.assert_replicas_equal();
     LOST.iter().for_each(|node| cluster.kill(*node));
@@ -39,7 +37,7 @@ fn forced_cluster_under_load_gets_new_nodes() {
     }
     assert_eq!(cluster.start_with(SURVIVOR, &FORCE), None);
     load.during(&urls[SURVIVOR..=SURVIVOR], &mut rng, |_| {
-        thread::sleep(Duration::from_secs(1));
+        wait_for_writes(&urls[SURVIVOR]);
         cluster.start_all();
         let admin = &cluster.admin_urls()[SURVIVOR];
         let ask = |args: &[&str]| {

@@ -5,14 +5,14 @@ use std::io::{BufRead as _, BufReader, Read as _};
 
 use reqwest::Method;
 use serde_json::{Value, json};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::proxy::{Fate, Proxy};
+use weir_test_kit::wait::eventually;
 
 use super::operator::{admin, append, command, create, read_from, stream};
 use super::retention::{JSON, TEXT, assert_problem, document, get, offset, post_policy, send, set_policy, trim};
 use super::tier::fork;
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::process::eventually;
-use crate::harness::proxy::{Fate, Proxy};
-use crate::harness::scratch;
 
 const SNAPSHOT: (&str, &str) = ("weir-snapshot", "true");
 const FORKS: usize = 8;

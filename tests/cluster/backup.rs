@@ -8,19 +8,20 @@ use std::thread;
 use serde_json::{Value, json};
 use weir_cluster::meta::placement::assign_slots;
 use weir_cluster::meta::slot_of;
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::{scratch, tests_dir};
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::program;
+use weir_test_kit::proxy::{Fate, Proxy};
+use weir_test_kit::s3::S3;
+use weir_test_kit::wait::eventually;
 
 use super::history::copy_dir;
 use super::operator::{
     admin, append, assert_holds, client, command, create, delete, follow, noise, status, stores, stream,
 };
 use super::tier::{fork, wait_until_tiered};
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::{eventually, program};
-use crate::harness::proxy::{Fate, Proxy};
-use crate::harness::s3::S3;
-use crate::harness::{scratch, tests_dir};
 
 /// A proxy for an admin port that dies for good when it is asked for `path`.
 fn dying_at(path: &'static str, admin_url: &str) -> Proxy {

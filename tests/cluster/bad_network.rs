@@ -9,18 +9,19 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 
 use bytes::Bytes;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::process::program;
+use weir_test_kit::proxy::{Decide, Fate, Proxy};
+use weir_test_kit::s3::{BUCKET, S3};
+use weir_test_kit::server::{Server, Storage};
 
 use super::operator::client;
-use crate::harness::process::program;
-use crate::harness::proxy::{Decide, Fate, Proxy};
-use crate::harness::s3::{BUCKET, S3};
-use crate::harness::{Storage, Weir, scratch};
 
 type Variables = Vec<(&'static str, String)>;
 
 /// A node with one group, whose streams have this many MiB of random bytes. From 17 on, its file needs several parts.
-fn node(mib: usize) -> (Weir, Vec<Vec<u8>>) {
-    let weir = Weir::start_with(Storage::Redb, &["--groups", "1"], None);
+fn node(mib: usize) -> (Server, Vec<Vec<u8>>) {
+    let weir = Server::start_with(Storage::Redb, &["--groups", "1"]);
     let mut rng = fastrand::Rng::with_seed(1);
     let mut streams = vec![vec![0; 1 << 20]; mib];
     for (number, data) in streams.iter_mut().enumerate() {
@@ -114,11 +115,11 @@ fn backup_and_restore_survive_random_network_faults() {
     let series = s3.url("series");
     exits(
         0,
-        &run(&weir.admin_url(), &s3.variables(), &["backup", &series, "--keep", "1"]),
+        &run(&weir.admin_url, &s3.variables(), &["backup", &series, "--keep", "1"]),
     );
     for seed in seeds() {
         println!("seed {seed}");
-        let admin = Proxy::start(&weir.admin_url(), random(seed, "/backup", 0));
+        let admin = Proxy::start(&weir.admin_url, random(seed, "/backup", 0));
         let (_proxy, variables) = s3.behind(random(seed, "", 2));
         let (before, home) = (s3.keys("series"), scratch());
         exits(0, &run(&admin.url, &variables, &["backup", &series, "--keep", "1"]));
@@ -132,7 +133,7 @@ fn backup_and_restore_survive_random_network_faults() {
                 &["restore", &series, "--data-dir", home.path().to_str().unwrap()],
             ),
         );
-        let restored = Weir::start_on(Storage::Redb, home.path());
+        let restored = Server::start_in(home.path(), &["--storage", "redb"]);
         for (number, data) in streams.iter().enumerate() {
             let response = client().get(restored.stream_url(&number.to_string())).send().unwrap();
             assert!(response.bytes().unwrap() == *data, "stream {number}");
@@ -146,7 +147,7 @@ fn transient_fault_repeats_one_request_not_transfer() {
     let (_proxy, variables) = s3.behind(at_bucket.decide());
     let (begun, decide) = (Arc::new(AtomicUsize::new(0)), at_node.decide());
     let counter = Arc::clone(&begun);
-    let admin = Proxy::start(&weir.admin_url(), move |head: &str| {
+    let admin = Proxy::start(&weir.admin_url, move |head: &str| {
         counter.fetch_add(usize::from(head.contains("/groups/1/backup")), Ordering::SeqCst);
         decide(head)
     });
@@ -185,7 +186,7 @@ fn transient_fault_repeats_one_request_not_transfer() {
 fn backup_supports_old_nodes_proxies_and_basic_buckets() {
     let (s3, (weir, _), script) = (S3::start(), node(1), Script::default());
     let (admin, (_proxy, variables)) = (
-        Proxy::start(&weir.admin_url(), script.decide()),
+        Proxy::start(&weir.admin_url, script.decide()),
         s3.behind(script.decide()),
     );
     for (name, request, status) in [
@@ -215,7 +216,7 @@ fn series_ignores_folders_of_removed_backups() {
     s3.bucket().keeps_folders = true;
     let series = s3.url("series");
     let cluster = |args: &[&str]| {
-        let output = run(&weir.admin_url(), &s3.variables(), args);
+        let output = run(&weir.admin_url, &s3.variables(), args);
         exits(0, &output) + &String::from_utf8_lossy(&output.stdout)
     };
     for removed in [0, 1, 1] {
@@ -235,7 +236,7 @@ fn series_ignores_folders_of_removed_backups() {
 #[test]
 fn superseded_backup_fails_and_damages_nothing() {
     let (s3, (weir, _)) = (S3::start(), node(1));
-    let admin_url = weir.admin_url();
+    let admin_url = weir.admin_url.clone();
     for (name, file) in [("group", "/group-1 "), ("manifest", "/backup.json ")] {
         // The first backup's request is held up until the second backup is done.
         let (url, gate, (arrival, arrived)) = (s3.url(name), Arc::new(Mutex::new(())), mpsc::channel());

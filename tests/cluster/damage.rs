@@ -14,9 +14,11 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use reqwest::blocking::Client;
-
-use crate::harness::process::{Process, program};
-use crate::harness::{Storage, Weir, announce, http, scratch};
+use weir_test_kit::announce;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::process::{Process, program};
+use weir_test_kit::requests::http;
+use weir_test_kit::server::{Server, Storage};
 
 /// Number of streams; every group has some.
 const STREAMS: usize = 12;
@@ -162,7 +164,7 @@ const MAX_BIG_ROUNDS: usize = 3;
 
 #[test]
 fn lost_store_is_not_served_from_purged_log() {
-    let mut weir = Weir::start(Storage::Redb);
+    let mut weir = Server::start(Storage::Redb);
     let client = http().build().unwrap();
     let created = client
         .put(weir.stream_url("damage/big"))
@@ -191,7 +193,7 @@ fn lost_store_is_not_served_from_purged_log() {
     panic!("the log was never purged");
 }
 
-fn start_without_store(weir: &Weir, contents: &[u8]) -> Came {
+fn start_without_store(weir: &Server, contents: &[u8]) -> Came {
     let home = scratch();
     let case = home.path().join("case");
     copy(&weir.data_dir(), &case);
@@ -207,10 +209,10 @@ fn start_without_store(weir: &Weir, contents: &[u8]) -> Came {
 /// Prepares the data directory after a crash (`new`), an older copy of it (`old`), and their content.
 fn prepare() -> (tempfile::TempDir, Contents) {
     let home = scratch();
-    let mut weir = Weir::start(Storage::Redb);
+    let mut weir = Server::start(Storage::Redb);
     let client = http().build().unwrap();
     let mut contents = Contents::new();
-    let mut append = |weir: &Weir, from: usize| {
+    let mut append = |weir: &Server, from: usize| {
         for stream in 0..STREAMS {
             let name = format!("damage/{stream}");
             let url = weir.stream_url(&name);

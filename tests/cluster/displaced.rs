@@ -5,21 +5,24 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::process::program;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
+
 use super::erasure::{GONE, files_with_marker};
 use super::operator::{append, assert_holds, command, create, delete, metric, stores, stream};
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::Cluster;
-use crate::harness::process::{eventually, program};
-use crate::harness::{Storage, Weir, scratch};
 
 /// The exit code of a process whose data directory another one has.
 const IN_USE: i32 = 11;
 
-fn cluster_command(weir: &Weir, args: &[&str]) -> String {
+fn cluster_command(weir: &Server, args: &[&str]) -> String {
     let output = program()
         .arg("cluster")
         .args(args)
-        .args(["--admin-url", &weir.admin_url()])
+        .args(["--admin-url", &weir.admin_url])
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -53,7 +56,7 @@ fn remove_folder(path: &Path) {
 
 #[test]
 fn single_node_rewrites_its_files_without_scrub() {
-    let mut weir = Weir::start_with(Storage::Redb, &["--groups", "2"], None);
+    let mut weir = Server::start_with(Storage::Redb, &["--groups", "2"]);
     let url = weir.stream_url("orders");
     let dir = weir.data_dir();
     let mut data = "first".to_owned();
@@ -113,7 +116,7 @@ fn single_node_rewrites_its_files_without_scrub() {
 
 #[test]
 fn linked_store_is_erased_only_if_node_used_it() {
-    let mut weir = Weir::start_with(Storage::Redb, &["--groups", "1"], None);
+    let mut weir = Server::start_with(Storage::Redb, &["--groups", "1"]);
     let disk = scratch();
     create(&weir.stream_url("secret"), GONE);
     weir.stop();
@@ -137,7 +140,7 @@ fn linked_store_is_erased_only_if_node_used_it() {
 
 #[test]
 fn single_node_waits_for_uncreatable_folders() {
-    let mut weir = Weir::start_with(Storage::Redb, &["--groups", "1"], None);
+    let mut weir = Server::start_with(Storage::Redb, &["--groups", "1"]);
     let url = weir.stream_url("orders");
     create(&url, "first");
     cluster_command(&weir, &["erase", "--wait"]);

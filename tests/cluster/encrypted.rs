@@ -1,25 +1,22 @@
 //! Nodes that encrypt what they send each other, and strangers with and without certificates.
 
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::Duration;
 
 use fastrand::Rng;
 use tempfile::TempDir;
-
-use crate::harness::alarms::Injected;
-use crate::harness::certificates::Authority;
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::node_ports::Ports;
-use crate::harness::process::{Process, eventually, program};
-use crate::harness::{http, scratch};
+use weir_test_kit::alarms::Injected;
+use weir_test_kit::certificates::Authority;
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::ports::Ports;
+use weir_test_kit::process::{Process, program};
+use weir_test_kit::requests::http;
+use weir_test_kit::wait::eventually;
 
 use super::load::Load;
 use super::operator::command;
-
-/// Longer than nodes take to see that files have changed.
-const RELOAD: Duration = Duration::from_secs(8);
 
 /// The certificate, the key and the CAs of one node, which change while it runs.
 struct Files(TempDir);
@@ -67,6 +64,16 @@ impl Files {
     }
 }
 
+/// Changes the files of these nodes, and waits until each has reloaded them.
+fn change_files(cluster: &Cluster, nodes: Range<usize>, change: impl Fn(usize)) {
+    let reloads = |node| cluster.log(node).matches("reloaded certificates").count();
+    let before = Vec::from_iter((0..NODES).map(reloads));
+    nodes.clone().for_each(change);
+    for node in nodes {
+        eventually("the node has reloaded its files", || reloads(node) > before[node]);
+    }
+}
+
 /// Restarts one node after the other. Returns when the cluster has settled.
 fn restart_all(cluster: &mut Cluster, flags: impl Fn(usize) -> Vec<String>) {
     for node in 0..NODES {
@@ -89,7 +96,7 @@ fn nobody_was_cut_off(load: &mut Load, step: &str) {
 /// The procedures of src/docs/tls.md, "Between nodes".
 #[test]
 fn peer_tls_rollout_and_ca_rotation_work_under_load() {
-    let (first, second) = (Authority::new(), Authority::new());
+    let (first, second) = (Authority::generate(), Authority::generate());
     let files = [(); NODES].map(|()| Files::new(&first));
     let mut cluster = Cluster::start(&[]);
     let (urls, mut rng) = (cluster.urls(), Rng::new());
@@ -103,17 +110,13 @@ fn peer_tls_rollout_and_ca_rotation_work_under_load() {
         nobody_was_cut_off(&mut load, step);
     }
     load.during(&urls, &mut rng, |_| {
-        files.iter().for_each(|files| files.trust(&[&first, &second]));
-        thread::sleep(RELOAD);
-        files[0].take_certificate(&second);
-        thread::sleep(RELOAD);
+        change_files(&cluster, 0..NODES, |node| files[node].trust(&[&first, &second]));
+        change_files(&cluster, 0..1, |node| files[node].take_certificate(&second));
         // Connections keep their certificates. A restart makes new ones, here between both CAs.
         cluster.restart_with(1, &files[1].flags("require"));
         cluster.wait_until_settled();
-        files[1..].iter().for_each(|files| files.take_certificate(&second));
-        thread::sleep(RELOAD);
-        files.iter().for_each(|files| files.trust(&[&second]));
-        thread::sleep(RELOAD);
+        change_files(&cluster, 1..NODES, |node| files[node].take_certificate(&second));
+        change_files(&cluster, 0..NODES, |node| files[node].trust(&[&second]));
         restart_all(&mut cluster, |node| files[node].flags("require"));
     });
     load.finish(&urls, &mut rng);
@@ -125,7 +128,7 @@ fn peer_tls_rollout_and_ca_rotation_work_under_load() {
 
 #[test]
 fn node_is_disconnected_when_its_ca_is_withdrawn() {
-    let (kept, withdrawn) = (Authority::new(), Authority::new());
+    let (kept, withdrawn) = (Authority::generate(), Authority::generate());
     let (members, last) = (Files::new(&kept), Files::new(&withdrawn));
     members.trust(&[&kept, &withdrawn]);
     last.trust(&[&kept, &withdrawn]);
@@ -150,7 +153,7 @@ fn node_is_disconnected_when_its_ca_is_withdrawn() {
 /// A node with a wrong certificate logs why it is refused, and so do the others.
 #[test]
 fn untrusted_nodes_cannot_join() {
-    let (ours, theirs) = (Authority::new(), Authority::new());
+    let (ours, theirs) = (Authority::generate(), Authority::generate());
     let members = Files::new(&ours);
     let all = members.flags("require");
     let cluster = Cluster::start(&all.iter().map(String::as_str).collect::<Vec<_>>());
@@ -210,7 +213,7 @@ fn untrusted_nodes_cannot_join() {
 
 #[test]
 fn recovery_is_refused_while_only_tls_separates_nodes() {
-    let authority = Authority::new();
+    let authority = Authority::generate();
     let files = Files::new(&authority);
     let mut cluster = Cluster::start(&["--groups", "1"]);
     cluster.declare(Injected::Fault);
@@ -229,7 +232,7 @@ fn recovery_is_refused_while_only_tls_separates_nodes() {
     command(&cluster, 0, &["recover", "--dry-run", "--lost", "3"]).unwrap();
 
     // Both sides have TLS, and one does not trust the other.
-    let stranger = Authority::new();
+    let stranger = Authority::generate();
     let other_files = Files::new(&stranger);
     other_files.trust(&[&stranger, &authority]);
     for (node, flags) in [(1, flags), (0, other_files.flags("require"))] {

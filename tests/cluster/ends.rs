@@ -6,12 +6,15 @@ use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::ports::Ports;
+use weir_test_kit::process::{Process, program};
+use weir_test_kit::requests::http;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
+
 use crate::crash::ledger::answer;
-use crate::harness::cluster::Cluster;
-use crate::harness::node_ports::Ports;
-use crate::harness::process::{Process, eventually, program};
-use crate::harness::weir::{Storage, Weir};
-use crate::harness::{http, scratch};
 
 /// Sends a request on an open connection, and returns the head of the response.
 fn ask(connection: &mut TcpStream) -> std::io::Result<String> {
@@ -40,7 +43,7 @@ const UNUSED: Duration = Duration::from_millis(200);
 
 #[test]
 fn shutdown_sends_connection_close_on_active_connections() {
-    let mut weir = Weir::start(Storage::Memory);
+    let mut weir = Server::start(Storage::Memory);
     let address = weir.address();
     let mut idle = TcpStream::connect(address).unwrap();
     assert!(!ask(&mut idle).unwrap().contains("connection: close"));

@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 
 use weir_storage::compression::decompress;
 use weir_storage::tier::{self, Block, ObjectId};
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::s3::{Fault, S3};
+use weir_test_kit::wait::eventually;
 
 use super::operator::{
     append, assert_holds, client, command, create, delete, follow, metric, noise, status, stream, text,
 };
 use super::tier::{fork, offset, wait_until_tiered};
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
-use crate::harness::s3::{Fault, S3};
-use crate::harness::scratch;
 
 /// Valid in names, content types and headers.
 pub(super) const GONE: &str = "zqgone";

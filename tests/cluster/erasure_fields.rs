@@ -11,13 +11,16 @@ use fastrand::Rng;
 use reqwest::Method;
 use reqwest::blocking::{Client, RequestBuilder};
 use serde_json::{Value, json};
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::process::program;
+use weir_test_kit::s3::S3;
+use weir_test_kit::seeded;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
 
 use super::erasure::{GONE, files_with_marker, places, search_backup};
 use super::operator::client;
-use crate::harness::cluster::Cluster;
-use crate::harness::process::{eventually, program};
-use crate::harness::s3::S3;
-use crate::harness::{Storage, Weir, scratch, seeded};
 
 const TOKEN: &str = "the-operator-token-of-this-test-0123456789";
 const STEPS: usize = 120;
@@ -321,8 +324,8 @@ fn one_node_with_tokens() {
     let token_file = home.path().join("token");
     fs::write(&token_file, TOKEN).unwrap();
     let auth = ["--auth", "on", "--auth-token-file", token_file.to_str().unwrap()];
-    let weir = Weir::start_with(Storage::Redb, &[&auth[..], &["--groups", "4"]].concat(), None);
-    let world = World::new(vec![weir.url()], weir.admin_url());
+    let weir = Server::start_with(Storage::Redb, &[&auth[..], &["--groups", "4"]].concat());
+    let world = World::new(vec![weir.url.clone()], weir.admin_url.clone());
     let token = json!({"name": GONE, "hash": "ab".repeat(32), "grants": [format!("all:{GONE}")]});
     assert!(world.order("/v1/tokens", &token));
     assert!(world.order(&format!("/v1/tokens/{GONE}/revoke"), &json!({})));

@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use reqwest::blocking::RequestBuilder;
-
-use crate::harness::announce;
-use crate::harness::cluster::{Cluster, NODES};
+use weir_test_kit::announce;
+use weir_test_kit::cluster::{Cluster, NODES};
 
 use super::load::Load;
 

@@ -7,11 +7,13 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use reqwest::blocking::{Client, Response};
-
-use crate::harness::cluster::Cluster;
-use crate::harness::disk::Disk;
-use crate::harness::process::eventually;
-use crate::harness::{Storage, Weir, announce, http};
+use weir_test_kit::announce;
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::disk::Disk;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::requests::http;
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::eventually;
 
 /// Large enough for the node's maximum reserve.
 const DISK_BYTES: u64 = 4 << 30;
@@ -45,7 +47,7 @@ fn node_survives_full_disk() {
         }
     };
     disk.take("ballast", disk.free_bytes() - FREE_BYTES);
-    let mut weir = Weir::start_on(Storage::Redb, &disk.path().join("data"));
+    let mut weir = Server::start_in(&disk.path().join("data"), &["--storage", "redb"]);
     let client = http().timeout(REQUEST_TIMEOUT).build().unwrap();
     let mut writers: Vec<Writer> = (0..STREAMS).map(|id| Writer::create(&client, &weir, id)).collect();
 
@@ -141,7 +143,7 @@ fn deleted_streams_free_space_on_full_disk() {
             return;
         }
     };
-    let weir = Weir::start_on(Storage::Redb, &disk.path().join("data"));
+    let weir = Server::start_in(&disk.path().join("data"), &["--storage", "redb"]);
     let client = http().timeout(REQUEST_TIMEOUT).build().unwrap();
     let mut writers: Vec<Writer> = (0..2 * STREAMS).map(|id| Writer::create(&client, &weir, id)).collect();
     // Writes are also refused while much is still to be written out.
@@ -188,7 +190,7 @@ fn deletes_and_reads_continue_on_full_disk() {
             return;
         }
     };
-    let weir = Weir::start_on(Storage::Redb, &disk.path().join("data"));
+    let weir = Server::start_in(&disk.path().join("data"), &["--storage", "redb"]);
     let client = http().timeout(REQUEST_TIMEOUT).build().unwrap();
     let mut writers: Vec<Writer> = (0..4 * STREAMS).map(|id| Writer::create(&client, &weir, id)).collect();
     fill(&client, &disk, &mut writers);
@@ -218,7 +220,7 @@ fn one_full_disk_of_three_stops_no_writes() {
             return;
         }
     };
-    let scratch = crate::harness::scratch();
+    let scratch = scratch();
     // The first node leads the meta group, which decides who leads the others.
     let dirs = vec![
         disk.path().join("1"),
@@ -336,11 +338,11 @@ fn assert_refused(answer: Response) {
 }
 
 /// Checks that every stream has exactly the acknowledged messages: refused writes had no effect.
-fn check(client: &Client, weir: &Weir, writers: &[Writer]) {
+fn check(client: &Client, weir: &Server, writers: &[Writer]) {
     for writer in writers {
         let messages = (0..writer.acknowledged).map(|number| writer.message(number));
         let expected = messages.collect::<Vec<_>>().concat();
-        let found = crate::crash::ledger::read_all(client, &weir.url(), &format!("full/{}", writer.id));
+        let found = crate::crash::ledger::read_all(client, &weir.url, &format!("full/{}", writer.id));
         assert!(
             found == expected,
             "stream {} has {} bytes; {} were acknowledged",
@@ -352,7 +354,7 @@ fn check(client: &Client, weir: &Weir, writers: &[Writer]) {
 }
 
 impl Writer {
-    fn create(client: &Client, weir: &Weir, id: usize) -> Self {
+    fn create(client: &Client, weir: &Server, id: usize) -> Self {
         let url = weir.stream_url(&format!("full/{id}"));
         let created = client.put(&url).header("content-type", "text/plain").send().unwrap();
         assert_eq!(created.status(), 201);

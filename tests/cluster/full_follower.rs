@@ -1,10 +1,12 @@
 //! One disk of three is smaller than the data. Its node forwards reads, reports its state, and recovers by itself.
 
+use weir_test_kit::announce;
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::disk::Disk;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::wait::eventually;
+
 use super::operator::{admin, append, assert_holds, client, create, delete, status, stream};
-use crate::harness::cluster::Cluster;
-use crate::harness::disk::Disk;
-use crate::harness::process::eventually;
-use crate::harness::{announce, scratch};
 
 const SMALL: usize = 2;
 const STREAMS: usize = 8;

@@ -5,15 +5,15 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::wait::eventually;
 
 use super::operator::{
     admin, append, assert_holds, client, command, create, follow, metric, read_from, status, stream,
 };
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
-use crate::harness::scratch;
 
 /// Replaces a directory by a copy of another one. Segments consist mostly of zeros.
 pub(super) fn copy_dir(from: &Path, to: &Path) {

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use reqwest::blocking::{Client, Response};
+use weir_test_kit::requests::http;
+use weir_test_kit::wait::eventually;
 
 use crate::crash::ledger::{MESSAGE_BYTES, Writer, answer, check_stream, message};
-use crate::harness::http;
 
 use super::lives::Lives;
 
@@ -136,6 +137,18 @@ fn position(offset: &str) -> u64 {
 
 pub(super) fn next_offset(answer: &Response) -> String {
     answer.headers()["stream-next-offset"].to_str().unwrap().to_owned()
+}
+
+/// Waits until a running load has appended more, as seen by the node at `url`.
+pub(super) fn wait_for_writes(url: &str) {
+    const MESSAGES: usize = 10;
+    let client = client();
+    for number in 0..STREAMS {
+        let stream = format!("{url}/v1/stream/faults/{number}");
+        let tail = || position(&next_offset(&answer(|| client.head(&stream))));
+        let wanted = tail() + (MESSAGES * MESSAGE_BYTES) as u64;
+        eventually("the load makes progress", || tail() >= wanted);
+    }
 }
 
 impl Load {

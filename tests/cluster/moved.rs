@@ -1,16 +1,9 @@
 //! Nodes that restart at other addresses, by the procedure of src/docs/kubernetes.md, "Move a cluster".
 
-use std::thread;
-use std::time::Duration;
-
 use fastrand::Rng;
+use weir_test_kit::cluster::{Cluster, NODES};
 
-use crate::harness::cluster::{Cluster, NODES};
-
-use super::load::Load;
-
-/// Enough for writes between two steps.
-const PAUSE: Duration = Duration::from_millis(500);
+use super::load::{Load, wait_for_writes};
 
 #[test]
 fn addresses_change_singly_and_together_under_load() {
@@ -19,18 +12,18 @@ fn addresses_change_singly_and_together_under_load() {
     let mut load = Load::create(&urls[0]);
     load.during(&urls, &mut rng, |_| {
         for node in 0..NODES {
-            thread::sleep(PAUSE);
+            wait_for_writes(&urls[0]);
             cluster.stop(node);
             cluster.move_away(&[node]);
             cluster.start_all();
             cluster.wait_until_settled();
         }
-        thread::sleep(PAUSE);
+        wait_for_writes(&urls[0]);
         cluster.stop_all();
         cluster.move_away(&[0, 1, 2]);
         cluster.start_all();
         cluster.wait_until_settled();
-        thread::sleep(PAUSE);
+        wait_for_writes(&urls[0]);
     });
     for url in &urls {
         load.check(url, "after the moves");

@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 
 use reqwest::blocking::Client;
 use serde_json::Value;
-
-use crate::harness::cluster::Cluster;
-use crate::harness::http;
-use crate::harness::printed::Printed;
-use crate::harness::process::program;
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::program;
+use weir_test_kit::requests::http;
 
 pub(super) fn client() -> Client {
     http().build().unwrap()

@@ -8,18 +8,19 @@ use std::time::SystemTime;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use weir_test_kit::alarms::Injected;
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::{Process, program};
+use weir_test_kit::s3::{Fault, S3};
+use weir_test_kit::wait::eventually;
 
 use super::history::copy_dir;
 use super::operator::{
     admin, append, assert_holds, client, command, create, delete, metric, noise, read_from, status, stream,
 };
 use super::tier::{fork, offset, usage, wait_until_tiered};
-use crate::harness::alarms::Injected;
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::{Process, eventually, program};
-use crate::harness::s3::{Fault, S3};
-use crate::harness::scratch;
 
 /// The JSON on stdout, whether the command has succeeded or not.
 pub(super) fn json_of(said: Result<String, String>) -> Value {

@@ -6,12 +6,14 @@ use std::time::{Duration, Instant};
 use reqwest::StatusCode;
 use reqwest::blocking::RequestBuilder;
 use serde_json::Value;
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::program;
+use weir_test_kit::requests::http;
+use weir_test_kit::wait::eventually;
 
 use super::operator::{command, follow};
-use crate::harness::cluster::Cluster;
-use crate::harness::printed::Printed;
-use crate::harness::process::{eventually, program};
-use crate::harness::{http, scratch};
 
 const SURVIVOR: usize = 0;
 

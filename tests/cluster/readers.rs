@@ -10,12 +10,13 @@ use std::time::Duration;
 use fastrand::Rng;
 use reqwest::blocking::{Client, Response};
 use serde_json::Value;
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::requests::http;
+use weir_test_kit::seeded;
+use weir_test_kit::wait::eventually;
 
 use super::operator::{admin, append, client, command, create, delete, stream};
 use super::tier::offset;
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::process::eventually;
-use crate::harness::{http, seeded};
 
 const STREAMS: usize = 4;
 

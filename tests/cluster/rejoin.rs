@@ -6,13 +6,15 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::announce;
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::disk::Disk;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::wait::eventually;
+
 use super::erasure::{GONE, files_with_marker};
 use super::operator::{admin, append, assert_holds, command, create, delete, metric, status, stream, text};
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::disk::Disk;
-use crate::harness::process::eventually;
-use crate::harness::{announce, scratch};
 
 const FLAGS: [&str; 2] = ["--groups", "2"];
 const DATA: &str = "<the first message><the second message>";

@@ -4,16 +4,18 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
+use weir_test_kit::alarms::{Injected, failure};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::raft_log::{LOG_PURGES, purges_entry};
+use weir_test_kit::s3::S3;
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::eventually;
+
 use super::operator::{
-    admin, append, assert_holds, client, command, create, delete, follow, read_from, status, stores, stream,
+    admin, append, assert_holds, client, command, create, delete, follow, noise, read_from, status, stores, stream,
 };
-use crate::harness::alarms::Injected;
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
-use crate::harness::s3::S3;
-use crate::harness::tests::failure;
-use crate::harness::{Storage, Weir, scratch};
 
 /// A name that needs escaping in a metric's label, and its form in a URL.
 const NAME: &str = "the\"ledger";
@@ -21,10 +23,12 @@ const PATH: &str = "the%22ledger";
 
 /// A stopped cluster of one group, whose log no longer has the beginning of its stream. Returns the stream's data, too.
 fn stopped_cluster(flags: &[&str]) -> (Cluster, String) {
-    let mut cluster = Cluster::start(&[&["--groups", "1", "--keep-log-bytes", "65536"], flags].concat());
+    let short_log = ["--groups", "1", "--keep-log-bytes", "65536", "--log-filter", LOG_PURGES];
+    let mut cluster = Cluster::start(&[&short_log, flags].concat());
     let (url, mut data) = (stream(&cluster, 0, PATH), String::new());
     create(&url, "");
     create(&stream(&cluster, 0, "neighbour"), "intact");
+    let first_message = only_group(&cluster)["applied"].as_u64().unwrap() + 1;
     for number in 0..20 {
         let message = format!("message {number:02} {}", ".".repeat(100_000));
         append(&url, &message);
@@ -32,9 +36,33 @@ fn stopped_cluster(flags: &[&str]) -> (Cluster, String) {
         // The log is purged up to the checkpoint before the last one.
         std::thread::sleep(std::time::Duration::from_millis(150));
     }
+    wait_until_purged(&cluster, first_message);
     cluster.assert_replicas_equal();
     cluster.stop_all();
     (cluster, data)
+}
+
+fn only_group(cluster: &Cluster) -> serde_json::Value {
+    eventually("the group has a leader", || {
+        let mut groups: serde_json::Value = serde_json::from_str(&admin(cluster, 0, "/v1/cluster/groups").1).unwrap();
+        Some(groups["groups"][0].take()).filter(|group| group["leader"].is_u64())
+    })
+}
+
+/// Waits until no replica has the entry at `index` in its log.
+fn wait_until_purged(cluster: &Cluster, index: u64) {
+    let replicas = only_group(cluster)["replicas"].as_array().unwrap().len();
+    let has_purged = |node: &usize| cluster.log(*node).lines().any(|line| purges_entry(line, index));
+    eventually("the logs have lost the beginning of the stream", || {
+        if (0..NODES).filter(has_purged).count() >= replicas {
+            return true;
+        }
+        // A slow disk may not have made a checkpoint yet that enough data follows.
+        let filler = stream(cluster, 0, "filler");
+        create(&filler, &".".repeat(20_000));
+        delete(&filler);
+        false
+    });
 }
 
 fn store(cluster: &Cluster, node: usize) -> PathBuf {
@@ -115,7 +143,7 @@ fn damaged_leader_is_bypassed_and_rebuilt() {
     command(&cluster, 0, &["backup", &backup]).unwrap();
     command(&cluster, 0, &["verify", &backup]).unwrap();
     command(&cluster, 0, &["restore", &backup, "--data-dir", &restored]).unwrap();
-    let weir = Weir::start_on(Storage::Redb, restored.as_ref());
+    let weir = Server::start_in(restored.as_ref(), &["--storage", "redb"]);
     assert_holds(&weir.stream_url(PATH), &data);
     command(&cluster, 0, &["scrub"]).unwrap();
     assert_whole(&cluster, &data);
@@ -263,9 +291,21 @@ fn unrecoverable_row_causes_no_endless_uploads() {
     cluster.start_all();
     let uploads = || s3.keys("tier").into_iter().filter(|key| key.contains("/1/")).count();
     eventually("the intact stream is uploaded", || uploads() > 0);
-    // Replaced objects stay for ten seconds, so each further upload would show.
-    std::thread::sleep(std::time::Duration::from_secs(5));
-    assert!(uploads() <= 2, "{:?}", s3.keys("tier"));
+    eventually("a scan has met the damaged row", || {
+        (0..NODES).any(|node| cluster.log(node).contains("damage"))
+    });
+    // The upload of a new stream shows that the leader has scanned again, while the damaged row was still due.
+    for added in 1..=4 {
+        let name = format!("later-{added}");
+        let data = noise(&name, 1000);
+        create(&stream(&cluster, 0, &name), &data);
+        eventually("the new stream is uploaded", || {
+            let has_data = |object: &bytes::Bytes| memchr::memmem::find(object, data.as_bytes()).is_some();
+            s3.bucket().objects.values().any(has_data)
+        });
+        // Replaced objects stay for ten seconds, so each further upload would show.
+        assert!(uploads() <= 2 + added, "{:?}", s3.keys("tier"));
+    }
 }
 
 #[test]

@@ -3,11 +3,12 @@
 use reqwest::Method;
 use reqwest::blocking::Response;
 use serde_json::{Value, json};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::process::program;
+use weir_test_kit::wait::eventually;
 
 use super::operator::{admin, append, assert_holds, client, command, create, delete, read_from, stream};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::process::{eventually, program};
-use crate::harness::scratch;
 
 pub(super) const JSON: (&str, &str) = ("content-type", "application/json");
 pub(super) const TEXT: (&str, &str) = ("content-type", "text/plain");

@@ -6,16 +6,17 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::proxy::Fate;
+use weir_test_kit::s3::S3;
+use weir_test_kit::wait::eventually;
+
 use super::operator::{assert_holds, command, create, follow, stream};
 use super::tier::{usage, wait_until_tiered};
 use super::tier_location::wait_for_warning;
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
-use crate::harness::proxy::Fate;
-use crate::harness::s3::S3;
-use crate::harness::scratch;
 
 const LOCKED: Fate = Fate::Refused(403, "RetentionPolicyNotMet");
 

@@ -4,15 +4,16 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use weir_test_kit::alarms::{Injected, Log, declare};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::Process;
+use weir_test_kit::s3::S3;
+use weir_test_kit::wait::eventually;
 
 use super::operator::{admin, client, command, create, follow, metric, status, stream};
 use super::tier::wait_until_tiered;
-use crate::harness::alarms::{Injected, Log, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::{Process, eventually};
-use crate::harness::s3::S3;
-use crate::harness::scratch;
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 

@@ -9,18 +9,18 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use serde_json::{Value, json};
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::proxy::Fate;
+use weir_test_kit::s3::S3;
+use weir_test_kit::wait::eventually;
 
 use super::load::Load;
 use super::operator::{admin, assert_holds, client, command, create, delete, follow, metric, status, stream};
 use super::tier::{fork, tier, usage, wait_until_tiered};
 use super::tier_loss::{change_objects, content};
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
-use crate::harness::proxy::Fate;
-use crate::harness::s3::S3;
-use crate::harness::scratch;
 
 const STREAMS: usize = 16;
 const BYTES: usize = 20_000;

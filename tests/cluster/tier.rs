@@ -9,16 +9,16 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use serde_json::Value;
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::proxy::Fate;
+use weir_test_kit::s3::{Fault, S3};
+use weir_test_kit::wait::eventually;
 
 use super::operator::{
     admin, append, assert_holds, client, command, create, delete, follow, metric, status, stream, text,
 };
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
-use crate::harness::proxy::Fate;
-use crate::harness::s3::{Fault, S3};
-use crate::harness::scratch;
 
 pub(super) fn offset(position: usize) -> String {
     format!("0000000000000000_{position:016}")

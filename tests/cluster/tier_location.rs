@@ -5,17 +5,18 @@ use std::fs;
 use std::thread::sleep;
 use std::time::Duration;
 
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::s3::{Fault, S3};
+use weir_test_kit::wait::eventually;
+
 use super::operator::{
     append, assert_holds, client, command, create, delete, follow, metric, read_from, status, stream,
 };
 use super::tier::{offset, restart_all, tier, usage, wait_until_tiered};
 use super::tier_loss::content;
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
-use crate::harness::s3::{Fault, S3};
-use crate::harness::scratch;
 
 /// The keys of the groups' objects, without those of the nodes' checks.
 pub(super) fn objects(s3: &S3, path: &str) -> BTreeSet<String> {
@@ -35,13 +36,31 @@ pub(super) fn wait_for_warning(cluster: &Cluster, node: usize, text: &str) -> St
 /// Restarts a node with these flags beside the cluster's, and makes it lead group 1.
 fn lead_with(cluster: &mut Cluster, node: usize, flags: &[&str]) {
     cluster.stop(node);
-    assert_eq!(cluster.start_with(node, flags), None);
+    assert_eq!(cluster.start_with(node, &[flags, &LOG_ROUNDS].concat()), None);
     cluster.wait_until_settled();
     let id = status(cluster, node)["answered_by"].to_string();
     eventually("the node leads", || {
         let _ = command(cluster, node, &["transfer", "1", "--to", &id]);
         cluster.leader_of(1) == node
     });
+}
+
+/// With these flags, a leader logs why a round of uploads has failed.
+const LOG_ROUNDS: [&str; 2] = ["--log-filter", "info,weir_cluster::tier::lead=debug"];
+
+/// The age at which even a small payload is due: twice `tier_after`.
+const DUE_AGE: Duration = Duration::from_secs(2);
+
+/// Waits until all payload is due, and then until a leader with [`LOG_ROUNDS`] has refused to upload it for this reason.
+fn wait_for_refused_upload(cluster: &Cluster, reason: &str) {
+    let refusals = || {
+        let logs = String::from_iter((0..NODES).map(|node| cluster.log(node)));
+        let is_refusal = |line: &&str| line.contains("DEBUG weir_cluster::tier::lead") && line.contains(reason);
+        logs.lines().filter(is_refusal).count()
+    };
+    sleep(DUE_AGE);
+    let before = refusals();
+    eventually(&format!("an upload is refused with '{reason}'"), || refusals() > before);
 }
 
 /// It names the right URL.
@@ -57,7 +76,7 @@ fn node_with_wrong_url_uploads_nothing() {
     // The first node to have a URL does not decide.
     lead_with(&mut cluster, 2, &["--tier-url", &typo]);
     wait_for_warning(&cluster, 0, "uploads need the same one on most nodes");
-    sleep(Duration::from_secs(3));
+    wait_for_refused_upload(&cluster, "uploads need the same one on most nodes");
     assert_eq!((objects(&s3, "tierr").len(), usage(&cluster).1), (0, 0));
     lead_with(&mut cluster, 0, &["--tier-url", &right]);
     lead_with(&mut cluster, 1, &["--tier-url", &right]);
@@ -74,7 +93,12 @@ fn node_with_wrong_url_uploads_nothing() {
         create(&stream(&cluster, 2, "new"), "new");
         // Another replica serves what this node cannot read.
         assert_holds(&stream(&cluster, 2, "old"), &data);
-        sleep(Duration::from_secs(3));
+        if flags.is_empty() {
+            // Without a bucket, the node has no rounds to wait for.
+            sleep(Duration::from_secs(3));
+        } else {
+            wait_for_refused_upload(&cluster, advice);
+        }
         assert_eq!((objects(&s3, "tierr").len(), tier(&cluster, "lost_bytes")), (0, 0));
         delete(&stream(&cluster, 2, "new"));
     }
@@ -318,7 +342,7 @@ fn node_with_wrong_server_records_no_loss() {
 
     // Nor do the two decide while it is down, also after they have forgotten what they knew.
     cluster.stop_all();
-    (1..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &[]), None));
+    (1..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &LOG_ROUNDS), None));
     declare(Injected::Damage);
     wait_for_warning(&cluster, 1, "counts as lost once node");
     let error = read_from(&stream(&cluster, 1, "old"), "-1").1.unwrap();
@@ -355,11 +379,11 @@ fn nodes_with_stale_bucket_copy_record_no_loss() {
     // Without the node that has all objects, they still upload nothing.
     let copied = objects(&copy, "tier");
     cluster.stop_all();
-    (1..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &[]), None));
+    (1..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &LOG_ROUNDS), None));
     declare(Injected::Damage);
     wait_for_warning(&cluster, 1, "counts as lost once node");
     create(&stream(&cluster, 1, "later"), &content("later", 100_000));
-    sleep(Duration::from_secs(4));
+    wait_for_refused_upload(&cluster, "stale copy");
     assert!(objects(&copy, "tier").is_subset(&copied));
 
     // Nor does a server that has lost its way count as having looked.

@@ -4,17 +4,17 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::s3::{Fault, S3};
+use weir_test_kit::wait::eventually;
 
 use super::operator::{
     append, assert_holds, client, command, create, delete, follow, metric, noise, read_from, status, stream,
 };
 use super::tier::{fork, offset, restart_all, tier, usage, wait_until_tiered};
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
-use crate::harness::s3::{Fault, S3};
-use crate::harness::scratch;
 
 /// Changes the objects that contain `marker`. `None` deletes one.
 pub(super) fn change_objects(s3: &S3, marker: &str, change: impl Fn(Vec<u8>, usize) -> Option<Vec<u8>>) {

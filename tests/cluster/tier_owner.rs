@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::printed::Printed;
+use weir_test_kit::s3::{Fault, S3};
+use weir_test_kit::wait::eventually;
+
 use super::history::copy_dir;
 use super::operator::{assert_holds, command, create, delete, follow, metric, status, stream};
 use super::tier::wait_until_tiered;
 use super::tier_location::{objects, wait_for_warning};
 use super::tier_loss::content;
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::printed::Printed;
-use crate::harness::process::eventually;
-use crate::harness::s3::{Fault, S3};
 
 /// Large enough not to be merged.
 const BYTES: usize = 3_000_000;

@@ -3,14 +3,15 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::program;
+use weir_test_kit::wait::eventually;
 
 use super::operator::{append, assert_holds, client, command, create, delete, noise, read_from, stream};
 use super::points::{add_full_copy, add_point, head_status, json_of, location, now, trim};
 use super::tier::{fork, offset};
-use crate::harness::cluster::Cluster;
-use crate::harness::printed::Printed;
-use crate::harness::process::{eventually, program};
-use crate::harness::scratch;
 
 /// Runs the advised command. It must find the cluster without the environment.
 fn follow(said: &str) -> Result<String, String> {

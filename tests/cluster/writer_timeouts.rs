@@ -5,11 +5,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use reqwest::blocking::Response;
+use weir_test_kit::cluster::{Cluster, NODES};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::process::program;
+use weir_test_kit::program::run;
+use weir_test_kit::wait::eventually;
 
 use super::operator::{append, assert_holds, client, command, stream};
-use crate::harness::cluster::{Cluster, NODES};
-use crate::harness::process::eventually;
-use crate::harness::scratch;
 
 fn send(method: &str, url: &str, headers: &[(&str, &str)], body: &'static str) -> Response {
     let mut request = client().request(method.parse().unwrap(), url);
@@ -145,9 +147,9 @@ fn timeouts_hold_through_forks_splits_outages_and_restores() {
 
     cluster.stop_all();
     (0..NODES).for_each(|node| fs::remove_dir_all(cluster.data_dir(node)).unwrap());
-    let mut restore = crate::harness::process::program();
+    let mut restore = program();
     restore.args(["cluster", "restore"]).arg(&backup);
-    crate::harness::program::run(restore.arg("--data-dir").arg(cluster.data_dir(0)));
+    run(restore.arg("--data-dir").arg(cluster.data_dir(0)));
     // In this order, the nodes get their former numbers.
     (0..NODES).for_each(|node| assert_eq!(cluster.start_with(node, &[]), None));
     for url in urls.iter().chain(&forks) {

@@ -5,12 +5,14 @@
 //! The data is on a tmpfs: the suite sleeps for 1.5 s of a 2 s TTL, so it fails if a write takes more than 0.5 s.
 
 use serde_json::Value;
-
-use crate::harness::certificates::Authority;
-use crate::harness::cluster::DevCluster;
-use crate::harness::nginx::Nginx;
-use crate::harness::process::{command, eventually, program};
-use crate::harness::{Storage, Weir, announce, packages, scratch};
+use weir_test_kit::certificates::Authority;
+use weir_test_kit::dev_cluster::DevCluster;
+use weir_test_kit::nginx::Nginx;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::process::{command, program};
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
+use weir_test_kit::{announce, packages};
 
 /// How many tests the pinned version of the suite has, those for subscriptions among them.
 const TESTS: usize = 338;
@@ -32,12 +34,8 @@ fn redb_passes_official_suite() {
 
 #[test]
 fn compat_reference_passes_official_suite() {
-    let weir = Weir::start_with(
-        Storage::Memory,
-        &[&FLAGS[..], &["--compat", "reference"]].concat(),
-        None,
-    );
-    passes_at("compat", &weir.url());
+    let weir = Server::start_with(Storage::Memory, &[&FLAGS[..], &["--compat", "reference"]].concat());
+    passes_at("compat", &weir.url);
 }
 
 /// The suite tests the server's own timeout of long-polls, and waits for it. It receives webhooks on this machine.
@@ -45,17 +43,17 @@ const FLAGS: [&str; 4] = ["--long-poll-timeout", "1s", "--webhook-networks", "lo
 
 #[test]
 fn https_with_logins_passes_official_suite() {
-    let (authority, directory) = (Authority::new(), scratch());
+    let (authority, directory) = (Authority::generate(), scratch());
     let [certificate, key] = authority.server();
     let (token, file) = ("a token that the whole suite uses", directory.path().join("token"));
     std::fs::write(&file, token).unwrap();
     let tls = ["--tls-cert", &certificate, "--tls-key", &key];
     let logins = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
-    let weir = Weir::start_with(Storage::Memory, &[&FLAGS[..], &tls, &logins].concat(), None);
+    let weir = Server::start_with(Storage::Memory, &[&FLAGS[..], &tls, &logins].concat());
     let ca = authority.text("ca.crt");
     passes_with(
         "https",
-        &weir.url(),
+        &weir.url,
         &[("NODE_EXTRA_CA_CERTS", &ca), ("WEIR_TOKEN", token)],
     );
 }
@@ -111,8 +109,8 @@ fn splitting_cluster_behind_proxy_passes_official_suite() {
 }
 
 fn passes(storage: Storage) {
-    let weir = Weir::start_on_tmpfs(storage, &FLAGS);
-    passes_at(storage.name(), &weir.url());
+    let weir = Server::start_on_tmpfs(storage, &FLAGS);
+    passes_at(storage.name(), &weir.url);
 }
 
 fn passes_at(what: &str, url: &str) {

@@ -1,8 +1,10 @@
 //! Drives the web console with Chromium against three nodes. The Node.js tests beside this file do the work.
 
-use crate::harness::process::{command, require};
-use crate::harness::program::run;
-use crate::harness::{packages, port, tests_dir};
+use weir_test_kit::packages;
+use weir_test_kit::paths::{binary, tests_dir};
+use weir_test_kit::ports::port;
+use weir_test_kit::process::{command, require};
+use weir_test_kit::program::run;
 
 /// Three for each node.
 const PORTS: usize = 9;
@@ -12,7 +14,8 @@ fn node_test(script: &str) {
     let ports: Vec<String> = (0..PORTS).map(|_| port().to_string()).collect();
     run(command("node")
         .arg(tests_dir().join("console").join(script))
-        .args(["--weir", env!("CARGO_BIN_EXE_weir")])
+        .arg("--weir")
+        .arg(binary())
         .args(["--ports", &ports.join(",")])
         .arg("--playwright")
         .arg(packages::npm("official_clients"))

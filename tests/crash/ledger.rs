@@ -1,12 +1,12 @@
 //! Records the acknowledged writes, and compares them with the server's data.
 
 use std::collections::BTreeMap;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use reqwest::blocking::{Client, RequestBuilder, Response};
-
-use crate::harness::{Weir, http};
+use weir_test_kit::requests::http;
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::within;
 
 /// Number of streams that the producers share.
 const STREAMS: usize = 4;
@@ -71,7 +71,7 @@ fn parse(bytes: &[u8]) -> Option<(usize, u64)> {
 
 impl Ledger {
     /// Creates the streams.
-    pub(super) fn create(weir: &Weir) -> Self {
+    pub(super) fn create(weir: &Server) -> Self {
         let client = http().build().unwrap();
         for stream in 0..STREAMS {
             let url = weir.stream_url(&format!("crash/{stream}"));
@@ -102,17 +102,11 @@ impl Ledger {
     }
 
     /// Compares every stream with the acknowledged writes.
-    pub(super) fn check(&mut self, weir: &Weir, round: usize) {
+    pub(super) fn check(&mut self, weir: &Server, round: usize) {
         let client = http().build().unwrap();
         let context = format!("round {round}");
         for stream in 0..STREAMS {
-            check_stream(
-                &client,
-                &weir.url(),
-                &format!("crash/{stream}"),
-                &self.writers,
-                &context,
-            );
+            check_stream(&client, &weir.url, &format!("crash/{stream}"), &self.writers, &context);
         }
         self.churned.check(&client, weir, round);
     }
@@ -123,14 +117,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Sends a request, and again while there is no leader to answer it: a busy machine may have an election at any time.
 pub(crate) fn answer(request: impl Fn() -> RequestBuilder) -> Response {
-    let started = Instant::now();
-    loop {
+    within(PATIENCE, "there is a leader", || {
         let answer = request().send().unwrap();
-        if answer.status() != 503 || started.elapsed() >= PATIENCE {
-            return answer;
+        if answer.status() == 503 {
+            Err(format!("{answer:?}"))
+        } else {
+            Ok(answer)
         }
-        thread::sleep(Duration::from_millis(50));
-    }
+    })
 }
 
 /// Compares a stream on the server at `url` with its writers' acknowledged messages.
@@ -228,7 +222,7 @@ impl Writer {
 }
 
 impl Churned {
-    fn check(&mut self, client: &Client, weir: &Weir, round: usize) {
+    fn check(&mut self, client: &Client, weir: &Server, round: usize) {
         let head = answer(|| client.head(weir.stream_url(&self.stream)));
         let is_closed = head.headers().contains_key("stream-closed");
         let found = match (head.status().as_u16(), is_closed) {
@@ -242,7 +236,7 @@ impl Churned {
         let body = if found == Life::Absent {
             Vec::new()
         } else {
-            read_all(client, &weir.url(), &self.stream)
+            read_all(client, &weir.url, &self.stream)
         };
         let expected = if found == Life::Closed { "first+last" } else { "first" };
         assert!(

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use reqwest::blocking::{Client, Response};
-
-use crate::harness::{Weir, http};
+use weir_test_kit::requests::http;
+use weir_test_kit::server::Server;
 
 use super::ledger::{Churned, Ledger, Life, Writer, message};
 
@@ -15,8 +15,8 @@ use super::ledger::{Churned, Ledger, Life, Writer, message};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs all writers, and kills the server after `pause`.
-pub(super) fn until_killed(weir: &mut Weir, ledger: &mut Ledger, rng: &mut Rng, pause: Duration) {
-    let url = weir.url();
+pub(super) fn until_killed(weir: &mut Server, ledger: &mut Ledger, rng: &mut Rng, pause: Duration) {
+    let url = weir.url.clone();
     let is_killed = AtomicBool::new(false);
     thread::scope(|scope| {
         for writer in &mut ledger.writers {
@@ -44,12 +44,12 @@ pub(super) fn until_killed(weir: &mut Weir, ledger: &mut Ledger, rng: &mut Rng, 
 }
 
 /// Lets every producer retry its open write. The retry succeeds whether or not the write was stored before.
-pub(super) fn settle(weir: &Weir, ledger: &mut Ledger) {
+pub(super) fn settle(weir: &Server, ledger: &mut Ledger) {
     let never = AtomicBool::new(false);
     let client = client();
     for writer in ledger.writers.iter_mut().filter(|writer| writer.is_producer) {
         let before = writer.next;
-        assert!(writer.write(&client, &weir.url(), &never));
+        assert!(writer.write(&client, &weir.url, &never));
         assert_eq!(writer.next, before + 1);
     }
 }

@@ -6,8 +6,8 @@ mod load;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-
-use crate::harness::{Storage, Weir, announce};
+use weir_test_kit::announce;
+use weir_test_kit::server::{Server, Storage};
 
 use ledger::Ledger;
 
@@ -34,7 +34,7 @@ fn survives(storage: Storage) {
     // The test runner shows this when the test fails.
     println!("seed {seed}");
     let mut rng = Rng::with_seed(seed);
-    let mut weir = Weir::start(storage);
+    let mut weir = Server::start(storage);
     let mut ledger = Ledger::create(&weir);
     let mut slowest = Duration::ZERO;
     let mut round = 0;

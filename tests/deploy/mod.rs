@@ -1,8 +1,9 @@
 //! Checks the Helm chart, the overlays, the compose file and the Dockerfile. The Python beside this file does the work.
 
-use crate::harness::process::{command, require};
-use crate::harness::program::run;
-use crate::harness::{announce, packages, tests_dir};
+use weir_test_kit::paths::{binary, tests_dir};
+use weir_test_kit::process::{command, require};
+use weir_test_kit::program::run;
+use weir_test_kit::{announce, packages};
 
 #[test]
 fn manifests_are_consistent() {
@@ -32,5 +33,5 @@ fn check(script: &str) -> String {
         .arg("--work")
         .arg(directory.join("work"))
         .arg("--weir")
-        .arg(env!("CARGO_BIN_EXE_weir")))
+        .arg(binary()))
 }

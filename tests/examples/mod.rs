@@ -3,9 +3,10 @@
 use std::env::join_paths;
 use std::path::PathBuf;
 
-use crate::harness::process::{command, require};
-use crate::harness::program::run;
-use crate::harness::{packages, tests_dir};
+use weir_test_kit::packages;
+use weir_test_kit::paths::{binary, tests_dir};
+use weir_test_kit::process::{command, require};
+use weir_test_kit::program::run;
 
 const EXAMPLES: &str = "../src/docs/examples";
 
@@ -25,7 +26,7 @@ fn node_test_with(script: &str, options: &[String], sites: &[PathBuf]) {
         .arg(tests_dir().join("examples").join(script))
         .args(options)
         .arg("--weir")
-        .arg(env!("CARGO_BIN_EXE_weir"))
+        .arg(binary())
         .arg("--packages")
         .arg(project.path())
         .arg("--clients")

@@ -1,8 +1,8 @@
 //! A node on a large machine. The Python beside this file does the work.
 
-use crate::harness::process::{BINARY, command, require};
-use crate::harness::program::run;
-use crate::harness::{scratch, tests_dir};
+use weir_test_kit::paths::{binary, scratch, tests_dir};
+use weir_test_kit::process::{command, require};
+use weir_test_kit::program::run;
 
 #[test]
 fn idle_node_stays_small() {
@@ -21,7 +21,7 @@ fn check(case: &str) {
     run(command("python3")
         .arg("-B")
         .arg(script)
-        .arg(BINARY)
+        .arg(binary())
         .arg(scratch.path())
         .arg(case));
 }

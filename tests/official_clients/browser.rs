@@ -1,18 +1,20 @@
 //! Tests with a real browser: its cache, a caching proxy in front of the server, and pages without a client library.
 
+use weir_test_kit::nginx::Nginx;
+use weir_test_kit::packages;
+use weir_test_kit::packages::chromium;
+use weir_test_kit::process::command;
+use weir_test_kit::program::Program;
+use weir_test_kit::server::{Server, Storage};
+
 use super::converse;
-use crate::harness::nginx::Nginx;
-use crate::harness::packages::chromium;
-use crate::harness::process::command;
-use crate::harness::program::Program;
-use crate::harness::{Storage, Weir, packages};
 
 #[test]
 fn browser_reads_current_data_despite_caches() {
     let directory = packages::npm("official_clients");
     let flags = ["--sse-max-duration", "1s", "--max-read-bytes", "100"];
-    let mut weir = Weir::start_with(Storage::Redb, &flags, None);
-    let proxy = Nginx::caching(&weir.url());
+    let mut weir = Server::start_with(Storage::Redb, &flags);
+    let proxy = Nginx::caching(&weir.url);
     let steps = [
         "fresh directly",
         "fresh through a caching proxy",
@@ -23,7 +25,7 @@ fn browser_reads_current_data_despite_caches() {
     let mut command = command("node");
     command
         .arg("browser.mjs")
-        .args([weir.url(), proxy.url()])
+        .args([weir.url.clone(), proxy.url()])
         .arg(chromium());
     let program = Program::start("browser.mjs", command.current_dir(&directory));
     converse(program, &mut weir, &steps);
@@ -32,10 +34,10 @@ fn browser_reads_current_data_despite_caches() {
 #[test]
 fn ai_sdk_resumes_after_reload() {
     let directory = packages::npm("official_clients");
-    let mut weir = Weir::start(Storage::Redb);
+    let mut weir = Server::start(Storage::Redb);
     let steps = ["an answer is read while it is written", "it goes on after a reload"];
     let mut command = command("node");
-    command.arg("chat.mjs").arg(weir.url()).arg(chromium());
+    command.arg("chat.mjs").arg(&weir.url).arg(chromium());
     let program = Program::start("chat.mjs", command.current_dir(&directory));
     converse(program, &mut weir, &steps);
 }

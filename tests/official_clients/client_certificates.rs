@@ -1,8 +1,8 @@
 //! A server that wants a certificate of its clients and operators, and whom it refuses.
 
-use crate::harness::certificates::Authority;
-use crate::harness::process::{command, program};
-use crate::harness::{Storage, Weir};
+use weir_test_kit::certificates::Authority;
+use weir_test_kit::process::{command, program};
+use weir_test_kit::server::{Server, Storage};
 
 /// Somebody's certificate and its key.
 type Identity = Option<[String; 2]>;
@@ -27,9 +27,9 @@ fn curl(ca: &str, identity: &Identity, url: &str) -> Result<String, String> {
 }
 
 /// The exit code of `weir stream list`, and what it says on stderr.
-fn list(weir: &Weir, ca: &str, identity: &Identity) -> (Option<i32>, String) {
+fn list(weir: &Server, ca: &str, identity: &Identity) -> (Option<i32>, String) {
     let mut command = program();
-    command.args(["stream", "list", "--url", &weir.url(), "--ca", ca]);
+    command.args(["stream", "list", "--url", &weir.url, "--ca", ca]);
     if let Some([certificate, key]) = identity {
         command.args(["--cert", certificate, "--key", key]);
     }
@@ -42,18 +42,18 @@ fn list(weir: &Weir, ca: &str, identity: &Identity) -> (Option<i32>, String) {
 
 #[test]
 fn client_certificate_must_come_from_trusted_ca() {
-    let (ours, theirs) = (Authority::new(), Authority::new());
+    let (ours, theirs) = (Authority::generate(), Authority::generate());
     let [certificate, key] = ours.server();
     let ca = ours.text("ca.crt");
     let tls = ["--tls-cert", &certificate, "--tls-key", &key, "--tls-client-ca", &ca];
-    let weir = Weir::start_with(Storage::Memory, &tls, None);
+    let weir = Server::start_with(Storage::Memory, &tls);
     ours.make(&["client", "ann"]);
     theirs.make(&["client", "eve"]);
     ours.make_expired("old", "old");
     let places = [
-        format!("{}/v1/streams", weir.url()),
-        format!("{}/v1/cluster", weir.admin_url()),
-        format!("{}/livez", weir.admin_url()),
+        format!("{}/v1/streams", weir.url),
+        format!("{}/v1/cluster", weir.admin_url),
+        format!("{}/livez", weir.admin_url),
     ];
     let ann = identity(&ours, "ann");
     for (who, identity, reason) in [

@@ -1,10 +1,13 @@
 //! What applications on top of the official clients rely on, beyond the protocol.
 
+use weir_test_kit::dev_cluster::DevCluster;
+use weir_test_kit::packages;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::process::command;
+use weir_test_kit::program::Program;
+use weir_test_kit::server::{Server, Storage};
+
 use super::{STEP_TIMEOUT, converse};
-use crate::harness::cluster::DevCluster;
-use crate::harness::process::command;
-use crate::harness::program::Program;
-use crate::harness::{Storage, Weir, packages, scratch};
 
 fn start(script: &str, arguments: &[String]) -> Program {
     let mut command = command("node");
@@ -24,14 +27,14 @@ fn long_histories_are_read_on_every_node() {
 
 #[test]
 fn compat_serves_reference_server_applications() {
-    let mut weir = Weir::start_with(Storage::Redb, &["--compat", "reference"], None);
+    let mut weir = Server::start_with(Storage::Redb, &["--compat", "reference"]);
     let steps = [
         "offsets in state events",
         "fork at an event",
         "attachment",
         "subscription below a prefix",
     ];
-    converse(start("compat.mjs", &[weir.url()]), &mut weir, &steps);
+    converse(start("compat.mjs", std::slice::from_ref(&weir.url)), &mut weir, &steps);
     assert!(weir.log().contains("created a stream, not a subscription"));
 }
 
@@ -51,7 +54,11 @@ fn limits_and_logins_neither_lose_messages_nor_cause_loops() {
         ["--client-max-requests", "20"],
         ["--client-max-bytes", "100000"],
     ];
-    let mut weir = Weir::start_with(Storage::Memory, flags.as_flattened(), None);
+    let mut weir = Server::start_with(Storage::Memory, flags.as_flattened());
     let steps = ["limited producer", "producer without the right", "login expires"];
-    converse(start("limits.mjs", &[weir.url(), secret.to_owned()]), &mut weir, &steps);
+    converse(
+        start("limits.mjs", &[weir.url.clone(), secret.to_owned()]),
+        &mut weir,
+        &steps,
+    );
 }

@@ -4,11 +4,11 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::cluster::Cluster;
-use crate::harness::nginx::Nginx;
-use crate::harness::process::command;
-use crate::harness::program::Program;
-use crate::harness::{announce, packages};
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::nginx::Nginx;
+use weir_test_kit::process::command;
+use weir_test_kit::program::Program;
+use weir_test_kit::{announce, packages};
 
 /// Duration of the kills.
 const TROUBLE: Duration = Duration::from_secs(42);

@@ -1,30 +1,33 @@
 //! Clients over HTTPS, with a certificate of `weir cert`.
 
+use std::collections::BTreeSet;
 use std::thread;
-use std::time::Duration;
+
+use weir_test_kit::certificates::Authority;
+use weir_test_kit::packages;
+use weir_test_kit::packages::chromium;
+use weir_test_kit::process::{command, program};
+use weir_test_kit::program::Program;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
 
 use super::converse;
-use crate::harness::certificates::Authority;
-use crate::harness::packages::chromium;
-use crate::harness::process::{command, eventually, program};
-use crate::harness::program::Program;
-use crate::harness::{Storage, Weir, packages};
 
-fn start(authority: &Authority, flags: &[&str]) -> Weir {
+fn start(authority: &Authority, flags: &[&str]) -> Server {
     let [certificate, key] = authority.server();
     let tls = ["--tls-cert", &certificate, "--tls-key", &key];
-    Weir::start_with(Storage::Redb, &[&tls, flags].concat(), None)
+    Server::start_with(Storage::Redb, &[&tls, flags].concat())
 }
 
 #[test]
 fn official_clients_work_over_https() {
-    let authority = Authority::new();
+    let authority = Authority::generate();
     let mut weir = start(&authority, &["--long-poll-timeout", "2s"]);
     let ca = authority.file("ca.crt");
     let mut node = command("node");
     node.arg("client.mjs").current_dir(packages::npm("official_clients"));
     converse(
-        Program::start("client.mjs", node.env("NODE_EXTRA_CA_CERTS", &ca).arg(weir.url())),
+        Program::start("client.mjs", node.env("NODE_EXTRA_CA_CERTS", &ca).arg(&weir.url)),
         &mut weir,
         &super::NPM_STEPS,
     );
@@ -32,7 +35,7 @@ fn official_clients_work_over_https() {
     let mut command = command(python);
     command.args(["-u", "client.py"]).current_dir(directory);
     converse(
-        Program::start("client.py", command.env("SSL_CERT_FILE", &ca).arg(weir.url())),
+        Program::start("client.py", command.env("SSL_CERT_FILE", &ca).arg(&weir.url)),
         &mut weir,
         &super::PYPI_STEPS,
     );
@@ -40,11 +43,11 @@ fn official_clients_work_over_https() {
 
 #[test]
 fn browser_multiplexes_live_streams_on_one_connection() {
-    let authority = Authority::new();
+    let authority = Authority::generate();
     let mut weir = start(&authority, &[]);
     let directory = packages::npm("official_clients");
     let mut command = command("node");
-    command.arg("many.mjs").arg(weir.url()).arg(chromium());
+    command.arg("many.mjs").arg(&weir.url).arg(chromium());
     let program = Program::start("many.mjs", command.current_dir(&directory));
     converse(program, &mut weir, &["20 live streams", "over one connection"]);
 }
@@ -58,7 +61,7 @@ fn curl(args: &[&str]) -> String {
 
 #[test]
 fn curl_and_commands_use_replaced_certificate() {
-    let (authority, next) = (Authority::new(), Authority::new());
+    let (authority, next) = (Authority::generate(), Authority::generate());
     let weir = start(&authority, &[]);
     let (ca, url) = (authority.text("ca.crt"), weir.stream_url("s"));
     let version = ["-o", "/dev/null", "-w", "%{http_version}", "--cacert", &ca];
@@ -72,7 +75,7 @@ fn curl_and_commands_use_replaced_certificate() {
     let stream = |ca: &str, args: &[&str]| {
         let output = program()
             .arg("stream")
-            .args(["--url", &weir.url(), "--ca", ca])
+            .args(["--url", &weir.url, "--ca", ca])
             .args(args)
             .output();
         output.unwrap()
@@ -85,7 +88,7 @@ fn curl_and_commands_use_replaced_certificate() {
             "bench",
             "append",
             "--url",
-            &weir.url(),
+            &weir.url,
             "--ca",
             &ca,
             "--connections",
@@ -102,30 +105,29 @@ fn curl_and_commands_use_replaced_certificate() {
     let both = next.text("both.crt");
     let authorities = [&authority, &next].map(|one| std::fs::read_to_string(one.file("ca.crt")).unwrap());
     std::fs::write(&both, authorities.concat()).unwrap();
-    thread::scope(|scope| {
-        let load = scope.spawn(|| {
-            program()
-                .args([
-                    "bench",
-                    "append",
-                    "--url",
-                    &weir.url(),
-                    "--ca",
-                    &both,
-                    "--connections",
-                    "4",
-                ])
-                .args(["--warm-up", "0s", "--duration", "12s", "--json"])
-                .output()
-                .unwrap()
+    let append_until_reload = || {
+        eventually("the certificate is reloaded", || {
+            let mut bench = program();
+            bench.args(["bench", "append", "--url", &weir.url, "--ca", &both]);
+            bench.args(["--connections", "4", "--warm-up", "0s", "--duration", "12s", "--json"]);
+            let load = bench.output().unwrap();
+            let report: serde_json::Value = serde_json::from_slice(&load.stdout).unwrap_or_else(|_| panic!("{load:?}"));
+            assert_eq!(report["errors"], serde_json::json!({}), "{report}");
+            weir.log().contains("reloaded certificates")
         });
-        thread::sleep(Duration::from_secs(2));
+    };
+    let append_counters = || {
+        let metrics = curl(&["--cacert", &ca, &format!("{}/metrics", weir.admin_url)]);
+        let is_counter = |line: &&str| line.starts_with("weir_http_requests_total{operation=\"append\"");
+        BTreeSet::from_iter(metrics.lines().filter(is_counter).map(str::to_owned))
+    };
+    let before = append_counters();
+    thread::scope(|scope| {
+        scope.spawn(append_until_reload);
+        eventually("the load has begun", || append_counters() != before);
         for name in ["127.0.0.1.key", "127.0.0.1.crt"] {
             std::fs::copy(next.file(name), authority.file(name)).unwrap();
         }
-        let load = load.join().unwrap();
-        let report: serde_json::Value = serde_json::from_slice(&load.stdout).unwrap_or_else(|_| panic!("{load:?}"));
-        assert_eq!(report["errors"], serde_json::json!({}), "{report}");
     });
     eventually("the new certificate is in use", || {
         stream(&next.text("ca.crt"), &["read", "s"]).status.success()
@@ -136,12 +138,12 @@ fn curl_and_commands_use_replaced_certificate() {
 /// As in a pod whose certificate is from a public CA.
 #[test]
 fn commands_beside_server_trust_its_certificate() {
-    let (public, private) = (Authority::new(), Authority::new());
+    let (public, private) = (Authority::generate(), Authority::generate());
     public.make(&["client", "other"]);
     let weir = start(&public, &[]);
     for (certificate, code) in [("127.0.0.1.crt", 0), ("other.crt", 3)] {
         let mut command = program();
-        command.args(["cluster", "nodes", "--admin-url", &weir.admin_url()]);
+        command.args(["cluster", "nodes", "--admin-url", &weir.admin_url]);
         command
             .env("WEIR_CA", private.file("ca.crt"))
             .env("WEIR_TLS_CERT", public.file(certificate));

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::Router;
 use axum::routing::get;
@@ -16,11 +16,14 @@ use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use weir_http::{ConnectionLimits, ShutdownSignal, Trigger};
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::certificates::Authority;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::ports::port;
+use weir_test_kit::requests::http;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::within;
 use weir_tls::{ClientsTls, ServerFiles};
-
-use crate::harness::alarms::{Injected, declare};
-use crate::harness::certificates::Authority;
-use crate::harness::{Storage, Weir, http, port, scratch};
 
 /// The server reads the keys within this time after a token with an unknown one, and some seconds after a failure.
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -102,9 +105,9 @@ fn show(shown: &Shown, keys: &[&Key]) {
     *shown.lock() = json!({ "keys": keys }).to_string();
 }
 
-fn status(weir: &Weir, key: &Key) -> u16 {
+fn status(weir: &Server, key: &Key) -> u16 {
     let client = http().build().unwrap();
-    let request = client.get(format!("{}/v1/streams", weir.url()));
+    let request = client.get(format!("{}/v1/streams", weir.url));
     request.bearer_auth(key.token()).send().unwrap().status().as_u16()
 }
 
@@ -122,17 +125,9 @@ fn live_read(stream: &str, key: &Key) -> Receiver<()> {
     ended
 }
 
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
-        thread::sleep(Duration::from_millis(200));
-    }
-}
-
 #[test]
 fn jwt_validation_follows_key_set_url() {
-    let (ours, theirs, directory) = (Authority::new(), Authority::new(), scratch());
+    let (ours, theirs, directory) = (Authority::generate(), Authority::generate(), scratch());
     let [first, second, third, fourth, foreign] = ["1", "2", "3", "4", "5"].map(Key::new);
     let port = port();
     let (url, ca) = (format!("https://127.0.0.1:{port}/keys"), ours.text("ca.crt"));
@@ -148,12 +143,12 @@ fn jwt_validation_follows_key_set_url() {
         ["--auth-jwks", &url],
         ["--auth-jwks-ca", &ca],
     ];
-    let mut weir = Weir::start_with(Storage::Redb, &flags.concat(), None);
+    let mut weir = Server::start_with(Storage::Redb, &flags.concat());
     // From the first request on.
     assert_eq!((status(&weir, &first), status(&weir, &second)), (200, 401));
 
     show(&shown, &[&first, &second]);
-    until("the second key is known", || status(&weir, &second) == 200);
+    within(PATIENCE, "the second key is known", || status(&weir, &second) == 200);
     assert_eq!(status(&weir, &first), 200);
 
     // A live read ends with the key that its login rests on, and another one goes on.
@@ -162,7 +157,7 @@ fn jwt_validation_follows_key_set_url() {
     assert_eq!(create.send().unwrap().status(), 201);
     let [ended, goes_on] = [&first, &second].map(|key| live_read(&stream, key));
     show(&shown, &[&second, &third]);
-    until("the third key is known", || status(&weir, &third) == 200);
+    within(PATIENCE, "the third key is known", || status(&weir, &third) == 200);
     ended.recv_timeout(PATIENCE).unwrap();
     assert!(goes_on.try_recv().is_err());
 
@@ -170,7 +165,7 @@ fn jwt_validation_follows_key_set_url() {
     // The server is away, then there is another one with a certificate of another CA.
     drop(server);
     let fails = |why: &str| {
-        until(why, || {
+        within(PATIENCE, why, || {
             assert_eq!((status(&weir, &second), status(&weir, &foreign)), (200, 401));
             let log = weir.log();
             let mut lines = log.lines().filter(|line| line.contains("auth_jwks cannot be used"));
@@ -189,7 +184,7 @@ fn jwt_validation_follows_key_set_url() {
     assert_eq!(status(&weir, &second), 401);
     show(&shown, &[&second, &fourth]);
     let _server = KeyServer::start(port, &ours, &shown);
-    until("the fourth key is known", || status(&weir, &fourth) == 200);
+    within(PATIENCE, "the fourth key is known", || status(&weir, &fourth) == 200);
     assert_eq!((status(&weir, &second), status(&weir, &first)), (200, 401));
 }
 
@@ -216,11 +211,11 @@ fn redirect(to: String) -> String {
 
 #[test]
 fn key_set_url_may_redirect_from_http_to_https() {
-    let (authority, key, shown) = (Authority::new(), Key::new("1"), Shown::default());
+    let (authority, key, shown) = (Authority::generate(), Key::new("1"), Shown::default());
     show(&shown, &[&key]);
     let server = KeyServer::start(0, &authority, &shown);
     let (url, ca) = (redirect(server.url.clone()), authority.text("ca.crt"));
     let flags = ["--auth", "on", "--auth-jwks", &url, "--auth-jwks-ca", &ca];
-    let weir = Weir::start_with(Storage::Memory, &flags, None);
+    let weir = Server::start_with(Storage::Memory, &flags);
     assert_eq!(status(&weir, &key), 200, "{}", weir.log());
 }

@@ -13,9 +13,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::harness::process::command;
-use crate::harness::program::Program;
-use crate::harness::{Storage, Weir, packages};
+use weir_test_kit::packages;
+use weir_test_kit::process::command;
+use weir_test_kit::program::Program;
+use weir_test_kit::server::{Server, Storage};
 
 /// Maximum time between two lines of a program, which may have to start a browser on a busy machine.
 const STEP_TIMEOUT: Duration = Duration::from_secs(180);
@@ -101,13 +102,13 @@ fn run_npm(script: &str, steps: &[&str]) {
 }
 
 fn run(mut command: Command, directory: &Path, name: &str, steps: &[&str]) {
-    let mut weir = Weir::start_with(Storage::Redb, &["--long-poll-timeout", "2s"], None);
-    let program = Program::start(name, command.current_dir(directory).arg(weir.url()));
+    let mut weir = Server::start_with(Storage::Redb, &["--long-poll-timeout", "2s"]);
+    let program = Program::start(name, command.current_dir(directory).arg(&weir.url));
     converse(program, &mut weir, steps);
 }
 
 /// Executes the program's requests until it ends, and checks that it completed all steps.
-fn converse(mut program: Program, weir: &mut Weir, steps: &[&str]) {
+fn converse(mut program: Program, weir: &mut Server, steps: &[&str]) {
     let mut went_well = Vec::new();
     while let Some(line) = program.line(STEP_TIMEOUT) {
         match line.split_once(' ') {

@@ -1,8 +1,8 @@
 //! Runs the configurations of `src/docs/proxy.md` in front of three nodes. The Python beside this file does the work.
 
-use crate::harness::process::{BINARY, command, require};
-use crate::harness::program::run;
-use crate::harness::{scratch_on_tmpfs, tests_dir};
+use weir_test_kit::paths::{binary, scratch_on_tmpfs, tests_dir};
+use weir_test_kit::process::{command, require};
+use weir_test_kit::program::run;
 
 #[test]
 fn nginx_delivers_despite_frozen_node() {
@@ -22,7 +22,7 @@ fn check(proxy: &str) {
     run(command("python3")
         .arg("-B")
         .arg(script)
-        .arg(BINARY)
+        .arg(binary())
         .arg(scratch.path())
         .arg(program));
 }

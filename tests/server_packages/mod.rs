@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
-use crate::harness::program::run;
-use crate::harness::{announce, packages, tests_dir};
+use weir_test_kit::paths::{binary, tests_dir};
+use weir_test_kit::program::run;
+use weir_test_kit::{announce, packages};
 
 #[test]
 fn packages_are_complete_and_serve_streams() {
@@ -11,6 +12,6 @@ fn packages_are_complete_and_serve_streams() {
     let skipped = run(Command::new(packages::require_python())
         .arg("-B")
         .arg(tests_dir().join("server_packages/main.py"))
-        .arg(env!("CARGO_BIN_EXE_weir")));
+        .arg(binary()));
     skipped.lines().for_each(announce);
 }

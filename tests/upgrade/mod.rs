@@ -2,9 +2,10 @@
 //!
 //! The Python programs beside this file do the work. README.md describes the recordings.
 
-use crate::harness::process::command;
-use crate::harness::program::run;
-use crate::harness::{packages, tests_dir};
+use weir_test_kit::packages;
+use weir_test_kit::paths::{binary, tests_dir};
+use weir_test_kit::process::command;
+use weir_test_kit::program::run;
 
 /// Runs one of the programs beside this file, which compares the binary with a recording.
 fn check(program: &str, arguments: &[&str]) {
@@ -14,7 +15,7 @@ fn check(program: &str, arguments: &[&str]) {
         .arg("check")
         .args(arguments)
         .arg("--weir")
-        .arg(env!("CARGO_BIN_EXE_weir")));
+        .arg(binary()));
 }
 
 #[test]

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use http::Method;
+use weir_test_kit::s3;
 
 use super::finished::{delete, patiently};
 use super::keeper::noise;
-use crate::cluster::{Error, Setup, TIER_FOLDER, plain, s3};
+use crate::cluster::{Error, Setup, TIER_FOLDER, plain};
 use crate::history::Observation;
 use crate::nemesis::{Stage, operator};
 

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use weir_test_kit::s3;
 
 use super::finished::Finished;
 use super::greedy;
@@ -18,7 +19,7 @@ use super::keeper::Keeper;
 use super::marker::Marker;
 use crate::check::{self, Verdict};
 use crate::cluster::bucket::Bucket;
-use crate::cluster::{Cluster, Error, Setup, s3};
+use crate::cluster::{Cluster, Error, Setup};
 use crate::history::{History, Mark, Observation, Recorder, Run};
 use crate::nemesis::{Kind, Stage, operator};
 use crate::run::clients::Clients;

@@ -1,10 +1,13 @@
 //! Printed commands whose situation no other test reaches.
 
-use crate::alarms::{Injected, declare};
-use crate::many::{Ports, three};
-use crate::node_ports;
-use crate::printed::Printed;
-use crate::support::{ANY, Done, LONG, Running, Server, cluster, command, eventually, run, weir};
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::commands::{Done, Running, cluster, run, weir};
+use weir_test_kit::dev_cluster::{DevPorts, dev_nodes};
+use weir_test_kit::ports::{ANY, Ports};
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::command;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::{LONG, eventually};
 
 #[test]
 fn old_cluster_upgrades_as_advised() {
@@ -15,22 +18,22 @@ fn old_cluster_upgrades_as_advised() {
     );
     let unpacked = command("tar").args(["xzf", recording, "-C"]).arg(home.path()).output();
     Done::of(unpacked.unwrap()).ok();
-    let server = Server::start_with(&home.path().join("node-1"), &[]);
+    let server = Server::start_in(&home.path().join("node-1"), &[]);
     let series = home.path().join("series");
     let refusal = server.cluster(&["backup", series.to_str().unwrap(), "--point"]).err;
     let status = Printed::find(&refusal, "weir cluster status").with(&["--wait"]);
-    let status = status.run(&server.admin).unwrap();
+    let status = status.run(&server.admin_url).unwrap();
     let refusal = server.cluster(&["split", "1"]).refused(5);
     let upgrade = Printed::find(&refusal, "weir cluster upgrade");
     assert_eq!(upgrade.args(), Printed::find(&status, "weir cluster upgrade").args());
-    upgrade.run(&server.admin).unwrap();
+    upgrade.run(&server.admin_url).unwrap();
     eventually("the split is accepted", || server.cluster(&["split", "1"]).code == 0);
 }
 
 #[test]
 fn ignored_groups_setting_leads_to_split() {
     let home = tempfile::tempdir().unwrap();
-    Server::start_with(home.path(), &["--groups", "1"]).kill();
+    Server::start_in(home.path(), &["--groups", "1"]).kill();
     let mut command = weir(&["serve", "--listen", ANY, "--admin-listen", ANY, "--peer-listen", ANY]);
     command.args(["--groups", "2", "--data-dir"]).arg(home.path());
     let node = Running::start(command);
@@ -47,9 +50,9 @@ fn ignored_groups_setting_leads_to_split() {
 #[test]
 fn dev_cluster_is_inspected_and_grown_as_advised() {
     let home = tempfile::tempdir().unwrap();
-    let ports = Ports::choose();
+    let ports = DevPorts::choose();
     let admin = ports.admin(1);
-    let nodes = three(
+    let nodes = dev_nodes(
         &ports,
         &home.path().join("three"),
         &["--groups", "1", "--stream-roots", "teams/*"],
@@ -64,7 +67,7 @@ fn dev_cluster_is_inspected_and_grown_as_advised() {
 
     let advice = cluster(&admin, &["add"]).ok();
     let dir = home.path().join("4");
-    let free = node_ports::Ports::choose();
+    let free = Ports::choose();
     let serve = Printed::find(&advice, "weir serve")
         .fill("127.0.0.1:PORT", free.client(0))
         .fill("127.0.0.1:PORT", free.admin(0))
@@ -106,7 +109,7 @@ fn self_signed_certificate_is_replaced_as_advised() {
 
 #[test]
 fn missing_wake_stream_is_created_as_advised() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for (id, name) in [("a", "wakes"), ("b", "bob's $wakes"), ("c", "-wakes"), ("d", "a%20b")] {
         let flag = format!("--wake-stream={name}");
         let subscribe = || {
@@ -130,7 +133,7 @@ fn missing_wake_stream_is_created_as_advised() {
 
 #[test]
 fn expiry_without_zone_is_corrected_as_advised() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let create = |time: &str| server.stream(&["create", "x", "--expires-at", time]);
     let refusal = create("2100-01-01 12:00").refused(2);
     let advice = Printed::flag(&refusal, "write ", 1);

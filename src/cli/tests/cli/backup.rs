@@ -5,15 +5,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use reqwest::blocking::Client;
-
-use crate::many::{Ports, three};
-use crate::printed::Printed;
-use crate::support::{
-    ANY, Done, LONG, Server, Signal, cluster, cluster_json, eventually, replicas_are_equal, run, weir,
-};
+use weir_test_kit::commands::{Done, cluster, cluster_json, replicas_are_equal, run, weir};
+use weir_test_kit::dev_cluster::{DevPorts, dev_nodes};
+use weir_test_kit::ports::ANY;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::Signal;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::{LONG, eventually};
 
 /// How many streams are appended to while the backup is written.
 const STREAMS: usize = 6;
@@ -38,13 +38,11 @@ fn client() -> Client {
 
 /// Sends a request until it gets a response other than 503. Returns whether it succeeded.
 fn insist(request: impl Fn() -> reqwest::blocking::RequestBuilder) -> bool {
-    loop {
-        match request().send() {
-            Ok(response) if response.status().as_u16() != 503 => return response.status().is_success(),
-            // On a busy machine there may have been an election.
-            _ => thread::sleep(Duration::from_millis(50)),
-        }
-    }
+    // On a busy machine there may have been an election.
+    let response = eventually("there is a leader", || {
+        request().send().ok().filter(|response| response.status() != 503)
+    });
+    response.status().is_success()
 }
 
 /// Appends messages to a stream until `stop` is set.
@@ -91,9 +89,9 @@ fn text(path: &Path) -> &str {
 
 #[test]
 fn restore_has_writes_acknowledged_before_backup() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
     let dir = |name: &str| home.path().join(name);
-    let nodes = three(&ports, &dir("old"), &["--groups", "4"]);
+    let nodes = dev_nodes(&ports, &dir("old"), &["--groups", "4"]);
     let (url, admin) = (ports.client(1), ports.admin(2));
     cluster(&admin, &["status", "--wait"]).ok();
     let client = client();
@@ -156,7 +154,7 @@ fn restore_has_writes_acknowledged_before_backup() {
         assert_eq!(read, lines(read.lines().count() as u64), "{name}");
     }
 
-    let nodes = cluster_json(&first.admin, &["nodes", "--json"]);
+    let nodes = cluster_json(&first.admin_url, &["nodes", "--json"]);
     let peer = nodes["nodes"][0]["peer_address"].as_str().unwrap().to_owned();
     let second = Server::serve(&dir("second"), &["--join", &peer]);
     second.cluster(&["status", "--wait", "--nodes", "2"]).ok();
@@ -164,14 +162,14 @@ fn restore_has_writes_acknowledged_before_backup() {
         second.stream(&["read", "load/1"]).ok(),
         first.stream(&["read", "load/1"]).ok()
     );
-    replicas_are_equal(&first.admin);
+    replicas_are_equal(&first.admin_url);
 }
 
 #[test]
 fn restore_refuses_damaged_backup_and_cleans_up() {
     let home = tempfile::tempdir().unwrap();
     let dir = |name: &str| home.path().join(name);
-    let server = Server::start_with(&dir("old"), &["--groups", "2"]);
+    let server = Server::start_in(&dir("old"), &["--groups", "2"]);
     server
         .stream(&["create", "a", "--content-type", "text/plain", "--data", "one"])
         .ok();
@@ -230,7 +228,7 @@ fn restore_refuses_damaged_backup_and_cleans_up() {
     let complaint = restore(&backup, &dir("new")).refused(11);
     assert!(complaint.contains("is not empty"), "{complaint}");
     // The restored cluster is a separate one, so it can run next to the original.
-    let new = Server::start_with(&dir("new"), &[]);
+    let new = Server::start_in(&dir("new"), &[]);
     assert_eq!(new.stream(&["read", "a"]).ok(), "one");
 }
 
@@ -243,7 +241,7 @@ fn restore_keeps_tokens() {
     let auth = ["--auth", "on", "--auth-token-file", text(&dir("operator"))].map(str::to_owned);
     let auth = auth.each_ref().map(String::as_str);
     let with = |token: &str, args: &[&str]| Done::of(weir(args).env("WEIR_TOKEN", token).output().unwrap());
-    let old = Server::start_with(&dir("old"), &auth);
+    let old = Server::start_in(&dir("old"), &auth);
     let create = |name: &str| {
         let args = [
             "token",
@@ -252,15 +250,22 @@ fn restore_keeps_tokens() {
             "--allow",
             "all:chat",
             "--admin-url",
-            &old.admin,
+            &old.admin_url,
         ];
         with(OPERATOR, &args).ok().trim().to_owned()
     };
     let (chat, revoked) = (create("chat"), create("revoked"));
     with(&chat, &["stream", "--url", &old.url, "create", "chat/a"]).ok();
-    with(OPERATOR, &["token", "revoke", "revoked", "--admin-url", &old.admin]).ok();
+    with(OPERATOR, &["token", "revoke", "revoked", "--admin-url", &old.admin_url]).ok();
     let backup = dir("backup");
-    let args = ["cluster", "--admin-url", &old.admin, "--json", "backup", text(&backup)];
+    let args = [
+        "cluster",
+        "--admin-url",
+        &old.admin_url,
+        "--json",
+        "backup",
+        text(&backup),
+    ];
     let told = with(OPERATOR, &args).ok();
     assert!(!told.contains("hash"), "{told}");
 
@@ -276,20 +281,21 @@ fn restore_keeps_tokens() {
     let complaint = serve(&dir("new")).refused(12);
     assert!(complaint.contains("a cluster with authentication"), "{complaint}");
     let read = |server: &Server, token: &str| with(token, &["stream", "--url", &server.url, "read", "chat/a"]);
-    let mut new = Server::start_with(&dir("new"), &auth);
+    let mut new = Server::start_in(&dir("new"), &auth);
     read(&new, &chat).ok();
     read(&new, &revoked).refused(6);
     // A revoked token does not come back at the next start.
-    with(OPERATOR, &["token", "revoke", "chat", "--admin-url", &new.admin]).ok();
+    with(OPERATOR, &["token", "revoke", "chat", "--admin-url", &new.admin_url]).ok();
     new.signal(Signal::TERM);
     assert!(new.wait(LONG).0.success());
-    read(&new.start_again(&auth), &chat).refused(6);
+    new.restart();
+    read(&new, &chat).refused(6);
 }
 
 #[test]
 fn backups_lists_subdirectories() {
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start_with(&home.path().join("data"), &[]);
+    let server = Server::start_in(&home.path().join("data"), &[]);
     let all = home.path().join("backups");
     let monday = all.join("monday");
     server.cluster(&["backup", text(&monday)]).ok();
@@ -321,7 +327,7 @@ fn backups_lists_subdirectories() {
 fn series_lists_backups_and_reports_latest_with_age() {
     let home = tempfile::tempdir().unwrap();
     let (server, series) = (
-        Server::start_with(&home.path().join("old"), &[]),
+        Server::start_in(&home.path().join("old"), &[]),
         home.path().join("series"),
     );
     let list = || run(&["cluster", "backups", text(&series), "--json"]).json()["backups"].clone();
@@ -376,7 +382,7 @@ fn series_lists_backups_and_reports_latest_with_age() {
         assert!(said.contains(text(&last)) && said.contains(" ago"), "{said}");
     }
     assert_eq!(
-        Server::start_with(&home.path().join("new"), &[])
+        Server::start_in(&home.path().join("new"), &[])
             .stream(&["read", "a"])
             .ok(),
         "last"
@@ -390,7 +396,7 @@ fn series_lists_backups_and_reports_latest_with_age() {
     let mut unread = weir(&[
         "cluster",
         "--admin-url",
-        &server.admin,
+        &server.admin_url,
         "backup",
         text(&series),
         "--keep",
@@ -411,7 +417,7 @@ fn series_lists_backups_and_reports_latest_with_age() {
 fn verify_warns_of_series_from_two_clusters() {
     let (home, series) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let warns = ["original", "copy"].map(|name| {
-        let server = Server::start_with(&home.path().join(name), &[]);
+        let server = Server::start_in(&home.path().join(name), &[]);
         server.cluster(&["backup", text(series.path()), "--keep", "2"]).ok();
         run(&["cluster", "verify", text(series.path())])
             .err
@@ -426,7 +432,7 @@ fn start_refuses_backup_directory_without_changes() {
     let backup = home.path().join("backup");
     // A new file system has this directory.
     fs::create_dir_all(backup.join("lost+found")).unwrap();
-    Server::start_with(&home.path().join("old"), &[])
+    Server::start_in(&home.path().join("old"), &[])
         .cluster(&["backup", text(&backup)])
         .ok();
     let files = || {
@@ -441,7 +447,7 @@ fn start_refuses_backup_directory_without_changes() {
 
 #[test]
 fn backup_requires_redb() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let home = tempfile::tempdir().unwrap();
     let complaint = server
         .cluster(&["backup", text(&home.path().join("backup"))])
@@ -452,7 +458,7 @@ fn backup_requires_redb() {
 #[test]
 fn start_refuses_torn_store_copy_without_panic() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &[]);
+    let mut server = Server::start_in(home.path(), &[]);
     server
         .stream(&["create", "a", "--content-type", "text/plain", "--data", "one"])
         .ok();

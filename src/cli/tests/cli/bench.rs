@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-
-use crate::support::{Done, Server, run, weir};
+use weir_test_kit::commands::{Done, run, weir};
+use weir_test_kit::server::{Server, Storage};
 
 fn bench(work: &str, urls: &[&str], args: &[&str]) -> Done {
     let mut command = weir(&["bench", work, "--json"]);
@@ -66,7 +66,7 @@ fn briefly(work: &str, server: &Server, args: &[&str]) -> Value {
 
 #[test]
 fn append_is_measured_and_stored() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let closed = briefly(
         "append",
         &server,
@@ -107,7 +107,7 @@ fn append_is_measured_and_stored() {
 
 #[test]
 fn append_keeps_fixed_rate() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let open = briefly("append", &server, &["--connections", "3", "--rate", "50"]);
     assert_eq!(open["loop"], "open");
     assert_eq!(due(&open, &open["operations"]) as f64, 50.0 * seconds(&open), "{open}");
@@ -115,7 +115,7 @@ fn append_keeps_fixed_rate() {
 
 #[test]
 fn catch_up_reads_entire_streams() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let streams = [
         "--connections",
         "3",
@@ -134,7 +134,7 @@ fn catch_up_reads_entire_streams() {
 
 #[test]
 fn fan_out_delivers_every_message_to_every_reader() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for work in ["sse", "long-poll"] {
         let readers = ["--connections", "6", "--streams", "2", "--rate", "40", "--size", "100"];
         let report = briefly(work, &server, &readers);
@@ -146,7 +146,7 @@ fn fan_out_delivers_every_message_to_every_reader() {
 
 #[test]
 fn readers_skip_messages_of_earlier_run() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for (work, rate) in [("tokens", "--stream-rate"), ("sse", "--rate"), ("long-poll", "--rate")] {
         let prefix = format!("same-{work}");
         let mut args = vec!["--streams", "1", "--prefix", &prefix];
@@ -159,7 +159,7 @@ fn readers_skip_messages_of_earlier_run() {
 
 #[test]
 fn tokens_are_delivered_once() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let report = briefly("tokens", &server, &["--streams", "5", "--prefix", "tokens"]);
     assert_eq!(
         report["operations"].as_f64(),
@@ -213,7 +213,7 @@ fn catch_up_reads_streams_round_robin() {
 
 #[test]
 fn create_workload_creates_streams() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     briefly("create", &server, &["--connections", "4"]);
     let counted = ["--count", "20", "--size", "5", "--prefix", "made"];
     assert_eq!(report(bench("create", &[&server.url], &counted))["operations"], 20);

@@ -3,11 +3,15 @@
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
+use weir_test_kit::commands::{Done, weir};
+use weir_test_kit::dev_cluster::{DevPorts, dev_node_pid, dev_nodes};
+use weir_test_kit::ports::own_address;
+use weir_test_kit::process::{Signal, kill};
+use weir_test_kit::requests::{get_json, header, send, succeed};
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
 
-use crate::http::{get_json, header, send, succeed};
 use crate::logins::{OPERATOR, token_file};
-use crate::many::{Ports, process, three};
-use crate::support::{Done, Server, Signal, eventually, kill, own_address, weir};
 
 /// The names and prefixes of all pages, which must not depend on the page size.
 fn listed(url: &str, query: &str, headers: &[(&str, &str)]) -> Vec<String> {
@@ -35,7 +39,7 @@ fn listed(url: &str, query: &str, headers: &[(&str, &str)]) -> Vec<String> {
 
 #[test]
 fn list_spans_remote_groups_and_respects_grants() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
     let file = token_file(home.path());
     let args = [
         "--groups=3",
@@ -44,7 +48,7 @@ fn list_spans_remote_groups_and_respects_grants() {
         "--auth-token-file",
         file.to_str().unwrap(),
     ];
-    let _nodes = three(&ports, &home.path().join("data"), &args);
+    let _nodes = dev_nodes(&ports, &home.path().join("data"), &args);
     let bearer = format!("Bearer {OPERATOR}");
     let operator = [("authorization", bearer.as_str())];
     let stream = |name| format!("{}/v1/stream/{name}", ports.client(1));
@@ -113,8 +117,8 @@ fn list_spans_remote_groups_and_respects_grants() {
 
 #[test]
 fn subscription_shows_lag_and_retry_without_quorum() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
-    let _nodes = three(&ports, home.path(), &[]);
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
+    let _nodes = dev_nodes(&ports, home.path(), &[]);
     let url = |path| format!("{}/v1/{path}", ports.admin(1));
     let config = json!({"type": "webhook", "pattern": "a/*", "webhook": {"url": format!("http://{}", own_address())}});
     succeed("PUT", &url("stream/__ds/subscriptions/s"), &[], &config.to_string());
@@ -137,7 +141,7 @@ fn subscription_shows_lag_and_retry_without_quorum() {
 
     assert_eq!(listed(&ports.admin(1), "delimiter=/", &[]), ["a/"]);
     for node in [2, 3] {
-        kill(Signal::KILL, process(home.path(), node));
+        kill(Signal::KILL, dev_node_pid(home.path(), node));
     }
     assert_eq!(listed(&ports.admin(1), "delimiter=/&consistency=eventual", &[]), ["a/"]);
     let page = get_json(&url("subscriptions?consistency=eventual"), &[]);
@@ -146,7 +150,7 @@ fn subscription_shows_lag_and_retry_without_quorum() {
 
 #[test]
 fn read_pages_backwards_and_within_max_bytes() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let append = |method, body| header(&server.send(method, "s", &[], body), "stream-next-offset");
     let (two, four, tail) = (append("PUT", "[1,2]"), append("POST", "[3,4]"), append("POST", "[5]"));
     let check = |query: &str, body: &str, is_up_to_date: bool| {

@@ -1,18 +1,25 @@
 //! What browsers get from the two ports, and what other sites cannot do through them.
 
 use serde_json::json;
+use weir_test_kit::requests::{get_json, header, send, succeed};
+use weir_test_kit::server::{Server, Storage};
 
-use crate::http::{get_json, header, send, succeed};
 use crate::logins::{OPERATOR, create, token_file};
-use crate::support::Server;
 
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
 #[test]
 fn console_has_strict_csp_and_revalidates() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for path in ["/", "/console/console.js", "/console/console.css", "/console/icon.svg"] {
-        let get = |tag: &str| send("GET", &format!("{}{path}", server.admin), &[("if-none-match", tag)], "");
+        let get = |tag: &str| {
+            send(
+                "GET",
+                &format!("{}{path}", server.admin_url),
+                &[("if-none-match", tag)],
+                "",
+            )
+        };
         let file = get("\"older\"");
         let cached = get(&format!("W/{}", header(&file, "etag")));
         assert_eq!([file.status(), cached.status()], [200, 304]);
@@ -28,7 +35,7 @@ fn console_has_strict_csp_and_revalidates() {
         root("text/html,*/*;q=0.8")
             .text()
             .unwrap()
-            .contains(&format!("href=\"{}/\"", server.admin))
+            .contains(&format!("href=\"{}/\"", server.admin_url))
     );
     for program in ["*/*", "application/json", "text/html, image/gif, image/jpeg, */*; q=.2"] {
         assert_eq!(root(program).status(), 404);
@@ -38,7 +45,7 @@ fn console_has_strict_csp_and_revalidates() {
 #[test]
 fn admin_port_refuses_other_sites_but_not_programs() {
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start_with(home.path(), &["--storage", "memory", "--admin-hosts", "Ops.example"]);
+    let server = Server::start_in(home.path(), &["--storage", "memory", "--admin-hosts", "Ops.example"]);
     let (foreign, language) = (("host", "other.example:4439"), ("accept-language", "en"));
     let link = [("sec-fetch-site", "cross-site"), ("sec-fetch-dest", "document")];
     let refused: [(Headers<'_>, &str); 10] = [
@@ -61,7 +68,7 @@ fn admin_port_refuses_other_sites_but_not_programs() {
         ("POST", "/v1/cluster/upgrade"),
         ("PUT", "/v1/stream/a"),
     ];
-    let url = |path| format!("{}{path}", server.admin);
+    let url = |path| format!("{}{path}", server.admin_url);
     for (headers, problem) in refused {
         for (method, path) in requests {
             let response = send(method, &url(path), headers, "");
@@ -79,7 +86,7 @@ fn admin_port_refuses_other_sites_but_not_programs() {
             ("user-agent", "node"),
         ],
         &[foreign, ("user-agent", "Mozilla/5.0 (Windows NT 10.0) PowerShell/7.4")],
-        &[("origin", &server.admin), language],
+        &[("origin", &server.admin_url), language],
         &[("host", "localhost:9"), ("sec-fetch-site", "none")],
         &[("host", "[::1]:9"), language],
         &[("host", "ops.example"), ("origin", "https://ops.example")],
@@ -98,7 +105,7 @@ fn admin_port_refuses_other_sites_but_not_programs() {
 
 #[test]
 fn stream_content_cannot_run_in_console_origin() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let types = [
         "text/html",
         "image/svg+xml",
@@ -107,7 +114,7 @@ fn stream_content_cannot_run_in_console_origin() {
         "text/plain; a=\"b,text/javascript\"",
     ];
     for (number, content_type) in types.into_iter().enumerate() {
-        let url = format!("{}/v1/stream/{number}", server.admin);
+        let url = format!("{}/v1/stream/{number}", server.admin_url);
         let created = succeed("PUT", &url, &[("content-type", content_type)], "alert(1)");
         assert!(header(&created, "location").starts_with(&server.url));
         assert_eq!(header(&succeed("HEAD", &url, &[], ""), "content-type"), content_type);
@@ -133,15 +140,15 @@ fn admin_port_grants_no_extra_permissions() {
         "--auth-token-file",
         file.to_str().unwrap(),
     ];
-    let server = Server::start_with(home.path(), &args);
+    let server = Server::start_in(home.path(), &args);
     let tokens = [
         OPERATOR.to_owned(),
-        create(&server.admin, "reader", "read:a"),
-        create(&server.admin, "admin", "administer:/"),
+        create(&server.admin_url, "reader", "read:a"),
+        create(&server.admin_url, "admin", "administer:/"),
         "wrong".to_owned(),
     ];
     let tokens = tokens.map(|token| format!("Bearer {token}"));
-    let url = |path| format!("{}{path}", server.admin);
+    let url = |path| format!("{}{path}", server.admin_url);
     for (method, path, expected) in [
         ("PUT", "/v1/stream/a", [201, 403, 403, 401]),
         ("GET", "/v1/stream/a", [200, 200, 403, 401]),

@@ -6,10 +6,12 @@ use fastrand::Rng;
 use reqwest::blocking::{Client, RequestBuilder, Response};
 use serde_json::{Value, json};
 use weir_protocol::StreamName;
+use weir_test_kit::process::Signal;
+use weir_test_kit::requests::header;
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::{LONG, eventually};
 
-use crate::http::header;
 use crate::logins::{OPERATOR, client, create, token_file, with_token};
-use crate::support::{LONG, Server, Signal, eventually};
 
 /// The folders of the streams that get single requests and bulk requests.
 const SIDES: [&str; 2] = ["one", "many"];
@@ -190,7 +192,7 @@ fn use_up_quota(http: &Client, server: &Server, side: &str) {
             "--max-bytes",
             "1",
             "--admin-url",
-            &server.admin,
+            &server.admin_url,
         ],
     )
     .ok();
@@ -206,12 +208,12 @@ fn random_items_equal_single_requests() {
     let mut random = Rng::with_seed(seed);
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
-    let server = Server::start_with(
+    let server = Server::start_in(
         &home.path().join("data"),
         &["--auth", "on", "--auth-token-file", file.to_str().unwrap()],
     );
     let http = client();
-    let [single_token, bulk_token] = SIDES.map(|side| create(&server.admin, side, &format!("append:{side}/own")));
+    let [single_token, bulk_token] = SIDES.map(|side| create(&server.admin_url, side, &format!("append:{side}/own")));
     let streams_of =
         |side, round| STREAMS.map(|(name, kind)| Stream::create(&http, &server, format!("{side}/{name}{round}"), kind));
     let rounds = Vec::from_iter((0..ROUNDS).map(|round| SIDES.map(|side| streams_of(side, round))));
@@ -246,7 +248,7 @@ fn random_items_equal_single_requests() {
 #[test]
 fn access_log_names_each_items_stream() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &["--access-log", "on", "--log-format", "json"]);
+    let mut server = Server::start_in(home.path(), &["--access-log", "on", "--log-format", "json"]);
     assert_eq!(server.send("PUT", "a", &[], "").status(), 201);
     let items = ["a", "b"].map(|name| json!({"stream": name, "json": 1}).to_string());
     send_bulk(&client(), &server, OPERATOR, &items);

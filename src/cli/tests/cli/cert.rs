@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::{Done, run};
+use weir_test_kit::commands::{Done, run};
 
 fn cert(dir: &Path, args: &[&str]) -> Done {
     run(&[&["cert", "--dir", dir.to_str().unwrap()], args].concat())

@@ -4,8 +4,10 @@ use std::net::TcpListener;
 use std::thread;
 
 use serde_json::{Value, json};
-
-use crate::support::{ANY, Server, run};
+use weir_test_kit::commands::run;
+use weir_test_kit::ports::ANY;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
 
 fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap()
@@ -13,7 +15,7 @@ fn json(text: &str) -> Value {
 
 #[test]
 fn text_stream_lifecycle() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let created = server
         .stream(&["create", "a/b c", "--content-type", "text/plain", "--json"])
         .ok();
@@ -66,7 +68,7 @@ fn text_stream_lifecycle() {
 
 #[test]
 fn json_appends_values_and_reads_lines() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server
         .stream(&["create", "events", "--content-type", "application/json"])
         .ok();
@@ -94,7 +96,7 @@ fn json_appends_values_and_reads_lines() {
 
 #[test]
 fn large_file_round_trips_in_bounded_appends() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("large");
     // The size of a line divides neither that of an append nor that of a page.
@@ -117,7 +119,7 @@ fn large_file_round_trips_in_bounded_appends() {
 
 #[test]
 fn errors_have_messages_and_exit_codes() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server
         .stream(&["create", "closed", "--closed", "--content-type", "text/plain"])
         .ok();
@@ -202,7 +204,7 @@ fn help_explains_command_and_groups_server_flags() {
 
 #[test]
 fn read_into_closed_pipe_succeeds() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.stream(&["create", "long", "--content-type", "text/plain"]).ok();
     server.stream_with(&vec![b'x'; 3_000_000], &["append", "long"]).ok();
     let mut command = server.command(&["read", "long"]);
@@ -214,7 +216,7 @@ fn read_into_closed_pipe_succeeds() {
 
 #[test]
 fn info_describes_stream() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server
         .stream(&["create", "a", "--data", "four", "--ttl", "1h", "--closed"])
         .ok();
@@ -234,7 +236,7 @@ fn info_describes_stream() {
 
 #[test]
 fn list_by_update_and_by_folder() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for name in ["c", "b/1", "b/2/x", "a"] {
         server.stream(&["create", name]).ok();
     }
@@ -248,7 +250,7 @@ fn list_by_update_and_by_folder() {
     assert_eq!(names(&["--folders", "b/"]), "b/1 b/2/");
     let folder = server.stream(&["list", "b", "--folders", "--json"]).json();
     assert_eq!(folder, serde_json::json!({"prefix": "b/"}));
-    crate::support::eventually("the append is the last update", || {
+    eventually("the append is the last update", || {
         server.stream(&["append", "c", "x"]).ok();
         names(&["--order=updated", "--limit=1"]) == "c"
     });

@@ -4,12 +4,14 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use serde_json::Value;
-
-use crate::support::{LONG, Server, cluster, cluster_json, eventually};
+use weir_test_kit::commands::{cluster, cluster_json};
+use weir_test_kit::requests::get;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::{LONG, eventually};
 
 /// Status, headers and body of a POST.
 fn post(server: &Server, path: &str, headers: &str, body: &str) -> (u16, String, Value) {
-    let mut connection = TcpStream::connect(server.admin.trim_start_matches("http://")).unwrap();
+    let mut connection = TcpStream::connect(server.admin_url.trim_start_matches("http://")).unwrap();
     connection.set_read_timeout(Some(LONG)).unwrap();
     let length = body.len();
     let request = format!(
@@ -31,7 +33,7 @@ const JSON: &str = "Content-Type: application/json\r\n";
 
 #[test]
 fn invalid_admin_requests_change_nothing() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let node = "/v1/cluster/nodes/1/decommission";
     let from_a_page = format!("{JSON}Origin: http://evil.example\r\n");
     let form = "Content-Type: application/x-www-form-urlencoded\r\n";
@@ -99,17 +101,17 @@ fn invalid_admin_requests_change_nothing() {
     }
     let (_, _, problem) = post(&server, "/v1/cluster/nodes/1/remove", JSON, "");
     assert_eq!(problem["reasons"][0], "it is not draining");
-    let nodes = cluster_json(&server.admin, &["nodes", "--json"]);
+    let nodes = cluster_json(&server.admin_url, &["nodes", "--json"]);
     assert_eq!(nodes["nodes"][0]["state"], "active");
     // The clients' port does not have the admin API.
-    assert_eq!(crate::support::get(&server.url, "/v1/cluster").unwrap().0, 404);
+    assert_eq!(get(&server.url, "/v1/cluster").unwrap().0, 404);
 }
 
 #[test]
 fn cluster_commands_work_on_single_node() {
     // Only redb has more than one group.
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start_with(home.path(), &["--storage", "redb", "--groups", "2"]);
+    let server = Server::start_in(home.path(), &["--storage", "redb", "--groups", "2"]);
     let status = server.cluster(&["status", "--wait"]).ok();
     for part in [
         "answered by   node 1\n",
@@ -120,7 +122,7 @@ fn cluster_commands_work_on_single_node() {
     ] {
         assert!(status.contains(part), "{status}\nlacks {part}");
     }
-    let status = cluster_json(&server.admin, &["status", "--json"]);
+    let status = cluster_json(&server.admin_url, &["status", "--json"]);
     assert_eq!(status["cluster"].as_str().unwrap().len(), 36);
     assert_eq!(status["settled"], true);
 
@@ -168,7 +170,7 @@ fn cluster_commands_work_on_single_node() {
 
 #[test]
 fn only_node_cannot_be_removed_and_reactivates() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     assert_eq!(
         server.cluster(&["decommission", "7"]).refused(4),
         "error: There is no such node, group or replica: there is no node 7\n"
@@ -199,7 +201,7 @@ fn unreachable_or_wrong_admin_url_is_reported() {
         complaint.contains("'ftp://127.0.0.1:1' is not a server's address"),
         "{complaint}"
     );
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let complaint = cluster(&server.url, &["nodes"]).refused(4);
     assert!(complaint.contains("is a client port: --admin-url"), "{complaint}");
 }

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-use crate::support::{Done, run, weir};
+use weir_test_kit::commands::{Done, run, weir};
 
 #[test]
 fn config_shows_every_layer() {

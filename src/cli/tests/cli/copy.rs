@@ -5,9 +5,14 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};
 
-use crate::http::header;
+use weir_test_kit::commands::{Done, Running};
+use weir_test_kit::ports::ANY;
+use weir_test_kit::process::Signal;
+use weir_test_kit::requests::header;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
+
 use crate::logins::token_file;
-use crate::support::{ANY, Done, Running, Server, Signal, eventually};
 
 fn url(server: &Server, name: &str) -> String {
     format!("{}/v1/stream/{name}", server.url)
@@ -35,7 +40,7 @@ fn copy_keeps_data_and_metadata_with_separate_logins() {
         "--auth-token-file",
         token,
     ];
-    let (source, target) = (Server::start_with(home.path(), &flags), Server::start());
+    let (source, target) = (Server::start_in(home.path(), &flags), Server::start(Storage::Memory));
     let on_source = |input: &[u8], args: &str| {
         let args: Vec<&str> = args.split(' ').chain(["--token-file", token]).collect();
         source.stream_with(input, &args)
@@ -82,7 +87,7 @@ fn copy_keeps_data_and_metadata_with_separate_logins() {
 
 #[test]
 fn killed_and_concurrent_copies_store_every_message_once() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for (name, content_type) in [("json", "application/json"), ("bytes", "application/octet-stream")] {
         let (from, to) = (url(&server, name), format!("{name}-copy"));
         for name in [name, &to] {
@@ -108,7 +113,7 @@ fn killed_and_concurrent_copies_store_every_message_once() {
 
 #[test]
 fn copy_of_closed_stream_appears_whole() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let messages = serde_json::to_string(&Vec::from_iter(0..300)).unwrap();
     server.send("PUT", "closed", &[("stream-closed", "true")], &messages);
     let from = url(&server, "closed");
@@ -127,8 +132,8 @@ fn copy_of_closed_stream_appears_whole() {
 fn copy_leaves_differing_target_and_continues() {
     let home = tempfile::tempdir().unwrap();
     let (source, target) = (
-        Server::start(),
-        Server::start_with(home.path(), &["--storage=memory", "--compat=reference"]),
+        Server::start(Storage::Memory),
+        Server::start_in(home.path(), &["--storage=memory", "--compat=reference"]),
     );
     let event = r#"{"headers":{"operation":"insert"}}"#;
     for (name, original, existing) in [
@@ -168,7 +173,7 @@ fn copy_leaves_differing_target_and_continues() {
 
 #[test]
 fn copy_resumes_trimmed_target_but_refuses_source_gap() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for (name, content_type) in [("json", "application/json"), ("bytes", "application/octet-stream")] {
         let to = format!("{name}-copy");
         let copy = || server.stream(&["copy", &url(&server, name), &to]);
@@ -196,7 +201,7 @@ fn copy_resumes_trimmed_target_but_refuses_source_gap() {
 #[test]
 fn unverifiable_copy_fails() {
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start_with(home.path(), &["--storage=memory", "--max-body-bytes=100"]);
+    let server = Server::start_in(home.path(), &["--storage=memory", "--max-body-bytes=100"]);
     let copy = |name: &str| server.stream(&["copy", &url(&server, name), &format!("{name}-copy"), "--json"]);
     let failure = |name: &str| {
         let done = copy(name);
@@ -274,7 +279,7 @@ fn unverifiable_copy_fails() {
 
 #[test]
 fn cut_over_checks_targets_of_idle_streams() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for name in ["deleted", "purged", "replaced", "written"] {
         server.send("PUT", &format!("a/{name}"), &[], "[1,2]");
     }
@@ -297,7 +302,7 @@ fn cut_over_checks_targets_of_idle_streams() {
 
 #[test]
 fn cut_over_fails_while_source_grows() {
-    let target = Server::start();
+    let target = Server::start(Storage::Memory);
     // Each pass reads one message, and the next HEAD shows another one.
     let pass = |number| [(format!("{number:04}"), ""), (format!("{number:04}"), "[1]")];
     let (source, _requests) = scripted((0..1000).flat_map(pass));
@@ -311,7 +316,7 @@ fn cut_over_fails_while_source_grows() {
 #[test]
 fn follow_survives_restart_and_makes_final_pass() {
     let home = tempfile::tempdir().unwrap();
-    let (source, mut target) = (Server::start(), Server::start_with(home.path(), &[]));
+    let (source, mut target) = (Server::start(Storage::Memory), Server::start_in(home.path(), &[]));
     source.send("PUT", "a", &[], "1");
     source.send("PUT", "deleted", &[], "1");
     let mut copy = Running::start(target.command(&["copy", &source.url, "--prefix=", "--follow"]));
@@ -321,7 +326,7 @@ fn follow_survives_restart_and_makes_final_pass() {
     source.send("PUT", "b", &[], "1");
     source.send("DELETE", "deleted", &[], "");
     copy.until_it_says("retrying");
-    let target = target.start_again(&[]);
+    target.restart();
     eventually("the new stream arrives", || target.text("b") == "[1]");
     source.send("POST", "a", &[("stream-closed", "true")], "3");
     copy.signal(Signal::INT);
@@ -333,7 +338,7 @@ fn follow_survives_restart_and_makes_final_pass() {
 #[test]
 fn proxy_404_does_not_count_as_deleted_source() {
     for (incarnation, cause) in [("Stream-Incarnation: 1.1\r\n", "check the proxy"), ("", "or the route")] {
-        let (target, listener) = (Server::start(), TcpListener::bind(ANY).unwrap());
+        let (target, listener) = (Server::start(Storage::Memory), TcpListener::bind(ANY).unwrap());
         let source = format!("http://{}/a", listener.local_addr().unwrap());
         let (unroute, unrouted) = channel::<()>();
         std::thread::spawn(move || {
@@ -385,7 +390,7 @@ fn scripted_heads(responses: Vec<(String, &'static str)>) -> (String, Receiver<S
 
 #[test]
 fn copy_handles_truncated_and_repaged_responses() {
-    let target = Server::start();
+    let target = Server::start(Storage::Memory);
     let (source, requests) = scripted([
         ("z", ""),
         ("b+", "[1]"),
@@ -435,7 +440,7 @@ fn copy_handles_truncated_and_repaged_responses() {
 
 #[test]
 fn copy_resumes_with_decreasing_ttl() {
-    let target = Server::start();
+    let target = Server::start(Storage::Memory);
     let head = |offset: u8, ttl: u32| {
         format!("200 OK\r\nContent-Type: application/json\r\nStream-Next-Offset: {offset}\r\nStream-TTL: {ttl}")
     };
@@ -456,7 +461,7 @@ fn copy_resumes_with_decreasing_ttl() {
 
 #[test]
 fn copy_reads_ndjson_source() {
-    let target = Server::start();
+    let target = Server::start(Storage::Memory);
     let head =
         |kind: &str, offset: u8| format!("200 OK\r\nContent-Type: application/{kind}\r\nStream-Next-Offset: {offset}");
     let (source, _requests) = scripted_heads(vec![
@@ -472,7 +477,7 @@ fn copy_reads_ndjson_source() {
 
 #[test]
 fn copy_gives_up_when_retry_after_exceeds_retry_for() {
-    let target = Server::start();
+    let target = Server::start(Storage::Memory);
     for selection in ["a", "--prefix="] {
         let busy = ("503 Service Unavailable\r\nRetry-After: 5".to_owned(), "");
         let (source, requests) = scripted_heads(vec![busy; 2]);

@@ -1,11 +1,12 @@
 //! `weir stream delete --prefix`.
 
-use crate::printed::Printed;
-use crate::support::{Server, on_terminal};
+use weir_test_kit::commands::on_terminal;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::server::{Server, Storage};
 
 #[test]
 fn delete_prefix_requires_confirmation() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for name in ["chat/1", "chat/ü 2", "chatter"] {
         server.stream(&["create", name, "--data", "kept"]).ok();
     }

@@ -1,14 +1,19 @@
 //! Startup and shutdown of a server.
 
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
-use std::thread;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use crate::alarms::{Injected, declare};
-use crate::support::{ANY, LONG, Server, Signal, eventually, get, run};
+use weir_test_kit::alarms::{Injected, Log, declare};
+use weir_test_kit::commands::{run, weir};
+use weir_test_kit::ports::ANY;
+use weir_test_kit::process::{Process, Signal};
+use weir_test_kit::requests::get;
+use weir_test_kit::server::{ANY_PORTS, Server, Storage, wait_until_ready};
+use weir_test_kit::wait::{LONG, eventually, within};
 
 fn start_refused(dir: &Path, listen: &str, admin_listen: &str, code: i32) -> String {
     let dir = dir.to_str().unwrap();
@@ -30,7 +35,7 @@ fn start_refused(dir: &Path, listen: &str, admin_listen: &str, code: i32) -> Str
 
 #[test]
 fn admin_port_serves_health_and_metrics() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.stream(&["create", "a-name-that-no-label-may-have"]).ok();
     server.stream(&["append", "a-name-that-no-label-may-have", "data"]).ok();
     assert_eq!(server.admin("/livez").0, 200);
@@ -58,7 +63,7 @@ fn admin_port_serves_health_and_metrics() {
 #[test]
 fn start_refuses_locked_data_directory() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &[]);
+    let mut server = Server::start_in(home.path(), &[]);
     let complaint = start_refused(home.path(), "127.0.0.1:0", "127.0.0.1:0", 11);
     let expected = format!(
         "error: the data directory {} is in use by another process",
@@ -66,13 +71,13 @@ fn start_refuses_locked_data_directory() {
     );
     assert!(complaint.starts_with(&expected), "{complaint}");
     server.kill();
-    Server::start_with(home.path(), &[]);
+    Server::start_in(home.path(), &[]);
 }
 
 #[test]
 fn start_refuses_changed_storage_kind() {
     let home = tempfile::tempdir().unwrap();
-    Server::start_with(home.path(), &["--storage", "redb"]).kill();
+    Server::start_in(home.path(), &["--storage", "redb"]).kill();
     let complaint = run(&[
         "dev",
         "--log-filter",
@@ -107,7 +112,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 fn start_refuses_damaged_store() {
     for part in ["identity.json", "journal/", "groups/"] {
         let home = tempfile::tempdir().unwrap();
-        Server::start_with(home.path(), &[]).kill();
+        Server::start_in(home.path(), &[]).kill();
         let files = files(home.path());
         let is_meant = |path: &&PathBuf| path.strip_prefix(home.path()).unwrap().starts_with(part);
         let damaged: Vec<_> = files.iter().filter(is_meant).collect();
@@ -145,7 +150,7 @@ fn storage_failure_exits_without_data_loss() {
 
     let (_, told) = complaint.split_once("(the first ").unwrap();
     let acknowledged: usize = told.split(' ').next().unwrap().parse().unwrap();
-    let server = Server::start_with(home.path(), &[]);
+    let server = Server::start_in(home.path(), &[]);
     let stored = server.stream(&["read", "log"]).ok();
     assert!(
         stored.len() >= acknowledged && input.starts_with(stored.as_bytes()),
@@ -169,14 +174,23 @@ fn start_raises_open_file_limit() {
 #[test]
 fn server_survives_closed_stderr() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &["--storage", "memory", "--log-filter", "debug"]);
-    server.stop_reading();
-    server
-        .stream(&["create", "log", "--content-type", "text/plain", "--data", "served"])
-        .ok();
-    assert_eq!(server.stream(&["read", "log"]).ok(), "served");
-    server.signal(Signal::TERM);
-    assert_eq!(server.wait(LONG).0.code(), Some(0));
+    let log = Log::anonymous();
+    let mut command = weir(&["dev", "--storage", "memory", "--log-filter", "debug", "--data-dir"]);
+    let mut node = Process::start(command.arg(home.path()).args(ANY_PORTS), Stdio::piped());
+    // The end of this loop closes the pipe.
+    for line in BufReader::new(node.take_stderr()).lines().map(Result::unwrap) {
+        writeln!(log.writer(), "{line}").unwrap();
+        if line.contains(": serving") {
+            break;
+        }
+    }
+    let urls = node.urls().unwrap();
+    wait_until_ready(&urls.admin);
+    let stream = |args: &[&str]| run(&[&["stream", "--url", &urls.client], args].concat()).ok();
+    stream(&["create", "log", "--content-type", "text/plain", "--data", "served"]);
+    assert_eq!(stream(&["read", "log"]), "served");
+    node.signal(Signal::TERM);
+    assert_eq!(node.wait_at_most(LONG).unwrap().code(), Some(0));
 }
 
 #[test]
@@ -221,7 +235,7 @@ fn signal_exits_cleanly_without_data_loss() {
             "--drain-timeout",
             "1h",
         ];
-        let mut server = Server::start_with(home.path(), &args);
+        let mut server = Server::start_in(home.path(), &args);
         server
             .stream(&["create", "log", "--content-type", "text/plain", "--data", "kept"])
             .ok();
@@ -240,7 +254,7 @@ fn signal_exits_cleanly_without_data_loss() {
         assert_eq!(status.code(), Some(0), "{log}");
         assert!(!log.contains("ERROR"), "{log}");
         if storage != "memory" {
-            let server = server.start_again(&args);
+            server.restart();
             assert_eq!(server.stream(&["read", "log"]).ok(), "kept");
         }
     }
@@ -249,7 +263,7 @@ fn signal_exits_cleanly_without_data_loss() {
 #[test]
 fn sighup_shuts_down_gracefully_unless_ignored() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &[]);
+    let mut server = Server::start_in(home.path(), &[]);
     server
         .stream(&["create", "log", "--content-type", "text/plain", "--data", "kept"])
         .ok();
@@ -263,10 +277,13 @@ fn sighup_shuts_down_gracefully_unless_ignored() {
     let mut server = Server::start_limited(home.path(), "trap '' HUP");
     server.signal(Signal::HUP);
     assert_eq!(server.stream(&["read", "log"]).ok(), "kept");
-    thread::sleep(Duration::from_millis(200));
-    assert_eq!(server.stream(&["read", "log"]).ok(), "kept");
     server.signal(Signal::TERM);
-    assert_eq!(server.wait(LONG).0.code(), Some(0));
+    let (status, log) = server.wait(LONG);
+    assert_eq!(status.code(), Some(0), "{log}");
+    assert!(
+        log.contains("signal=\"SIGTERM\"") && !log.contains("signal=\"SIGHUP\""),
+        "{log}"
+    );
 }
 
 #[test]
@@ -274,13 +291,13 @@ fn failed_start_does_not_pin_storage_kind() {
     let home = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     start_refused(home.path(), &taken.local_addr().unwrap().to_string(), ANY, 10);
-    Server::start_with(home.path(), &["--storage", "file"]);
+    Server::start_in(home.path(), &["--storage", "file"]);
 }
 
 #[test]
 fn log_filter_for_one_module_enables_no_others() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &["--log-filter", "info,weir_http=debug"]);
+    let mut server = Server::start_in(home.path(), &["--log-filter", "info,weir_http=debug"]);
     server.signal(Signal::TERM);
     let (_, log) = server.wait(LONG);
     assert!(log.contains("serving") && !log.contains("openraft"), "{log}");
@@ -303,28 +320,21 @@ fn stuck_request(server: &Server) -> TcpStream {
 
 /// Waits until the server has received the signal.
 fn until_draining(server: &Server) {
-    let deadline = Instant::now() + LONG;
-    while server.admin("/readyz").0 != 503 {
-        assert!(Instant::now() < deadline, "still ready");
-        thread::sleep(Duration::from_millis(10));
-    }
+    within(LONG, "the server is not ready", || server.admin("/readyz").0 == 503);
 }
 
 /// Waits until the server refuses connections, which it does a moment after it stopped being ready.
 fn until_refusing(server: &Server) {
-    let deadline = Instant::now() + LONG;
-    let address = server.url.trim_start_matches("http://").parse().unwrap();
     // The kernel ignores a client that connects at the last moment, which would try again after a second.
-    while TcpStream::connect_timeout(&address, Duration::from_millis(50)).is_ok() {
-        assert!(Instant::now() < deadline, "it still accepts");
-        thread::sleep(Duration::from_millis(5));
-    }
+    within(LONG, "the server refuses connections", || {
+        TcpStream::connect_timeout(&server.address(), Duration::from_millis(50)).is_err()
+    });
 }
 
 #[test]
 fn shutdown_waits_for_request_in_flight() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &["--drain-timeout", "1h", "--storage", "memory"]);
+    let mut server = Server::start_in(home.path(), &["--drain-timeout", "1h", "--storage", "memory"]);
     let mut finishing = stuck_request(&server);
     server.signal(Signal::TERM);
     until_draining(&server);
@@ -348,7 +358,7 @@ fn shutdown_aborts_stuck_request_at_drain_timeout() {
         "--storage",
         "memory",
     ];
-    let mut server = Server::start_with(home.path(), &args);
+    let mut server = Server::start_in(home.path(), &args);
     let mut stuck = stuck_request(&server);
     let begin = Instant::now();
     server.signal(Signal::TERM);
@@ -363,7 +373,7 @@ fn shutdown_aborts_stuck_request_at_drain_timeout() {
 #[test]
 fn second_signal_exits_immediately() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &["--drain-timeout", "1h", "--storage", "memory"]);
+    let mut server = Server::start_in(home.path(), &["--drain-timeout", "1h", "--storage", "memory"]);
     let _stuck = stuck_request(&server);
     server.signal(Signal::TERM);
     until_draining(&server);
@@ -379,7 +389,7 @@ fn second_signal_exits_immediately() {
 #[test]
 fn log_format_json_writes_json_lines() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &["--storage", "memory", "--log-format", "json"]);
+    let mut server = Server::start_in(home.path(), &["--storage", "memory", "--log-format", "json"]);
     server.signal(Signal::TERM);
     let (_, log) = server.wait(LONG);
     let lines: Vec<serde_json::Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

@@ -1,7 +1,11 @@
 //! Runs the commands in the manual's page on TLS.
 
-use crate::many::Ports;
-use crate::support::{BINARY, Done, LONG, Server, Signal, command, eventually, require};
+use weir_test_kit::commands::Done;
+use weir_test_kit::dev_cluster::DevPorts;
+use weir_test_kit::paths::binary;
+use weir_test_kit::process::{Signal, command, require};
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::{LONG, eventually};
 
 /// The code blocks.
 fn blocks() -> Vec<&'static str> {
@@ -18,9 +22,9 @@ fn tls_page_commands_work() {
     let home = tempfile::tempdir().unwrap();
     let bin = home.path().join("bin");
     std::fs::create_dir_all(&bin).unwrap();
-    std::os::unix::fs::symlink(BINARY, bin.join("weir")).unwrap();
+    std::os::unix::fs::symlink(binary(), bin.join("weir")).unwrap();
     std::fs::write(home.path().join(".curlrc"), "fail-with-body\nsilent\nshow-error\n").unwrap();
-    let ports = Ports::choose();
+    let ports = DevPorts::choose();
     // The same commands, on ports and names of this machine.
     let here = |script: &str| {
         let script = script
@@ -50,7 +54,7 @@ fn tls_page_commands_work() {
         Server::spawn_command(command, home.path())
     };
     let mut server = start(server);
-    assert_eq!(server.admin, here("https://127.0.0.1:4439"));
+    assert_eq!(server.admin_url, here("https://127.0.0.1:4439"));
 
     let said = Done::of(shell(operator).output().unwrap()).ok();
     assert!(said.contains("node 1"), "{said}");

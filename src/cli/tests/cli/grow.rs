@@ -1,6 +1,8 @@
 //! A single node becomes a cluster of three without losing anything.
 
-use crate::support::{Done, Server, cluster_json, eventually, replicas_are_equal, run};
+use weir_test_kit::commands::{Done, cluster_json, replicas_are_equal, run};
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::eventually;
 
 /// Enough streams for every group to have some.
 const STREAMS: usize = 16;
@@ -36,7 +38,7 @@ fn until_it_reads(server: &Server, stream: usize, expected: &str) {
 }
 
 fn peer_address(server: &Server, node: u64) -> String {
-    let nodes = cluster_json(&server.admin, &["nodes", "--json"]);
+    let nodes = cluster_json(&server.admin_url, &["nodes", "--json"]);
     let nodes = nodes["nodes"].as_array().unwrap();
     let node = nodes.iter().find(|known| known["id"] == node).unwrap();
     node["peer_address"].as_str().unwrap().to_owned()
@@ -46,7 +48,7 @@ fn peer_address(server: &Server, node: u64) -> String {
 fn growth_to_three_nodes_keeps_all_streams() {
     let home = tempfile::tempdir().unwrap();
     let dir = |name: &str| home.path().join(name);
-    let mut first = Server::start_with(&dir("1"), &[]);
+    let mut first = Server::start_in(&dir("1"), &[]);
     for stream in 0..STREAMS {
         let text = ["--content-type", "text/plain", "--data", "before "];
         first.stream(&[&["create", &name(stream)], &text[..]].concat()).ok();
@@ -61,7 +63,7 @@ fn growth_to_three_nodes_keeps_all_streams() {
     }
 
     third.cluster(&["status", "--wait"]).ok();
-    let groups = cluster_json(&third.admin, &["groups", "--json"]);
+    let groups = cluster_json(&third.admin_url, &["groups", "--json"]);
     for group in groups["groups"].as_array().unwrap() {
         let nodes = group["replicas"]
             .as_array()
@@ -79,12 +81,12 @@ fn growth_to_three_nodes_keeps_all_streams() {
         append(&third, stream, "after");
         until_it_reads(&second, stream, "before meanwhile after");
     }
-    let first = first.start_again(&["--peer-listen", &peer]);
+    first.restart_with(&["--peer-listen", &peer]);
     first.cluster(&["status", "--wait"]).ok();
     for stream in 0..STREAMS {
         until_it_reads(&first, stream, "before meanwhile after");
     }
-    replicas_are_equal(&second.admin);
+    replicas_are_equal(&second.admin_url);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Help pages, completions and man pages.
 
-use crate::support::{Done, command, run};
+use weir_test_kit::commands::{Done, run};
+use weir_test_kit::process::command;
 
 #[test]
 fn dev_short_help_fits_screen_and_long_has_all_keys() {

@@ -2,10 +2,10 @@
 
 use reqwest::blocking::Response;
 use weir_protocol::Offset;
+use weir_test_kit::requests::header;
+use weir_test_kit::server::Server;
 
-use crate::http::header;
 use crate::logins::{OPERATOR, client, create, token_file};
-use crate::support::Server;
 
 const ID: (&str, &str) = ("weir-import-id", "id");
 const LAST: (&str, &str) = ("weir-import-last", "true");
@@ -13,7 +13,7 @@ const LAST: (&str, &str) = ("weir-import-last", "true");
 fn start(home: &std::path::Path) -> Server {
     let file = token_file(home);
     let auth = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
-    Server::start_with(&home.join("data"), &[&auth[..], &["--stream-roots", "root"]].concat())
+    Server::start_in(&home.join("data"), &[&auth[..], &["--stream-roots", "root"]].concat())
 }
 
 fn send(method: &str, url: &str, token: &str, headers: &[(&str, &str)], body: &'static str) -> Response {
@@ -88,8 +88,8 @@ fn refused_and_cancelled_parts_leave_the_name_free() {
     let server = start(home.path());
     let url = format!("{}/v1/import/a", server.url);
     for (name, grant) in [("creator", "create:a"), ("writer", "append:a"), ("neighbour", "all:b")] {
-        let token = create(&server.admin, name, grant);
-        for port in [&server.url, &server.admin] {
+        let token = create(&server.admin_url, name, grant);
+        for port in [&server.url, &server.admin_url] {
             for method in ["POST", "DELETE"] {
                 let response = send(method, &format!("{port}/v1/import/a"), &token, &[ID], "");
                 assert_eq!(response.status(), 403, "{method} {grant}");

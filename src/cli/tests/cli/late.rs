@@ -4,7 +4,9 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 
-use crate::support::{ANY, Done, Running, Server, weir};
+use weir_test_kit::commands::{Done, Running, weir};
+use weir_test_kit::ports::ANY;
+use weir_test_kit::server::{Server, Storage};
 
 /// Reads a request that has no body.
 fn head_of(connection: &mut TcpStream) {
@@ -48,7 +50,7 @@ fn in_front_of(server: &Server) -> String {
 
 #[test]
 fn append_retries_until_server_is_up() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
     let url = in_front_of(&server);
     let mut append = Running::start(weir(&["stream", "--url", &url, "append", "log", "line\n"]));
@@ -60,7 +62,7 @@ fn append_retries_until_server_is_up() {
 
 #[test]
 fn read_retries_503_but_not_unreachable_server() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server
         .stream(&["create", "log", "--content-type", "text/plain", "--data", "line\n"])
         .ok();

@@ -4,12 +4,15 @@ use std::path::Path;
 
 use reqwest::blocking::Response;
 use serde_json::{Value, json};
+use weir_test_kit::commands::{Done, run};
+use weir_test_kit::dev_cluster::{DevPorts, dev_nodes};
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::Signal;
+use weir_test_kit::requests::send;
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::{LONG, eventually};
 
-use crate::http::send;
 use crate::logins::{OPERATOR, get, sign, token_file, with_token};
-use crate::many::{Ports, three};
-use crate::printed::Printed;
-use crate::support::{Done, LONG, Server, Signal, eventually, run};
 
 const LIMITS: [&str; 4] = ["max-requests", "max-bytes", "max-live-reads", "max-creates"];
 
@@ -21,7 +24,7 @@ fn operate(admin: &str, args: &str) -> Done {
 fn start(home: &Path, dir: &str, more: &[&str]) -> Server {
     let file = token_file(home);
     let auth = ["--auth=on", "--auth-token-file", file.to_str().unwrap()];
-    Server::start_with(&home.join(dir), &[&auth, more].concat())
+    Server::start_in(&home.join(dir), &[&auth, more].concat())
 }
 
 /// Creates a token for all streams, and waits until the node knows it.
@@ -100,24 +103,24 @@ fn own_limit_replaces_only_its_setting_and_status_names_the_rest() {
         let lifted = LIMITS.iter().filter(|limit| **limit != kept);
         String::from_iter(lifted.map(|limit| format!("--{limit} 0 ")))
     };
-    let backend = create(&server.admin, "backend", &lift_all_but(""));
+    let backend = create(&server.admin_url, "backend", &lift_all_but(""));
     assert!(!is_refused(&server.url, &backend));
-    assert_eq!(refusals(&server.admin), [""; 0]);
+    assert_eq!(refusals(&server.admin_url), [""; 0]);
 
     let mut expected = Vec::new();
     for limit in LIMITS {
-        let token = create(&server.admin, limit, &lift_all_but(limit));
+        let token = create(&server.admin_url, limit, &lift_all_but(limit));
         eventually("the node's limit applies", || is_refused(&server.url, &token));
         let reason = limit.replace('-', "_");
-        let metrics = request("GET", &format!("{}/metrics", server.admin), &token, "");
+        let metrics = request("GET", &format!("{}/metrics", server.admin_url), &token, "");
         let metrics = metrics.text().unwrap();
         let counter = format!("\nweir_http_refusals_total{{reason=\"{reason}\"}} 1\n");
         assert!(metrics.contains(&counter), "{metrics}");
         expected.push(format!("token {limit}: {reason} on 1"));
     }
     expected.sort();
-    eventually("the status names them", || refusals(&server.admin) == expected);
-    let status = operate(&server.admin, "cluster status").ok();
+    eventually("the status names them", || refusals(&server.admin_url) == expected);
+    let status = operate(&server.admin_url, "cluster status").ok();
     let line = "\nrefused       node 1: 1 request of token max-bytes (max_bytes)\n";
     assert!(status.contains(line), "{status}");
 }
@@ -125,10 +128,10 @@ fn own_limit_replaces_only_its_setting_and_status_names_the_rest() {
 #[test]
 fn token_limit_reaches_all_nodes() {
     let home = tempfile::tempdir().unwrap();
-    let ports = Ports::choose();
+    let ports = DevPorts::choose();
     let file = token_file(home.path());
     let auth = ["--auth=on", "--auth-token-file", file.to_str().unwrap()];
-    let _nodes = three(&ports, &home.path().join("data"), &auth);
+    let _nodes = dev_nodes(&ports, &home.path().join("data"), &auth);
     // An election would fail the requests below.
     operate(&ports.admin(1), "cluster status --wait --nodes 3").ok();
     let token = create(&ports.admin(1), "web", "");
@@ -154,8 +157,8 @@ fn token_limit_reaches_all_nodes() {
 fn token_limit_replaces_all_limits_and_keeps_grants() {
     let home = tempfile::tempdir().unwrap();
     let server = start(home.path(), "data", &["--storage=memory"]);
-    let operate = |args: &str| operate(&server.admin, args);
-    let token = create(&server.admin, "web", "--max-requests 100 --max-live-reads 0");
+    let operate = |args: &str| operate(&server.admin_url, args);
+    let token = create(&server.admin_url, "web", "--max-requests 100 --max-live-reads 0");
     let list = operate("token list").ok();
     let row = "\nweb   never    all:/ (100 requests/s, unlimited live reads)\n";
     assert!(list.ends_with(row), "{list}");
@@ -172,14 +175,14 @@ fn token_limit_replaces_all_limits_and_keeps_grants() {
     assert!(secret.code != 0 && !secret.err.contains(&token), "{}", secret.err);
     let advice = Printed::find(&secret.err, "weir token list");
     assert!(operate(&advice.args().join(" ")).ok().contains("web"));
-    let url = format!("{}/v1/tokens/web/limits", server.admin);
+    let url = format!("{}/v1/tokens/web/limits", server.admin_url);
     for body in [r#"{"max_request": 1}"#, r#"{"max_requests": -1}"#, "[1, 2, 3, 4]", "{"] {
         assert_eq!(request("POST", &url, OPERATOR, body).status(), 400, "{body}");
     }
     assert_eq!(request("POST", &url, &token, "{}").status(), 403);
     // Limits are stored beside the grants, but are none.
     let disguised = json!({"name": "other", "hash": "0".repeat(64), "grants": ["max_requests=0"]}).to_string();
-    let created = request("POST", &format!("{}/v1/tokens", server.admin), OPERATOR, &disguised);
+    let created = request("POST", &format!("{}/v1/tokens", server.admin_url), OPERATOR, &disguised);
     assert_eq!(created.status(), 400);
     assert_eq!(operate("token list --json").json(), listed);
 
@@ -193,19 +196,19 @@ fn limits_survive_restart_and_restore() {
     let path = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
     let settings = ["--client-max-live-reads=1"];
     let mut server = start(home.path(), "old", &settings);
-    let backend = create(&server.admin, "backend", "--max-live-reads 0");
-    let web = create(&server.admin, "web", "");
-    operate(&server.admin, "token limit web --max-live-reads 0 --max-creates 1").ok();
-    operate(&server.admin, "policy set closed --max-subscriptions 0").ok();
-    let tokens = operate(&server.admin, "token list --json").json();
-    operate(&server.admin, &format!("cluster backup {}", path("backup"))).ok();
+    let backend = create(&server.admin_url, "backend", "--max-live-reads 0");
+    let web = create(&server.admin_url, "web", "");
+    operate(&server.admin_url, "token limit web --max-live-reads 0 --max-creates 1").ok();
+    operate(&server.admin_url, "policy set closed --max-subscriptions 0").ok();
+    let tokens = operate(&server.admin_url, "token list --json").json();
+    operate(&server.admin_url, &format!("cluster backup {}", path("backup"))).ok();
     run(&["cluster", "restore", &path("backup"), "--data-dir", &path("new")]).ok();
 
     for dir in ["old", "new"] {
         server.signal(Signal::TERM);
         assert!(server.wait(LONG).0.success());
         server = start(home.path(), dir, &settings);
-        assert_eq!(operate(&server.admin, "token list --json").json(), tokens, "{dir}");
+        assert_eq!(operate(&server.admin_url, "token list --json").json(), tokens, "{dir}");
         assert!(!is_refused(&server.url, &backend), "{dir}");
         assert!(is_refused(&server.url, &web), "{dir}");
         wait_until_refused(&server, "closed/a");
@@ -216,7 +219,7 @@ fn limits_survive_restart_and_restore() {
 fn max_subscriptions_counts_each_child_and_all_together() {
     let home = tempfile::tempdir().unwrap();
     let server = start(home.path(), "data", &["--groups=3", "--stream-roots=users/*"]);
-    let operate = |args: &str| operate(&server.admin, args);
+    let operate = |args: &str| operate(&server.admin_url, args);
     operate("policy set users/* --max-streams 9 --max-subscriptions 1").ok();
     let own = operate("policy set users/ada --max-subscriptions 2");
     let old = "old: at most 9 streams, at most 1 subscription (from users/*)\n";
@@ -246,7 +249,7 @@ fn max_subscriptions_counts_each_child_and_all_together() {
         }
     }
     eventually("the status names the quota", || {
-        refusals(&server.admin) == ["operator: quota on 1"]
+        refusals(&server.admin_url) == ["operator: quota on 1"]
     });
     with_token(
         OPERATOR,
@@ -281,7 +284,7 @@ fn metrics_need_a_token_or_a_jwt_for_all_streams() {
         secret.to_str().unwrap(),
     ];
     let server = start(home.path(), "data", &flags);
-    let metrics = format!("{}/metrics", server.admin);
+    let metrics = format!("{}/metrics", server.admin_url);
     for (claims, status) in [
         (r#""sub": "ada""#, 403),
         (r#""sub": "operator""#, 403),
@@ -295,6 +298,6 @@ fn metrics_need_a_token_or_a_jwt_for_all_streams() {
     }
     assert_eq!(get(&metrics, ""), 401);
     assert_eq!(get(&metrics, OPERATOR), 200);
-    let scraper = crate::logins::create(&server.admin, "prometheus", "read:metrics");
+    let scraper = crate::logins::create(&server.admin_url, "prometheus", "read:metrics");
     eventually("the token works", || get(&metrics, &scraper) == 200);
 }

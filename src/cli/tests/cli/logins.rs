@@ -10,11 +10,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use reqwest::StatusCode;
 use reqwest::blocking::Client;
 use weir_auth::token::SecretHash;
-
-use crate::alarms::{Injected, declare};
-use crate::many::{Ports, process, three};
-use crate::printed::Printed;
-use crate::support::{ANY, Done, LONG, Server, Signal, command, eventually, kill, own_address, run, weir};
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::commands::{Done, run, weir};
+use weir_test_kit::dev_cluster::{DevPorts, dev_node_pid, dev_nodes};
+use weir_test_kit::ports::{ANY, own_address};
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::{Signal, command, kill};
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::{LONG, eventually, within};
 
 pub(crate) const OPERATOR: &str = "an operator's token of this test";
 
@@ -74,8 +77,8 @@ fn tokens_work_and_persist_on_every_storage() {
             "--storage",
             storage,
         ];
-        let mut server = Server::start_with(&data, &[&auth[..], &["--auth-anonymous", "read:public"]].concat());
-        let (url, admin) = (server.url.clone(), server.admin.clone());
+        let mut server = Server::start_in(&data, &[&auth[..], &["--auth-anonymous", "read:public"]].concat());
+        let (url, admin) = (server.url.clone(), server.admin_url.clone());
         let chat = create(&admin, "chat", "create+append+read:chat");
         let mut unread = weir(&["token", "create", "unread", "--allow", "read:a", "--admin-url", &admin]);
         let (_, closed) = std::io::pipe().unwrap();
@@ -145,9 +148,9 @@ fn tokens_work_and_persist_on_every_storage() {
             "{log}"
         );
         if storage != "memory" {
-            server = server.start_again(&auth);
+            server.restart_with(&auth);
             assert_eq!(get(&format!("{url}/v1/stream/chat/a"), &chat), StatusCode::OK);
-            let admin = server.admin.clone();
+            let admin = server.admin_url.clone();
             with_token(OPERATOR, &["token", "revoke", "chat", "--admin-url", &admin]).ok();
             eventually("the token is revoked", || {
                 get(&format!("{url}/v1/stream/chat/a"), &chat) == 401
@@ -181,15 +184,15 @@ fn every_admin_route_requires_permission() {
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
     let auth = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
-    let server = Server::start_with(home.path(), &[&auth[..], &["--storage", "memory"]].concat());
-    let others = create(&server.admin, "others", "all:/");
-    let administer = create(&server.admin, "administer", "administer:/");
+    let server = Server::start_in(home.path(), &[&auth[..], &["--storage", "memory"]].concat());
+    let others = create(&server.admin_url, "others", "all:/");
+    let administer = create(&server.admin_url, "administer", "administer:/");
     let routes = admin_routes();
     assert!(routes.len() >= 19, "{routes:?}");
     for path in routes {
         for method in ["GET", "POST"] {
             let send = |token: &str| {
-                let url = format!("{}{path}", server.admin);
+                let url = format!("{}{path}", server.admin_url);
                 let request = client().request(method.parse().unwrap(), url);
                 let request = if token.is_empty() {
                     request
@@ -220,18 +223,17 @@ fn every_admin_route_requires_permission() {
 #[test]
 fn create_and_revoke_reach_all_nodes_within_one_second() {
     let home = tempfile::tempdir().unwrap();
-    let ports = Ports::choose();
+    let ports = DevPorts::choose();
     let file = token_file(home.path());
     let auth = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
-    let _nodes = three(&ports, &home.path().join("data"), &auth);
+    let _nodes = dev_nodes(&ports, &home.path().join("data"), &auth);
     let until = |token: &str, expected: StatusCode| {
         let since = Instant::now();
         for node in 1..=3 {
             let list = format!("{}/v1/streams", ports.client(node));
-            while get(&list, token) != expected {
-                assert!(since.elapsed() < LONG, "node {node} does not answer {expected}");
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            within(LONG, &format!("node {node} answers {expected}"), || {
+                get(&list, token) == expected
+            });
         }
         since.elapsed()
     };
@@ -252,9 +254,9 @@ fn create_and_revoke_reach_all_nodes_within_one_second() {
 
 #[test]
 fn node_without_quorum_stops_accepting_tokens() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
     let (file, data) = (token_file(home.path()), home.path().join("data"));
-    let _nodes = three(
+    let _nodes = dev_nodes(
         &ports,
         &data,
         &["--auth", "on", "--auth-token-file", file.to_str().unwrap()],
@@ -263,12 +265,13 @@ fn node_without_quorum_stops_accepting_tokens() {
     let list = format!("{}/v1/streams?consistency=eventual", ports.client(1));
     let status = |url: &str, token: &str| client().get(url).bearer_auth(token).send().unwrap().status();
     eventually("the token works", || status(&list, &token) == 200);
-    kill(Signal::KILL, process(&data, 3));
-    kill(Signal::STOP, process(&data, 2));
+    kill(Signal::KILL, dev_node_pid(&data, 3));
+    kill(Signal::STOP, dev_node_pid(&data, 2));
+    // By this time, the node must have stopped trusting its copy of the tokens.
     std::thread::sleep(Duration::from_secs(4));
     let metrics = format!("{}/metrics", ports.admin(1));
     let alone = [status(&list, &token), status(&list, OPERATOR), status(&metrics, &token)];
-    kill(Signal::CONT, process(&data, 2));
+    kill(Signal::CONT, dev_node_pid(&data, 2));
     assert_eq!(alone, [503, 200, 200]);
     eventually("two of three are enough", || status(&list, &token) == 200);
 }
@@ -316,10 +319,10 @@ fn secrets_reload_without_restart() {
         "--auth-jwt-secret-file",
         files[1],
     ];
-    let server = Server::start_with(home.path(), &[&auth[..], &["--storage", "memory"]].concat());
+    let server = Server::start_in(home.path(), &[&auth[..], &["--storage", "memory"]].concat());
     let (list, nodes) = (
         format!("{}/v1/streams", server.url),
-        format!("{}/v1/cluster", server.admin),
+        format!("{}/v1/cluster", server.admin_url),
     );
     let answers = |operator: &str, secret: &str| [get(&nodes, operator), get(&list, &jwt(secret))];
     let (ok, refused) = ([StatusCode::OK; 2], [StatusCode::UNAUTHORIZED; 2]);
@@ -385,12 +388,12 @@ fn configured_token_file_is_relative_to_working_dir() {
     let home = tempfile::tempdir().unwrap();
     let file = token_file(home.path());
     let flags = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
-    let server = Server::start_with(&home.path().join("data"), &flags);
+    let server = Server::start_in(&home.path().join("data"), &flags);
     std::fs::write(home.path().join("t.toml"), "auth_token_file = \"operator\"\n").unwrap();
     let below = home.path().join("below");
     std::fs::create_dir(&below).unwrap();
     let list = |dir: &Path, config: &str| {
-        let mut command = weir(&["token", "list", "--admin-url", &server.admin]);
+        let mut command = weir(&["token", "list", "--admin-url", &server.admin_url]);
         command.env("WEIR_CONFIG", config).current_dir(dir);
         Done::of(command.output().unwrap())
     };
@@ -407,7 +410,7 @@ fn start_with_auth(home: &Path) -> Server {
         "--auth-token-file",
         file.to_str().unwrap(),
     ];
-    Server::start_with(&home.join("data"), &flags)
+    Server::start_in(&home.join("data"), &flags)
 }
 
 #[test]
@@ -421,7 +424,7 @@ fn create_refuses_wildcard_grant() {
         "--allow",
         "read:chat/*",
         "--admin-url",
-        &server.admin,
+        &server.admin_url,
     ];
     let refused = with_token(OPERATOR, &args).refused(2);
     assert!(refused.contains("write read:chat"), "{refused}");
@@ -431,8 +434,8 @@ fn create_refuses_wildcard_grant() {
     ] {
         let token = serde_json::json!({"name": name, "hash": "0".repeat(64), "grants": [grant]});
         let bearer = format!("Bearer {OPERATOR}");
-        let url = format!("{}/v1/tokens", server.admin);
-        let refused = crate::http::send("POST", &url, &[("authorization", &bearer)], &token.to_string());
+        let url = format!("{}/v1/tokens", server.admin_url);
+        let refused = weir_test_kit::requests::send("POST", &url, &[("authorization", &bearer)], &token.to_string());
         assert_eq!(refused.status(), 400);
         assert!(refused.text().unwrap().contains(reason), "{reason}");
     }
@@ -442,14 +445,14 @@ fn create_refuses_wildcard_grant() {
 fn revoke_takes_only_the_current_value() {
     let home = tempfile::tempdir().unwrap();
     let server = start_with_auth(home.path());
-    let revoke = |given: &str| with_token(OPERATOR, &["token", "revoke", given, "--admin-url", &server.admin]);
+    let revoke = |given: &str| with_token(OPERATOR, &["token", "revoke", given, "--admin-url", &server.admin_url]);
     let list = format!("{}/v1/streams", server.url);
-    let old = create(&server.admin, "web", "read:/");
+    let old = create(&server.admin_url, "web", "read:/");
     eventually("the token works", || get(&list, &old) == 200);
     assert_eq!(revoke(&old).ok(), "web is revoked\n");
     eventually("the token is revoked", || get(&list, &old) == 401);
 
-    let new = create(&server.admin, "web", "read:/");
+    let new = create(&server.admin_url, "web", "read:/");
     eventually("its successor works", || get(&list, &new) == 200);
     let outdated = revoke(&old).refused(4);
     assert!(outdated.contains("nothing was revoked"));
@@ -457,7 +460,7 @@ fn revoke_takes_only_the_current_value() {
     let unknown = revoke("wbe").refused(4);
     assert!(unknown.starts_with("error: there is no token 'wbe'"));
 
-    let follow = |advice: Printed| with_token(OPERATOR, &advice.with(&["--admin-url", &server.admin]).args()).ok();
+    let follow = |advice: Printed| with_token(OPERATOR, &advice.with(&["--admin-url", &server.admin_url]).args()).ok();
     assert!(follow(Printed::find(&unknown, "weir token list")).contains("web"));
     follow(Printed::find(&outdated, "weir token revoke"));
     eventually("its successor is revoked", || get(&list, &new) == 401);
@@ -472,10 +475,10 @@ fn link_is_printed_unless_server_refuses() {
     let advice = Printed::find(&refusal, "weir token create")
         .fill("NAME", "signer")
         .fill("PREFIX", "news");
-    let signer = with_token(OPERATOR, &advice.with(&["--admin-url", &server.admin]).args()).ok();
+    let signer = with_token(OPERATOR, &advice.with(&["--admin-url", &server.admin_url]).args()).ok();
     assert_eq!(get(with_token(signer.trim(), &sign).ok().trim(), ""), 404);
 
-    let token = create(&server.admin, "web", "read:chat,append:log");
+    let token = create(&server.admin_url, "web", "read:chat,append:log");
     let link = |stream: &str, url: &str| with_token(&token, &["token", "link", stream, "--url", url]);
     let printed = link("chat/a b", &format!("{}/v1/stream", server.url)).ok();
     assert_eq!(get(printed.trim(), ""), 404);
@@ -491,7 +494,7 @@ fn link_is_printed_unless_server_refuses() {
 fn link_for_the_empty_name_opens_no_route() {
     let home = tempfile::tempdir().unwrap();
     let server = start_with_auth(home.path());
-    let token = create(&server.admin, "web", "all:/");
+    let token = create(&server.admin_url, "web", "all:/");
     eventually("the token works", || {
         get(&format!("{}/v1/streams", server.url), &token) == 200
     });

@@ -1,63 +1,15 @@
 //! `weir dev --nodes`: several nodes started by one command.
 
 use std::net::TcpListener;
-use std::path::Path;
 
 use rustix::process::Pid;
-
-use crate::printed::Printed;
-use crate::support::{
-    ANY, Done, LONG, Running, Server, Signal, cluster, cluster_json, eventually, kill, replicas_are_equal, run, weir,
-};
-
-/// The addresses of the nodes 1 to 3, as URLs where commands take those.
-pub(crate) struct Ports(crate::node_ports::Ports);
-
-impl Ports {
-    pub(crate) fn choose() -> Self {
-        Self(crate::node_ports::Ports::choose())
-    }
-
-    pub(crate) fn base(&self) -> u16 {
-        self.0.base()
-    }
-
-    pub(crate) fn client(&self, node: u16) -> String {
-        format!("http://{}", self.0.client(usize::from(node) - 1))
-    }
-
-    pub(crate) fn admin(&self, node: u16) -> String {
-        format!("http://{}", self.0.admin(usize::from(node) - 1))
-    }
-
-    pub(crate) fn peer(&self, node: u16) -> String {
-        self.0.peer(usize::from(node) - 1)
-    }
-}
-
-/// Starts three nodes, and waits until they are ready.
-pub(crate) fn three(ports: &Ports, dir: &Path, args: &[&str]) -> Running {
-    three_with(ports, dir, args, &[])
-}
-
-/// Starts three nodes with these environment variables, and waits until they are ready.
-pub(crate) fn three_with(ports: &Ports, dir: &Path, args: &[&str], variables: &[(&str, &str)]) -> Running {
-    let base = ports.base().to_string();
-    let mut command = weir(&["dev", "--nodes", "3", "--base-port", &base, "--data-dir"]);
-    command.arg(dir).args(args).envs(variables.iter().copied());
-    let nodes = Running::start(command);
-    for node in 1..=3 {
-        let urls = nodes.urls().expect("the nodes start");
-        assert_eq!((urls.client, urls.admin), (ports.client(node), ports.admin(node)));
-    }
-    nodes
-}
-
-/// The process id of the node with this data directory.
-pub(crate) fn process(dir: &Path, node: u16) -> Pid {
-    let lock = dir.join(format!("node-{node}/LOCK"));
-    Pid::from_raw(std::fs::read_to_string(lock).unwrap().trim().parse().unwrap()).unwrap()
-}
+use weir_test_kit::commands::{Done, Running, cluster, cluster_json, replicas_are_equal, run, weir};
+use weir_test_kit::dev_cluster::{DevPorts, dev_node_pid, dev_nodes};
+use weir_test_kit::ports::ANY;
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::{Signal, kill};
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::{LONG, eventually};
 
 /// The fields of `/proc/PID/stat` from field 3 on, the state. They follow the process's name, which ends with a
 /// parenthesis.
@@ -84,8 +36,8 @@ fn stream(url: &str, args: &[&str]) -> Done {
 
 #[test]
 fn dev_starts_three_nodes_and_survives_losing_one() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
-    let mut nodes = three(&ports, home.path(), &["--log-format", "json"]);
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
+    let mut nodes = dev_nodes(&ports, home.path(), &["--log-format", "json"]);
     // The log may come later than the lines on stdout.
     let mut missing = vec!["node-1 | {", "node-2 | {", "node-3 | {"];
     while !missing.is_empty() {
@@ -99,10 +51,10 @@ fn dev_starts_three_nodes_and_survives_losing_one() {
 
     const SCHED_BATCH: &str = "3";
     for node in 1..=3 {
-        assert_eq!(policy(process(home.path(), node)), SCHED_BATCH);
+        assert_eq!(policy(dev_node_pid(home.path(), node)), SCHED_BATCH);
     }
 
-    let second = process(home.path(), 2);
+    let second = dev_node_pid(home.path(), 2);
     kill(Signal::KILL, second);
     nodes.until_it_says("weir: node 2 ended (signal: 9 (SIGKILL)); to start it again:");
     let command = nodes.err.recv_timeout(LONG).unwrap();
@@ -124,7 +76,7 @@ fn dev_starts_three_nodes_and_survives_losing_one() {
 
     replicas_are_equal(&ports.admin(1));
 
-    let (first, third) = (process(home.path(), 1), process(home.path(), 3));
+    let (first, third) = (dev_node_pid(home.path(), 1), dev_node_pid(home.path(), 3));
     nodes.signal(Signal::TERM);
     assert_eq!(nodes.wait(), 0);
     assert!(!is_there(first) && !is_there(third));
@@ -134,9 +86,9 @@ fn dev_starts_three_nodes_and_survives_losing_one() {
 
 #[test]
 fn nodes_exit_with_parent_process() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
-    let mut nodes = three(&ports, home.path(), &[]);
-    let processes = [1, 2, 3].map(|node| process(home.path(), node));
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
+    let mut nodes = dev_nodes(&ports, home.path(), &[]);
+    let processes = [1, 2, 3].map(|node| dev_node_pid(home.path(), node));
     assert!(processes.iter().all(|process| is_there(*process)));
     nodes.kill();
     eventually("all nodes ended", || {
@@ -156,9 +108,9 @@ fn nodes_exit_with_parent_process() {
 
 #[test]
 fn second_signal_kills_all_nodes() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
-    let mut nodes = three(&ports, home.path(), &["--drain-timeout", "1h"]);
-    let processes = [1, 2, 3].map(|node| process(home.path(), node));
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
+    let mut nodes = dev_nodes(&ports, home.path(), &["--drain-timeout", "1h"]);
+    let processes = [1, 2, 3].map(|node| dev_node_pid(home.path(), node));
     stream(&ports.client(1), &["create", "log", "--content-type", "text/plain"]).ok();
     // A request that does not finish by itself.
     let mut stuck = std::net::TcpStream::connect(ports.client(1).trim_start_matches("http://")).unwrap();
@@ -178,7 +130,7 @@ fn second_signal_kills_all_nodes() {
 
 #[test]
 fn failed_start_stops_all_nodes_with_reason() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
     let taken = TcpListener::bind(("127.0.0.1", ports.base() + 10)).unwrap();
     let base = ports.base().to_string();
     let dir = home.path().to_str().unwrap();
@@ -212,9 +164,9 @@ fn failed_start_stops_all_nodes_with_reason() {
 
 #[test]
 fn dev_refuses_mixing_single_and_multi_node_data() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
     let dir = home.path().to_str().unwrap();
-    let mut server = Server::start_with(home.path(), &[]);
+    let mut server = Server::start_in(home.path(), &[]);
     server.kill();
     let complaint = run(&[
         "dev",
@@ -230,14 +182,14 @@ fn dev_refuses_mixing_single_and_multi_node_data() {
         complaint.contains("holds the streams of one node: start it without --nodes"),
         "{complaint}"
     );
-    let server = server.start_again(&[]);
+    server.restart();
     let steps = Printed::find(&complaint, "weir cluster add")
-        .run(&server.admin)
+        .run(&server.admin_url)
         .unwrap();
     assert!(steps.contains("weir serve --join"), "{steps}");
 
     let below = tempfile::tempdir().unwrap();
-    Server::start_with(&below.path().join("node-1"), &[]).kill();
+    Server::start_in(&below.path().join("node-1"), &[]).kill();
     let complaint = run(&[
         "dev",
         "--log-filter",

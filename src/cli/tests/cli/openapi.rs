@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use reqwest::blocking::{Client, Response};
 use serde_json::{Value, json};
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::eventually;
 
 use crate::logins::{OPERATOR, admin_routes, client, token_file, with_parameters};
-use crate::support::{Server, eventually};
 
 /// The value of every path parameter: a stream, a subscription, a node, a group or a token.
 const ID: &str = "1";
@@ -19,7 +20,7 @@ struct Api {
 
 fn start(dir: &std::path::Path) -> Server {
     let file = token_file(dir);
-    Server::start_with(dir, &["--auth", "on", "--auth-token-file", file.to_str().unwrap()])
+    Server::start_in(dir, &["--auth", "on", "--auth-token-file", file.to_str().unwrap()])
 }
 
 impl Api {
@@ -86,7 +87,7 @@ impl Api {
         let Some(content) = described.get("content") else {
             return assert_eq!(response.text().unwrap(), "", "{what}");
         };
-        let content_type = crate::http::header(&response, "content-type");
+        let content_type = weir_test_kit::requests::header(&response, "content-type");
         let media = content.get(content_type.split(';').next().unwrap()).expect(&what);
         if content_type.ends_with("json") {
             let body = serde_json::from_reader(response).unwrap();
@@ -208,7 +209,7 @@ fn admin_port_matches_openapi() {
     let server = start(home.path());
     let client_api = Api::at(&server.url);
     client_api.send("put", "/v1/stream/a/b", &json!([1]));
-    let api = Api::at(&server.admin);
+    let api = Api::at(&server.admin_url);
     api.call(
         "post",
         "/v1/tokens",

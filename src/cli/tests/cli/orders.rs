@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::commands::{cluster, cluster_json};
+use weir_test_kit::dev_cluster::{DevPorts, dev_node_pid, dev_nodes};
+use weir_test_kit::printed::Printed;
+use weir_test_kit::process::{Signal, kill};
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::eventually;
 
-use crate::alarms::{Injected, declare};
 use crate::logins::OPERATOR;
-use crate::many::{Ports, process, three};
-use crate::printed::Printed;
-use crate::support::{Server, Signal, cluster, cluster_json, eventually, kill};
 
 fn groups(admin: &str) -> Vec<Value> {
     cluster_json(admin, &["groups", "--json"])["groups"]
@@ -48,9 +51,9 @@ fn waiting(admin: &str, args: &[&str]) -> String {
 
 #[test]
 fn transfer_and_move_reach_target_node() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
     // 15 replicas on four nodes: one node has one less than the others.
-    let _nodes = three(&ports, &home.path().join("three"), &["--groups", "5"]);
+    let _nodes = dev_nodes(&ports, &home.path().join("three"), &["--groups", "5"]);
     let (first, second) = (ports.admin(1), ports.admin(2));
     waiting(&first, &["status"]);
 
@@ -63,8 +66,8 @@ fn transfer_and_move_reach_target_node() {
     assert_eq!(said, format!("node 3 leads group {id}\n"));
 
     let fourth = Server::serve(&home.path().join("4"), &["--join", &ports.peer(2)]);
-    waiting(&fourth.admin, &["status"]);
-    let known = groups(&fourth.admin);
+    waiting(&fourth.admin_url, &["status"]);
+    let known = groups(&fourth.admin_url);
     let loads = loads(&known);
     assert_eq!(loads.len(), 4, "{loads:?}");
     let to = *loads.iter().min_by_key(|(_, load)| **load).unwrap().0;
@@ -93,8 +96,8 @@ fn transfer_and_move_reach_target_node() {
 
 #[test]
 fn cordon_takes_all_leadership_until_undone() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
-    let _nodes = three(&ports, &home.path().join("three"), &["--groups", "3"]);
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
+    let _nodes = dev_nodes(&ports, &home.path().join("three"), &["--groups", "3"]);
     let admin = ports.admin(2);
     let status = || cluster_json(&admin, &["status", "--wait", "--json"]);
     let node = status()["meta_leader"].clone();
@@ -120,28 +123,28 @@ fn cordon_takes_all_leadership_until_undone() {
 
 #[test]
 fn replace_decommission_and_remove_nodes() {
-    let (home, ports) = (tempfile::tempdir().unwrap(), Ports::choose());
+    let (home, ports) = (tempfile::tempdir().unwrap(), DevPorts::choose());
     let dir = home.path().join("three");
-    let nodes = three(&ports, &dir, &[]);
+    let nodes = dev_nodes(&ports, &dir, &[]);
     let first = ports.admin(1);
     let fourth = Server::serve(&home.path().join("4"), &["--join", &ports.peer(1)]);
     fourth
         .stream(&["create", "log", "--content-type", "text/plain", "--data", "kept"])
         .ok();
 
-    let said = waiting(&fourth.admin, &["replace", "2", "--with", "4"]);
+    let said = waiting(&fourth.admin_url, &["replace", "2", "--with", "4"]);
     assert_eq!(
         said,
         format!(
             "node 2 may be removed: stop it, then run `weir cluster remove 2 --admin-url {}`\n",
-            fourth.admin
+            fourth.admin_url
         )
     );
     assert!(groups(&first).iter().all(|group| !nodes_of(group).contains(&2)));
-    kill(Signal::TERM, process(&dir, 2));
+    kill(Signal::TERM, dev_node_pid(&dir, 2));
     nodes.until_it_says("weir: node 2 ended (exit status: 0)");
     Printed::find(&said, "weir cluster remove").run(&first).unwrap();
-    eventually("node 2 is removed", || state(&fourth.admin, 2) == "removed");
+    eventually("node 2 is removed", || state(&fourth.admin_url, 2) == "removed");
     waiting(&first, &["status"]);
     assert_eq!(fourth.stream(&["read", "log"]).ok(), "kept");
 
@@ -151,21 +154,21 @@ fn replace_decommission_and_remove_nodes() {
     assert_eq!(cluster(&first, &["remove", "3"]).code, 5);
     let fifth = Server::serve(&home.path().join("5"), &["--join", &ports.peer(3)]);
     let repeated = Printed::flag(&begun, "--wait", 0).after(&["decommission", "3"]);
-    let said = cluster(&fifth.admin, &repeated.args()).ok();
+    let said = cluster(&fifth.admin_url, &repeated.args()).ok();
     assert_eq!(
         said,
         format!(
             "node 3 may be removed: stop it, then run `weir cluster remove 3 --admin-url {}`\n",
-            fifth.admin
+            fifth.admin_url
         )
     );
     let list = Printed::find(&begun, "weir cluster nodes");
     eventually("the list says so too", || {
-        list.run(&fifth.admin).unwrap().contains("may be removed")
+        list.run(&fifth.admin_url).unwrap().contains("may be removed")
     });
-    kill(Signal::KILL, process(&dir, 3));
-    cluster(&fifth.admin, &["remove", "3"]).ok();
-    waiting(&fifth.admin, &["status"]);
+    kill(Signal::KILL, dev_node_pid(&dir, 3));
+    cluster(&fifth.admin_url, &["remove", "3"]).ok();
+    waiting(&fifth.admin_url, &["status"]);
     for group in groups(&first) {
         let mut nodes = nodes_of(&group);
         nodes.sort_unstable();
@@ -177,18 +180,18 @@ fn replace_decommission_and_remove_nodes() {
 #[test]
 fn status_has_group_sizes() {
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start_with(home.path(), &["--storage", "redb", "--groups", "2"]);
+    let server = Server::start_in(home.path(), &["--storage", "redb", "--groups", "2"]);
     for name in ["a", "b", "c", "d", "e", "f"] {
         let create = ["create", name, "--content-type", "text/plain", "--data", "12345"];
         server.stream(&create).ok();
     }
     let sum = |groups: &[Value], field: &str| groups.iter().filter_map(|group| group[field].as_u64()).sum::<u64>();
     eventually("both groups are counted", || {
-        let status = cluster_json(&server.admin, &["status", "--json"]);
+        let status = cluster_json(&server.admin_url, &["status", "--json"]);
         let sizes = status["group_sizes"].as_array().unwrap();
         sum(sizes, "streams") == 6 && sum(sizes, "bytes") == 30
     });
-    for group in groups(&server.admin) {
+    for group in groups(&server.admin_url) {
         let streams = group["streams"].as_u64().unwrap();
         assert!(streams < 6, "{group}");
         assert_eq!(group["bytes"], streams * 5);
@@ -199,11 +202,11 @@ fn status_has_group_sizes() {
 fn status_warns_of_unusable_keys_on_all_nodes() {
     declare(Injected::Fault);
     let home = tempfile::tempdir().unwrap();
-    let ports = Ports::choose();
+    let ports = DevPorts::choose();
     let [token, keys] = ["token", "keys"].map(|name| home.path().join(name).to_str().unwrap().to_owned());
     std::fs::write(&token, OPERATOR).unwrap();
     let flags = ["--auth", "true", "--auth-token-file", &token, "--auth-jwks", &keys];
-    let _nodes = three(&ports, &home.path().join("three"), &flags);
+    let _nodes = dev_nodes(&ports, &home.path().join("three"), &flags);
     eventually("the status names all nodes", || {
         let status = cluster(&ports.admin(1), &["status", "--token-file", &token]).ok();
         (1..=3).all(|node| status.contains(&format!("warning       node {node}: auth_jwks cannot be used")))

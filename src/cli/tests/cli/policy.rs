@@ -1,16 +1,18 @@
 //! `weir stream trim`, `weir policy` and `weir usage`.
 
-use crate::printed::Printed;
-use crate::support::{Done, Server, eventually, on_terminal, run};
+use weir_test_kit::commands::{Done, on_terminal, run};
+use weir_test_kit::printed::Printed;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
 
 fn admin(server: &Server, args: &str) -> Done {
-    let args: Vec<&str> = args.split(' ').chain(["--admin-url", &server.admin]).collect();
+    let args: Vec<&str> = args.split(' ').chain(["--admin-url", &server.admin_url]).collect();
     run(&args)
 }
 
 #[test]
 fn read_starts_at_trim_offset() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.stream(&["create", "log", "--retain-age", "30"]).refused(2);
     let create = [
         "create",
@@ -56,7 +58,7 @@ fn read_starts_at_trim_offset() {
 
 #[test]
 fn trim_keeps_binary_message_intact() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.stream(&["create", "binary", "--data", "first"]).ok();
     for message in ["second", "third"] {
         server.stream(&["append", "binary", message]).ok();
@@ -78,7 +80,7 @@ fn trim_keeps_binary_message_intact() {
 
 #[test]
 fn dropping_messages_requires_confirmation() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.send("PUT", "chat/legal/1", &[], "[1,2,3,4,5]");
     let preview = admin(&server, "policy set chat --retain-bytes 2 --dry-run").ok();
     assert!(preview.contains("drops up to 8 B from 1 stream"), "{preview}");
@@ -90,7 +92,7 @@ fn dropping_messages_requires_confirmation() {
     admin(&server, "policy set chat --retain-bytes 2 --retain-age 90d").ok();
     let list = admin(&server, "policy list").ok();
     assert!(list.contains("2 B, 90d") && list.contains("chat/legal  all"), "{list}");
-    let delete = format!("policy delete chat/legal --admin-url {}", server.admin);
+    let delete = format!("policy delete chat/legal --admin-url {}", server.admin_url);
     assert_eq!(on_terminal("n", &delete).code, 1);
     assert_eq!(server.text("chat/legal/1"), "[1,2,3,4,5]");
     admin(&server, "policy delete chat/legal --yes").ok();
@@ -110,7 +112,7 @@ fn dropping_messages_requires_confirmation() {
 
 #[test]
 fn removing_protection_or_limit_requires_confirmation() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let policies = || admin(&server, "policy list --json").json();
     admin(&server, "policy set legal --retain-all").ok();
     admin(&server, "policy set logs --retain-age 1d --max-streams 1").ok();
@@ -149,7 +151,7 @@ fn removing_protection_or_limit_requires_confirmation() {
     assert_eq!(policies(), before);
     admin(&server, "policy set legal --retain-all --max-bytes 1GB").ok();
     admin(&server, "policy set legal/a --max-bytes 1GB").ok();
-    let command = format!("policy set logs --retain-age 2d --admin-url {}", server.admin);
+    let command = format!("policy set logs --retain-age 2d --admin-url {}", server.admin_url);
     on_terminal("y", &command).ok();
     let done = admin(&server, "policy set legal --max-bytes 1GB --yes --json").json();
     assert!(
@@ -160,7 +162,7 @@ fn removing_protection_or_limit_requires_confirmation() {
 
 #[test]
 fn mistyped_prefix_is_refused() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.send("PUT", "chat/1", &[], "1");
     let url = format!("{}/v1/stream/chat", server.url);
     for (prefix, advice) in [
@@ -193,7 +195,7 @@ fn mistyped_prefix_is_refused() {
 
 #[test]
 fn post_cannot_change_retention() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.send("PUT", "a", &[("weir-retain-bytes", "100")], "");
     let post = |headers: &[(&str, &str)], body| server.send("POST", "a", headers, body).status();
     // Clients send the headers of a stream's handle with every request.
@@ -209,7 +211,7 @@ fn post_cannot_change_retention() {
 
 #[test]
 fn usage_and_reached_quota_are_shown() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.stream(&["create", "t/a&b/1", "--data", "12345"]).ok();
     server.stream(&["create", "t/c/1", "--data", "12"]).ok();
     let usage = admin(&server, "usage t --limit 1").ok();
@@ -226,6 +228,8 @@ fn usage_and_reached_quota_are_shown() {
         refusal = append.err;
         append.code == 6
     });
-    let quotas = Printed::find(&refusal, "weir policy list").run(&server.admin).unwrap();
+    let quotas = Printed::find(&refusal, "weir policy list")
+        .run(&server.admin_url)
+        .unwrap();
     assert!(quotas.contains(" of 7 B"), "{quotas}");
 }

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::thread;
 
-use crate::http::header;
-use crate::support::{Server, eventually, get};
+use weir_test_kit::requests::header;
+use weir_test_kit::server::{Server, Storage, wait_until_ready};
 
 const INCARNATION: &str = "stream-incarnation";
 const EXPECTED: &str = "stream-expected-offset";
@@ -28,9 +28,7 @@ const REQUESTS: [(&str, &str, &str); 12] = [
 
 fn serve(dir: &Path, args: &[&str]) -> Server {
     let server = Server::serve(dir, &[&["--groups", "2", "--long-poll-timeout", "50ms"], args].concat());
-    eventually("the server is ready", || {
-        get(&server.admin, "/readyz").is_some_and(|(status, _)| status == 200)
-    });
+    wait_until_ready(&server.admin_url);
     server
 }
 
@@ -143,7 +141,7 @@ fn restore_and_forced_cluster_change_incarnations() {
 
 #[test]
 fn expected_offset_admits_one_concurrent_writer() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.send("PUT", "a", &[], "");
     let responses = thread::scope(|scope| {
         let writers = [(); 8].map(|()| scope.spawn(|| server.send("POST", "a", &[(EXPECTED, "-1")], "1")));
@@ -184,7 +182,7 @@ fn expected_offset_admits_one_concurrent_writer() {
 /// A retry is a duplicate, and an offset mismatch uses no sequence number.
 #[test]
 fn expected_offset_keeps_producer_deduplication() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.send("PUT", "a", &[], "");
     let produce = |seq: &str, expected: &str, closes: &str| {
         let headers = [

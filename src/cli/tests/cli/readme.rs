@@ -3,7 +3,12 @@
 use std::os::unix::fs::symlink;
 use std::process::Stdio;
 
-use crate::support::{ANY, BINARY, Done, LONG, Server, Signal, command, require};
+use weir_test_kit::commands::Done;
+use weir_test_kit::paths::binary;
+use weir_test_kit::ports::ANY;
+use weir_test_kit::process::{Signal, command, require};
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::LONG;
 
 /// The code blocks in the README up to the first stream.
 fn blocks() -> Vec<&'static str> {
@@ -22,7 +27,7 @@ fn readme_first_commands_work() {
     let home = tempfile::tempdir().unwrap();
     let built = home.path().join("target/local");
     std::fs::create_dir_all(&built).unwrap();
-    symlink(BINARY, built.join("weir")).unwrap();
+    symlink(binary(), built.join("weir")).unwrap();
     // An error response must end the script.
     std::fs::write(home.path().join(".curlrc"), "fail-with-body\nsilent\nshow-error\n").unwrap();
     let shell = |script: &str| {

@@ -7,10 +7,13 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use serde_json::json;
 use tokio::runtime::Runtime;
-
-use crate::alarms::{Injected, declare};
-use crate::http::send;
-use crate::support::{ANY, Done, LONG, Server, Signal, eventually, run, weir};
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::commands::{Done, run, weir};
+use weir_test_kit::ports::ANY;
+use weir_test_kit::process::Signal;
+use weir_test_kit::requests::send;
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::{LONG, eventually};
 
 const MARKER: &str = "Zq7Marker";
 
@@ -264,7 +267,7 @@ fn node_prints_no_secret() {
     let mut server = Server::spawn_command(command, &data);
     let variables = [
         ("WEIR_URL", &*server.url),
-        ("WEIR_ADMIN_URL", &server.admin),
+        ("WEIR_ADMIN_URL", &server.admin_url),
         ("WEIR_TOKEN", OPAQUE),
     ];
     let run = |line: &str| check_line(line, &variables);
@@ -298,12 +301,12 @@ fn node_prints_no_secret() {
     };
     for secret in [OPAQUE, TOKEN, JWT] {
         run(&format!("token revoke {secret}")).refused(4);
-        let revoke = format!("{}/v1/tokens/{secret}/revoke", server.admin);
+        let revoke = format!("{}/v1/tokens/{secret}/revoke", server.admin_url);
         assert_eq!(request("POST", revoke, "{}"), 404);
     }
     for name in [OPAQUE, TOKEN] {
         let token = json!({"name": name, "hash": "0".repeat(64), "grants": ["read:a"]});
-        let created = request("POST", format!("{}/v1/tokens", server.admin), &token.to_string());
+        let created = request("POST", format!("{}/v1/tokens", server.admin_url), &token.to_string());
         assert!(created.is_client_error(), "{created}");
     }
     for token in [TOKEN, JWT] {
@@ -315,7 +318,7 @@ fn node_prints_no_secret() {
         401
     );
     for path in ["/v1/node", "/v1/cluster", "/metrics"] {
-        assert_eq!(request("GET", format!("{}{path}", server.admin), ""), 200);
+        assert_eq!(request("GET", format!("{}{path}", server.admin_url), ""), 200);
     }
     assert!(run("cluster report -").ok().contains("/keys?***"));
     for path in ["/keys", "/v1/traces"] {

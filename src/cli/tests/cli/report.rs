@@ -1,9 +1,11 @@
 //! `weir cluster report`.
 
 use serde_json::Value;
+use weir_test_kit::commands::{Running, cluster, weir};
+use weir_test_kit::ports::{ANY, own_address};
+use weir_test_kit::server::Server;
 
 use crate::logins::{OPERATOR, create, token_file, with_token};
-use crate::support::{ANY, Running, Server, cluster, own_address, weir};
 
 /// It has no stream content either.
 #[test]
@@ -18,8 +20,8 @@ fn report_has_settings_and_metrics_but_no_secrets() {
         "--zone",
         "north",
     ];
-    let server = Server::start_with(&home.path().join("data"), &flags);
-    let user = create(&server.admin, "user", "all:chat");
+    let server = Server::start_in(&home.path().join("data"), &flags);
+    let user = create(&server.admin_url, "user", "all:chat");
     with_token(
         &user,
         &[
@@ -44,7 +46,7 @@ fn report_has_settings_and_metrics_but_no_secrets() {
             &[
                 "cluster",
                 "--admin-url",
-                &server.admin,
+                &server.admin_url,
                 "report",
                 file.to_str().unwrap(),
             ],

@@ -8,10 +8,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
 use serde_json::json;
+use weir_test_kit::alarms::{Injected, declare};
+use weir_test_kit::commands::run;
+use weir_test_kit::process::Signal;
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::{LONG, eventually};
 
-use crate::alarms::{Injected, declare};
 use crate::logins::{OPERATOR, client, get, sign};
-use crate::support::{LONG, Server, Signal, eventually, run};
 
 const READER: &str = r#"{"exp":253402300000,"weir":"read:/"}"#;
 
@@ -24,7 +27,7 @@ fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> String {
 fn start(dir: &Path, flags: &[&str]) -> Server {
     let token = write(dir, "token", format!("\u{feff}{OPERATOR}\r\n"));
     let auth = ["--storage", "memory", "--auth", "true", "--auth-token-file", &token];
-    Server::start_with(dir, &[&auth, flags].concat())
+    Server::start_in(dir, &[&auth, flags].concat())
 }
 
 fn log_of(mut server: Server) -> String {
@@ -33,7 +36,9 @@ fn log_of(mut server: Server) -> String {
 }
 
 pub(crate) fn is_refused(server: &Server, source: &str) -> bool {
-    let metrics = client().get(format!("{}/metrics", server.admin)).bearer_auth(OPERATOR);
+    let metrics = client()
+        .get(format!("{}/metrics", server.admin_url))
+        .bearer_auth(OPERATOR);
     let metrics = metrics.send().unwrap().error_for_status().unwrap().text().unwrap();
     metrics.contains(&format!("weir_auth_source_refused{{source=\"{source}\"}} 1"))
 }
@@ -77,7 +82,7 @@ fn jwt_without_weir_claim_gets_configured_grants() {
     };
     let status = |user| get(&format!("{}/v1/stream/users/{user}/a", server.url), &jwt("ours"));
     assert_eq!([42, 43].map(status), [404, 403]);
-    for url in [&server.url, &server.admin] {
+    for url in [&server.url, &server.admin_url] {
         let refused = client()
             .get(format!("{url}/v1/subscriptions"))
             .bearer_auth(jwt("theirs"))
@@ -105,7 +110,7 @@ fn token_create_refuses_expiry_in_milliseconds() {
     let order =
         json!({"name": "late", "hash": "0".repeat(64), "grants": ["read:a"], "expires_at": 1_800_000_000_000_u64});
     let request = client()
-        .post(format!("{}/v1/tokens", server.admin))
+        .post(format!("{}/v1/tokens", server.admin_url))
         .bearer_auth(OPERATOR);
     let refused = request
         .header("content-type", "application/json")
@@ -118,7 +123,7 @@ fn token_create_refuses_expiry_in_milliseconds() {
         "token",
         "list",
         "--admin-url",
-        &server.admin,
+        &server.admin_url,
         "--token-file",
         file.to_str().unwrap(),
     ]);
@@ -172,7 +177,7 @@ fn start_warns_of_credentials_with_auth_off() {
         "--auth-token-file",
         &write(home.path(), "token", OPERATOR),
     ];
-    let log = log_of(Server::start_with(home.path(), &flags));
+    let log = log_of(Server::start_in(home.path(), &flags));
     assert!(
         log.lines()
             .any(|line| line.contains("NO AUTHENTICATION") && line.contains("auth_token_file")),

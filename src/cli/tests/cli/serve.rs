@@ -1,6 +1,11 @@
 //! `weir serve` before the node belongs to a cluster.
 
-use crate::support::{ANY, LONG, Running, Server, Signal, eventually, get, own_address, run, weir};
+use weir_test_kit::commands::{Running, run, weir};
+use weir_test_kit::ports::{ANY, own_address};
+use weir_test_kit::process::Signal;
+use weir_test_kit::requests::get;
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::{LONG, eventually};
 
 #[test]
 fn advertise_refuses_wildcard_address() {
@@ -14,7 +19,7 @@ fn advertise_refuses_wildcard_address() {
 #[test]
 fn dev_on_wildcard_address_advertises_loopback() {
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start_with(home.path(), &["--listen", "0.0.0.0:0", "--peer-listen", "0.0.0.0:0"]);
+    let server = Server::start_in(home.path(), &["--listen", "0.0.0.0:0", "--peer-listen", "0.0.0.0:0"]);
     let nodes = server.cluster(&["nodes"]).ok();
     assert!(!nodes.contains("0.0.0.0"), "{nodes}");
 }
@@ -89,7 +94,7 @@ fn start_warns_of_ignored_group_count() {
     for (groups, is_warned) in [("2", false), ("32", true)] {
         let mut server = Server::serve(home.path(), &["--groups", groups]);
         server.signal(Signal::TERM);
-        let (_, log) = server.wait(crate::support::LONG);
+        let (_, log) = server.wait(LONG);
         assert_eq!(log.contains("the setting `groups` is ignored"), is_warned, "{log}");
     }
 }

@@ -8,8 +8,12 @@ use std::thread;
 
 use serde_json::Value;
 use tokio_rustls::rustls::{self, ServerConfig, ServerConnection, StreamOwned};
-
-use crate::support::{ANY, Done, LONG, Running, Server, Signal, eventually, get, weir};
+use weir_test_kit::commands::{Done, Running, weir};
+use weir_test_kit::ports::ANY;
+use weir_test_kit::process::Signal;
+use weir_test_kit::requests::get;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::{LONG, eventually};
 
 fn command(server: &Server, args: &[&str]) -> Command {
     let mut command = weir(&["subscription", "--url", &server.url]);
@@ -29,7 +33,7 @@ fn json(server: &Server, args: &[&str]) -> Value {
 
 /// A server with a stream for wakes.
 fn start() -> Server {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server
         .stream(&["create", "wakes", "--content-type", "application/json"])
         .ok();
@@ -109,7 +113,7 @@ fn list_is_served_on_both_ports() {
         serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
     };
     for (query, count, more) in [("", 2, false), ("?limit=1", 1, true), ("?prefix=b", 1, false)] {
-        let page = list(&server.admin, query);
+        let page = list(&server.admin_url, query);
         assert_eq!(page, list(&server.url, query));
         let found = page["subscriptions"].as_array().unwrap().len();
         assert_eq!((found, &page["more"]), (count, &more.into()), "{query}");
@@ -271,7 +275,7 @@ fn update_moves_webhook_to_private_ca_with_secret() {
         dir.path().join(name).display().to_string()
     };
     let (url, certificate, accepted) = private_receiver();
-    let server = Server::start_with(
+    let server = Server::start_in(
         &dir.path().join("data"),
         &["--webhook-ca-file", &file("ca.pem", &certificate)],
     );
@@ -318,7 +322,7 @@ fn update_moves_webhook_to_private_ca_with_secret() {
 #[test]
 fn rotate_key_publishes_next_signing_key() {
     let server = start();
-    let rotate = ["rotate-key", "--admin-url", &server.admin, "--json"];
+    let rotate = ["rotate-key", "--admin-url", &server.admin_url, "--json"];
     let ordered: Value = serde_json::from_str(&run(&server, &rotate).ok()).unwrap();
     let next = ordered["next_key"].as_str().unwrap();
     assert!(

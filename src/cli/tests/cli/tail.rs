@@ -5,11 +5,14 @@ use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{Done, LONG, Running, Server, Signal, eventually};
+use weir_test_kit::commands::{Done, Running};
+use weir_test_kit::process::Signal;
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::{LONG, eventually};
 
 #[test]
 fn tail_shows_last_lines() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
     let text: String = (0..40_000).map(|number| format!("line {number}\n")).collect();
     server.stream_with(text.as_bytes(), &["append", "log"]).ok();
@@ -24,7 +27,7 @@ fn tail_shows_last_lines() {
 
 #[test]
 fn follow_ends_when_stream_closes() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server
         .stream(&["create", "log", "--content-type", "text/plain", "--data", "old\n"])
         .ok();
@@ -41,7 +44,7 @@ fn follow_ends_when_stream_closes() {
 #[test]
 fn read_and_follow_fail_when_stream_is_recreated() {
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start_with(home.path(), &["--storage=memory", "--max-read-bytes=100"]);
+    let server = Server::start_in(home.path(), &["--storage=memory", "--max-read-bytes=100"]);
     // More than a pipe holds, so that a command waits for its reader after the first page.
     let message = format!("\"{}\"", "x".repeat(1_500_000));
     let create = |messages| {
@@ -71,7 +74,7 @@ fn follow_survives_restarts_without_duplicates() {
     for storage in ["redb", "file"] {
         let home = tempfile::tempdir().unwrap();
         let args = ["--storage", storage, "--long-poll-timeout", "500ms"];
-        let mut server = Server::start_with(home.path(), &args);
+        let mut server = Server::start_in(home.path(), &args);
         server
             .stream(&["create", "log", "--content-type", "application/json"])
             .ok();
@@ -91,7 +94,7 @@ fn follow_survives_restarts_without_duplicates() {
                 server.kill();
             }
             tail.until_it_says("retrying until the server responds");
-            server = server.start_again(&args);
+            server.restart();
             tail.until_it_says("reconnected, resuming at ");
             for number in 1..5 {
                 assert_eq!(tail.out().recv_timeout(LONG).unwrap(), (round * 5 + number).to_string());
@@ -107,7 +110,7 @@ fn follow_survives_restarts_without_duplicates() {
 #[test]
 fn append_from_pipe_waits_for_server_restart() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &[]);
+    let mut server = Server::start_in(home.path(), &[]);
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
     let mut command = server.command(&["append", "log", "--retry-for", "5m"]);
     command.stdin(Stdio::piped());
@@ -119,7 +122,7 @@ fn append_from_pipe_waits_for_server_restart() {
     server.kill();
     input.write_all(b"two\n").unwrap();
     append.until_it_says("retrying in");
-    let server = server.start_again(&[]);
+    server.restart();
     assert_eq!(tail.out().recv_timeout(LONG).unwrap(), "two");
     drop(input);
     assert_eq!(append.wait(), 0);
@@ -130,8 +133,18 @@ fn append_from_pipe_waits_for_server_restart() {
 
 #[test]
 fn append_from_file_resumes_after_server_restart() {
+    // An append may be complete before a kill, which then does not count.
+    let mut interruptions = 0;
+    eventually("three kills have interrupted an append", || {
+        interruptions += append_file_during_kills();
+        interruptions >= 3
+    });
+}
+
+/// Checks that the file is stored once. Returns how many kills came before the command's end.
+fn append_file_during_kills() -> usize {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start_with(home.path(), &[]);
+    let mut server = Server::start_in(home.path(), &[]);
     server.stream(&["create", "log", "--content-type", "text/plain"]).ok();
     let file = home.path().join("input");
     let text: String = (0..400_000).map(|number| format!("line {number}\n")).collect();
@@ -150,12 +163,15 @@ fn append_from_file_resumes_after_server_restart() {
     ];
     let mut append = Running::start(server.command(&args));
     eventually("it has begun", || !server.stream(&["read", "log"]).ok().is_empty());
-    for _ in 0..3 {
-        thread::sleep(Duration::from_millis(150));
+    let mut interruptions = 0;
+    for pause_ms in [0, 150, 150] {
+        thread::sleep(Duration::from_millis(pause_ms));
         server.kill();
-        server = server.start_again(&[]);
+        interruptions += usize::from(append.is_running());
+        server.restart();
     }
     let code = append.wait();
     assert_eq!(code, 0, "{:?}", append.err.iter().collect::<Vec<_>>());
     assert_eq!(server.stream(&["read", "log"]).ok(), text);
+    interruptions
 }

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use weir_test_kit::process::Signal;
+use weir_test_kit::server::Server;
+use weir_test_kit::wait::eventually;
 
 use crate::logins::{OPERATOR, client, create, token_file, with_token};
-use crate::support::{Server, Signal};
 
 #[test]
 fn tenants_are_isolated_and_admin_changes_are_audited() {
@@ -13,8 +15,8 @@ fn tenants_are_isolated_and_admin_changes_are_audited() {
     let file = token_file(home.path());
     let flags = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
     let more = ["--stream-roots", "users/*", "--log-filter", "error"];
-    let mut server = Server::start_with(&home.path().join("data"), &[&flags[..], &more].concat());
-    let (url, admin) = (server.url.clone(), server.admin.clone());
+    let mut server = Server::start_in(&home.path().join("data"), &[&flags[..], &more].concat());
+    let (url, admin) = (server.url.clone(), server.admin_url.clone());
     let ann = create(&admin, "ann", "all:users/ann");
     let on_admin = |token: &str, args: &[&str]| with_token(token, &[args, &["--admin-url", &admin]].concat());
     let on_client = |token: &str, args: &[&str]| with_token(token, &[args, &["--url", &url]].concat());
@@ -59,7 +61,7 @@ fn tenants_are_isolated_and_admin_changes_are_audited() {
     on_client(&ann, &["stream", "create", namesake]).ok();
     on_client(&ann, &["stream", "delete", namesake]).ok();
     on_client(&ann, &["stream", "append", "users/ann/chats/1", "1"]).ok();
-    crate::support::eventually("the wake is claimed", || {
+    eventually("the wake is claimed", || {
         subscription(&["claim", "users/ann//s", "--ack"])
             .out
             .contains("\nchats/1 ")
@@ -85,7 +87,7 @@ fn tenants_are_isolated_and_admin_changes_are_audited() {
     ];
     assert_eq!(queries.map(usage), [200, 403, 403, 400]);
     for token in [&*ann, OPERATOR] {
-        crate::support::eventually("the node has read the quota, as it does once a second", || {
+        eventually("the node has read the quota, as it does once a second", || {
             let text = on_admin(token, &["usage", "users/ann"]).ok();
             text.contains("in 2 streams\nquota: 7 streams\n")
         });

@@ -13,11 +13,15 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message as _;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
+use weir_test_kit::commands::weir;
+use weir_test_kit::dev_cluster::{DevPorts, dev_nodes_with};
+use weir_test_kit::ports::ANY;
+use weir_test_kit::process::Signal;
+use weir_test_kit::requests::{header, send, succeed};
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::{LONG, eventually};
 
-use crate::http::{header, send, succeed};
 use crate::logins::{client, create, token_file};
-use crate::many::{Ports, three_with};
-use crate::support::{ANY, LONG, Server, Signal, eventually, weir};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const PARENT: &str = "b7ad6b7169203331";
@@ -31,9 +35,9 @@ fn log_of(mut server: Server) -> String {
 
 #[test]
 fn every_response_has_request_id() {
-    let (server, client) = (Server::start(), client());
+    let (server, client) = (Server::start(Storage::Memory), client());
     let mut ids = BTreeSet::new();
-    for url in [&server.url, &server.admin] {
+    for url in [&server.url, &server.admin_url] {
         for path in ["/openapi.json", "/nothing"].repeat(150) {
             assert!(ids.insert(header(
                 &client.get(format!("{url}{path}")).send().unwrap(),
@@ -63,12 +67,12 @@ fn access_log_names_logins_without_secrets() {
         "--auth-token-file",
         file.to_str().unwrap(),
     ];
-    let server = Server::start_with(home.path(), &args);
-    let token = create(&server.admin, "chat", "all:chat");
+    let server = Server::start_in(home.path(), &args);
+    let token = create(&server.admin_url, "chat", "all:chat");
     let (bearer, parent) = (format!("Bearer {token}"), format!("00-{TRACE}-{PARENT}-01"));
     let headers = [("authorization", &*bearer), ("traceparent", &*parent)];
     let created = succeed("PUT", &format!("{}/v1/streams/chat/a%20b", server.url), &headers, "");
-    let refused = send("GET", &format!("{}/v1/cluster", server.admin), &headers[..1], "");
+    let refused = send("GET", &format!("{}/v1/cluster", server.admin_url), &headers[..1], "");
     for target in ["a?link=SIGNATURE", "a%3Flink%3DSIGNATURE", "a&link=SIGNATURE"] {
         assert_eq!(server.send("GET", target, &[], "").status(), 401);
     }
@@ -232,14 +236,18 @@ fn path_to<'a>(spans: &'a [(String, Span)], span: &'a (String, Span)) -> Option<
 
 #[test]
 fn trace_follows_append_to_leader() {
-    let (home, ports, runtime) = (tempfile::tempdir().unwrap(), Ports::choose(), Runtime::new().unwrap());
+    let (home, ports, runtime) = (
+        tempfile::tempdir().unwrap(),
+        DevPorts::choose(),
+        Runtime::new().unwrap(),
+    );
     let (endpoint, received) = collector(&runtime);
     let variables = [
         ("OTEL_EXPORTER_OTLP_ENDPOINT", &*endpoint),
         ("OTEL_EXPORTER_OTLP_HEADERS", "x-key=a%20b"),
         ("OTEL_BSP_SCHEDULE_DELAY", "20"),
     ];
-    let _nodes = three_with(&ports, home.path(), &["--groups=1"], &variables);
+    let _nodes = dev_nodes_with(&ports, home.path(), &["--groups=1"], &variables);
     let url = |node| format!("{}/v1/stream/a", ports.client(node));
     let unsampled = format!("00-{}-{PARENT}-00", "1".repeat(32));
     for node in 1..=3 {

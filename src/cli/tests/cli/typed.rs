@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
-use crate::printed::Printed;
-use crate::support::{Done, Server, weir};
+use weir_test_kit::commands::{Done, weir};
+use weir_test_kit::printed::Printed;
+use weir_test_kit::server::{Server, Storage};
 
 const JSON: [&str; 2] = ["--content-type", "application/json"];
 const TEXT: [&str; 2] = ["--content-type", "text/plain"];
@@ -14,7 +15,7 @@ fn create(server: &Server, name: &str, content_type: [&str; 2]) {
 
 #[test]
 fn read_output_appends_as_same_messages() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for name in ["a", "b", "lines", "elements"] {
         create(&server, name, JSON);
     }
@@ -49,7 +50,7 @@ fn read_output_appends_as_same_messages() {
 
 #[test]
 fn invalid_json_appends_nothing_and_reports_line() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     create(&server, "json", JSON);
     let dir = tempfile::tempdir().unwrap();
     let cases: [(&[u8], &str); 6] = [
@@ -86,7 +87,7 @@ fn invalid_json_appends_nothing_and_reports_line() {
 
 #[test]
 fn append_keeps_text_bytes_and_warns_of_encoding() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     create(&server, "plain", TEXT);
     create(&server, "latin", ["--content-type", "text/plain; charset=iso-8859-1"]);
     for (name, input, told) in [
@@ -113,7 +114,7 @@ fn append_keeps_text_bytes_and_warns_of_encoding() {
 
 #[test]
 fn hyphen_means_stdin_and_plus_counts_from_start() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     create(&server, "log", TEXT);
     server.stream_with(b"l1\nl2\n", &["append", "log", "-"]).ok();
     server.stream_with(b"l3\n", &["append", "log", "--file", "-"]).ok();
@@ -142,7 +143,7 @@ fn hyphen_means_stdin_and_plus_counts_from_start() {
 
 #[test]
 fn tail_of_untyped_stream_prints_text_or_warns() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.stream(&["create", "x"]).ok();
     server.stream(&["append", "x", "hi"]).ok();
     assert_eq!(server.stream(&["tail", "x"]).ok(), "hi");
@@ -159,7 +160,7 @@ fn tail_of_untyped_stream_prints_text_or_warns() {
 
 #[test]
 fn pasted_stream_and_server_urls_are_accepted() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     create(&server, "orders", TEXT);
     server.stream(&["append", "/v1/stream/orders", "paid"]).ok();
     let stream = format!("{}/v1/stream/orders", server.url);
@@ -197,7 +198,7 @@ fn pasted_stream_and_server_urls_are_accepted() {
 
 #[test]
 fn repeated_create_warns_data_is_not_stored() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let create = || server.stream(&["create", "x", "--data", "one"]);
     assert_eq!(create().err, "");
     let again = create();
@@ -208,7 +209,7 @@ fn repeated_create_warns_data_is_not_stored() {
 
 #[test]
 fn arguments_accept_windows_line_ends() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.stream(&["create", "log", "--content-type", "text/plain\r"]).ok();
     let appended = server.stream(&["append", "log", "one\r\n"]);
     assert_eq!(appended.err, "");
@@ -226,14 +227,19 @@ fn arguments_accept_windows_line_ends() {
 
 #[test]
 fn token_list_explains_disabled_auth() {
-    let server = Server::start();
-    let complaint = Done::of(weir(&["token", "--admin-url", &server.admin, "list"]).output().unwrap()).refused(4);
+    let server = Server::start(Storage::Memory);
+    let complaint = Done::of(
+        weir(&["token", "--admin-url", &server.admin_url, "list"])
+            .output()
+            .unwrap(),
+    )
+    .refused(4);
     assert!(complaint.contains("it runs without --auth on"), "{complaint}");
 }
 
 #[test]
 fn missing_stream_is_named_once() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     for args in [
         &["append", "nosuch", "x"][..],
         &["tail", "nosuch"],
@@ -251,7 +257,7 @@ fn missing_stream_is_named_once() {
 
 #[test]
 fn proxy_variables_do_not_apply_to_loopback() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     let with_proxy = |mut command: Command| {
         for name in ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"] {
             // Nothing listens there.
@@ -260,7 +266,7 @@ fn proxy_variables_do_not_apply_to_loopback() {
         Done::of(command.output().unwrap())
     };
     with_proxy(server.command(&["list"])).ok();
-    with_proxy(weir(&["cluster", "--admin-url", &server.admin, "nodes"])).ok();
+    with_proxy(weir(&["cluster", "--admin-url", &server.admin_url, "nodes"])).ok();
     // The `.invalid` domain never resolves, so the request must go to the proxy.
     let complaint = with_proxy(weir(&["stream", "--url", "http://weir.invalid", "list"])).refused(3);
     assert!(complaint.contains("efused"), "{complaint}");
@@ -268,7 +274,7 @@ fn proxy_variables_do_not_apply_to_loopback() {
 
 #[test]
 fn prefixes_and_offsets_accept_displayed_forms() {
-    let server = Server::start();
+    let server = Server::start(Storage::Memory);
     server.send("PUT", "chat/1", &[], "[1,2,3]");
     server.send("PUT", "odd/*", &[], "");
     let by_url = format!("{}/v1/stream/chat/", server.url);

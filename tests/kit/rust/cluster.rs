@@ -10,14 +10,16 @@ use reqwest::blocking::Client;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::alarms::{Injected, Log};
-use super::http;
-use super::node_ports::Ports;
-use super::process::{PATIENCE, Process, Signal, eventually, program};
-use super::weir::show_log;
+use crate::alarms::{Injected, Log};
+use crate::paths::scratch;
+use crate::ports::Ports;
+use crate::process::{Process, Signal, program};
+use crate::requests::http;
+use crate::server::show_log;
+use crate::wait::{PATIENCE, eventually};
 
 /// Number of nodes.
-pub(crate) const NODES: usize = 3;
+pub const NODES: usize = 3;
 
 /// Time limit for a response of the admin port.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -27,10 +29,10 @@ type Variables = Vec<(&'static str, String)>;
 /// The running cluster. Dropping it kills the processes and removes their data. A failed test prints the ends of their
 /// logs.
 #[derive(Debug)]
-pub(crate) struct Cluster {
+pub struct Cluster {
     flags: Vec<String>,
     /// The environment of the nodes, and of commands for them.
-    pub(crate) variables: Variables,
+    pub variables: Variables,
     ports: Ports,
     /// Where the nodes listen for each other, which may change.
     peers: Vec<String>,
@@ -44,28 +46,23 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts the nodes on empty data directories, and waits until the cluster has settled.
-    pub(crate) fn start(flags: &[&str]) -> Self {
+    pub fn start(flags: &[&str]) -> Self {
         Self::start_with_variables(flags, Vec::new())
     }
 
-    pub(crate) fn start_with_variables(flags: &[&str], variables: Variables) -> Self {
-        let scratch = super::scratch();
+    pub fn start_with_variables(flags: &[&str], variables: Variables) -> Self {
+        let scratch = scratch();
         let dirs = (1..=NODES).map(|node| scratch.path().join(format!("node-{node}")));
         let dirs = dirs.collect();
         Self::start_in_with_variables(scratch, dirs, flags, variables)
     }
 
     /// Like [`Cluster::start`], with the given data directories.
-    pub(crate) fn start_in(scratch: TempDir, dirs: Vec<PathBuf>, flags: &[&str]) -> Self {
+    pub fn start_in(scratch: TempDir, dirs: Vec<PathBuf>, flags: &[&str]) -> Self {
         Self::start_in_with_variables(scratch, dirs, flags, Vec::new())
     }
 
-    pub(crate) fn start_in_with_variables(
-        scratch: TempDir,
-        dirs: Vec<PathBuf>,
-        flags: &[&str],
-        variables: Variables,
-    ) -> Self {
+    pub fn start_in_with_variables(scratch: TempDir, dirs: Vec<PathBuf>, flags: &[&str], variables: Variables) -> Self {
         let ports = Ports::choose();
         let mut cluster = Self {
             flags: flags.iter().map(ToString::to_string).collect(),
@@ -84,47 +81,47 @@ impl Cluster {
     }
 
     /// How many nodes the cluster has, whether or not they run.
-    pub(crate) fn nodes(&self) -> usize {
+    pub fn nodes(&self) -> usize {
         let nodes = get(&admin_client(), &format!("{}/v1/cluster/nodes", self.admin_urls()[0]));
         nodes.expect("the node answers")["nodes"].as_array().unwrap().len()
     }
 
-    pub(crate) fn ports(&self) -> &Ports {
+    pub fn ports(&self) -> &Ports {
         &self.ports
     }
 
     /// Base URLs, without a path.
-    pub(crate) fn urls(&self) -> Vec<String> {
+    pub fn urls(&self) -> Vec<String> {
         (0..NODES).map(|node| self.url(node)).collect()
     }
 
-    pub(crate) fn url(&self, node: usize) -> String {
+    pub fn url(&self, node: usize) -> String {
         format!("http://{}", self.ports.client(node))
     }
 
-    pub(crate) fn admin_urls(&self) -> Vec<String> {
+    pub fn admin_urls(&self) -> Vec<String> {
         (0..NODES)
             .map(|node| format!("http://{}", self.ports.admin(node)))
             .collect()
     }
 
-    pub(crate) fn is_running(&self, node: usize) -> bool {
+    pub fn is_running(&self, node: usize) -> bool {
         self.processes[node].is_some()
     }
 
     /// Declares what the test is about to inject, on any thread.
-    pub(crate) fn declare(&self, injected: Injected) {
+    pub fn declare(&self, injected: Injected) {
         self.logs[0].declare(injected);
     }
 
     /// Ends a node like a crash: SIGKILL, without a graceful shutdown.
-    pub(crate) fn kill(&mut self, node: usize) {
+    pub fn kill(&mut self, node: usize) {
         self.declare(Injected::Fault);
         self.processes[node].take().expect("the node runs").kill();
     }
 
     /// Kills all running nodes like a power cut: it signals all of them before it waits for any.
-    pub(crate) fn kill_all(&mut self) {
+    pub fn kill_all(&mut self) {
         self.declare(Injected::Fault);
         for process in self.processes.iter().flatten() {
             process.signal(Signal::KILL);
@@ -133,7 +130,7 @@ impl Cluster {
     }
 
     /// Shuts down all running nodes gracefully at the same time. Returns how long the last one took. Each must exit with 0.
-    pub(crate) fn stop_all(&mut self) -> Duration {
+    pub fn stop_all(&mut self) -> Duration {
         let running: Vec<usize> = (0..NODES).filter(|node| self.is_running(*node)).collect();
         running.iter().for_each(|node| self.signal(*node, Signal::TERM));
         let began = Instant::now();
@@ -142,7 +139,7 @@ impl Cluster {
     }
 
     /// Ends one node as an operator does.
-    pub(crate) fn stop(&mut self, node: usize) {
+    pub fn stop(&mut self, node: usize) {
         self.signal(node, Signal::TERM);
         self.wait_for_success(node);
     }
@@ -158,19 +155,19 @@ impl Cluster {
     }
 
     /// Ends one node as an operator does, and starts it again with these flags. So do all starts from now on.
-    pub(crate) fn restart_with(&mut self, node: usize, flags: &[String]) {
+    pub fn restart_with(&mut self, node: usize, flags: &[String]) {
         self.stop(node);
         self.flags = flags.to_vec();
         self.start_all();
     }
 
     /// Replaces the flags of later starts.
-    pub(crate) fn set_flags(&mut self, flags: &[&str]) {
+    pub fn set_flags(&mut self, flags: &[&str]) {
         self.flags = flags.iter().map(ToString::to_string).collect();
     }
 
     /// Gives these stopped nodes other addresses for their peers. Their clients find them where they were.
-    pub(crate) fn move_away(&mut self, nodes: &[usize]) {
+    pub fn move_away(&mut self, nodes: &[usize]) {
         self.declare(Injected::Fault);
         let ports = Ports::choose();
         for node in nodes {
@@ -180,13 +177,13 @@ impl Cluster {
     }
 
     /// Stops a node's clock, so to speak: SIGSTOP.
-    pub(crate) fn pause(&self, node: usize) {
+    pub fn pause(&self, node: usize) {
         self.declare(Injected::Fault);
         self.signal(node, Signal::STOP);
     }
 
     /// Resumes a paused node.
-    pub(crate) fn resume(&self, node: usize) {
+    pub fn resume(&self, node: usize) {
         self.signal(node, Signal::CONT);
     }
 
@@ -199,28 +196,28 @@ impl Cluster {
     }
 
     /// Starts all stopped nodes at the same time, and waits until all serve.
-    pub(crate) fn start_all(&mut self) {
+    pub fn start_all(&mut self) {
         let absent: Vec<usize> = (0..NODES).filter(|node| !self.is_running(*node)).collect();
         absent.iter().for_each(|node| self.spawn(*node));
         absent.into_iter().for_each(|node| self.wait_until_serving(node));
     }
 
     /// Waits for a node that [`Cluster::spawn`] has started.
-    pub(crate) fn wait_until_serving(&self, node: usize) {
+    pub fn wait_until_serving(&self, node: usize) {
         if let Err(problem) = self.process(node).urls() {
             panic!("node {} did not start: {problem}", node + 1);
         }
     }
 
     /// Starts a stopped node with more flags than the others. Returns the code that it ended with, or `None` once it serves.
-    pub(crate) fn start_with(&mut self, node: usize, more: &[&str]) -> Option<i32> {
+    pub fn start_with(&mut self, node: usize, more: &[&str]) -> Option<i32> {
         self.spawn_with(node, more);
         self.process(node).urls().err()?;
         self.wait_for_end(node).code()
     }
 
     /// Starts a stopped node without waiting for it, because it may need other nodes.
-    pub(crate) fn spawn(&mut self, node: usize) {
+    pub fn spawn(&mut self, node: usize) {
         self.spawn_with(node, &[]);
     }
 
@@ -244,43 +241,46 @@ impl Cluster {
     }
 
     /// The node that leads a group. Asks running nodes until there is a leader.
-    pub(crate) fn leader_of(&self, group: u64) -> usize {
+    pub fn leader_of(&self, group: u64) -> usize {
         let client = admin_client();
-        let mut leader = None;
-        eventually(&format!("group {group} has a leader"), || {
+        let leader = eventually(&format!("group {group} has a leader"), || {
             let running = (0..NODES).filter(|node| self.is_running(*node));
-            leader = running
+            running
                 .filter_map(|node| get(&client, &format!("http://{}/v1/cluster/groups", self.ports.admin(node))))
                 .find_map(|groups| {
                     let groups = groups["groups"].as_array()?.clone();
                     groups.iter().find(|known| known["id"] == group)?["leader_node"].as_u64()
-                });
-            leader.is_some()
+                })
         });
         // Node ids follow the order of the list in `--nodes`.
-        leader.map(|node| node as usize - 1).expect("it was waited for")
+        leader as usize - 1
     }
 
     /// The groups' ids.
-    pub(crate) fn groups(&self) -> Vec<u64> {
+    pub fn groups(&self) -> Vec<u64> {
         group_replicas(&self.admin_urls()[0]).into_keys().collect()
     }
 
-    pub(crate) fn wait_until_settled(&self) {
+    pub fn wait_until_settled(&self) {
         wait_until_settled(&self.admin_urls());
     }
 
     /// Checks that all replicas of every group have the same state. All nodes must be running.
-    pub(crate) fn assert_replicas_equal(&self) {
+    pub fn assert_replicas_equal(&self) {
         assert_replicas_equal(&self.admin_urls());
     }
 
     /// The data directory of a node.
-    pub(crate) fn data_dir(&self, node: usize) -> &Path {
+    pub fn data_dir(&self, node: usize) -> &Path {
         &self.dirs[node]
     }
 
-    pub(crate) fn log_path(&self, node: usize) -> PathBuf {
+    /// What a node has logged so far, also before its restarts.
+    pub fn log(&self, node: usize) -> String {
+        std::fs::read_to_string(self.log_path(node)).unwrap()
+    }
+
+    pub fn log_path(&self, node: usize) -> PathBuf {
         log_path(&self.scratch, node)
     }
 }
@@ -304,77 +304,6 @@ impl Drop for Cluster {
     }
 }
 
-/// A cluster started by `weir dev --nodes 3`. Dropping it ends all nodes.
-#[derive(Debug)]
-pub(crate) struct DevCluster {
-    process: Process,
-    ports: Ports,
-    log: Log,
-    scratch: TempDir,
-}
-
-impl DevCluster {
-    /// Starts it on an empty data directory in [`super::scratch_on_tmpfs`], and waits until the cluster has settled.
-    pub(crate) fn start(flags: &[&str]) -> Self {
-        let (scratch, ports) = (super::scratch_on_tmpfs(), Ports::choose());
-        let log = Log::create(&scratch.path().join("weir.log"));
-        let mut command = program();
-        command
-            .current_dir(scratch.path())
-            .args([
-                "dev",
-                "--nodes",
-                &NODES.to_string(),
-                "--base-port",
-                &ports.base().to_string(),
-            ])
-            .arg("--data-dir")
-            .arg(scratch.path().join("data"))
-            .args(flags);
-        let process = Process::start(&mut command, log.writer());
-        let cluster = Self {
-            process,
-            ports,
-            log,
-            scratch,
-        };
-        for node in 0..NODES {
-            if let Err(problem) = cluster.process.urls() {
-                panic!("node {} did not start: {problem}", node + 1);
-            }
-        }
-        wait_until_settled(&cluster.admin_urls());
-        cluster
-    }
-
-    pub(crate) fn urls(&self) -> Vec<String> {
-        (0..NODES)
-            .map(|node| format!("http://{}", self.ports.client(node)))
-            .collect()
-    }
-
-    pub(crate) fn admin_urls(&self) -> Vec<String> {
-        (0..NODES)
-            .map(|node| format!("http://{}", self.ports.admin(node)))
-            .collect()
-    }
-
-    pub(crate) fn assert_replicas_equal(&self) {
-        assert_replicas_equal(&self.admin_urls());
-    }
-}
-
-impl Drop for DevCluster {
-    fn drop(&mut self) {
-        self.log.close();
-        // The nodes end together with their parent process.
-        self.process.kill();
-        if thread::panicking() {
-            show_log(&self.scratch.path().join("weir.log"));
-        }
-    }
-}
-
 fn admin_client() -> Client {
     http().timeout(ADMIN_TIMEOUT).build().unwrap()
 }
@@ -385,7 +314,7 @@ fn get(client: &Client, url: &str) -> Option<Value> {
     serde_json::from_slice(&answer.bytes().ok()?).ok()
 }
 
-fn wait_until_settled(admin_urls: &[String]) {
+pub(crate) fn wait_until_settled(admin_urls: &[String]) {
     let client = admin_client();
     eventually("the cluster is settled", || {
         let status = get(&client, &format!("{}/v1/cluster", admin_urls[0]));

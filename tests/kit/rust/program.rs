@@ -6,14 +6,14 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use super::alarms::{Injected, Log};
-use super::process::Process;
+use crate::alarms::{Injected, Log};
+use crate::process::Process;
 
 /// A program that starts nodes passes their logs on to its stderr. It prints this line there before it injects a fault.
-pub(super) const FAULT_MARK: &str = "test: injecting a fault";
+pub const FAULT_MARK: &str = "test: injecting a fault";
 
 /// A running program. Dropping it kills it.
-pub(crate) struct Program {
+pub struct Program {
     name: String,
     process: Process,
     errors: tempfile::NamedTempFile,
@@ -21,7 +21,7 @@ pub(crate) struct Program {
 
 /// Runs a program to its end, and returns its output. Panics with the output if the program fails, or if its
 /// stderr has a false alarm.
-pub(crate) fn run(command: &mut Command) -> String {
+pub fn run(command: &mut Command) -> String {
     let output = command.stdin(Stdio::null()).output();
     let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -43,8 +43,8 @@ pub(crate) fn run(command: &mut Command) -> String {
 
 impl Program {
     /// Starts `command`.
-    pub(crate) fn start(name: &str, command: &mut Command) -> Self {
-        let errors = tempfile::NamedTempFile::new_in(super::build_dir()).unwrap();
+    pub fn start(name: &str, command: &mut Command) -> Self {
+        let errors = tempfile::NamedTempFile::new_in(crate::paths::build_dir()).unwrap();
         Self {
             name: name.to_owned(),
             process: Process::start(command.stdin(Stdio::piped()), errors.reopen().unwrap()),
@@ -53,7 +53,7 @@ impl Program {
     }
 
     /// The next line of its output. `None` at its end.
-    pub(crate) fn line(&mut self, timeout: Duration) -> Option<String> {
+    pub fn line(&mut self, timeout: Duration) -> Option<String> {
         let line = self.process.out().recv_timeout(timeout);
         match line {
             Ok(line) => Some(line),
@@ -63,12 +63,12 @@ impl Program {
     }
 
     /// Sends it a line.
-    pub(crate) fn tell(&mut self, line: &str) {
+    pub fn tell(&mut self, line: &str) {
         writeln!(self.process.stdin.as_ref().expect("it is piped"), "{line}").unwrap();
     }
 
     /// Waits for its end, and requires a success.
-    pub(crate) fn finish(mut self, timeout: Duration) {
+    pub fn finish(mut self, timeout: Duration) {
         let status = self.process.wait_at_most(timeout);
         let ended = status.is_some_and(|status| status.success());
         assert!(ended, "{} ended with {status:?}\n{}", self.name, self.errors());

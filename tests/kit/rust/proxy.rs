@@ -8,7 +8,7 @@ use std::thread;
 
 /// What happens to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub enum Fate {
     Passes,
     /// The connection breaks before the server has the request.
     RequestLost,
@@ -23,17 +23,17 @@ pub(crate) enum Fate {
 }
 
 /// Decides by a request's head. It runs on the connection's thread, so it may hold the request up.
-pub(crate) trait Decide: Fn(&str) -> Fate + Send + Sync + 'static {}
+pub trait Decide: Fn(&str) -> Fate + Send + Sync + 'static {}
 
 impl<F: Fn(&str) -> Fate + Send + Sync + 'static> Decide for F {}
 
-pub(crate) struct Proxy {
-    pub(crate) url: String,
+pub struct Proxy {
+    pub url: String,
     is_stopped: Arc<AtomicBool>,
 }
 
 impl Proxy {
-    pub(crate) fn start(server_url: &str, decide: impl Decide) -> Self {
+    pub fn start(server_url: &str, decide: impl Decide) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let shared = Arc::new((server_url.trim_start_matches("http://").to_owned(), decide));

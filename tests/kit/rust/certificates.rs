@@ -6,21 +6,21 @@ use std::path::PathBuf;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, date_time_ymd};
 use tempfile::TempDir;
 
-use super::process::program;
+use crate::process::program;
 
 /// A CA, and what it has signed.
 #[derive(Debug)]
-pub(crate) struct Authority(TempDir);
+pub struct Authority(TempDir);
 
 impl Authority {
-    pub(crate) fn new() -> Self {
-        let authority = Self(super::scratch());
+    pub fn generate() -> Self {
+        let authority = Self(crate::paths::scratch());
         authority.make(&["ca"]);
         authority
     }
 
     /// `weir cert` with these arguments.
-    pub(crate) fn make(&self, args: &[&str]) {
+    pub fn make(&self, args: &[&str]) {
         let made = program()
             .arg("cert")
             .args(args)
@@ -32,13 +32,13 @@ impl Authority {
     }
 
     /// A certificate for servers on this machine, and its key.
-    pub(crate) fn server(&self) -> [String; 2] {
+    pub fn server(&self) -> [String; 2] {
         self.make(&["node", "127.0.0.1", "localhost"]);
         ["127.0.0.1.crt", "127.0.0.1.key"].map(|name| self.text(name))
     }
 
     /// An expired certificate for a server or a client of this name, and its key: `{file}.crt` and `{file}.key`.
-    pub(crate) fn make_expired(&self, file: &str, name: &str) {
+    pub fn make_expired(&self, file: &str, name: &str) {
         let read = |name| fs::read_to_string(self.file(name)).unwrap();
         let authority = KeyPair::from_pem(&read("ca.key")).unwrap();
         let issuer = Issuer::from_ca_cert_pem(&read("ca.crt"), authority).unwrap();
@@ -51,12 +51,12 @@ impl Authority {
         fs::write(self.file(&format!("{file}.key")), key.serialize_pem()).unwrap();
     }
 
-    pub(crate) fn file(&self, name: &str) -> PathBuf {
+    pub fn file(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
     /// The path of a file, for a command line.
-    pub(crate) fn text(&self, name: &str) -> String {
+    pub fn text(&self, name: &str) -> String {
         self.file(name).to_str().unwrap().to_owned()
     }
 }

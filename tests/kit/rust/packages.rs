@@ -4,20 +4,21 @@
 
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::process::{command, require};
-use super::program::run;
-use super::{build_dir, tests_dir};
+use crate::paths::{build_dir, tests_dir};
+use crate::process::{command, require};
+use crate::program::run;
 
 /// Names of Chromium on different systems.
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
 /// A directory with the files of `tests/{set}` and their npm packages, as pinned by the lock file.
-pub(crate) fn npm(set: &str) -> PathBuf {
+pub fn npm(set: &str) -> PathBuf {
     let is_recent = "process.exit(process.features.typescript ? 0 : 1)";
     require_success("Node.js 22.18 or later", command("node").args(["-e", is_recent]));
     install(set, "package-lock.json", "", |directory| {
@@ -34,12 +35,12 @@ pub(crate) fn npm(set: &str) -> PathBuf {
 }
 
 /// A directory with the files of `tests/{set}`, and the Python of a virtual environment with its requirements.
-pub(crate) fn python(set: &str) -> (PathBuf, PathBuf) {
+pub fn python(set: &str) -> (PathBuf, PathBuf) {
     virtual_environment(set, Path::new(require_python()), "")
 }
 
 /// Like [`python`], with one of the interpreters that `tests/runner/setup.sh` installs under an alias.
-pub(crate) fn python_on(alias: &str, set: &str) -> (PathBuf, PathBuf) {
+pub fn python_on(alias: &str, set: &str) -> (PathBuf, PathBuf) {
     let interpreter = fs::canonicalize(require(&[alias])).unwrap();
     let version = run(command(&interpreter).args(["-c", "import platform; print(platform.python_version())"]));
     virtual_environment(set, &interpreter, &format!("-{}", version.trim()))
@@ -73,7 +74,7 @@ fn virtual_environment(set: &str, interpreter: &Path, suffix: &str) -> (PathBuf,
 /// A directory for `PYTHONPATH` with the requirements of `tests/{set}`, which must list every package.
 ///
 /// For large packages this is much cheaper than [`python`], as only the modules that get imported are compiled.
-pub(crate) fn python_site(python: &Path, set: &str) -> PathBuf {
+pub fn python_site(python: &Path, set: &str) -> PathBuf {
     let directory = install(set, "requirements.txt", "", |directory| {
         let site = directory.join("site");
         if site.exists() {
@@ -90,16 +91,44 @@ pub(crate) fn python_site(python: &Path, set: &str) -> PathBuf {
 }
 
 /// Deno or Bun. Their makers publish an npm package for each platform under `scope`, with the program at `path`.
-pub(crate) fn npm_runtime(scope: &str, path: &str) -> PathBuf {
+pub fn npm_runtime(scope: &str, path: &str) -> PathBuf {
     let platforms = fs::read_dir(npm("client_packages/runtimes").join("node_modules").join(scope)).unwrap();
     let programs = platforms.map(|platform| platform.unwrap().path().join(path));
     // An older npm also installs the package for musl, whose name is longer.
     programs.min_by_key(|program| program.as_os_str().len()).unwrap()
 }
 
+/// A temporary npm project. Dropping it removes it.
+pub struct Project {
+    path: PathBuf,
+    _parent: TempDir,
+}
+
+impl Project {
+    fn create() -> Self {
+        let parent = tempfile::tempdir().unwrap();
+        link_kits(parent.path());
+        let path = parent.path().join("project");
+        fs::create_dir(&path).unwrap();
+        Self { path, _parent: parent }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+/// Scripts import their language's kit from `../kit`, so the parent of a folder with copied scripts needs a link to it.
+fn link_kits(parent: &Path) {
+    // A rename replaces the link of another checkout, while other tests may be using the path.
+    let link = parent.join(format!("kit-{}", fastrand::u64(..)));
+    symlink(tests_dir().join("kit"), &link).unwrap();
+    fs::rename(link, parent.join("kit")).unwrap();
+}
+
 /// A copy of [`npm`]'s directory outside the checkout, in which Weir's client is installed as users do.
-pub(crate) fn npm_with_client(set: &str) -> TempDir {
-    let project = tempfile::tempdir().unwrap();
+pub fn npm_with_client(set: &str) -> Project {
+    let project = Project::create();
     run(command("cp").arg("-a").arg(npm(set).join(".")).arg(project.path()));
     run(Command::new(require(&["npm"]))
         .args([
@@ -115,7 +144,7 @@ pub(crate) fn npm_with_client(set: &str) -> TempDir {
 }
 
 /// A directory for `PYTHONPATH`, outside the checkout, in which Weir's client is installed.
-pub(crate) fn python_client(python: &Path) -> TempDir {
+pub fn python_client(python: &Path) -> TempDir {
     let site = tempfile::tempdir().unwrap();
     run(Command::new(python)
         .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"])
@@ -160,6 +189,7 @@ fn install(set: &str, lock: &str, suffix: &str, fill: impl FnOnce(&Path)) -> Pat
     let name = set.rsplit('/').next().unwrap_or(set);
     let directory = build_dir().join(format!("{}-{name}{suffix}", lock.split('.').next().unwrap_or(lock)));
     fs::create_dir_all(&directory).unwrap();
+    link_kits(build_dir());
     // Tests run in parallel, and so may two cargo processes. Closing the file releases the lock.
     let guard = File::create(directory.join(".lock")).unwrap();
     guard.lock().unwrap();
@@ -181,13 +211,13 @@ fn install(set: &str, lock: &str, suffix: &str, fill: impl FnOnce(&Path)) -> Pat
 }
 
 /// A Python that is new enough, for programs without packages.
-pub(crate) fn require_python() -> &'static str {
+pub fn require_python() -> &'static str {
     let is_recent = "import sys; sys.exit(sys.version_info < (3, 11))";
     require_success("Python 3.11 or later", command("python3").args(["-c", is_recent]));
     "python3"
 }
 
-pub(crate) fn chromium() -> PathBuf {
+pub fn chromium() -> PathBuf {
     require(&BROWSERS)
 }
 

@@ -1,5 +1,4 @@
-//! Starts `weir` and other programs, independently of what the caller's shell passes on. The tests in `src/cli/tests` use
-//! this file too.
+//! Starts `weir` and other programs, independently of what the caller's shell passes on.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -11,14 +10,13 @@ use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub(crate) use rustix::process::Signal;
+pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 use tokio::signal::unix::SignalKind;
 
-pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_weir");
-
-/// Time limit for anything that needs recovery, elections or copies, on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+use crate::alarms::{Injected, Log, declare};
+use crate::paths::binary;
+use crate::wait::PATIENCE;
 
 /// Prefixes of the variables that configure Weir, or change how scripts run and print.
 const UNWANTED: [&str; 8] = [
@@ -33,12 +31,12 @@ const UNWANTED: [&str; 8] = [
 ];
 
 /// The `weir` binary.
-pub(crate) fn program() -> Command {
-    command(BINARY)
+pub fn program() -> Command {
+    command(binary())
 }
 
-/// A program without standard input, proxies and [`UNWANTED`] variables.
-pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+/// A program without standard input, proxies and the variables that configure Weir.
+pub fn command(program: impl AsRef<OsStr>) -> Command {
     static SIGNALS: Once = Once::new();
     SIGNALS.call_once(catch_ignored_signals);
     require(&[&program.as_ref().to_string_lossy()]);
@@ -75,7 +73,7 @@ fn catch_ignored_signals() {
 }
 
 /// Finds a program by any of its names or paths. `tests/all` lists a test that panics here as skipped.
-pub(crate) fn require(names: &[&str]) -> PathBuf {
+pub fn require(names: &[&str]) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut candidates =
         std::env::split_paths(&path).flat_map(|directory| names.iter().map(move |name| directory.join(name)));
@@ -83,34 +81,25 @@ pub(crate) fn require(names: &[&str]) -> PathBuf {
     found.unwrap_or_else(|| panic!("missing prerequisite: {}\ntests/all installs it", names[0]))
 }
 
-/// Waits until a condition is true.
-pub(crate) fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
-}
-
 /// The base URLs that a node prints once it serves.
 #[derive(Debug)]
-pub(crate) struct Urls {
-    pub(crate) client: String,
-    pub(crate) admin: String,
+pub struct Urls {
+    pub client: String,
+    pub admin: String,
 }
 
 /// A running program. Dropping it kills it.
 #[derive(Debug)]
-pub(crate) struct Process {
+pub struct Process {
     child: Child,
     /// Present if the command asked for a pipe.
-    pub(crate) stdin: Option<ChildStdin>,
+    pub stdin: Option<ChildStdin>,
     /// Locked, so that a test's threads can share a server.
     out: Mutex<Receiver<String>>,
 }
 
 impl Process {
-    pub(crate) fn start(command: &mut Command, stderr: impl Into<Stdio>) -> Self {
+    pub fn start(command: &mut Command, stderr: impl Into<Stdio>) -> Self {
         let child = command.stdout(Stdio::piped()).stderr(stderr).spawn();
         let mut child = child.unwrap_or_else(|error| panic!("{command:?}: {error}"));
         Self {
@@ -121,17 +110,16 @@ impl Process {
     }
 
     /// The lines of its stdout.
-    pub(crate) fn out(&self) -> MutexGuard<'_, Receiver<String>> {
+    pub fn out(&self) -> MutexGuard<'_, Receiver<String>> {
         self.out.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    #[allow(dead_code, reason = "only the tests of the commands read it")]
-    pub(crate) fn take_stderr(&mut self) -> ChildStderr {
+    pub fn take_stderr(&mut self) -> ChildStderr {
         self.child.stderr.take().expect("it is piped")
     }
 
     /// Waits until a node serves.
-    pub(crate) fn urls(&self) -> Result<Urls, String> {
+    pub fn urls(&self) -> Result<Urls, String> {
         let next = |prefix: &str| {
             let line = self.out().recv_timeout(PATIENCE);
             let line = line.map_err(|error| format!("no line '{prefix}...': {error}"))?;
@@ -145,20 +133,20 @@ impl Process {
         })
     }
 
-    pub(crate) fn pid(&self) -> Pid {
+    pub fn pid(&self) -> Pid {
         Pid::from_child(&self.child)
     }
 
-    pub(crate) fn is_running(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
 
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).unwrap();
     }
 
     /// Waits for its end. `None` after the time limit.
-    pub(crate) fn wait_at_most(&mut self, limit: Duration) -> Option<ExitStatus> {
+    pub fn wait_at_most(&mut self, limit: Duration) -> Option<ExitStatus> {
         let deadline = Instant::now() + limit;
         while self.is_running() && Instant::now() < deadline {
             thread::sleep(Duration::from_millis(5));
@@ -167,7 +155,7 @@ impl Process {
     }
 
     /// Sends SIGKILL, unless it has ended, and waits for its end.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -177,6 +165,27 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// Sends a signal to a node by its process id.
+pub fn kill(signal: Signal, pid: Pid) {
+    declare_signal(signal);
+    kill_process(pid, signal).unwrap();
+}
+
+/// Declares a fault unless the signal asks for a graceful shutdown or a reload.
+fn declare_signal(signal: Signal) {
+    if ![Signal::TERM, Signal::INT, Signal::HUP].contains(&signal) {
+        declare(Injected::Fault);
+    }
+}
+
+/// Kills a node, unless it has ended already. For the test's other nodes that is a fault.
+pub(crate) fn end_node(process: &mut Process, log: &Log) {
+    if log.close() && process.is_running() {
+        log.declare(Injected::Fault);
+    }
+    process.kill();
 }
 
 /// Reads an output to its end, so that the process never blocks on it.

@@ -5,11 +5,12 @@ use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::process::require;
+use crate::process::require;
+use crate::wait::within;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -17,7 +18,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const PROGRAMS: [&str; 2] = ["nginx", "/usr/sbin/nginx"];
 
 /// A running proxy. Dropping it kills it.
-pub(crate) struct Nginx {
+pub struct Nginx {
     process: Child,
     address: SocketAddr,
     scratch: TempDir,
@@ -25,12 +26,12 @@ pub(crate) struct Nginx {
 
 impl Nginx {
     /// Starts a proxy in front of these servers, each `http://host:port`.
-    pub(crate) fn start(servers: &[String]) -> Self {
+    pub fn start(servers: &[String]) -> Self {
         Self::launch(|address, scratch| configure(servers, address, scratch, ""))
     }
 
     /// Starts a caching proxy. It caches what the server's responses allow, and reports hits in `X-Cache`.
-    pub(crate) fn caching(server: &str) -> Self {
+    pub fn caching(server: &str) -> Self {
         let directives = "proxy_buffering on;
       proxy_cache kept;
       add_header X-Cache $upstream_cache_status always;
@@ -40,8 +41,8 @@ impl Nginx {
 
     fn launch(configure: impl FnOnce(SocketAddr, &TempDir) -> String) -> Self {
         let program = require(&PROGRAMS);
-        let scratch = super::scratch();
-        let address = SocketAddr::from(([127, 0, 0, 1], super::port()));
+        let scratch = crate::paths::scratch();
+        let address = SocketAddr::from(([127, 0, 0, 1], crate::ports::port()));
         let configuration = scratch.path().join("nginx.conf");
         fs::write(&configuration, configure(address, &scratch)).unwrap();
         let errors = fs::File::create(scratch.path().join("stderr")).unwrap();
@@ -62,26 +63,20 @@ impl Nginx {
             address,
             scratch,
         };
-        let deadline = Instant::now() + START_TIMEOUT;
-        while TcpStream::connect(address).is_err() {
-            let ended = nginx.process.try_wait().unwrap();
-            assert!(
-                ended.is_none() && Instant::now() < deadline,
-                "nginx did not start: {}",
-                nginx.errors()
-            );
-            thread::sleep(Duration::from_millis(20));
-        }
+        within(START_TIMEOUT, "nginx accepts connections", || {
+            assert!(nginx.process.try_wait().unwrap().is_none(), "nginx has ended");
+            TcpStream::connect(address).is_ok()
+        });
         nginx
     }
 
     /// The base URL, without a path.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
     /// Number of requests sent to each server, by its address.
-    pub(crate) fn requests(&self) -> BTreeMap<String, usize> {
+    pub fn requests(&self) -> BTreeMap<String, usize> {
         let log = fs::read_to_string(self.scratch.path().join("access.log")).unwrap();
         let mut requests = BTreeMap::new();
         // If a server did not respond, the next one follows after a comma.

@@ -1,6 +1,5 @@
-//! Runs the S3 server of the fault tests, whose file describes its faults and how to use another server instead.
+//! Runs an S3 server for one test. `server.rs` describes its faults, and how to use another server instead.
 
-#[path = "../../jepsen/cluster/s3.rs"]
 mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,12 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use tokio::runtime::Runtime;
 
-pub(crate) use self::server::{BUCKET, Bucket, Fault, SECRET_KEY};
-use super::alarms::{Alarms, Injected};
-use super::proxy::{Decide, Proxy};
+pub use self::server::{ACCESS_KEY, BUCKET, Bucket, Fault, SECRET_KEY, router, variables};
+use crate::alarms::{Alarms, Injected};
+use crate::proxy::{Decide, Proxy};
 
 /// The running server.
-pub(crate) struct S3 {
+pub struct S3 {
     endpoint: String,
     /// A folder that no other test uses.
     root: String,
@@ -26,7 +25,7 @@ pub(crate) struct S3 {
 }
 
 /// The locked bucket. It declares a fault that the test sets, and objects that the test changes or removes.
-pub(crate) struct LockedBucket<'a> {
+pub struct LockedBucket<'a> {
     bucket: MutexGuard<'a, Bucket>,
     /// The objects before the first change.
     before: Option<BTreeMap<String, Bytes>>,
@@ -61,7 +60,7 @@ impl Drop for LockedBucket<'_> {
 }
 
 impl S3 {
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let (endpoint, bucket) = (format!("http://{}", listener.local_addr().unwrap()), Arc::default());
@@ -78,22 +77,22 @@ impl S3 {
     }
 
     /// The variables with which Weir uses this server, and asks no other host.
-    pub(crate) fn variables(&self) -> Vec<(&'static str, String)> {
+    pub fn variables(&self) -> Vec<(&'static str, String)> {
         server::variables(&self.endpoint)
     }
 
     /// Starts a proxy for this server, and returns the variables with which Weir uses it.
-    pub(crate) fn behind(&self, decide: impl Decide) -> (Proxy, Vec<(&'static str, String)>) {
+    pub fn behind(&self, decide: impl Decide) -> (Proxy, Vec<(&'static str, String)>) {
         let proxy = Proxy::start(&self.endpoint, decide);
         let variables = server::variables(&proxy.url);
         (proxy, variables)
     }
 
-    pub(crate) fn url(&self, path: &str) -> String {
+    pub fn url(&self, path: &str) -> String {
         format!("s3://{BUCKET}/{}/{path}", self.root)
     }
 
-    pub(crate) fn bucket(&self) -> LockedBucket<'_> {
+    pub fn bucket(&self) -> LockedBucket<'_> {
         LockedBucket {
             bucket: self.bucket.lock().unwrap(),
             before: None,
@@ -102,14 +101,14 @@ impl S3 {
     }
 
     /// As [`Self::all_keys`], without the clusters' markers.
-    pub(crate) fn keys(&self, path: &str) -> BTreeSet<String> {
+    pub fn keys(&self, path: &str) -> BTreeSet<String> {
         let mut keys = self.all_keys(path);
         keys.retain(|key| !key.ends_with("/0/owner"));
         keys
     }
 
     /// The keys below a path, relative to it.
-    pub(crate) fn all_keys(&self, path: &str) -> BTreeSet<String> {
+    pub fn all_keys(&self, path: &str) -> BTreeSet<String> {
         let (bucket, prefix) = (self.bucket(), format!("{}/{path}/", self.root));
         bucket
             .objects

@@ -1,24 +1,22 @@
-//! Runs the commands that Weir advises, as it prints them. The tests in `src/cli/tests` use this file too.
+//! Runs the commands that Weir advises, as it prints them.
 //!
 //! `src/cli/tests/advice/followed.txt` records which test follows which advice.
-
-#![allow(dead_code, reason = "each suite uses a part")]
 
 use std::ffi::OsStr;
 use std::process::Command;
 
-use super::process::{command, program};
+use crate::process::{command, program};
 
 /// A command or a flag from an output, a log or a response.
 #[derive(Debug, Clone)]
-pub(crate) struct Printed {
+pub struct Printed {
     words: Vec<String>,
 }
 
 impl Printed {
     /// Finds the first command that begins with `start`, such as `weir cluster recover`. It ends at a backtick or with its line.
     #[track_caller]
-    pub(crate) fn find(text: &str, start: &str) -> Self {
+    pub fn find(text: &str, start: &str) -> Self {
         let line = from(text, start).split(['`', '\n']).next().unwrap();
         // A shell splits it, so that missing quotes have the effect that they have for a user.
         let script = format!("printf '%s\\0' {line}");
@@ -32,7 +30,7 @@ impl Printed {
 
     /// Finds a flag in a sentence, with as many `values` as it takes.
     #[track_caller]
-    pub(crate) fn flag(text: &str, flag: &str, values: usize) -> Self {
+    pub fn flag(text: &str, flag: &str, values: usize) -> Self {
         let words = from(text, flag).split_whitespace().take(1 + values);
         let words = words.map(|word| word.trim_end_matches(['`', ',', ';', '.', ')']).to_owned());
         Self { words: words.collect() }
@@ -40,7 +38,7 @@ impl Printed {
 
     /// Replaces the first occurrence of a placeholder, such as `DIR`.
     #[track_caller]
-    pub(crate) fn fill(mut self, placeholder: &str, value: impl AsRef<OsStr>) -> Self {
+    pub fn fill(mut self, placeholder: &str, value: impl AsRef<OsStr>) -> Self {
         let Some(word) = self.words.iter_mut().find(|word| word.contains(placeholder)) else {
             panic!("there is no {placeholder} in {:?}", self.words);
         };
@@ -49,31 +47,31 @@ impl Printed {
     }
 
     /// Appends what only a test needs, such as `--yes`, `--json` or its ports.
-    pub(crate) fn with(mut self, args: &[&str]) -> Self {
+    pub fn with(mut self, args: &[&str]) -> Self {
         self.words.extend(args.iter().map(|&arg| arg.to_owned()));
         self
     }
 
     /// Puts the command that has advised a flag before that flag.
-    pub(crate) fn after(mut self, args: &[&str]) -> Self {
+    pub fn after(mut self, args: &[&str]) -> Self {
         self.words.splice(..0, args.iter().map(|&arg| arg.to_owned()));
         self
     }
 
     /// The arguments, without `weir`.
-    pub(crate) fn args(&self) -> Vec<&str> {
+    pub fn args(&self) -> Vec<&str> {
         self.words.iter().map(String::as_str).collect()
     }
 
     /// The binary with these arguments. The caller says where the server is.
-    pub(crate) fn command(&self) -> Command {
+    pub fn command(&self) -> Command {
         let mut command = program();
         command.args(&self.words);
         command
     }
 
     /// Runs it against the admin port or the client port at `url`. Returns both outputs, as an error if it has failed.
-    pub(crate) fn run(&self, url: &str) -> Result<String, String> {
+    pub fn run(&self, url: &str) -> Result<String, String> {
         let variables = [("WEIR_ADMIN_URL", url), ("WEIR_URL", url)];
         let output = self.command().envs(variables).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

@@ -1,4 +1,4 @@
-//! An S3 server in memory, with the faults that tests ask for. The end-to-end tests include this file too.
+//! An S3 server in memory, with the faults that tests ask for.
 //!
 //! It is stricter than S3 where that finds mistakes: a listing has two entries per page, parts must be of equal size, and
 //! a part gets another entity tag whenever it is sent, as with SSE-KMS.
@@ -18,9 +18,9 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 
-pub(crate) const BUCKET: &str = "weir-test";
-pub(crate) const ACCESS_KEY: &str = "weir-test-key";
-pub(crate) const SECRET_KEY: &str = "weir-test-secret";
+pub const BUCKET: &str = "weir-test";
+pub const ACCESS_KEY: &str = "weir-test-key";
+pub const SECRET_KEY: &str = "weir-test-secret";
 
 const UPLOAD_ID: &str = "x-amz-meta-weir-upload";
 const PAGE_ENTRIES: usize = 2;
@@ -28,7 +28,7 @@ const MIN_PART_BYTES: usize = 5 << 20;
 
 /// What the server does wrong.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub enum Fault {
     #[default]
     None,
     /// Every third request gets 503.
@@ -54,28 +54,28 @@ pub(crate) enum Fault {
 }
 
 #[derive(Default)]
-pub(crate) struct Bucket {
-    pub(crate) fault: Fault,
-    pub(crate) requests: u64,
+pub struct Bucket {
+    pub fault: Fault,
+    pub requests: u64,
     /// Those of the requests that read a cluster's marker.
-    pub(crate) marker_reads: u64,
+    pub marker_reads: u64,
     /// Each is a method and a part of the URI. The next such request never gets a response.
-    pub(crate) stalls: Vec<String>,
+    pub stalls: Vec<String>,
     /// The keys that reads are refused for.
-    pub(crate) archived: BTreeSet<String>,
+    pub archived: BTreeSet<String>,
     /// By key. They have no content if another server stores them.
-    pub(crate) objects: BTreeMap<String, Bytes>,
+    pub objects: BTreeMap<String, Bytes>,
     /// The parts of unfinished uploads, by key.
-    pub(crate) uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
-    pub(crate) completed_uploads: u64,
+    pub uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
+    pub completed_uploads: u64,
     /// Puts need a checksum header, as with Object Lock.
-    pub(crate) is_locked: bool,
+    pub is_locked: bool,
     /// Listings still have a folder whose objects are all deleted, as on MinIO with versioning.
-    pub(crate) keeps_folders: bool,
+    pub keeps_folders: bool,
     /// A late request replaces the last part of the next upload, just before its completion.
-    pub(crate) replaces_part: bool,
+    pub replaces_part: bool,
     /// The keys that were stored or deleted twice within a second, which some servers refuse.
-    pub(crate) hasty_keys: BTreeSet<String>,
+    pub hasty_keys: BTreeSet<String>,
     written_at: BTreeMap<String, Instant>,
     /// The entity tags of parts, by key and number.
     part_tags: BTreeMap<String, BTreeMap<u32, u64>>,
@@ -85,12 +85,12 @@ pub(crate) struct Bucket {
 }
 
 /// Serves the bucket.
-pub(crate) fn router(bucket: Arc<Mutex<Bucket>>) -> Router {
+pub fn router(bucket: Arc<Mutex<Bucket>>) -> Router {
     Router::new().fallback(serve).with_state(bucket)
 }
 
 /// The variables with which Weir uses the server at `endpoint`, and asks no other host.
-pub(crate) fn variables(endpoint: &str) -> Vec<(&'static str, String)> {
+pub fn variables(endpoint: &str) -> Vec<(&'static str, String)> {
     vec![
         ("AWS_ENDPOINT_URL", endpoint.to_owned()),
         ("AWS_ENDPOINT_URL_S3", endpoint.to_owned()),

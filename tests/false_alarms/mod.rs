@@ -1,18 +1,12 @@
-//! The launchers fail a test on a false alarm.
+//! The test kit fails a test whose nodes raise a false alarm.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 
-use super::alarms::{Injected, declare};
-use super::process::eventually;
-use super::program::{FAULT_MARK, run};
-use super::{Storage, Weir, scratch};
-
-/// The message with which `action` fails the test.
-pub(crate) fn failure(action: impl FnOnce()) -> String {
-    let panic = catch_unwind(AssertUnwindSafe(action)).expect_err("the test would have passed");
-    *panic.downcast().unwrap()
-}
+use weir_test_kit::alarms::{Injected, declare, failure};
+use weir_test_kit::paths::scratch;
+use weir_test_kit::program::{FAULT_MARK, run};
+use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
 
 #[test]
 fn error_fails_test_unless_fault_was_declared_first() {
@@ -20,7 +14,7 @@ fn error_fails_test_unless_fault_was_declared_first() {
     let keys = home.path().join("missing").display().to_string();
     let start = |format| {
         let flags = ["--auth", "on", "--auth-jwks", &keys, "--log-format", format];
-        let weir = Weir::start_with(Storage::Memory, &flags, None);
+        let weir = Server::start_with(Storage::Memory, &flags);
         eventually("the error is logged", || {
             weir.log().contains("auth_jwks cannot be used")
         });

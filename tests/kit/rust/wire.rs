@@ -10,7 +10,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One step on a connection.
 #[derive(Debug, Clone)]
-pub(crate) enum Step {
+pub enum Step {
     /// Send these bytes.
     Send(Vec<u8>),
     /// Send a byte repeatedly with this pause, until the server closes the connection.
@@ -23,20 +23,20 @@ pub(crate) enum Step {
 
 /// A response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Reply {
-    pub(crate) status: u16,
+pub struct Reply {
+    pub status: u16,
     headers: Vec<(String, String)>,
-    pub(crate) body: Vec<u8>,
+    pub body: Vec<u8>,
 }
 
 impl Reply {
     /// A response whose header names are in lower case.
-    pub(crate) fn new(status: u16, headers: Vec<(String, String)>, body: Vec<u8>) -> Self {
+    pub fn new(status: u16, headers: Vec<(String, String)>, body: Vec<u8>) -> Self {
         Self { status, headers, body }
     }
 
     /// The first value of a header; the name is in lower case.
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers
             .iter()
             .find(|(key, _)| key == name)
@@ -45,7 +45,7 @@ impl Reply {
 }
 
 /// Returns everything that the server sends until it closes the connection or `enough` returns true.
-pub(crate) fn converse(server: SocketAddr, steps: Vec<Step>, enough: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+pub fn converse(server: SocketAddr, steps: Vec<Step>, enough: impl Fn(&[u8]) -> bool) -> Vec<u8> {
     let mut socket = TcpStream::connect(server).unwrap();
     socket.set_nodelay(true).unwrap();
     socket.set_read_timeout(Some(ANSWER_TIMEOUT)).unwrap();
@@ -100,7 +100,7 @@ fn receive(socket: &mut TcpStream, enough: impl Fn(&[u8]) -> bool) -> Vec<u8> {
 }
 
 /// Sends bytes, and receives one HTTP/1.1 response. `None` if the connection closes without one.
-pub(crate) fn exchange(server: SocketAddr, steps: Vec<Step>, is_head: bool) -> Option<Reply> {
+pub fn exchange(server: SocketAddr, steps: Vec<Step>, is_head: bool) -> Option<Reply> {
     let received = converse(server, steps, |received| parse(received, is_head).is_some());
     match parse(&received, is_head) {
         None if received.is_empty() => None,

@@ -12,12 +12,12 @@ use std::time::Duration;
 use rustix::fs::FallocateFlags;
 use tempfile::TempDir;
 
-use super::alarms::{Injected, declare};
-use super::process::require;
-use super::program::run;
+use crate::alarms::{Injected, declare};
+use crate::process::require;
+use crate::program::run;
 
 /// A mounted image. Dropping it unmounts it; all programs that use it must have ended before.
-pub(crate) struct Disk {
+pub struct Disk {
     mount: PathBuf,
     _scratch: TempDir,
 }
@@ -27,11 +27,11 @@ impl Disk {
     ///
     /// # Errors
     /// When the user may not mount: without root, or as root in a container.
-    pub(crate) fn mount(bytes: u64) -> Result<Self, String> {
+    pub fn mount(bytes: u64) -> Result<Self, String> {
         if !rustix::process::geteuid().is_root() {
             return Err("needs root, to mount a file system of its own".to_owned());
         }
-        let scratch = super::scratch();
+        let scratch = crate::paths::scratch();
         let (image, mount) = (scratch.path().join("image"), scratch.path().join("disk"));
         File::create(&image).unwrap().set_len(bytes).unwrap();
         fs::create_dir(&mount).unwrap();
@@ -58,29 +58,29 @@ impl Disk {
         })
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.mount
     }
 
     /// The free space.
-    pub(crate) fn free_bytes(&self) -> u64 {
+    pub fn free_bytes(&self) -> u64 {
         let disk = rustix::fs::statvfs(&self.mount).unwrap();
         disk.f_bavail * disk.f_frsize
     }
 
     /// Allocates a file of this size without writing to it.
-    pub(crate) fn take(&self, name: &str, bytes: u64) {
+    pub fn take(&self, name: &str, bytes: u64) {
         let file = File::create(self.mount.join(name)).unwrap();
         rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes).unwrap();
     }
 
     /// Extends a file until the disk is full.
-    pub(crate) fn take_all(&self, name: &str) {
+    pub fn take_all(&self, name: &str) {
         extend_until_full(&mut File::create(self.mount.join(name)).unwrap());
     }
 
     /// Goes on extending a file whenever the disk has space, until the result is dropped.
-    pub(crate) fn keep_full(&self, name: &str) -> Filler {
+    pub fn keep_full(&self, name: &str) -> Filler {
         let mut file = File::create(self.mount.join(name)).unwrap();
         let is_over = Arc::new(AtomicBool::new(false));
         let ended = Arc::clone(&is_over);
@@ -96,7 +96,7 @@ impl Disk {
         }
     }
 
-    pub(crate) fn remove(&self, name: &str) {
+    pub fn remove(&self, name: &str) {
         fs::remove_file(self.mount.join(name)).unwrap();
     }
 }
@@ -123,7 +123,7 @@ fn extend_until_full(file: &mut File) {
 }
 
 /// A thread that keeps a [`Disk`] full.
-pub(crate) struct Filler {
+pub struct Filler {
     is_over: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }

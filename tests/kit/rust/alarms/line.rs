@@ -1,4 +1,4 @@
-//! Recognises alarms in a node's log. The launchers of the end-to-end tests include this file too.
+//! Recognises alarms in a node's log.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,24 +1,23 @@
 //! No alarm without a fault: a test fails if a node logs more than what the test has injected can explain.
 //!
-//! Every launcher sends its nodes' logs through a [`Log`]. Helpers that kill, pause, fill a disk or break a bucket declare
+//! The kit sends its nodes' logs through a [`Log`]. Helpers that kill, pause, fill a disk or break a bucket declare
 //! that themselves. A test that changes files or settings by hand calls [`declare`] first. A declaration holds for the rest
 //! of the test, and excuses nothing that was logged before it.
 
-#[allow(unreachable_pub, reason = "the fault tests export it")]
-#[path = "../../jepsen/history/alarm.rs"]
-mod alarm;
+mod line;
 
 use std::fs::{File, OpenOptions};
 use std::io::Read as _;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use self::alarm::Alarm;
+pub use self::line::Alarm;
 
 /// What a test has done to its nodes. Each level excuses what the lower ones do.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Injected {
+pub enum Injected {
     #[default]
     Nothing,
     /// A crash, a pause, a lost disk, an unusable bucket or setting. Nodes may log errors.
@@ -30,7 +29,8 @@ pub(crate) enum Injected {
 }
 
 impl Injected {
-    fn needed_for(alarm: Alarm) -> Self {
+    /// The lowest level that excuses an alarm.
+    pub fn needed_for(alarm: Alarm) -> Self {
         match alarm {
             Alarm::Error => Self::Fault,
             Alarm::Repair => Self::FullDisk,
@@ -40,13 +40,19 @@ impl Injected {
 }
 
 /// Declares what the test on this thread is about to inject.
-pub(crate) fn declare(injected: Injected) {
+pub fn declare(injected: Injected) {
     Alarms::of_this_test().declare(injected);
+}
+
+/// The message with which `action` fails the test.
+pub fn failure(action: impl FnOnce()) -> String {
+    let panic = catch_unwind(AssertUnwindSafe(action)).expect_err("the test would have passed");
+    *panic.downcast().unwrap()
 }
 
 /// The alarms of one test. Helpers keep a clone, so that they also work on the test's other threads.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Alarms(Arc<Mutex<State>>);
+pub struct Alarms(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -65,12 +71,12 @@ struct Tail {
 
 impl Alarms {
     /// The test runner gives each test a thread of its own.
-    pub(crate) fn of_this_test() -> Self {
+    pub fn of_this_test() -> Self {
         thread_local!(static ALARMS: Alarms = Alarms::default());
         ALARMS.with(Self::clone)
     }
 
-    pub(crate) fn declare(&self, injected: Injected) {
+    pub fn declare(&self, injected: Injected) {
         if self.state().injected < injected {
             let mut state = self.state();
             state.read_logs();
@@ -101,14 +107,14 @@ impl State {
 
 /// A file to which nodes log. Dropping it fails the test if there was a false alarm.
 #[derive(Debug)]
-pub(crate) struct Log {
+pub struct Log {
     alarms: Alarms,
     number: usize,
     file: File,
 }
 
 impl Log {
-    pub(crate) fn create(path: &Path) -> Self {
+    pub fn create(path: &Path) -> Self {
         let file = OpenOptions::new().create(true).append(true).open(path).unwrap();
         let alarms = Alarms::of_this_test();
         let mut state = alarms.state();
@@ -122,21 +128,21 @@ impl Log {
     }
 
     /// A log whose file has no name.
-    pub(crate) fn anonymous() -> Self {
+    pub fn anonymous() -> Self {
         Self::create(tempfile::NamedTempFile::new().unwrap().path())
     }
 
     /// Appends to the file.
-    pub(crate) fn writer(&self) -> File {
+    pub fn writer(&self) -> File {
         self.file.try_clone().unwrap()
     }
 
-    pub(crate) fn declare(&self, injected: Injected) {
+    pub fn declare(&self, injected: Injected) {
         self.alarms.declare(injected);
     }
 
     /// Judges what was logged so far, and ignores the rest. Returns whether the test has other open logs.
-    pub(crate) fn close(&self) -> bool {
+    pub fn close(&self) -> bool {
         let mut state = self.alarms.state();
         state.read_logs();
         state.logs[self.number] = None;
@@ -151,7 +157,7 @@ impl Drop for Log {
         if !thread::panicking() {
             assert!(
                 false_alarms.is_empty(),
-                "false alarms; see tests/harness/alarms.rs\n{false_alarms}"
+                "false alarms; see tests/kit/rust/alarms/mod.rs\n{false_alarms}"
             );
         }
     }

@@ -1,0 +1,68 @@
+//! The kit with which Rust tests start nodes, inject faults and wait for conditions.
+//!
+//! Most tests begin with a [`server::Server`] or a [`cluster::Cluster`], and wait with [`wait::eventually`]. Dropping a server
+//! or a cluster ends its processes. Tests may run in parallel, as threads of one process or as separate processes.
+//!
+//! | file | what it holds |
+//! |---|---|
+//! | `server` | One node that a test starts, signals, kills and restarts |
+//! | `cluster` | Three nodes that a test kills, pauses and restarts one by one |
+//! | `dev_cluster` | The three nodes of `weir dev --nodes 3` |
+//! | `wait` | Waits for a condition, in blocking and in async code |
+//! | `alarms` | Fails a test whose nodes report damage, repairs or errors without a cause |
+//! | `ports` | Ports that no other test gets |
+//! | `paths` | Finds the `weir` binary, and creates temporary directories |
+//! | `commands` | Runs `weir` commands, to their end or in the background |
+//! | `printed` | Runs the commands that Weir advises, as it prints them |
+//! | `requests` | HTTP requests |
+//! | `wire` | HTTP as raw bytes on a socket |
+//! | `raft_log` | Tells from a node's log how far it has purged a Raft log |
+//! | `s3` | An S3 server with faults |
+//! | `proxy` | An HTTP proxy that breaks, stalls and loses responses |
+//! | `disk` | A small separate file system |
+//! | `certificates` | A CA, and certificates that it signs |
+//! | `nginx` | nginx as a proxy and as a cache |
+//! | `process` | Starts, signals and ends any program |
+//! | `program` | A program in another language that a test talks to |
+//! | `packages` | Installs npm and PyPI packages |
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
+#![allow(missing_docs, reason = "only the tests of this repository use the kit")]
+
+pub mod alarms;
+pub mod certificates;
+pub mod cluster;
+pub mod commands;
+pub mod dev_cluster;
+pub mod disk;
+pub mod nginx;
+pub mod packages;
+pub mod paths;
+pub mod ports;
+pub mod printed;
+pub mod process;
+pub mod program;
+pub mod proxy;
+pub mod raft_log;
+pub mod requests;
+pub mod s3;
+pub mod server;
+pub mod wait;
+pub mod wire;
+
+use std::io::Write as _;
+
+/// A line that is seen although the test passes: the test runner keeps back only what goes through `print!`.
+pub fn announce(line: &str) {
+    let mut out = std::io::stdout().lock();
+    // The runner may have printed the beginning of a line.
+    out.write_all(format!("\n{line}\n").as_bytes()).unwrap();
+    out.flush().unwrap();
+}
+
+/// A random generator. A failed test prints its seed, which `WEIR_TEST_SEED` sets.
+pub fn seeded() -> fastrand::Rng {
+    let seed = std::env::var("WEIR_TEST_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
+    println!("WEIR_TEST_SEED={seed}");
+    fastrand::Rng::with_seed(seed)
+}
