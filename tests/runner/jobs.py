@@ -25,7 +25,7 @@ OPEN_FILES = 65_536
 # A test that hangs fails after this time. The simulation runs in idle CPU time, and may wait for all others.
 LIMIT_S = 3600
 
-# A test prints the first when it leaves something out, and panics with the second (tests/harness/process.rs).
+# A test prints the first when it leaves something out, and panics with the second (tests/kit/rust/process.rs).
 SKIPPED = re.compile(r"SKIPPED: (.*)")
 MISSING = re.compile(r"^(missing prerequisite: .*)", re.MULTILINE)
 

@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from build import build
+from core import PASSED, without_core
 from jobs import FAULT_TESTS, SIMULATION, SUITE, Job, Runner
 from report import RESULTS, Report
 from schedule import AT_ONCE, MAX_FACTOR, IdleMeter, run_side_by_side
@@ -57,11 +58,14 @@ def main() -> int:
         default=AT_ONCE,
         help="tests at a time; up to twice as many on idle CPUs (default: %(default)s)",
     )
+    add("--rest", action="store_true", help="leave out the tests that tests/run has passed with this build")
     add("--no-skips", action="store_true", help="fail if a test is skipped")
     add("--no-run", action="store_true", help="only build the tests")
     options = parser.parse_args()
     if options.jobs < 1:
         parser.error("--jobs must be at least 1")
+    if options.rest and not PASSED.exists():
+        parser.error("--rest needs the results of tests/run; run that first")
 
     report = Report(RESULTS)
     tests, built = build(["test-all"], is_incremental=False)
@@ -71,6 +75,8 @@ def main() -> int:
         if not any(part in job.name for job in tests):
             parser.error(f"no test has {part} in its name")
     tests = [job for job in tests if any(part in job.name for part in options.filters or [""])]
+    if options.rest:
+        tests = without_core(tests, PASSED)
     report.add_build(built)
     report.begin(len(tests))
     run_all(Runner(report.add), tests, options.jobs)

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Installs the programs that tests and lints need: system packages by apt, the others into the target directory.
-# The tests install their npm and PyPI packages themselves (tests/harness/packages.rs).
+# The tests install their npm and PyPI packages themselves (tests/kit/rust/packages.rs).
 # A program that cannot be installed is no error here: the tests that need it are listed as skipped.
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")

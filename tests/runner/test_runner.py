@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
+from core import without_core
 from jobs import Job, Result, Runner
 from quick import ROOT, Folder, folder_of
 from report import Report
@@ -92,6 +93,18 @@ class Tests(unittest.TestCase):
         ]:
             job = Job(binary, test, [], ROOT)
             self.assertEqual(Folder("weir-cluster", ("split",)).has(job), expected, test)
+
+    def test_the_rest_has_all_that_the_core_has_not_passed(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            program = Path(directory, "program")
+            program.touch()
+            passed = Path(directory, "core.txt")
+            passed.write_text("cli backup::case\n")
+            names = [("weir/cli", "backup::case"), ("weir/cli", "backup::case_2"), ("weir/suite", "backup::case")]
+            jobs = [Job(binary, test, [str(program)], ROOT) for binary, test in names]
+            self.assertEqual(without_core(jobs, passed), jobs[1:])
+            os.utime(passed, (0, 0))
+            self.assertEqual(without_core(jobs, passed), jobs, "the program is newer than the results")
 
     def test_idle_cpus_admit_more_tests(self) -> None:
         for at_once, has_room, expected in [(2, False, 2), (2, True, 4), (1, True, 1)]:

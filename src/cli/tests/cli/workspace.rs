@@ -2,19 +2,16 @@
 
 use std::io::Write as _;
 
-const COMMANDS: [(&str, &str); 2] = [
-    ("cargo test --workspace", "all tests that need only Rust"),
-    ("tests/all", "all tests"),
-];
+const COMMANDS: [(&str, &str); 2] = [("tests/run", "the core tests"), ("tests/all", "all tests")];
 
 #[test]
-fn test_hint_matches_contributing_guide() {
-    let guide = include_str!("../../../../.github/CONTRIBUTING.md");
+fn test_hint_matches_guide_to_tests() {
+    let guide = include_str!("../../../../tests/README.md");
     let mut hint = "\nThese are the tests of the package `weir`. For more:\n".to_owned();
     for (command, what) in COMMANDS {
-        let documents = |line: &str| line.starts_with(command) && line.contains(what);
+        let documents = |line: &str| line.starts_with(&format!("| `{command}` |")) && line.contains(what);
         assert!(guide.lines().any(documents), "{command}");
-        hint += &format!("    {command:24}{what}\n");
+        hint += &format!("    {command:12}{what}\n");
     }
     // Unlike `println!`, this is shown although the test passes.
     writeln!(std::io::stdout(), "{hint}").unwrap();

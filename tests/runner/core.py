@@ -1,0 +1,21 @@
+"""Leaves out the core tests that tests/run has passed, so that CI runs no test twice."""
+
+from pathlib import Path
+
+from jobs import Job
+from report import RESULTS
+
+PASSED = RESULTS / "core.txt"
+
+
+def without_core(tests: list[Job], passed: Path) -> list[Job]:
+    """Each line of `passed` names a test program and a test. A program that was built afterwards has passed nothing."""
+    names = set(passed.read_text().splitlines())
+    passed_at = passed.stat().st_mtime
+
+    def has_passed(job: Job) -> bool:
+        _, program = job.binary.split("/")
+        built_at = Path(job.command[0]).stat().st_mtime
+        return f"{program} {job.test}" in names and built_at <= passed_at
+
+    return [job for job in tests if not has_passed(job)]
