@@ -72,6 +72,6 @@ async fn zone_with_majority_causes_warning() {
     let (_places, nodes) = in_zones(&["a", "a", "b"]).await;
     assert_eq!(
         nodes[2].admin().health().warnings,
-        ["zone a holds a majority of the replicas in 3 of 3 groups: they stop if that zone fails"]
+        ["zone a holds a majority of the replicas in 3 of 3 groups: these groups stop if that zone fails"]
     );
 }

@@ -165,7 +165,7 @@ await describe("the adapter", () => {
     const second = tab.sendMessage({ text: "Again" })
     await until(() => tab.status === "streaming")
     hung.reject(new Error("timed out"))
-    await assert.rejects(stopped, /may not be stopped/)
+    await assert.rejects(stopped, /may still be running/)
     app.finish = true
     await second
     assert.equal((await until(() => app.ended)).state, "complete")

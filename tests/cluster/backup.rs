@@ -130,7 +130,7 @@ fn restored_node_waits_until_the_cluster_in_its_list_has_stopped() {
     eventually("the node says why it waits", || {
         fs::read_to_string(cluster.log_path(0))
             .unwrap()
-            .contains("nodes in its list belong to another cluster")
+            .contains("the listed nodes belong to another cluster")
     });
     assert_eq!(admin(&cluster, 0, "/readyz").0, 503);
     cluster.kill(1);

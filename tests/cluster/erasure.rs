@@ -284,7 +284,7 @@ fn erasure_fails_while_worker_holds_deleted_name() {
     });
     delete(&stream(&cluster, 0, "users/erika"));
     let said = command(&cluster, 0, &["erase", "--wait"]).unwrap_err();
-    assert!(said.contains("'index' still names a deleted stream"), "{said}");
+    assert!(said.contains("'index' still refers to a deleted stream"), "{said}");
 }
 
 /// An erasure that hangs is reported as overdue.

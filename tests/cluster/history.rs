@@ -249,7 +249,7 @@ fn thawed_old_majority_stops_and_says_that_it_has_more() {
     let advice = advice_after("It has MORE");
     assert_eq!(
         advice.args(),
-        advice_after("recovered without this node. To get").args()
+        advice_after("recovered without this node. To access").args()
     );
     follow(&cluster, 1, &advice.with(&["--yes"])).unwrap();
     eventually("it serves", || admin(&cluster, 1, "/readyz").0 == 200);

@@ -258,7 +258,7 @@ fn verify_names_points_that_damage_affects_and_next_point_is_whole() {
     fs::write(&pack, &data).unwrap();
     assert_eq!(intact(&next), [false; 3]);
     let listed = command(&cluster, 0, &["backups", series]).unwrap();
-    assert!(listed.contains("verify has found damage"), "{listed}");
+    assert!(listed.contains("verification has found damage"), "{listed}");
     let whole = add_point(&cluster, series);
     assert_eq!(intact(&whole), [true]);
 
@@ -593,7 +593,7 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
             &["restore-streams", series, "chat/large", "--to", to, "--dry-run"],
         )
         .unwrap_err();
-        assert!(half.contains("this point is from after that"), "{half}");
+        assert!(half.contains("had begun, but not finished"), "{half}");
     }
     create(&url("large"), &parts[0]);
     assert_eq!(results(Ok(bring_back(&["--prefix", "chat/"]).unwrap())), ["created"; 6]);
@@ -688,7 +688,7 @@ fn points_that_are_lost_between_chains_are_reported() {
     assert!(outdated.contains("may have later points"), "{outdated}");
     fs::remove_dir_all(chain(&newest)).unwrap();
     let refusal = command(&cluster, 0, &["verify", series]).unwrap_err();
-    assert!(refusal.contains("To go without them"), "{refusal}");
+    assert!(refusal.contains("To use the last backup before this gap"), "{refusal}");
     let next = add_point(&cluster, series);
     assert_ne!(chain(&next), chain(&last));
     assert_reported(&newest, "the folder");
@@ -724,7 +724,9 @@ fn loss_of_newest_folder_is_reported_whatever_precedes_it() {
         assert!(nested.unwrap_err().contains("a folder of a series"));
         fs::remove_dir_all(newest).unwrap();
         let refusal = command(cluster, 0, &["verify", series]).unwrap_err();
-        let (_, advised) = refusal.split_once("To go without them, give ").expect(&refusal);
+        let (_, advised) = refusal
+            .split_once("To use the last backup before this gap, give ")
+            .expect(&refusal);
         command(cluster, 0, &["verify", advised.trim()]).unwrap();
 
         // Later points do not hide the loss, and pruning them adds none.

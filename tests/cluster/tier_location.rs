@@ -75,8 +75,8 @@ fn node_with_wrong_url_uploads_nothing() {
 
     // The first node to have a URL does not decide.
     lead_with(&mut cluster, 2, &["--tier-url", &typo]);
-    wait_for_warning(&cluster, 0, "uploads need the same one on most nodes");
-    wait_for_refused_upload(&cluster, "uploads need the same one on most nodes");
+    wait_for_warning(&cluster, 0, "uploads need the same tier_url on most nodes");
+    wait_for_refused_upload(&cluster, "uploads need the same tier_url on most nodes");
     assert_eq!((objects(&s3, "tierr").len(), usage(&cluster).1), (0, 0));
     lead_with(&mut cluster, 0, &["--tier-url", &right]);
     lead_with(&mut cluster, 1, &["--tier-url", &right]);
@@ -208,7 +208,7 @@ fn forced_cluster_reads_and_keeps_old_objects() {
             data == content(name, 50_000)
         });
     }
-    let warning = wait_for_warning(&cluster, 0, "`weir cluster tier prune` deletes them");
+    let warning = wait_for_warning(&cluster, 0, "`weir cluster tier prune` to delete its objects");
     let prune = Printed::find(&warning, "weir cluster tier prune");
     assert!(!fs::read_to_string(cluster.log_path(0)).unwrap().contains("is lost"));
     // While data is lost, the unknown objects may be its last copy.
@@ -350,7 +350,7 @@ fn node_with_wrong_server_records_no_loss() {
     assert!(has_no_objects());
     cluster.variables = s3.variables();
     assert_eq!(cluster.start_with(0, &[]), None);
-    wait_for_warning(&cluster, 0, "give it the same AWS_ENDPOINT_URL");
+    wait_for_warning(&cluster, 0, "give this node the same AWS_ENDPOINT_URL");
     assert!(tier(&cluster, "lost_bytes") == 0 && has_no_objects());
 }
 
@@ -369,7 +369,7 @@ fn nodes_with_stale_bucket_copy_record_no_loss() {
     cluster.variables = copy.variables();
     lead_with(&mut cluster, 1, &[]);
     lead_with(&mut cluster, 2, &[]);
-    wait_for_warning(&cluster, 0, "give it the same AWS_ENDPOINT_URL");
+    wait_for_warning(&cluster, 0, "give this node the same AWS_ENDPOINT_URL");
     eventually("another replica serves it", || {
         let (data, error) = read_from(&stream(&cluster, 2, "new"), "-1");
         assert!(!error.unwrap_or_default().contains("data-damaged"));

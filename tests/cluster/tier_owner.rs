@@ -148,7 +148,7 @@ fn original_claims_its_folder_and_prunes_what_the_copy_has_left() {
     let refusal = command(&copy, 0, &["erase", "--wait"]).unwrap_err();
     assert!(refusal.contains("another cluster"), "{refusal}");
     let claim = Printed::find(
-        &wait_for_warning(&original, 0, "If it is gone"),
+        &wait_for_warning(&original, 0, "no longer exists"),
         "weir cluster tier claim",
     );
     copy.stop_all();

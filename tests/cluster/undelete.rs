@@ -94,7 +94,7 @@ fn deleted_streams_return_as_their_last_points_had_them() {
         .for_each(|name| delete(&url(name)));
 
     let said = restore(&["--at", &since, "--dry-run"]).unwrap_err();
-    assert!(said.contains("later points have more of 4 deleted streams"), "{said}");
+    assert!(said.contains("contain more data for 4 deleted streams"), "{said}");
     let said = restore(&["--deleted-since", &since]).unwrap_err();
     assert!(said.contains("created 7 streams"), "{said}");
     assert!(said.contains("a b/early, may have been deleted just before"), "{said}");
@@ -137,7 +137,11 @@ fn deleted_streams_return_as_their_last_points_had_them() {
 
     fs::write(location(&second), "damaged").unwrap();
     let said = restore(&["--deleted-since", &before_first, "--diverged-to", "diverged/"]).unwrap_err();
-    for part in ["the first point is from", location(&second), "may be short or missing"] {
+    for part in [
+        "the first point is from",
+        location(&second),
+        "may be incomplete or missing",
+    ] {
         assert!(said.contains(part), "{said}");
     }
 }
@@ -273,7 +277,7 @@ fn undo_across_a_restore_or_a_recovery_is_refused() {
     assert_refused(&before_first);
     assert_refused(&first);
     let said = restore("--at", &first).unwrap();
-    assert!(said.contains("later points may have more"), "{said}");
+    assert!(said.contains("later points may contain more"), "{said}");
     restore("--at", &second).unwrap();
     assert_holds(&url, "one two");
 

@@ -29,7 +29,7 @@ FILE = HERE / "api.txt"
 RUSTDOC = HERE / "rustdoc"
 RUSTC_ONLY = ("--emit=", "--error-format=", "--json=")
 # The generated protobuf types, and the crates of the fault tests.
-EXEMPT = ("weir-proto", "weir-jepsen", "weir-mutant", "weir-sim-disk")
+EXEMPT = ("weir-proto", "weir-jepsen", "weir-mutant", "weir-sim-disk", "weir-test-kit")
 
 
 def document_recorded(workspace: Path, recorded: Path, file: Path, version: str) -> None:

@@ -334,7 +334,8 @@ node has to run there, with an empty data directory and free ports:
   weir serve --join {join} --data-dir DIR --listen 127.0.0.1:PORT --admin-listen 127.0.0.1:PORT{flags}
 
 {advice}
-Its peer port is 1 below the port of --listen. To add other machines, first restart the nodes one by one with
+The new node also needs a peer port, which is 1 below the port of --listen.
+To add other machines, first restart the nodes one by one with
 --peer-listen 0.0.0.0:4436 --peer-advertise HOST:4436, where HOST is the name or address under which others reach them."
         );
         return report(json, &value, &text);

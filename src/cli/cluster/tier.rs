@@ -27,7 +27,7 @@ pub(super) struct TierArgs {
 enum Operation {
     /// Stop uploading, and bring all data back from the bucket to the nodes' disks
     Recall {
-        /// Wait until the bucket has no data left, so that tier_url can be removed
+        /// Wait until the cold tier has no data left, so that tier_url can be removed
         #[arg(long)]
         wait: bool,
     },

@@ -183,8 +183,8 @@ pub(crate) const KEYS: &[Key] = &[
         scope: Scope::Cluster,
         kind: Kind::DnsName,
         default: "weir-node",
-        help: "The name that every node's certificate must contain; no other certificate from the same CAs may \
-         contain it",
+        help: "The name that every node's certificate must contain; any certificate from peer_tls_ca with this \
+         name counts as a node, so issue it only to nodes",
     },
     Key {
         name: "nodes",

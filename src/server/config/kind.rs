@@ -118,8 +118,8 @@ impl Kind {
             ),
             Self::Duration { min, max } => format!(
                 "a duration from {} to {}, such as 500ms, 1s or 2m",
-                humantime::format_duration(*min),
-                humantime::format_duration(*max)
+                units::format_duration(*min),
+                units::format_duration(*max)
             ),
             Self::Origins => {
                 "'*' or an origin, such as https://example.org or https://*.example.org; comma-separated".to_owned()

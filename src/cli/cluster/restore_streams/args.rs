@@ -38,7 +38,7 @@ pub(in super::super) struct RestoreStreamsArgs {
     /// that contains it
     #[arg(long, value_name = "TIME", value_parser = Time::parse, conflicts_with = "at")]
     pub(super) deleted_since: Option<Time>,
-    /// Use the last point that was complete by this time. A series of points requires --at or --deleted-since with a
+    /// Use the last point that was complete by this time. A series requires --at or --deleted-since with a
     /// fixed time. With --dry-run, the time is optional and may be relative, such as '10m ago'
     #[arg(long, value_name = "TIME", value_parser = Time::parse)]
     pub(super) at: Option<Time>,

@@ -399,7 +399,7 @@ fn invalid_options_and_server_errors_are_reported() {
         (
             &["sse", "--count", "5"],
             2,
-            "error: --count cannot be used where messages are delivered",
+            "error: --count cannot be used with long-poll, sse or tokens; use --duration",
         ),
         (
             &["append", "--target", "etcd"],

@@ -143,7 +143,7 @@ fn errors_have_messages_and_exit_codes() {
         (
             &["create", "new", "--content-type", "nonsense"],
             6,
-            "error: stream 'new': The Content-Type is not a media type: 'nonsense'; a media type looks like text/plain ",
+            "error: stream 'new': The Content-Type is not a media type: 'nonsense'; a media type must look like 'text/plain' ",
         ),
         (&["append", "open", ""], 1, "error: there is nothing to append\n"),
         (

@@ -337,7 +337,10 @@ fn follow_survives_restart_and_makes_final_pass() {
 
 #[test]
 fn proxy_404_does_not_count_as_deleted_source() {
-    for (incarnation, cause) in [("Stream-Incarnation: 1.1\r\n", "check the proxy"), ("", "or the route")] {
+    for (incarnation, cause) in [
+        ("Stream-Incarnation: 1.1\r\n", "check the proxy"),
+        ("", "does not route"),
+    ] {
         let (target, listener) = (Server::start(Storage::Memory), TcpListener::bind(ANY).unwrap());
         let source = format!("http://{}/a", listener.local_addr().unwrap());
         let (unroute, unrouted) = channel::<()>();

@@ -155,7 +155,7 @@ fn invalid_jwks_keeps_keys_and_empty_jwks_drops_them() {
         assert_eq!(get(&list, &sign(b"unknown", READER)), 401);
         eventually(text, || state() == expected);
     }
-    assert!(log_of(server).contains("its JWTs are refused until it can"));
+    assert!(log_of(server).contains("its JWTs are refused until the keys have been loaded"));
 }
 
 #[test]

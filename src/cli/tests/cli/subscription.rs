@@ -134,7 +134,7 @@ fn claim_with_ack_skips_pending_data() {
     assert!(done.contains(", acknowledged\nin/1  from -1 to "), "{done}");
     assert_eq!(
         run(&server, &["claim", "s"]).refused(5),
-        "error: nothing lies behind the cursors\n"
+        "error: there is no work to claim: no linked stream has unacknowledged data\n"
     );
     assert_eq!(json(&server, &["show", "s"])["streams"][0]["pending_bytes"], 0);
 }
@@ -332,7 +332,7 @@ fn rotate_key_publishes_next_signing_key() {
     // Again, with text output: the next key stays the same.
     let said = run(&server, &rotate[..3]).ok();
     assert!(
-        said.starts_with(&format!("{next} is published, and signs in 5m")) || said.ends_with("in 6m\n"),
+        said.starts_with(&format!("{next} is published, and starts signing in 5m")) || said.ends_with("in 6m\n"),
         "{said}"
     );
     eventually("both keys are published, and the old one signs", || {
@@ -352,7 +352,7 @@ fn errors_have_messages_and_exit_codes() {
         (&["tail", "nothing"], 4, "error: there is no subscription 'nothing'\n"),
         (&["create", "s", "--wake-stream", "wakes"], 2, "error: "),
         (&["create", "s", "--pattern", "*"], 2, "error: "),
-        (&["rotate-key"], 2, "error: give the admin port of the server at http"),
+        (&["rotate-key"], 2, "error: this command also needs the admin port"),
         (
             &[
                 "create",

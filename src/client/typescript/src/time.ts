@@ -60,7 +60,7 @@ export class Watchdog {
   async limit<T>(ms: number, promise: Promise<T>): Promise<T> {
     const timer = setTimeout(() => {
       this.hasFired = true
-      this.#abort(new Error(`the node was silent for ${Math.round(ms)} ms`))
+      this.#abort(new Error(`the other side was silent for ${Math.round(ms)} ms`))
     }, ms)
     try {
       return await new Promise<T>((resolve, reject) => {
