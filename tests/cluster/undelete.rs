@@ -284,4 +284,11 @@ fn undo_across_a_restore_or_a_recovery_is_refused() {
     restore("--deleted-since", &after_restore).unwrap();
     command(&cluster, 0, &["recover", "--yes"]).unwrap();
     assert_refused(&after_restore);
+
+    // A point of the recovered cluster has nothing to add, which must not look as if nothing was lost.
+    add_point(&cluster, series);
+    let said = command(&cluster, 0, &["restore-streams", series, "log", "--at", &now()]).unwrap();
+    assert!(said.contains("was made after a recovery"), "{said}");
+    let said = restore("--at", &second).unwrap();
+    assert!(!said.contains("was made after a recovery"), "{said}");
 }

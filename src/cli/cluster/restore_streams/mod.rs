@@ -33,7 +33,7 @@ use crate::client::{Client, ClientError, print_stderr, refuse_mistake};
 use crate::format::size;
 use crate::progress::Progress;
 pub(super) use args::RestoreStreamsArgs;
-use choose::{Choice, Later, name_of};
+use choose::{Choice, Later, name_of, show};
 use compare::continues;
 use mark::is_mark;
 use report::Report;
@@ -59,6 +59,13 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
         print_stderr(format_args!(
             "weir: the backup is of another cluster; the running cluster is {}",
             target.cluster
+        ));
+    }
+    if let Some(time) = target.recovery_before(&choice.backup) {
+        print_stderr(format_args!(
+            "weir: the chosen backup was made after a recovery, so it does not have messages that the recovery lost. \
+             To bring those back, use --at {}",
+            show(time)
         ));
     }
     let transfers = choice.streams.iter().map(|source| Transfer::new(&target, args, source));
@@ -88,7 +95,7 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
         };
         return Err(ClientError::Incomplete {
             summary: format!(
-                "{} has no such stream{others}. Give --deleted-since a time before it was deleted",
+                "{} has no such stream{others}. Check the name, or choose a backup or a time from before it was deleted",
                 choice.backup
             ),
             exit: Exit::NotFound,

@@ -89,6 +89,15 @@ impl<'a> Target<'a> {
         backup.manifest.cluster == self.cluster && self.recovered_at < begun_at
     }
 
+    /// The time of the cluster's last recovery, if this backup was made after it.
+    pub(super) fn recovery_before(&self, backup: &LatestBackup) -> Option<SystemTime> {
+        let recovered_at = self.recovered_at?;
+        let begun_at = humantime::parse_rfc3339(&backup.manifest.begun_at).ok()?;
+        // Both times are whole seconds, and a waiting job takes its next point as soon as the cluster serves.
+        let is_later = backup.manifest.cluster == self.cluster && begun_at >= recovered_at;
+        is_later.then_some(recovered_at)
+    }
+
     pub(super) async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {
         send_with_retries(self.client, RETRY_TIME, request).await
     }
