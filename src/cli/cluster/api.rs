@@ -209,6 +209,10 @@ impl Health {
 }
 
 impl NodeHealth {
+    pub(super) fn is_starting(&self) -> bool {
+        self.status == "starting"
+    }
+
     pub(super) fn is_sick(&self) -> bool {
         matches!(self.status.as_str(), "impaired" | "cut-off" | "stalled")
     }

@@ -11,7 +11,7 @@ use weir_server::exit::Exit;
 use super::recover::Recovery;
 use crate::client::{Client, ClientError, report};
 
-use super::api::{self, Group, Health, Node, Nodes, Status};
+use super::api::{self, Group, Health, Node, NodeHealth, Nodes, Status};
 use super::split::Splits;
 use super::wait;
 use crate::format::{count, shell_quote, size, table};
@@ -110,7 +110,10 @@ fn pending(status: &Status, wanted: usize) -> Option<String> {
         return Some(format!("{joined} of {wanted} nodes have joined"));
     }
     if status.settled {
-        return None;
+        // Its replicas respond before a node serves clients.
+        let is_starting = |node: &&Node| status.health.of(node.id).is_some_and(NodeHealth::is_starting);
+        let starting = status.nodes.iter().filter(has_joined).find(is_starting)?;
+        return Some(format!("node {} is still starting", starting.id));
     }
     let without = status.groups_without_leader.len();
     let text = match (status.moves, without, unsettled(status)) {
@@ -401,6 +404,13 @@ mod tests {
         assert_eq!(pending(&settled, 0), None);
         assert_eq!(pending(&settled, 1), None);
         assert_eq!(pending(&settled, 2).unwrap(), "1 of 2 nodes have joined");
+        let starting = |node: u64| status(&json!({"node_health": [{"node": node, "status": "starting"}]}));
+        assert_eq!(pending(&starting(1), 0).unwrap(), "node 1 is still starting");
+        assert_eq!(
+            pending(&starting(2), 0),
+            None,
+            "a silent node without replicas is not awaited"
+        );
         let cases = [
             (json!({ "missing_nodes": 2 }), "2 of the nodes that form the cluster"),
             (json!({ "unfit_leaders": [1] }), "node 1 leads and should not"),
