@@ -220,8 +220,16 @@ impl Kind {
             (Self::Integer { .. } | Self::Bytes { .. }, ValueKind::Float(number)) => {
                 units::float_to_integer(*number).map(|number| number.to_string())
             }
+            // An empty value means the default, which allows every origin.
+            (Self::Origins, ValueKind::Array(values)) if values.is_empty() => None,
             (
-                Self::HostPorts | Self::DnsNames | Self::Grants | Self::GrantTemplates | Self::Roots | Self::Proxies,
+                Self::HostPorts
+                | Self::DnsNames
+                | Self::Grants
+                | Self::GrantTemplates
+                | Self::Roots
+                | Self::Proxies
+                | Self::Origins,
                 ValueKind::Array(values),
             ) => {
                 let texts = values.iter().map(|value| match &value.kind {

@@ -500,6 +500,18 @@ fn file_accepts_floats_and_joined_lists() {
 }
 
 #[test]
+fn file_accepts_array_of_origins_unless_it_is_empty() {
+    let layers = |file| Layers {
+        file: Some(file),
+        ..Layers::default()
+    };
+    let two = layers("cors_allow_origin = ['https://a.example', 'https://b.example']");
+    let (config, _) = two.load().unwrap();
+    assert_eq!(config.cors_allow_origin, "https://a.example,https://b.example");
+    assert!(layers("cors_allow_origin = []").refusal().contains("cors_allow_origin"));
+}
+
+#[test]
 fn empty_value_means_default_and_empty_variable_is_ignored() {
     for key in KEYS {
         let file = format!("{} = ''\n", key.name);
