@@ -133,11 +133,13 @@ fn backup_and_restore_survive_random_network_faults() {
                 &["restore", &series, "--data-dir", home.path().to_str().unwrap()],
             ),
         );
-        let restored = Server::start_in(home.path(), &["--storage", "redb"]);
+        let mut restored = Server::start_in(home.path(), &["--storage", "redb"]);
         for (number, data) in streams.iter().enumerate() {
             let response = client().get(restored.stream_url(&number.to_string())).send().unwrap();
             assert!(response.bytes().unwrap() == *data, "stream {number}");
         }
+        // A kill would count as a fault, and excuse the errors of the next seeds.
+        restored.stop();
     }
 }
 

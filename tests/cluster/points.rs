@@ -575,7 +575,7 @@ fn restore_streams_creates_missing_ones_and_overwrites_none() {
         )
     };
     let too_late = command(&cluster, 0, &["restore-streams", series, "--prefix", "chat/"]).unwrap_err();
-    assert!(too_late.contains("a time before it was deleted"), "{too_late}");
+    assert!(too_late.contains("a time from before it was deleted"), "{too_late}");
     assert_eq!(results(bring_back(&["--prefix", "chat/", "--dry-run"])), ["created"; 6]);
     assert!(describe(&cluster, "chat/").is_empty());
     // An interrupted run of an earlier release has left a beginning, and its mark.
