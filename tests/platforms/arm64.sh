@@ -6,9 +6,9 @@ source /src/tests/platforms/checks.sh
 triple=aarch64-unknown-linux-gnu
 export CARGO_TARGET_DIR=/var/cache/weir-arm64 CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc
 env -C /src cargo build --frozen --profile local --no-default-features --target $triple \
-    --config 'source.crates-io.replace-with="vendor"' --config 'source.vendor.directory="/step/vendor"'
+    --config 'source.crates-io.replace-with="vendor"' --config 'source.vendor.directory="/var/cache/weir-crates"'
 weir=(qemu-aarch64 "$CARGO_TARGET_DIR/$triple/local/weir")
-prints 'weir ' "${weir[@]}" --version
+"${weir[@]}" --version
 
 start() {
     "${weir[@]}" dev --listen 127.0.0.1:4437 --admin-listen 127.0.0.1:4439 &>>weir.log &

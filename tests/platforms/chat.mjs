@@ -3,6 +3,7 @@ import assert from "node:assert/strict"
 import { setTimeout as sleep } from "node:timers/promises"
 
 const [driverUrl, chatUrl, firstNode] = process.argv.slice(2)
+const LAST_WORDS = "ends as interrupted."
 
 async function post(path, body = {}) {
   const headers = { "Content-Type": "application/json" }
@@ -46,10 +47,25 @@ async function ask(disturb) {
   await waitFor((page) => page.isIdle)
   await act("#ask input", "value", { text: "Why?" })
   await act("#ask button:not([type])", "click")
-  const begun = await waitFor((page) => page.replies[0])
-  assert(!begun.isIdle, "the reply ended before it could be disturbed")
+  await assertStreaming()
   await disturb()
   return finishedReply()
+}
+
+async function assertStreaming() {
+  const { replies, isIdle } = await waitFor((page) => page.replies[0])
+  assert(!isIdle && !replies[0].endsWith(LAST_WORDS), "the reply ended before it could be disturbed")
+}
+
+async function reload() {
+  await command("refresh")
+  await assertStreaming()
+}
+
+/** The page and the backend both use the first node until it fails. */
+async function killFirstNode() {
+  process.kill(Number(firstNode), "SIGKILL")
+  await assertStreaming()
 }
 
 async function finishedReply() {
@@ -60,10 +76,10 @@ async function finishedReply() {
 
 console.log(capabilities.browserName, capabilities.browserVersion)
 const whole = await ask(() => {})
-assert.match(whole, /^You asked: “Why\?” This reply is scripted.* ends as interrupted\.$/s)
+assert(whole.startsWith("You asked: “Why?” This reply is scripted") && whole.endsWith(LAST_WORDS), whole)
 
 console.log("A reply continues after a reload")
-assert.equal(await ask(() => command("refresh")), whole)
+assert.equal(await ask(reload), whole)
 
 console.log("A stopped reply stays stopped")
 const stopped = await ask(() => act("#ask button[type=button]", "click"))
@@ -72,4 +88,4 @@ await command("refresh")
 assert.equal(await finishedReply(), stopped)
 
 console.log("A reply continues after a node is killed")
-assert.equal(await ask(() => process.kill(Number(firstNode), "SIGKILL")), whole)
+assert.equal(await ask(killFirstNode), whole)

@@ -50,6 +50,7 @@ eventually create_stream 4437
 
 echo "The stream survives a killed node, and new containers"
 compose kill weir-1
+fails is_ready 4437 2>/dev/null
 eventually has_stream 4447
 compose stop weir-2
 [ "$(podman inspect --format '{{.State.ExitCode}}' weir-weir-2-1)" = 0 ]
@@ -58,9 +59,9 @@ compose up --detach --no-build
 eventually has_stream 4437
 compose down --volumes
 
-echo "A folder of another user is refused with the image's user"
+echo "The error about an unwritable folder names the image's user"
 mkdir folder
-prints 'user 65532' podman run --rm --volume /step/folder:/var/lib/weir "$image"
+prints 'user 65532' podman run --rm --timeout 60 --volume /step/folder:/var/lib/weir "$image"
 
 echo "Published ports reach the nodes of weir dev"
 podman run --detach --name dev --publish 127.0.0.1:4437:4437 --publish 127.0.0.1:4457:4457 "$image" dev --nodes 3

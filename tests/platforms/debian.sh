@@ -23,7 +23,9 @@ install_in_debian() {
     cp /etc/hosts /etc/resolv.conf "$debian/etc"
     local apt_get=(unshare --pid --fork --mount --root "$debian" env DEBIAN_FRONTEND=noninteractive LC_ALL=C apt-get -qq)
     "${apt_get[@]}" update
-    "${apt_get[@]}" install --yes --no-install-recommends curl iproute2 "$@"
+    echo "installing $*"
+    "${apt_get[@]}" install --yes --no-install-recommends curl iproute2 "$@" &>"$step_dir/apt.log" ||
+        fail "the packages could not be installed: see $step_dir/apt.log"
 }
 
 # Runs a command there, in namespaces without a network. It sees the checkout as /src, and the step's folder as /step.
