@@ -92,6 +92,7 @@ BAD_VALUES = [
     ({"auth": {"secretName": "a"}}, "without auth.enabled"),
     ({"config": {"auth_jwt_audience": "a"}}, "without auth.enabled"),
     ({"config": {"maxBodyBytes": 1}}, "such as max_body_bytes"),
+    ({"config": {"cors_allow_origin": []}}, "would allow every origin"),
     ({"config": {"tls_cert": "/a"}}, "use the values under tls"),
     ({"config": {"data_dir": "/tmp"}}, "already sets WEIR_DATA_DIR"),
     ({"podLabels": {"app.kubernetes.io/name": "a"}}, "selects the pods"),

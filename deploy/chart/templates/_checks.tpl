@@ -72,6 +72,9 @@
       {{- fail (printf "config.%s cannot be set: %s" $key $advice) }}
     {{- end }}
   {{- end }}
+  {{- if and (eq $key "cors_allow_origin") (kindIs "slice" $value) (not (join "" $value | trim)) }}
+    {{- fail "config.cors_allow_origin is an empty list, which would allow every origin: name your origins, or remove the key" }}
+  {{- end }}
   {{- if and $value (hasPrefix "auth_" $key) (not $.Values.auth.enabled) }}
     {{- fail (printf "config.%s has no effect without auth.enabled: everyone could read and write" $key) }}
   {{- end }}
