@@ -71,9 +71,12 @@ fn likely_mistakes_parse_literally_with_advice() {
         ("a%20b/", ": 'a b/'"),
         ("x?offset=-1", "name 'x'"),
         ("x ", "name 'x'"),
-        ("chat/*", "wildcards here: the prefix 'chat/'"),
+        ("chat/*", "wildcards are not supported here: the prefix 'chat/'"),
         ("**", "wildcards"),
-        ("users/{sub}/*", "placeholders here: the prefix 'users/'"),
+        (
+            "users/{sub}/*",
+            "placeholders are not supported here: the prefix 'users/'",
+        ),
     ] {
         let prefix = input::prefix(text).unwrap();
         assert_eq!(prefix.value, text);
