@@ -281,14 +281,13 @@ fn undo_across_a_restore_or_a_recovery_is_refused() {
     restore("--at", &second).unwrap();
     assert_holds(&url, "one two");
 
-    restore("--deleted-since", &after_restore).unwrap();
+    let said = restore("--deleted-since", &after_restore).unwrap();
+    assert!(!said.contains("before that recovery"), "{said}");
     command(&cluster, 0, &["recover", "--yes"]).unwrap();
     assert_refused(&after_restore);
 
     // A point of the recovered cluster has nothing to add, which must not look as if nothing was lost.
     add_point(&cluster, series);
     let said = command(&cluster, 0, &["restore-streams", series, "log", "--at", &now()]).unwrap();
-    assert!(said.contains("was made after a recovery"), "{said}");
-    let said = restore("--at", &second).unwrap();
-    assert!(!said.contains("was made after a recovery"), "{said}");
+    assert!(said.contains("only in backups from before that recovery"), "{said}");
 }

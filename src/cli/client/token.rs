@@ -14,7 +14,7 @@ use crate::client::error::ClientError;
 /// Where the token is.
 #[derive(Debug, Clone, Args, Default)]
 pub(crate) struct TokenArgs {
-    /// A file with the bearer token; or set WEIR_TOKEN to the token itself
+    /// A file with the bearer token; without a file, the token is taken from WEIR_TOKEN
     #[arg(
         long,
         global = true,

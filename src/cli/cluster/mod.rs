@@ -130,8 +130,9 @@ enum Operation {
     /// Bring streams from a backup back into the running cluster
     ///
     /// The command creates missing streams with their messages, offsets, content type, lifetime, limits and closed
-    /// state. If an existing stream has only the first of its messages, the command appends the rest. Each stream
-    /// appears all at once, so applications can keep running.
+    /// state. If an existing stream has only the beginning of the backup's data, the command appends the rest. Each
+    /// stream appears all at once, so applications can keep running. However, a stream that gets a new message first
+    /// has diverged.
     ///
     /// Streams that have diverged from the backup are listed, and never changed. After an interruption, run the same
     /// command again.

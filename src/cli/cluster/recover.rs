@@ -25,8 +25,8 @@ const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Clients that retry write as soon as the cluster serves. A stream that has gone on cannot be completed from a backup.
-const STOP_WRITERS: &str =
-    "writers       must be stopped now if restore-streams is to add the lost messages from a backup";
+const BACKUP_ADVICE: &str = "backup        if yours is newer than the last writes below, restoring it loses less than this recovery\n\
+    writers       must stay stopped if restore-streams is to add lost messages from a backup afterwards";
 
 /// Continue with the nodes that respond, after the loss of a majority or a restore from snapshots.
 #[derive(Debug, Args)]
@@ -202,7 +202,7 @@ impl Plan {
         lines.push("streams       get new incarnations".to_owned());
         lines.extend(self.drops.iter().map(|dropped| format!("drops         {dropped}")));
         if self.groups.iter().any(GroupPlan::may_lose_messages) {
-            lines.push(STOP_WRITERS.to_owned());
+            lines.push(BACKUP_ADVICE.to_owned());
         }
         lines.extend(self.notes.iter().map(|note| format!("note          {note}")));
         let rows = Vec::from_iter(self.groups.iter().map(GroupPlan::row));
@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plan_asks_to_stop_writers_only_if_messages_may_be_lost() {
+    fn plan_mentions_backups_only_if_messages_may_be_lost() {
         for (group, loss, is_expected) in [
             (1, "recent-writes", true),
             (1, "nothing", false),
@@ -329,7 +329,7 @@ mod tests {
             });
             let plan: Plan = serde_json::from_value(plan).unwrap();
             assert_eq!(
-                plan.describe(false).contains(STOP_WRITERS),
+                plan.describe(false).contains(BACKUP_ADVICE),
                 is_expected,
                 "{group} {loss}"
             );

@@ -33,8 +33,9 @@ pub(super) struct ClaimArgs {
 /// The worker's identity.
 #[derive(Debug, Args)]
 pub(super) struct WorkerArgs {
-    /// The worker's name, which others see while it holds the wake
-    #[arg(long = "worker", value_name = "NAME", default_value_t = format!("weir-{}", std::process::id()))]
+    /// The worker's name, which others see while it holds the wake; by default weir-PID
+    #[arg(long = "worker", value_name = "NAME", hide_default_value = true)]
+    #[arg(default_value_t = format!("weir-{}", std::process::id()))]
     pub(super) name: String,
 }
 

@@ -33,7 +33,7 @@ use crate::client::{Client, ClientError, print_stderr, refuse_mistake};
 use crate::format::size;
 use crate::progress::Progress;
 pub(super) use args::RestoreStreamsArgs;
-use choose::{Choice, Later, name_of, show};
+use choose::{Choice, Later, name_of};
 use compare::continues;
 use mark::is_mark;
 use report::Report;
@@ -61,13 +61,6 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
             target.cluster
         ));
     }
-    if let Some(time) = target.recovery_before(&choice.backup) {
-        print_stderr(format_args!(
-            "weir: the chosen backup was made after a recovery, so it does not have messages that the recovery lost. \
-             To bring those back, use --at {}",
-            show(time)
-        ));
-    }
     let transfers = choice.streams.iter().map(|source| Transfer::new(&target, args, source));
     let mut transfers = transfers.collect::<Result<Vec<_>, _>>()?;
     let mut later = Later::default();
@@ -83,6 +76,7 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
         choice: &choice,
         transfers: &transfers,
         later: &later,
+        recovered_at: target.recovered_at,
         not_found: names.difference(&choice.known).collect(),
     };
     if choice.known.is_empty() && names.len() <= 1 {

@@ -1,6 +1,7 @@
 //! Prints a summary and what needs attention, and chooses the exit code.
 
 use std::collections::BTreeSet;
+use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use weir_protocol::{Lifetime, StreamName};
@@ -23,6 +24,8 @@ pub(super) struct Report<'a> {
     pub(super) choice: &'a Choice,
     pub(super) transfers: &'a [Transfer<'a>],
     pub(super) later: &'a Later,
+    /// The time of the cluster's last recovery.
+    pub(super) recovered_at: Option<SystemTime>,
     /// The given names that no point has.
     pub(super) not_found: Vec<&'a String>,
 }
@@ -221,6 +224,14 @@ impl Report<'_> {
             lines.push(format!(
                 "to find streams that were deleted before {first}, give an earlier time"
             ));
+            // Points have the times of the job's clock, so this does not judge on which side of the recovery one lies.
+            if let Some(time) = self.recovered_at {
+                lines.push(format!(
+                    "the cluster was last recovered at {}. Messages that a recovery has lost are only in backups \
+                     from before that recovery",
+                    show(time)
+                ));
+            }
         }
         lines
     }
@@ -266,7 +277,8 @@ impl Report<'_> {
             ));
         } else if self.later.is_other_history {
             lines.push(
-                "later points may contain more data. To restore that data, repeat the command with a later time"
+                "the cluster has been recovered or restored since this point. Unless it is the last point before that, \
+                 later points may contain more data; to restore that data, repeat the command with a later time"
                     .to_owned(),
             );
         } else if self.later.is_partial {

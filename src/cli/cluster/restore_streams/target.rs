@@ -47,7 +47,7 @@ pub(super) struct Target<'a> {
     pub(super) is_stopping: Cell<bool>,
     /// The streams of which its cold tier has lost data. `None` if it cannot tell.
     lost_streams: Option<BTreeSet<String>>,
-    recovered_at: Option<SystemTime>,
+    pub(super) recovered_at: Option<SystemTime>,
     marks: Vec<StreamName>,
     /// All deleted sources share one wait, as they are released at the same time.
     waiting_since: OnceCell<Instant>,
@@ -87,15 +87,6 @@ impl<'a> Target<'a> {
     pub(super) fn continues(&self, backup: &LatestBackup) -> bool {
         let begun_at = humantime::parse_rfc3339(&backup.manifest.begun_at).ok();
         backup.manifest.cluster == self.cluster && self.recovered_at < begun_at
-    }
-
-    /// The time of the cluster's last recovery, if this backup was made after it.
-    pub(super) fn recovery_before(&self, backup: &LatestBackup) -> Option<SystemTime> {
-        let recovered_at = self.recovered_at?;
-        let begun_at = humantime::parse_rfc3339(&backup.manifest.begun_at).ok()?;
-        // Both times are whole seconds, and a waiting job takes its next point as soon as the cluster serves.
-        let is_later = backup.manifest.cluster == self.cluster && begun_at >= recovered_at;
-        is_later.then_some(recovered_at)
     }
 
     pub(super) async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {
