@@ -24,10 +24,6 @@ const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Clients that retry write as soon as the cluster serves. A stream that has gone on cannot be completed from a backup.
-const BACKUP_ADVICE: &str = "backup        if yours is newer than the last writes below, restoring it loses less than this recovery\n\
-    writers       must stay stopped if restore-streams is to add lost messages from a backup afterwards";
-
 /// Continue with the nodes that respond, after the loss of a majority or a restore from snapshots.
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
@@ -130,10 +126,6 @@ impl Recovery {
 }
 
 impl GroupPlan {
-    fn may_lose_messages(&self) -> bool {
-        self.group != 0 && matches!(self.loss.as_str(), "recent-writes" | "some-streams" | "all-streams")
-    }
-
     fn row(&self) -> [String; 5] {
         let none = || "-".to_owned();
         let replica = self.continues.as_ref();
@@ -201,9 +193,6 @@ impl Plan {
         }
         lines.push("streams       get new incarnations".to_owned());
         lines.extend(self.drops.iter().map(|dropped| format!("drops         {dropped}")));
-        if self.groups.iter().any(GroupPlan::may_lose_messages) {
-            lines.push(BACKUP_ADVICE.to_owned());
-        }
         lines.extend(self.notes.iter().map(|note| format!("note          {note}")));
         let rows = Vec::from_iter(self.groups.iter().map(GroupPlan::row));
         let heading = ["GROUP", "CONTINUES FROM", "LAST ENTRY", "LAST WRITE", "LOSES"];
@@ -310,29 +299,4 @@ async fn check_tier(client: &Client) -> Result<(), ClientError> {
         "weir: cannot check the bucket now; run `weir cluster tier lost` later: {cause}"
     ));
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn plan_mentions_backups_only_if_messages_may_be_lost() {
-        for (group, loss, is_expected) in [
-            (1, "recent-writes", true),
-            (1, "nothing", false),
-            (0, "recent-writes", false),
-        ] {
-            let plan = json!({
-                "count": 1, "survivors": [1], "lost_nodes": [], "rolled_back_nodes": [], "peer_addresses": {},
-                "groups": [{"group": group, "loss": loss, "set_aside": []}], "dropped_groups": [], "notes": [],
-            });
-            let plan: Plan = serde_json::from_value(plan).unwrap();
-            assert_eq!(
-                plan.describe(false).contains(BACKUP_ADVICE),
-                is_expected,
-                "{group} {loss}"
-            );
-        }
-    }
 }
