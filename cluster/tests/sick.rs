@@ -76,7 +76,7 @@ async fn third_node_leads_when_a_link_breaks() {
     let partition = Partition::default();
     let (places, nodes, id) = three(&partition).await;
     partition.break_link(&places[0].address, &places[1].address);
-    until_warned(&nodes[2], &format!("its link to node {id} is broken")).await;
+    until_warned(&nodes[2], &format!("its network link to node {id} is broken")).await;
     let third = Some(nodes[2].admin().node_health().node);
     eventually_async("the third node leads all groups", || async {
         let admin = nodes[2].admin();
@@ -85,7 +85,7 @@ async fn third_node_leads_when_a_link_breaks() {
     .await;
     eventually_async("a transfer to a sick node is refused", || async {
         let transferred = nodes[2].admin().transfer(1, id).await;
-        transferred.is_err_and(|error| error.to_string().contains("back at once: its link to node"))
+        transferred.is_err_and(|error| error.to_string().contains("back at once: its network link to node"))
     })
     .await;
     for node in &nodes {
