@@ -15,7 +15,12 @@ eventually() {
     done
 }
 
-fails() { ! "$@"; }
+fails() {
+    if "$@"; then
+        echo "error: '$*' succeeded, but should have failed" >&2
+        return 1
+    fi
+}
 
 # prints TEXT COMMAND...: the command's output has this text, whatever its exit code is.
 prints() {

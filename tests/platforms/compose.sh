@@ -50,7 +50,7 @@ eventually create_stream 4437
 
 echo "The stream survives a killed node, and new containers"
 compose kill weir-1
-fails is_ready 4437 2>/dev/null
+fails is_ready 4437
 eventually has_stream 4447
 compose stop weir-2
 [ "$(podman inspect --format '{{.State.ExitCode}}' weir-weir-2-1)" = 0 ]
