@@ -85,7 +85,7 @@ async fn third_node_leads_when_a_link_breaks() {
     .await;
     eventually_async("a transfer to a sick node is refused", || async {
         let transferred = nodes[2].admin().transfer(1, id).await;
-        transferred.is_err_and(|error| error.to_string().contains("back at once: its network link to node"))
+        transferred.is_err_and(|error| error.to_string().contains("again at once: its network link to node"))
     })
     .await;
     for node in &nodes {

@@ -98,7 +98,7 @@ fn backups_of_lost_cluster_stay_until_restored_one_replaces_them() {
     let said = add_full_copy(&cluster, series, "2").unwrap();
     assert!(folders().contains(&original));
     let (_, advised) = said.split_once("names end in ").expect(&said);
-    remove_ending_in(home.path(), advised.split(',').next().unwrap());
+    remove_ending_in(home.path(), advised.split('.').next().unwrap());
     assert!(folders().len() == 2 && !folders().contains(&original));
     let verified = command(&cluster, 0, &["verify", series]).unwrap();
     assert!(!verified.contains("are lost"), "{verified}");
