@@ -213,7 +213,10 @@ fn webhook_response_is_shown_and_counted() {
             && has("weir_subscription_deliveries_total{type=\"webhook\",result=\"failed\"} ")
     });
     let complaint = run(&server, &["tail", "hook"]).refused(1);
-    assert_eq!(complaint, "error: the wakes of 'hook' are posted to its webhook\n");
+    assert_eq!(
+        complaint,
+        "error: the wakes of 'hook' are posted to its webhook; this command needs a subscription with a wake stream\n"
+    );
 }
 
 /// Receives webhooks by HTTPS, and refuses those that name an idle stream as too large. Returns its URL, its certificate and
