@@ -277,8 +277,8 @@ impl Report<'_> {
             ));
         } else if self.later.is_other_history {
             lines.push(
-                "the cluster has been recovered or restored since this point. Unless it is the last point before that, \
-                 later points may contain more data; to restore that data, repeat the command with a later time"
+                "this point is from another cluster, or from before a recovery or a restore, so later points were not \
+                 read. Those later points may contain more data; to restore it, repeat the command with a later time"
                     .to_owned(),
             );
         } else if self.later.is_partial {
