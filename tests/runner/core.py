@@ -19,8 +19,7 @@ def without_core(tests: list[Job], passed: Path) -> list[Job]:
         return tests
 
     def has_passed(job: Job) -> bool:
-        _, program = job.binary.split("/")
-        built_at = Path(job.command[0]).stat().st_mtime
-        return f"{program} {job.test}" in names and built_at <= passed_at
+        program = Path(job.command[0])
+        return f"{program.name} {job.test}" in names and program.stat().st_mtime <= passed_at
 
     return [job for job in tests if not has_passed(job)]

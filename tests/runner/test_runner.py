@@ -96,12 +96,12 @@ class Tests(unittest.TestCase):
 
     def test_the_rest_has_all_that_the_core_has_not_passed(self) -> None:
         with tempfile.TemporaryDirectory() as directory:
-            program = Path(directory, "program")
-            program.touch()
+            names = [("cli-1", "backup::case"), ("cli-1", "backup::case_2"), ("cli-2", "backup::case")]
+            for program, _ in names:
+                Path(directory, program).touch()
             passed = Path(directory, "core.txt")
-            passed.write_text("cli backup::case\n")
-            names = [("weir/cli", "backup::case"), ("weir/cli", "backup::case_2"), ("weir/suite", "backup::case")]
-            jobs = [Job(binary, test, [str(program)], ROOT) for binary, test in names]
+            passed.write_text("cli-1 backup::case\n")
+            jobs = [Job("weir/cli", test, [f"{directory}/{program}"], ROOT) for program, test in names]
             self.assertEqual(without_core(jobs, passed), jobs[1:])
             os.utime(passed, (0, 0))
             self.assertEqual(without_core(jobs, passed), jobs, "the program is newer than the results")
