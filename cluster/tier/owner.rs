@@ -64,6 +64,8 @@ struct Known {
     is_released: bool,
     /// When a nonce last stood in for a locked marker.
     nonce_stored_at: Option<Instant>,
+    /// When the bucket last refused to replace a locked marker, and its error.
+    lock_refusal: Option<(Instant, BucketError)>,
     problem: Option<Problem>,
 }
 
@@ -369,7 +371,7 @@ impl Tier {
         if !context.has(Feature::BucketOwner) {
             return self.confirm(context, None).await;
         }
-        let written = self.write_marker(stored, Flag::Owned).await;
+        let written = self.renew_marker(stored).await;
         if matches!(written, Err(TierError::Bucket(_))) {
             self.owner.known.lock().announced_at.get_or_insert_with(Instant::now);
         }
@@ -388,6 +390,24 @@ impl Tier {
             return Ok(());
         }
         Err(self.owner.report(Problem::Wrong))
+    }
+
+    /// Writes this cluster's next marker. A locked one is left alone for [`MAX_INTERVAL`], because nodes that keep trying
+    /// overtake each other's reservations, and a leader cannot upload before it has had its turn.
+    async fn renew_marker(&self, read: Option<Stored>) -> Result<Stored, TierError> {
+        let last_refusal = self.owner.known.lock().lock_refusal.clone();
+        if let Some((refused_at, refusal)) = last_refusal
+            && refused_at.elapsed() < MAX_INTERVAL
+        {
+            return Err(refusal.into());
+        }
+        let written = self.write_marker(read, Flag::Owned).await;
+        if let Err(TierError::Bucket(refusal)) = &written
+            && refusal.is_locked()
+        {
+            self.owner.known.lock().lock_refusal = Some((Instant::now(), refusal.clone()));
+        }
+        written
     }
 
     /// Replaces the marker that was read. Only the latest reservation is written, and only after a pause, so the nodes together

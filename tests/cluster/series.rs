@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use weir_test_kit::alarms::{Injected, declare};
 use weir_test_kit::cluster::{Cluster, NODES};
@@ -223,8 +224,13 @@ fn tier_with_locked_marker_uploads_only_to_bucket_with_all_objects() {
     declare(Injected::Fault);
     let s3 = S3::start();
     let stored = Mutex::new(BTreeSet::new());
+    let marker_writes = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&marker_writes);
     let (_proxy, variables) = s3.behind(move |head: &str| {
         let path = head.split(' ').nth(1).unwrap_or_default().to_owned();
+        if head.starts_with("PUT") && path.ends_with("/owner") {
+            counter.fetch_add(1, Ordering::SeqCst);
+        }
         let replaces = head.starts_with("PUT") && !stored.lock().unwrap().insert(path);
         if replaces || head.starts_with("DELETE") {
             LOCKED
@@ -241,6 +247,8 @@ fn tier_with_locked_marker_uploads_only_to_bucket_with_all_objects() {
     // A stale copy of the bucket has the same marker.
     let objects = s3.bucket().objects.clone();
     s3.bucket().objects.retain(|key, _| key.contains("/0/"));
+    marker_writes.store(0, Ordering::SeqCst);
+    let restarted_at = Instant::now();
     cluster.start_all();
     create(&stream(&cluster, 0, "second"), "two");
     wait_for_warning(&cluster, 0, "RetentionPolicyNotMet");
@@ -256,4 +264,9 @@ fn tier_with_locked_marker_uploads_only_to_bucket_with_all_objects() {
     s3.bucket().objects.extend(objects);
     eventually("uploads go on", || usage(&cluster).1 == 6);
     assert_holds(&stream(&cluster, 1, "second"), "two");
+
+    // Nodes that tried more often than every 30 s would keep the leader from its turn.
+    let writes = marker_writes.load(Ordering::SeqCst);
+    let periods = restarted_at.elapsed().as_secs() as usize / 30 + 1;
+    assert!((1..=NODES * periods).contains(&writes), "{writes} in {periods} periods");
 }
