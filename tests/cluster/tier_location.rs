@@ -51,16 +51,19 @@ const LOG_ROUNDS: [&str; 2] = ["--log-filter", "info,weir_cluster::tier::lead=de
 /// The age at which even a small payload is due: twice `tier_after`.
 const DUE_AGE: Duration = Duration::from_secs(2);
 
-/// Waits until all payload is due, and then until a leader with [`LOG_ROUNDS`] has refused to upload it for this reason.
-fn wait_for_refused_upload(cluster: &Cluster, reason: &str) {
+/// Waits until all payload is due, and then until a leader with [`LOG_ROUNDS`] has refused to upload it for one of these reasons.
+fn wait_for_refused_upload(cluster: &Cluster, reasons: &[&str]) {
+    let has_reason = |line: &str| reasons.iter().any(|reason| line.contains(reason));
     let refusals = || {
         let logs = String::from_iter((0..NODES).map(|node| cluster.log(node)));
-        let is_refusal = |line: &&str| line.contains("DEBUG weir_cluster::tier::lead") && line.contains(reason);
+        let is_refusal = |line: &&str| line.contains("DEBUG weir_cluster::tier::lead") && has_reason(line);
         logs.lines().filter(is_refusal).count()
     };
     sleep(DUE_AGE);
     let before = refusals();
-    eventually(&format!("an upload is refused with '{reason}'"), || refusals() > before);
+    eventually(&format!("an upload is refused with {reasons:?}"), || {
+        refusals() > before
+    });
 }
 
 /// It names the right URL.
@@ -76,7 +79,7 @@ fn node_with_wrong_url_uploads_nothing() {
     // The first node to have a URL does not decide.
     lead_with(&mut cluster, 2, &["--tier-url", &typo]);
     wait_for_warning(&cluster, 0, "uploads need the same tier_url on most nodes");
-    wait_for_refused_upload(&cluster, "uploads need the same tier_url on most nodes");
+    wait_for_refused_upload(&cluster, &["uploads need the same tier_url on most nodes"]);
     assert_eq!((objects(&s3, "tierr").len(), usage(&cluster).1), (0, 0));
     lead_with(&mut cluster, 0, &["--tier-url", &right]);
     lead_with(&mut cluster, 1, &["--tier-url", &right]);
@@ -97,7 +100,7 @@ fn node_with_wrong_url_uploads_nothing() {
             // Without a bucket, the node has no rounds to wait for.
             sleep(Duration::from_secs(3));
         } else {
-            wait_for_refused_upload(&cluster, advice);
+            wait_for_refused_upload(&cluster, &[advice]);
         }
         assert_eq!((objects(&s3, "tierr").len(), tier(&cluster, "lost_bytes")), (0, 0));
         delete(&stream(&cluster, 2, "new"));
@@ -383,7 +386,8 @@ fn nodes_with_stale_bucket_copy_record_no_loss() {
     declare(Injected::Damage);
     wait_for_warning(&cluster, 1, "counts as lost once node");
     create(&stream(&cluster, 1, "later"), &content("later", 100_000));
-    wait_for_refused_upload(&cluster, "stale copy");
+    // The marker shows that the copy is stale only if it has been renewed since. Otherwise the absent node must decide.
+    wait_for_refused_upload(&cluster, &["stale copy", "too few other nodes can compare"]);
     assert!(objects(&copy, "tier").is_subset(&copied));
 
     // Nor does a server that has lost its way count as having looked.
