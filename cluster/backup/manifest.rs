@@ -44,6 +44,9 @@ pub(super) struct Extras {
     /// Whether the cluster has required authentication of its nodes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) had_auth: bool,
+    /// Whether it was made without a majority.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_of_survivors: bool,
     /// A time by which the backup was complete, in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) completed_at: Option<String>,
@@ -56,6 +59,7 @@ impl Extras {
     pub(super) fn new(had_auth: bool, run: Range<SystemTime>) -> Self {
         Self {
             had_auth,
+            is_of_survivors: false,
             completed_at: Some(humantime::format_rfc3339_micros(run.end).to_string()),
             exactly_begun_at: Some(humantime::format_rfc3339_micros(run.start).to_string()),
         }

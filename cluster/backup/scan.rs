@@ -21,7 +21,7 @@ pub struct LastSeen {
     pub backed_up: BackedUpStream,
     /// How many backups were added before that one.
     pub backup: usize,
-    /// When that backup began. It has all that was written before.
+    /// When that backup began. It has all that was written before, unless it is a backup of survivors.
     pub begun_at: SystemTime,
     /// The index in [`Scan::extractors`] of the one that has its bytes.
     pub extractor: usize,

@@ -22,6 +22,7 @@ pub struct Target {
     claim: Claim,
     begun_at: SystemTime,
     requires_auth: bool,
+    is_of_survivors: bool,
     /// The groups whose files this backup has stored, and so may replace.
     stored: Mutex<BTreeSet<u64>>,
     /// The slots of each group whose file is verified.
@@ -48,6 +49,7 @@ impl Target {
             claim,
             begun_at: SystemTime::now(),
             requires_auth: false,
+            is_of_survivors: false,
             stored: Mutex::default(),
             ownerships: Mutex::default(),
         })
@@ -57,6 +59,13 @@ impl Target {
     #[must_use]
     pub fn with_auth(mut self, requires_auth: bool) -> Self {
         self.requires_auth = requires_auth;
+        self
+    }
+
+    /// Records that the backup is made without a majority, so that nobody takes its time for the time of its data.
+    #[must_use]
+    pub fn of_survivors(mut self) -> Self {
+        self.is_of_survivors = true;
         self
     }
 
@@ -128,7 +137,10 @@ impl Target {
     }
 
     fn extras(&self) -> Extras {
-        Extras::new(self.requires_auth, self.begun_at..SystemTime::now())
+        Extras {
+            is_of_survivors: self.is_of_survivors,
+            ..Extras::new(self.requires_auth, self.begun_at..SystemTime::now())
+        }
     }
 
     /// Files that were verified hours ago may have been removed since.

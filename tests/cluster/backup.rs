@@ -215,6 +215,17 @@ fn backup_of_sole_survivor_restores() {
     for name in names {
         assert_holds(&stream(&cluster, 1, name), name);
     }
+
+    // The survivor may have fallen behind long before the backup began.
+    let said = command(
+        &cluster,
+        0,
+        &["restore-streams", &backup("one"), "--prefix", "a", "--to", "copy"],
+    )
+    .unwrap();
+    assert_holds(&stream(&cluster, 1, "copy"), "a");
+    assert!(said.contains("may also lack writes from before it began"), "{said}");
+    assert!(!said.contains("the data reaches up to"), "{said}");
 }
 
 /// Each group has one replica. Group 1 went back to before its two splits, with its node. One child has survived on another

@@ -63,7 +63,9 @@ pub(super) async fn backup(
         return Err(ClientError::Unhealthy(text.to_owned()));
     }
     manifest.tokens = std::mem::take(&mut plan.tokens);
-    let target = BackupTarget::begin(folder)?.with_auth(status.requires_auth);
+    let target = BackupTarget::begin(folder)?
+        .with_auth(status.requires_auth)
+        .of_survivors();
     let written = async {
         for group in &mut plan.groups {
             let copy = async |client: &Client, progress: &mut Progress| {

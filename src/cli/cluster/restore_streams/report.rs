@@ -90,6 +90,11 @@ impl Report<'_> {
         show(self.choice.times[transfer.source.backup])
     }
 
+    /// The time up to which the stream's backup has every write, if that is known.
+    fn data_until(&self, transfer: &Transfer<'_>) -> Option<SystemTime> {
+        (!self.choice.backup.is_of_survivors).then_some(transfer.source.begun_at)
+    }
+
     fn json(&self) -> Value {
         let describe = |(transfer, outcome): (&Transfer<'_>, &Outcome)| {
             json!({
@@ -97,7 +102,7 @@ impl Report<'_> {
                 "reason": outcome.reason(), "bytes": transfer.bytes(), "offset_shift": transfer.shift,
                 "completed": *outcome == Outcome::Completed, "diverged": transfer.divergence,
                 "other_limits": transfer.other_limits,
-                "at": self.point_of(transfer), "data_until": show(transfer.source.begun_at),
+                "at": self.point_of(transfer), "data_until": self.data_until(transfer).map(show),
             })
         };
         let mut value = json!({
@@ -199,7 +204,7 @@ impl Report<'_> {
         };
         let mut lines = vec![format!("{}; from {origin}", self.totals())];
         let written = self.decided().filter(|(_, outcome)| outcome.is_written());
-        let times = BTreeSet::from_iter(written.map(|(transfer, _)| transfer.source.begun_at));
+        let times = BTreeSet::from_iter(written.filter_map(|(transfer, _)| self.data_until(transfer)));
         if let (Some(first), Some(last)) = (times.first(), times.last()) {
             let reach = if first == last {
                 show(*last)
