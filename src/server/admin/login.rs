@@ -11,7 +11,7 @@ use weir_auth::{Credentials, Login, Principal, Right};
 use weir_http::{Challenge, bearer_token, note_login};
 
 use super::problem::{Code, Problem};
-use super::{Readiness, console, streams};
+use super::{Phase, Readiness, console, streams};
 use crate::logins::Logins;
 
 /// Paths without authentication: probes and API browsers cannot always send a token, and these reveal nothing.
@@ -22,6 +22,9 @@ const METRICS: &str = "/metrics";
 
 /// Describes the caller's credentials, or their absence.
 const WHOAMI: &str = "/v1/whoami";
+
+const UNVERIFIED: &str =
+    "the node is starting, and cannot verify these credentials yet; try again, or use the operator's token";
 
 /// Marks a request with the administer permission. `/metrics` is open to other tokens as well.
 #[derive(Debug, Clone, Copy)]
@@ -41,7 +44,7 @@ pub(super) async fn require_cluster_auth(
 
 /// Passes a request on if its credentials allow it. With `None`, authentication is off.
 pub(super) async fn check(
-    State(logins): State<Option<Arc<Logins>>>,
+    State((logins, readiness)): State<(Option<Arc<Logins>>, Readiness)>,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
@@ -50,7 +53,7 @@ pub(super) async fn check(
         None => true,
         Some(_) if PUBLIC_PATHS.contains(&parts.uri.path()) || console::serves(parts.uri.path()) => false,
         Some(logins) => {
-            let login = authorize(&logins, &parts).await?;
+            let login = authorize(&logins, readiness.phase(), &parts).await?;
             let administers = login.grants.allow_administration();
             parts.extensions.insert(login);
             administers
@@ -62,7 +65,7 @@ pub(super) async fn check(
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
-async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
+async fn authorize(logins: &Logins, phase: Phase, request: &Parts) -> Result<Login, Problem> {
     let authenticate = || {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let credentials = Credentials {
@@ -70,7 +73,11 @@ async fn authorize(logins: &Logins, request: &Parts) -> Result<Login, Problem> {
             link: None,
         };
         let login = logins.policies().borrow().authenticate(credentials, now.as_secs());
-        login.map_err(|error| Problem::challenge(Challenge::InvalidToken, error.to_string()))
+        login.map_err(|error| match phase {
+            // This port opens before the node has the cluster's tokens and the JWKS, and clients do not retry after 401.
+            Phase::Starting => Problem::new(Code::Unavailable, UNVERIFIED),
+            Phase::Ready | Phase::Draining => Problem::challenge(Challenge::InvalidToken, error.to_string()),
+        })
     };
     let mut login = authenticate()?;
     note_login(&request.extensions, &login);

@@ -199,7 +199,7 @@ pub(crate) fn router(
         .fallback(async move || Problem::new(Code::UnknownPath, known_paths))
         .route_layer(from_fn_with_state(audit::Erasures::default(), audit::record))
         .layer(from_fn_with_state(admin.clone(), streams::route_client_api))
-        .layer(from_fn_with_state(logins, login::check))
+        .layer(from_fn_with_state((logins, admin.readiness.clone()), login::check))
         .layer(from_fn_with_state(admin.readiness.clone(), login::require_cluster_auth))
         .layer(from_fn_with_state(hosts, browser::guard))
         .with_state(admin)

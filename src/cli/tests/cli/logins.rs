@@ -11,7 +11,7 @@ use reqwest::StatusCode;
 use reqwest::blocking::Client;
 use weir_auth::token::SecretHash;
 use weir_test_kit::alarms::{Injected, declare};
-use weir_test_kit::commands::{Done, run, weir};
+use weir_test_kit::commands::{Done, Running, run, weir};
 use weir_test_kit::dev_cluster::{DevPorts, dev_node_pid, dev_nodes};
 use weir_test_kit::ports::{ANY, own_address};
 use weir_test_kit::printed::Printed;
@@ -411,6 +411,27 @@ fn start_with_auth(home: &Path) -> Server {
         file.to_str().unwrap(),
     ];
     Server::start_in(&home.join("data"), &flags)
+}
+
+/// After 401, `weir cluster status --wait` would give up on a node that has only just been restarted.
+#[test]
+fn starting_node_does_not_call_a_token_invalid() {
+    let home = tempfile::tempdir().unwrap();
+    let (admin, absent) = (own_address(), own_address());
+    let mut command = weir(&["serve", "--listen", ANY, "--peer-listen", ANY, "--admin-listen", &admin]);
+    command.args(["--join", &absent, "--auth=on"]);
+    command.arg("--auth-token-file").arg(token_file(home.path()));
+    command.arg("--data-dir").arg(home.path().join("data"));
+    let node = Running::start(command);
+    node.until_it_says("joining a cluster");
+
+    let url = format!("http://{admin}/metrics");
+    let status_with = |token: &str| {
+        let bearer = format!("Bearer {token}");
+        weir_test_kit::requests::send("GET", &url, &[("authorization", &bearer)], "").status()
+    };
+    assert_eq!(status_with(&weir_auth::token::create("app").unwrap()), 503);
+    assert_eq!(status_with(OPERATOR), 200);
 }
 
 #[test]
