@@ -8,7 +8,6 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message;
 use tokio::time::Instant;
-use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_consensus::peer::{Address, CallError, Method, Status, TrafficClass};
 use weir_proto::entry as pb;
 use weir_protocol::{
@@ -18,6 +17,7 @@ use weir_protocol::{
 
 use super::Group;
 use super::confirm::{Contact, ContactWatch};
+use super::read_barrier::until_changed;
 use super::trace::Spans;
 use crate::codec::{
     fault_from_pb, head_response_from_pb, list_response_from_pb, list_to_pb, read_response_from_pb, read_to_pb,
@@ -91,9 +91,7 @@ impl Group {
         let mut damaged = Vec::new();
         let mut failure = UNREACHABLE;
         while Instant::now() < deadline && !self.has_no_usable_replica(&damaged) {
-            if consistency == Consistency::Linearizable
-                && let Some(fault) = self.node_outage()
-            {
+            if let Some(fault) = self.outage_for(consistency) {
                 return Err(fault);
             }
             if self.has_only_replica() {
@@ -110,12 +108,10 @@ impl Group {
                 let time_left = deadline.saturating_duration_since(Instant::now());
                 let spans = Spans::current().forward(&address);
                 let call = self.context.peers.call(address, class, method, body.clone(), time_left);
-                let response = tokio::select! {
-                    biased;
-                    response = call => response,
-                    // The node may be paused, or its connection cut.
-                    () = self.until_avoided(node) => Err(CallError::Timeout),
-                };
+                // The other node may be paused, or its connection cut. This node may learn sooner that it is to blame.
+                let is_hopeless = || self.avoids(node) || self.outage_for(consistency).is_some();
+                let response = until_changed(call, is_hopeless).await;
+                let response = response.unwrap_or(Err(CallError::Timeout));
                 if let Err(error) = &response {
                     spans.fail(error);
                 }
@@ -158,10 +154,9 @@ impl Group {
         !others.is_empty() && others.iter().all(is_unusable)
     }
 
-    async fn until_avoided(&self, node: u64) {
-        while !self.avoids(node) {
-            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
-        }
+    /// The outage of this node, if it concerns requests with this consistency.
+    fn outage_for(&self, consistency: Consistency) -> Option<Fault> {
+        self.node_outage().filter(|_| consistency == Consistency::Linearizable)
     }
 
     /// The remote replica to ask next: on even attempts the leader, on odd ones the others in turn.
