@@ -156,7 +156,11 @@ impl Group {
 
     /// The outage of this node, if it concerns requests with this consistency.
     fn outage_for(&self, consistency: Consistency) -> Option<Fault> {
-        self.node_outage().filter(|_| consistency == Consistency::Linearizable)
+        if consistency == Consistency::Linearizable {
+            self.node_outage()
+        } else {
+            None
+        }
     }
 
     /// The remote replica to ask next: on even attempts the leader, on odd ones the others in turn.
