@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use weir_consensus::limits::RECONNECT_PAUSE;
 use weir_meta::{MetaState, NodeState, is_later};
 use weir_proto::control as pb;
 use weir_protocol::Feature;
@@ -24,6 +25,8 @@ impl Recoverer {
         more: BTreeSet<String>,
         request: &RecoveryRequest,
     ) -> Result<RollCall, RecoveryError> {
+        // A link repeats its last error until it reconnects, and a node may have come back since that error.
+        tokio::time::sleep(RECONNECT_PAUSE * 3 / 2).await;
         let responses: BTreeMap<String, HelloResult> = self.discovery.call_all_and(more).await;
         // Other certificates are one way to cut a copy off from its original.
         if !request.as_copy {

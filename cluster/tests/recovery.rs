@@ -8,6 +8,8 @@ use weir_cluster::{AdminError, Node, RecoveryReport, RecoveryRequest};
 use weir_protocol::Consistency;
 use weir_test_kit::wait::eventually_async;
 
+use crate::blocked_port;
+use crate::partition::Partition;
 use crate::subscriptions::{BASE_URL, create_json, finish, pull, write};
 use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal, scattered};
 
@@ -69,6 +71,18 @@ async fn assert_wake_token_is_shared(issuer: &Node, verifier: &Node) {
 async fn until_recovered(nodes: &[Node]) {
     let has_recovered = |node: &Node| node.admin().recovery_status().is_some() && node.admin().refusal().is_none();
     eventually_async("all serve", || async { nodes.iter().all(has_recovered) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_has_just_come_back_is_not_lost() {
+    let partition = Partition::default();
+    let (places, nodes, _) = blocked_port::three(&partition).await;
+    for _ in 0..3 {
+        partition.isolate(&places[2].address);
+        assert_eq!(plan(&nodes[0]).await.plan.lost_nodes.len(), 1);
+        partition.heal();
+        assert_eq!(plan(&nodes[0]).await.plan.lost_nodes.len(), 0);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
