@@ -28,6 +28,8 @@ pub struct Extractor {
     folder: Folder,
     manifest: Manifest,
     point: Option<Point>,
+    /// Never true of a point, so it holds for a whole chain.
+    pub(super) is_of_survivors: bool,
 }
 
 /// A stream that clients could see in a backup.
@@ -66,10 +68,12 @@ impl Extractor {
     /// # Errors
     /// [`BackupError`].
     pub fn open(folder: &Folder) -> Result<Self, BackupError> {
+        let (manifest, extras) = Manifest::read_with_extras(folder)?;
         Ok(Self {
             folder: folder.clone(),
-            manifest: Manifest::read_in(folder)?,
+            manifest,
             point: Point::open(folder)?,
+            is_of_survivors: extras.is_of_survivors,
         })
     }
 

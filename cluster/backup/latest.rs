@@ -24,8 +24,6 @@ pub struct Latest {
     pub completed_at: Option<SystemTime>,
     /// Whether it is a point. Its `folder` is then the path of the point's file.
     pub is_point: bool,
-    /// Whether it was made without a majority, and may lack writes from before it began. Earlier releases do not record this.
-    pub is_of_survivors: bool,
     /// Reasons why it may not be the expected one.
     pub warnings: Vec<String>,
 }
@@ -45,7 +43,6 @@ impl Latest {
                 .completed_at
                 .and_then(|time| humantime::parse_rfc3339(&time).ok()),
             is_point: points::chain_of(&folder).is_some(),
-            is_of_survivors: extras.is_of_survivors,
             folder,
             manifest,
             age,

@@ -23,6 +23,8 @@ pub struct LastSeen {
     pub backup: usize,
     /// When that backup began. It has all that was written before, unless it is a backup of survivors.
     pub begun_at: SystemTime,
+    /// Whether that backup was made without a majority. Earlier releases do not record this.
+    pub is_of_survivors: bool,
     /// The index in [`Scan::extractors`] of the one that has its bytes.
     pub extractor: usize,
     /// Whether its lifetime or its policy would have removed it by the next backup, or by now if there is none. A renewal
@@ -148,6 +150,7 @@ impl<'a> Scan<'a> {
                     backed_up: extractor.describe(index as u64 + 1, stream, &[&last.records, &self.earlier])?,
                     backup: last.number,
                     begun_at: last.begun_at,
+                    is_of_survivors: extractor.is_of_survivors,
                     extractor: last.extractor,
                 };
                 missing.insert(key, seen);

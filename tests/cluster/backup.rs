@@ -225,6 +225,7 @@ fn backup_of_sole_survivor_restores() {
     .unwrap();
     assert_holds(&stream(&cluster, 1, "copy"), "a");
     assert!(said.contains("may also lack writes from before it began"), "{said}");
+    assert!(said.contains("such as a come from a backup of survivors"), "{said}");
     assert!(!said.contains("the data reaches up to"), "{said}");
 }
 

@@ -54,6 +54,11 @@ fn side_effects(transfer: &Transfer<'_>) -> String {
     effects.join("; ")
 }
 
+/// The time up to which the stream's backup has every write, if that is known.
+fn data_until(transfer: &Transfer<'_>) -> Option<SystemTime> {
+    (!transfer.source.is_of_survivors).then_some(transfer.source.begun_at)
+}
+
 impl Report<'_> {
     /// Fails if the cluster may still lack any of the data.
     pub(super) fn print(&self, json: bool) -> Result<(), ClientError> {
@@ -90,11 +95,6 @@ impl Report<'_> {
         show(self.choice.times[transfer.source.backup])
     }
 
-    /// The time up to which the stream's backup has every write, if that is known.
-    fn data_until(&self, transfer: &Transfer<'_>) -> Option<SystemTime> {
-        (!self.choice.backup.is_of_survivors).then_some(transfer.source.begun_at)
-    }
-
     fn json(&self) -> Value {
         let describe = |(transfer, outcome): (&Transfer<'_>, &Outcome)| {
             json!({
@@ -102,7 +102,7 @@ impl Report<'_> {
                 "reason": outcome.reason(), "bytes": transfer.bytes(), "offset_shift": transfer.shift,
                 "completed": *outcome == Outcome::Completed, "diverged": transfer.divergence,
                 "other_limits": transfer.other_limits,
-                "at": self.point_of(transfer), "data_until": self.data_until(transfer).map(show),
+                "at": self.point_of(transfer), "data_until": data_until(transfer).map(show),
             })
         };
         let mut value = json!({
@@ -203,18 +203,7 @@ impl Report<'_> {
             _ => self.choice.backup.to_string(),
         };
         let mut lines = vec![format!("{}; from {origin}", self.totals())];
-        let written = self.decided().filter(|(_, outcome)| outcome.is_written());
-        let times = BTreeSet::from_iter(written.filter_map(|(transfer, _)| self.data_until(transfer)));
-        if let (Some(first), Some(last)) = (times.first(), times.last()) {
-            let reach = if first == last {
-                show(*last)
-            } else {
-                format!("each stream's last point, between {} and {}", show(*first), show(*last))
-            };
-            lines.push(format!(
-                "the data reaches up to {reach}; what was written after that may be missing"
-            ));
-        }
+        lines.extend(self.reach());
         lines.extend(self.possibly_deleted_earlier());
         if self.args.dry_run {
             lines.push(format!(
@@ -239,6 +228,31 @@ impl Report<'_> {
             }
         }
         lines
+    }
+
+    /// Says up to which time the restored streams have all their messages.
+    fn reach(&self) -> Option<String> {
+        let mut times = BTreeSet::new();
+        for (transfer, _) in self.decided().filter(|(_, outcome)| outcome.is_written()) {
+            let Some(time) = data_until(transfer) else {
+                return Some(format!(
+                    "it is unknown up to which time the data is complete, because streams such as {} come from a \
+                     backup of survivors. An earlier backup may have more messages; choose it with --at",
+                    name_of(transfer.source)
+                ));
+            };
+            times.insert(time);
+        }
+        let first = show(*times.first()?);
+        let last = show(*times.last()?);
+        let reach = if first == last {
+            last
+        } else {
+            format!("each stream's last point, between {first} and {last}")
+        };
+        Some(format!(
+            "the data reaches up to {reach}; what was written after that may be missing"
+        ))
     }
 
     /// Points show only between which two of them a stream was deleted. An earlier delete may have been intended.
