@@ -126,11 +126,18 @@ fn node_without_majority_lists_no_tokens() {
     };
     eventually("the tokens are listed", || statuses() == [200, 200]);
     cluster.variables.push(("WEIR_TOKEN", OPERATOR.to_owned()));
-    operate(&cluster, SURVIVOR, &["token", "create", "leaked", "--allow", "all:/"]).unwrap();
+    let token = operate(&cluster, SURVIVOR, &["token", "create", "leaked", "--allow", "all:/"]).unwrap();
     eventually("the survivor has it", || statuses() == [200, 200]);
+    let status_for_unknown_token = || {
+        let unknown = token.trim().replace("leaked", "missed");
+        let request = client.get(format!("{admin}/v1/cluster")).bearer_auth(unknown);
+        request.send().unwrap().status()
+    };
+    eventually("the refusal is final", || status_for_unknown_token() == 401);
     cluster.kill(1);
     cluster.kill(2);
     assert_eq!(statuses(), [503, 503]);
+    eventually("it may have missed the token", || status_for_unknown_token() == 503);
     assert_recovery_warns_of_revoked_token(&mut cluster);
 }
 

@@ -6,10 +6,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use http::request::Parts;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use weir_auth::{Login, Principal};
 use weir_protocol::Fault;
+
+use super::login::has_simple_token;
 
 /// How long a request waits for a renewal: longer than an election.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -69,6 +72,23 @@ impl TokenLease {
             return Ok(());
         }
         self.renewed().await
+    }
+
+    /// Checks that a failed login may be answered with 401, which clients take as final. `logs_in` repeats the login.
+    ///
+    /// # Errors
+    /// If this node may have missed the creation of the request's token, so that the client should retry.
+    pub async fn confirm_failed_login(&self, request: &Parts, logs_in: impl FnOnce() -> bool) -> Result<(), Fault> {
+        if self.holds() || !has_simple_token(request) {
+            return Ok(());
+        }
+        self.renewed().await?;
+        if logs_in() {
+            return Err(Fault::Unavailable(
+                "this node learned of the token only during the request; send the request again",
+            ));
+        }
+        Ok(())
     }
 
     pub(crate) fn holds(&self) -> bool {

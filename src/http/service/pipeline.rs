@@ -200,20 +200,12 @@ impl FrontEnd {
         Ok(self.app.for_session(session))
     }
 
-    /// Clients take a 401 as final. So a node that may have missed the creation of their token tells them to retry instead.
     async fn confirm_failed_login(&self, logins: &Logins, request: &Parts) -> Result<(), Fault> {
-        if let Some(lease) = self.app.token_lease.get()
-            && !lease.holds()
-            && login::has_simple_token(request)
-        {
-            lease.renewed().await?;
-            if login::authenticate(&logins.policies, &*self.app.clock, request).is_ok() {
-                return Err(Fault::Unavailable(
-                    "this node learned of the token only during the request; send the request again",
-                ));
-            }
-        }
-        Ok(())
+        let Some(lease) = self.app.token_lease.get() else {
+            return Ok(());
+        };
+        let logs_in = || login::authenticate(&logins.policies, &*self.app.clock, request).is_ok();
+        lease.confirm_failed_login(request, logs_in).await
     }
 
     async fn handle_in_session(&self, app: &Shared, call: &mut Call) -> Response {

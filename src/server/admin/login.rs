@@ -9,6 +9,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use weir_auth::{Credentials, Login, Principal, Right};
 use weir_http::{Challenge, bearer_token, note_login};
+use weir_protocol::Fault;
 
 use super::problem::{Code, Problem};
 use super::{Phase, Readiness, console, streams};
@@ -65,6 +66,15 @@ pub(super) async fn check(
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
+fn out_of_sync(fault: Fault) -> Problem {
+    let reason = match fault {
+        // The problem's title says the rest.
+        Fault::Unavailable(reason) => reason.to_owned(),
+        other => other.to_string(),
+    };
+    Problem::new(Code::Unavailable, format!("{reason}, or use the operator's token"))
+}
+
 async fn authorize(logins: &Logins, phase: Phase, request: &Parts) -> Result<Login, Problem> {
     let authenticate = || {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -79,7 +89,14 @@ async fn authorize(logins: &Logins, phase: Phase, request: &Parts) -> Result<Log
             Phase::Ready | Phase::Draining => Problem::challenge(Challenge::InvalidToken, error.to_string()),
         })
     };
-    let mut login = authenticate()?;
+    let attempt = authenticate();
+    if attempt.is_err()
+        && let Some(lease) = logins.token_lease()
+    {
+        let confirmed = lease.confirm_failed_login(request, || authenticate().is_ok()).await;
+        confirmed.map_err(out_of_sync)?;
+    }
+    let mut login = attempt?;
     note_login(&request.extensions, &login);
     let path = request.uri.path();
     // Anonymous grants do not apply: this port may face a different network than the client port.
@@ -108,8 +125,7 @@ async fn authorize(logins: &Logins, phase: Phase, request: &Parts) -> Result<Log
     if let Some(lease) = logins.token_lease()
         && login.grants.allow_administration()
     {
-        let covered = lease.covers(&login).await;
-        covered.map_err(|fault| Problem::new(Code::Unavailable, format!("{fault}; use the operator's token")))?;
+        lease.covers(&login).await.map_err(out_of_sync)?;
         login = authenticate()?;
     }
     if !login.grants.allow_administration() {
