@@ -359,9 +359,9 @@ impl<'a> Attempt<'a> {
             };
             for node in plan.lost_nodes.iter().filter(|node| !is_replaced(node)) {
                 notes.push(format!(
-                    "every group has a majority. If every group also has a leader, you can run \
-                     `weir cluster decommission {node}` instead: it moves that node's replicas to spare nodes, and \
-                     streams keep their incarnations"
+                    "every group has a majority. If node {node} is only stopped, start it instead. If it is gone for \
+                     good and every group has a leader, you can run `weir cluster decommission {node}`: it moves \
+                     that node's replicas to spare or new nodes, and streams keep their incarnations"
                 ));
             }
         }
