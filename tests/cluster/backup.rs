@@ -204,6 +204,16 @@ fn backup_of_sole_survivor_restores() {
     names.iter().for_each(|name| create(&stream(&cluster, 0, name), name));
     command(&cluster, 0, &["backup", &backup("all"), "--survivors"]).unwrap();
     assert_eq!(status(&cluster, 0)["backed_up_at"], Value::Null);
+    let listed = command(&cluster, 0, &["backups", &backup("all")]).unwrap();
+    assert!(listed.contains("; of survivors"), "{listed}");
+    let since = ["--prefix", "a", "--deleted-since", "2020-01-01T00:00:00Z"];
+    let said = command(
+        &cluster,
+        0,
+        &[&["restore-streams", &backup("all")], &since[..]].concat(),
+    )
+    .unwrap();
+    assert!(said.contains("may also lack writes from before it began"), "{said}");
 
     cluster.assert_replicas_equal();
     [1, 2].into_iter().for_each(|node| cluster.kill(node));

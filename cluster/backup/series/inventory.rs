@@ -34,6 +34,8 @@ pub struct ListedBackup {
     pub state: BackupState,
     /// The points of a chain, in order.
     pub points: Vec<ListedPoint>,
+    /// Whether it was made without a majority. Earlier releases do not record this.
+    pub is_of_survivors: bool,
 }
 
 impl ListedBackup {
@@ -214,6 +216,7 @@ impl Inventory {
             bytes: member.group_bytes.values().sum(),
             state: BackupState::Unfinished,
             points: Vec::new(),
+            is_of_survivors: false,
         };
         let state = if member.is_chain {
             self.check_chain(member, &mut listed)
@@ -249,7 +252,8 @@ impl Inventory {
     }
 
     fn check_full_backup(&self, member: &Member, listed: &mut ListedBackup) -> Result<BackupState, BackupError> {
-        let manifest = Manifest::read_in(&self.folder_of(member)?)?;
+        let (manifest, extras) = Manifest::read_with_extras(&self.folder_of(member)?)?;
+        listed.is_of_survivors = extras.is_of_survivors;
         if member.is_unlisted {
             return Ok(BackupState::Unreadable("its files cannot be listed".to_owned()));
         }

@@ -58,6 +58,9 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
             let points = count(backup.points.len() as u64, "point");
             state_text.push_str(&format!("; {points} from {} to {}", first.time(), last.time()));
         }
+        if backup.is_of_survivors {
+            state_text.push_str("; of survivors, so it may lack earlier writes");
+        }
         let chain = args.dir.join(backup.folder());
         let describe_point = |point: &ListedPoint| json!({ "completed_at": point.time(), "location": chain.join(point.path()).to_string_lossy() });
         rows.push([
@@ -76,6 +79,7 @@ pub(super) fn backups(args: &BackupsArgs, json: bool) -> Result<(), ClientError>
             "state": state,
             "problem": problem,
             "latest": is_latest,
+            "of_survivors": backup.is_of_survivors,
             "points": Vec::from_iter(backup.points.iter().map(describe_point)),
         }));
     }

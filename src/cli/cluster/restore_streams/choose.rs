@@ -151,7 +151,7 @@ impl Choice {
                 "give a date in the past, so that the command can be repeated: {flag}"
             )));
         }
-        for warning in &timeline.warnings {
+        for warning in timeline.warnings.iter().chain(&first.warnings) {
             print_stderr(format_args!("weir: {warning}"));
         }
         let begins_late = first.completed_at.is_some_and(|time| time > since);

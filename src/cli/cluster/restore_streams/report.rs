@@ -237,7 +237,7 @@ impl Report<'_> {
             let Some(time) = data_until(transfer) else {
                 return Some(format!(
                     "it is unknown up to which time the data is complete, because streams such as {} come from a \
-                     backup of survivors. An earlier backup may have more messages; choose it with --at",
+                     backup of survivors. Your last regular backup may have more of their messages",
                     name_of(transfer.source)
                 ));
             };
