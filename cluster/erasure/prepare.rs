@@ -55,7 +55,7 @@ impl Eraser {
 async fn forget_deleted(subscriptions: &Service, group: &Group) -> Result<(), EraseError> {
     catch_up(group).await?;
     let began = Instant::now();
-    while has_policy_scans(group) {
+    while has_policy_scans(group).await {
         if began.elapsed() >= STEP_TIMEOUT {
             return Err(EraseError::Prevented("a changed policy is still being applied"));
         }

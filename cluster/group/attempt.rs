@@ -134,7 +134,7 @@ impl Group {
                 AttemptError::NotLeader(hint) => self.note_leader(hint),
                 AttemptError::Unknown
                     if weir_mutant::is(weir_mutant::Mutant::RerouteUnknown)
-                        && self.peek(|store| Ok(split::ownership(store).split.is_some())) == Some(true) =>
+                        && self.peek(|store| Ok(split::ownership(store).split.is_some())).await == Some(true) =>
                 {
                     break Err(split::WRONG_GROUP);
                 }

@@ -11,6 +11,7 @@ use weir_consensus::raft::rest;
 use weir_protocol::{Feature, Timestamp};
 use weir_storage::{Expired, Moment, Op, Outcome, StorageError, retention, subscriptions};
 
+use super::read::peek;
 use super::reclaim::reclaim;
 use super::{Group, LocalReplica};
 use crate::limits::{
@@ -176,7 +177,7 @@ async fn expire(group: &Group, local: &LocalReplica) {
     }
     let unlogged = local.unlogged(&group.context.time);
     let must_log_clock =
-        unlogged >= IDLE_STEADY_LOG_INTERVAL || (unlogged >= STEADY_LOG_INTERVAL && has_deadlines(group, local));
+        unlogged >= IDLE_STEADY_LOG_INTERVAL || (unlogged >= STEADY_LOG_INTERVAL && has_deadlines(local).await);
     if must_log_clock {
         group.log_steady().await;
     }
@@ -186,23 +187,24 @@ async fn expire(group: &Group, local: &LocalReplica) {
         due_by.wall = minus_grace(now.wall);
     }
     // An idle group must not write to its log every second.
-    if !matches!(local.machine.store().has_due(due_by), Ok(true)) {
+    let has_due = peek(local.machine.store(), move |store| store.has_due(due_by)).await;
+    if has_due != Ok(true) {
         return;
     }
     while let Ok(Outcome::Expire(Expired { more: true, .. })) = group.propose(Op::Expire { cutoff, limit }).await {}
 }
 
 /// Whether a TTL, an age limit or a subscription has a deadline on the steady clock.
-fn has_deadlines(group: &Group, local: &LocalReplica) -> bool {
+async fn has_deadlines(local: &LocalReplica) -> bool {
     let end_of_time = Moment {
         steady: Timestamp::MAX,
         ..Moment::default()
     };
-    let sweeps = || group.peek(|store| retention::due(store, Timestamp::MAX, 1));
-    let store = local.machine.store();
-    matches!(store.has_due(end_of_time), Ok(true))
-        || sweeps().is_some_and(|due| !due.is_empty())
-        || !matches!(subscriptions::has_work(&*store), Ok(false))
+    let has_any = peek(local.machine.store(), move |store| {
+        let has_sweeps = || retention::due(store, Timestamp::MAX, 1).map(|due| !due.is_empty());
+        Ok(store.has_due(end_of_time)? || has_sweeps()? || subscriptions::has_work(store)?)
+    });
+    has_any.await.unwrap_or(true)
 }
 
 async fn maintain(group: &Group, local: &Arc<LocalReplica>) -> Result<(), StorageError> {

@@ -27,6 +27,19 @@ fn response_bytes(result: &ReadResult) -> u64 {
     bytes as u64 + RESPONSE_OVERHEAD_BYTES
 }
 
+/// Reads a few entries of a store. An idle group must cost next to nothing, so this takes another thread only while the
+/// store is being written. A read may wait for that write, and on a hung disk it would then stop the whole runtime.
+pub(super) async fn peek<T: Send + 'static>(
+    store: Arc<dyn Storage>,
+    read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
+) -> Result<T, StorageError> {
+    if store.may_block() {
+        blocking(move || read(&*store)).await?
+    } else {
+        read(&*store)
+    }
+}
+
 impl Group {
     /// Reads from the local replica, or from a node that has one. Takes memory from `permit` only after the read
     /// barrier.
@@ -199,9 +212,13 @@ impl Group {
             .await
     }
 
-    /// Reads a few entries of the local replica. An idle group must cost next to nothing, so this takes no thread of its own.
-    pub(crate) fn peek<T>(&self, read: impl FnOnce(&dyn Storage) -> Result<T, StorageError>) -> Option<T> {
-        read(&*self.serving()?.machine.store()).ok()
+    /// Runs [`peek`] on the local replica, if that serves reads.
+    pub(crate) async fn peek<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Storage) -> Result<T, StorageError> + Send + 'static,
+    ) -> Option<T> {
+        let store = self.serving()?.machine.store();
+        peek(store, read).await.ok()
     }
 
     /// Runs `read` where it may block.

@@ -665,7 +665,9 @@ impl ReplicatedState for StreamsState {
         if let Some(budget) = &self.memtables {
             ReplicaStore::share_budget(&store, Arc::clone(budget));
         }
-        *self.store.write() = Arc::new(store);
+        let old_store = std::mem::replace(&mut *self.store.write(), Arc::new(store));
+        // Closing it writes to the disk, so it must not happen under the lock that the runtime's threads take.
+        drop(old_store);
         self.publish(&loaded);
         *replicated = loaded;
         drop(replicated);

@@ -148,16 +148,17 @@ pub(crate) async fn serve_child_totals(group: &Group, body: Bytes) -> Result<(St
 }
 
 /// The revision of the local replica's policies.
-pub(super) fn policy_revision(group: &Group) -> Option<u64> {
-    group.peek(retention::revision)
+pub(super) async fn policy_revision(group: &Group) -> Option<u64> {
+    group.peek(retention::revision).await
 }
 
-pub(crate) fn has_policy_scans(group: &Group) -> bool {
-    group.peek(retention::has_scans).unwrap_or_default()
+pub(crate) async fn has_policy_scans(group: &Group) -> bool {
+    group.peek(retention::has_scans).await.unwrap_or_default()
 }
 
-pub(super) fn due_sweeps(group: &Group, now: Timestamp, limit: usize) -> Vec<StreamName> {
+pub(super) async fn due_sweeps(group: &Group, now: Timestamp, limit: usize) -> Vec<StreamName> {
     group
-        .peek(|storage| retention::due(storage, now, limit))
+        .peek(move |storage| retention::due(storage, now, limit))
+        .await
         .unwrap_or_default()
 }

@@ -119,7 +119,10 @@ pub(crate) async fn follow_policies(streams: Arc<ClusterStreams>) {
             continue;
         };
         let groups = router.groups();
-        let local_revision = groups.iter().filter_map(|group| ops::policy_revision(group)).max();
+        let mut local_revision = None;
+        for group in &groups {
+            local_revision = local_revision.max(ops::policy_revision(group).await);
+        }
         if local_revision.is_none() {
             copies.refresh(router, &[home]).await;
         }

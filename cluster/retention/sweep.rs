@@ -44,8 +44,8 @@ async fn sweep_group(streams: &ClusterStreams, group: &Group, searches: &Semapho
     // Once a read has timed out, the streams that need the bucket wait for the next round, and hold up no others.
     let has_timed_out = &AtomicBool::new(false);
     while group.leads() {
-        let due = ops::due_sweeps(group, now, SWEPT_PER_COMMAND as usize);
-        let has_scans = ops::has_policy_scans(group);
+        let due = ops::due_sweeps(group, now, SWEPT_PER_COMMAND as usize).await;
+        let has_scans = ops::has_policy_scans(group).await;
         if due.is_empty() && !has_scans {
             return;
         }

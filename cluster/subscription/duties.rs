@@ -30,7 +30,7 @@ pub(crate) fn spawn(service: &Arc<Service>, supervisor: &Supervisor) {
         let duty = Duty::every(SUBSCRIPTION_INTERVAL, name).and_on(&router.context().subscription_work);
         let service = Arc::clone(service);
         router.spawn_for_leaders(supervisor, duty, move |group| {
-            if !service.has(Feature::Subscriptions) || !ops::has_subscription_work(&group) {
+            if !service.has(Feature::Subscriptions) || !ops::may_have_subscription_work(&group) {
                 return None;
             }
             Some(Arc::clone(&service).round(group, task))

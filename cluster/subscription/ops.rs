@@ -383,11 +383,11 @@ pub(crate) async fn serve_subscription(group: &Group, body: Bytes) -> Result<(St
     ))
 }
 
-/// Whether the local replica has work for subscriptions, now or later. An idle group must cost next to nothing,
-/// so this takes no thread of its own.
-pub(super) fn has_subscription_work(group: &Group) -> bool {
-    let local = group.local();
-    local.is_some_and(|local| !matches!(subscriptions::has_work(&*local.machine.store()), Ok(false)))
+/// Whether the local replica may have work for subscriptions, now or later. An idle group must cost next to nothing,
+/// so this takes no thread of its own, and does not read a store that could block it.
+pub(super) fn may_have_subscription_work(group: &Group) -> bool {
+    let store = group.local().map(|local| local.machine.store());
+    store.is_some_and(|store| store.may_block() || subscriptions::has_work(&*store) != Ok(false))
 }
 
 /// The first entries of a queue of the local replica: see [`subscriptions::queued`].

@@ -1,7 +1,8 @@
-//! A leader with a stalled disk has the write in its log already, and is not sent it again.
+//! A stalled disk must neither repeat a write in the log, nor block the runtime.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -10,10 +11,11 @@ use weir_consensus::peer::{Addresses, Network, Peers};
 use weir_consensus::raft::testing::write_unless;
 use weir_consensus::raft::{RaftSettings, Replica, ReplicaOptions};
 use weir_journal::{Journal, RealDisk};
-use weir_protocol::StreamName;
-use weir_storage::{MemoryStorage, Op, Storage};
+use weir_protocol::{ContentType, Create, Lifetime, Payload, StreamName, Timestamp};
+use weir_storage::{Batch, Command, MemoryStorage, Op, RedbOptions, RedbStorage, Storage};
 
 use super::remote::{CLUSTER, PATIENCE, context, journal_options};
+use crate::group::read::peek;
 use crate::group::{Group, LocalReplica, StoreKind, StreamsState};
 
 /// A journal that writes nothing while `is_stalled` is set.
@@ -70,4 +72,41 @@ async fn write_during_disk_stall_is_logged_once() {
     assert_eq!(local.replica.status().last_log, before + 2);
     group.set_local(None);
     local.replica.close().await.unwrap();
+}
+
+fn create_large(number: usize) -> Batch {
+    let create = Create {
+        content_type: Some(ContentType::parse("text/plain").unwrap()),
+        lifetime: Lifetime::Forever,
+        payload: Payload::single(vec![b'x'; 1 << 20].into()).unwrap(),
+        closed: false,
+        fork: None,
+    };
+    let command = Command {
+        at: Timestamp::from_millis(1).into(),
+        op: Op::Create(StreamName::new(&format!("s{number}")).unwrap(), create),
+    };
+    Batch {
+        commands: vec![command],
+        applied: None,
+        durable: false,
+    }
+}
+
+#[tokio::test]
+async fn peek_leaves_the_runtime_only_if_the_store_may_block() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = RedbOptions {
+        path: dir.path().join("store.redb"),
+        cache_bytes: 1 << 20,
+        waits_for_space: true,
+    };
+    let store: Arc<dyn Storage> = Arc::new(RedbStorage::open(&options).unwrap());
+    let reader = || peek(Arc::clone(&store), |_| Ok(thread::current().id()));
+    assert_eq!(reader().await.unwrap(), thread::current().id());
+
+    for number in (0..100).take_while(|_| !store.may_block()) {
+        store.apply(create_large(number)).unwrap();
+    }
+    assert_ne!(reader().await.unwrap(), thread::current().id());
 }
