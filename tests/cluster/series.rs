@@ -214,7 +214,7 @@ fn advice_about_series_works() {
     assert!(
         listed
             .lines()
-            .any(|line| line.starts_with("survivors-") && line.ends_with("complete")),
+            .any(|line| line.starts_with("survivors-") && line.contains(" complete; of survivors")),
         "{listed}"
     );
 }
