@@ -223,7 +223,8 @@ await describe("replies", () => {
       try {
         await stop(weir, name)
         await until(() => signal.aborted)
-        await sleep(20)
+        // The client notes the abort with a timer of this length. After a stall, only equal timers keep their order.
+        await sleep(0)
         yield { type: "finish-step" }
         hasGoneOn = true
       } finally {
