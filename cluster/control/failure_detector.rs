@@ -188,6 +188,7 @@ impl FailureDetector {
             sent_at,
             response: None,
             has_ended: health == Health::Down,
+            uptime: Duration::ZERO,
         };
         if let Some(hello) = &hello {
             // A restarted node's steady clock is behind. The later it steps forward, the more leases that cuts short.
@@ -196,6 +197,7 @@ impl FailureDetector {
             }
             reachability.note_stalled(node, is_stalled(hello));
             ping.has_ended = reachability.is_restarted(node, hello.process);
+            ping.uptime = Duration::from_millis(hello.running_ms);
             ping.response = Some((sent_at.elapsed(), PeerReport::new(hello, self.node)));
         }
         self.health.note_ping(&ping);

@@ -36,6 +36,8 @@ pub(crate) struct Ping {
     pub(crate) response: Option<(Duration, PeerReport)>,
     /// Whether the node's last process has ended, even if a new one has responded.
     pub(crate) has_ended: bool,
+    /// The uptime of the process that has responded.
+    pub(crate) uptime: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +64,10 @@ impl Link {
             return;
         };
         let was_out = ping.has_ended || self.missed_pings >= OUTAGE_PINGS;
-        if was_out && self.responded.is_some() && !self.is_stopping {
+        // A node that merely starts later than this one has not failed.
+        let was_running = self.missed.is_some_and(|(first, _)| ping.uptime >= first.elapsed());
+        let has_run = was_running || self.responded.is_some();
+        if was_out && has_run && !self.is_stopping {
             self.outages.add();
         }
         if ping.has_ended {
@@ -151,7 +156,8 @@ impl Links {
 mod tests {
     use super::*;
 
-    /// One ping a second to node 2: `.` responds, `x` is missed, `R` responds from a new process, `S` announces a shutdown.
+    /// One ping a second to node 2: `.` responds, `x` is missed, `R` responds from a new process, `S` announces a shutdown,
+    /// and `O` responds from a process that is older than the first ping.
     async fn after(pings: &str) -> Links {
         let mut links = Links::default();
         for ping in pings.chars() {
@@ -164,6 +170,7 @@ mod tests {
                 sent_at: Instant::now(),
                 response: (ping != 'x').then(Default::default),
                 has_ended: ping == 'R',
+                uptime: Duration::from_secs(if ping == 'O' { 60 } else { 1 }),
             });
         }
         links
@@ -173,6 +180,8 @@ mod tests {
     async fn only_unplanned_outages_count() {
         for (pings, outages) in [
             ("xxx...", 0),
+            ("xxxOOO", 1),
+            ("xOOO", 0),
             (".x.x.x.", 0),
             (".xx.xxxx.", 2),
             (".R.R.xxR", 3),

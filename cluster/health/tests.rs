@@ -299,6 +299,7 @@ async fn status_passes_through_named_transitions() {
             sent_at: tokio::time::Instant::now(),
             response: peer.report.map(|report| (ms(1), report)),
             has_ended: false,
+            uptime: Duration::ZERO,
         });
         health.note_round(facts.delays, pings.collect());
         let next = health.update(facts.local).status();

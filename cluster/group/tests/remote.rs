@@ -234,6 +234,7 @@ async fn node_in_an_outage_forwards_only_eventual_reads() {
         sent_at: tokio::time::Instant::now(),
         response: Some(Default::default()),
         has_ended: false,
+        uptime: Duration::ZERO,
     });
     let hung = weir_proto::control::Delays {
         sync_ms: 10_000,
