@@ -23,6 +23,10 @@ const TRIAL_PAUSE: Duration = Duration::from_millis(500);
 /// The most rounds for which the age of an uncommitted entry is tracked.
 const MAX_COMMIT_ROUNDS: usize = 60;
 
+/// A leader has lost its majority when that has not acknowledged it in so many rounds. A full link also drops heartbeats for a
+/// moment, and the age of the entries that wait on it must not begin anew then.
+const UNACKNOWLEDGED_ROUNDS: u32 = 3;
+
 /// Measures how late timers fire, and how long the journal takes to sync.
 #[derive(Clone)]
 pub(crate) struct Sampler {
@@ -103,10 +107,18 @@ struct ReplicaMeter {
     has_led: bool,
     /// The ends of a leader's log in the latest rounds, as far as they are not committed.
     uncommitted: VecDeque<u64>,
+    unacknowledged_rounds: u32,
 }
 
 impl ReplicaMeter {
-    fn note(&mut self, now: LogProgress, leads: bool) {
+    fn note(&mut self, now: LogProgress, is_leader: bool, is_acknowledged: bool) {
+        self.unacknowledged_rounds = if is_acknowledged {
+            0
+        } else {
+            self.unacknowledged_rounds.saturating_add(1)
+        };
+        // Without a majority, no other leader would commit either.
+        let leads = is_leader && self.unacknowledged_rounds < UNACKNOWLEDGED_ROUNDS;
         let is_stuck = now.applied == self.last.applied && now.applied < self.last.committed;
         self.apply_delay = if is_stuck {
             self.apply_delay + PING_INTERVAL
@@ -138,10 +150,8 @@ impl ReplicaMeters {
         let mut leader_apply = Duration::ZERO;
         let mut commit = Duration::ZERO;
         for replica in replicas {
-            // Without a majority, no other leader would commit either.
-            let leads = replica.is_leader() && replica.is_acknowledged();
             let mut meter = before.remove(&replica.id()).unwrap_or_default();
-            meter.note(replica.progress(), leads);
+            meter.note(replica.progress(), replica.is_leader(), replica.is_acknowledged());
             apply = apply.max(meter.apply_delay);
             commit = commit.max(meter.commit_delay());
             if meter.has_led {
@@ -184,9 +194,24 @@ mod tests {
                 committed,
                 applied,
             };
-            meter.note(progress, true);
+            meter.note(progress, true, true);
             let seconds = (meter.commit_delay().as_secs(), meter.apply_delay.as_secs());
             assert_eq!(seconds, expected, "{progress:?}");
         }
+    }
+
+    #[test]
+    fn commit_delay_outlasts_lost_heartbeats_but_not_a_lost_majority() {
+        let progress = LogProgress {
+            last_log: 6,
+            committed: 5,
+            applied: 5,
+        };
+        let mut meter = ReplicaMeter::default();
+        let seconds = [true, true, false, false, true, false, false, false].map(|is_acknowledged| {
+            meter.note(progress, true, is_acknowledged);
+            meter.commit_delay().as_secs()
+        });
+        assert_eq!(seconds, [0, 1, 2, 3, 4, 5, 6, 0]);
     }
 }

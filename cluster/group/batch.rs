@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use weir_budget::{ADMITTED_FROM_BYTES, Governor, Reservation};
+use weir_budget::{Governor, Reservation};
+use weir_consensus::peer::is_large;
 use weir_proto::entry as pb;
 use weir_protocol::{Fault, Payload};
 use weir_storage::{ExtendedOp, Op, Outcome, tier};
@@ -92,7 +93,7 @@ pub(super) struct Batch {
     pub(super) responses: Vec<oneshot::Sender<Result<Outcome, Fault>>>,
     /// Size of all payloads.
     pub(super) bytes: u64,
-    /// Whether it is a single write that needs admission.
+    /// Whether it is a single [large](is_large) write.
     pub(super) is_large_write: bool,
     pub(super) deadline: Instant,
     pub(super) spans: Spans,
@@ -130,11 +131,11 @@ pub(super) fn gather(
 ) -> (Batch, Option<Box<Proposal>>) {
     // `None` if the batch may mix commands that need disk space with those that do not.
     let first_needs_room = limits.one_kind.then(|| needs_room(&first.message));
-    // A large write may wait for its leader's memory, and no other one should wait with it.
-    let is_large_write = first.bytes >= ADMITTED_FROM_BYTES;
+    // A large write may wait for its leader's memory or for a narrow link, and no other one should wait with it.
+    let is_large_write = is_large(first.bytes as usize);
     let may_join = |candidate: &Proposal| {
         let is_other_kind = first_needs_room.is_some_and(|first| first != needs_room(&candidate.message));
-        !is_other_kind && !is_large_write && candidate.bytes < ADMITTED_FROM_BYTES
+        !is_other_kind && !is_large_write && !is_large(candidate.bytes as usize)
     };
     let mut bytes = 0;
     let deadline = first.deadline;

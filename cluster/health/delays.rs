@@ -136,8 +136,9 @@ pub(crate) struct Meters {
     /// count against the node.
     pub(crate) apply: Duration,
     pub(crate) leader_apply: Duration,
-    /// One sample per second, and so many that a large entry has 7 s to cross a narrow link.
-    commits: Window<6>,
+    /// One sample per second, and so many that a large entry has 6 s to cross a narrow link. With more, the election that follows
+    /// could end over 10 s after the last commit.
+    commits: Window<5>,
     pub(crate) lag: Duration,
 }
 

@@ -178,7 +178,7 @@ pub enum TrafficClass {
     Bulk,
     /// Clients' writes.
     Client,
-    /// The largest of those. The receiver takes each only when it has the memory.
+    /// The [large](super::is_large) ones among those. The receiver takes each only when it has the memory.
     LargeWrite,
     /// Clients' reads. Their responses may be many and large, and must not delay those of writes.
     Read,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
-use weir_budget::{ADMITTED_FROM_BYTES, Kind, Pool, Reservation};
+use weir_budget::{Kind, Pool, Reservation};
 
 use super::remote::PATIENCE;
 use crate::group::batch::{Batches, Limits, Proposal, gather};
@@ -28,7 +28,7 @@ async fn batch_releases_lock_while_next_one_waits() {
 
 #[tokio::test]
 async fn large_writes_are_alone_in_their_batches_and_take_no_places() {
-    const LARGE: u64 = ADMITTED_FROM_BYTES;
+    const LARGE: u64 = 1 << 20;
     let (sender, mut queue) = mpsc::channel(16);
     let mut callers = Vec::new();
     for bytes in [1, 2, LARGE, LARGE, 3, LARGE - 1, 1] {
