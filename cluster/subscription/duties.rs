@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use weir_consensus::raft::rest;
 use weir_protocol::Feature;
+use weir_storage::subscriptions;
 
 use super::{Service, counters, ops};
 use crate::background::{Duty, Supervisor};
@@ -56,6 +57,10 @@ async fn count_failures(service: Arc<Service>) {
 impl Service {
     /// Runs one task, and returns the delay until its next run.
     async fn round(self: Arc<Self>, group: Arc<Group>, task: Task) -> Duration {
+        // Unlike the task's own reads, this one holds none of the node's read permits while a store hangs.
+        if group.peek(subscriptions::has_work).await == Some(false) {
+            return SUBSCRIPTION_INTERVAL;
+        }
         let done = match task {
             Task::Relay => self.relay(&group).await,
             Task::Upkeep => self.upkeep(&group).await,
