@@ -72,7 +72,10 @@ fn out_of_sync(fault: Fault) -> Problem {
         Fault::Unavailable(reason) => reason.to_owned(),
         other => other.to_string(),
     };
-    Problem::new(Code::Unavailable, format!("{reason}, or use the operator's token"))
+    Problem::new(
+        Code::Unavailable,
+        format!("{reason}. The operator's token works meanwhile"),
+    )
 }
 
 async fn authorize(logins: &Logins, phase: Phase, request: &Parts) -> Result<Login, Problem> {
@@ -91,6 +94,7 @@ async fn authorize(logins: &Logins, phase: Phase, request: &Parts) -> Result<Log
     };
     let attempt = authenticate();
     if attempt.is_err()
+        && phase != Phase::Starting
         && let Some(lease) = logins.token_lease()
     {
         let confirmed = lease.confirm_failed_login(request, || authenticate().is_ok()).await;
