@@ -50,6 +50,9 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a broken link reconnects.
 pub const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
+/// After this long, a link no longer repeats an earlier error.
+pub const PAST_RECONNECT_PAUSE: Duration = RECONNECT_PAUSE.saturating_add(Duration::from_millis(50));
+
 /// Interval of keep-alive pings on an idle connection between nodes.
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// An idle connection is closed if not a byte arrives for this long.

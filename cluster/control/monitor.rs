@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
-use weir_consensus::limits::RECONNECT_PAUSE;
+use weir_consensus::limits::PAST_RECONNECT_PAUSE;
 use weir_consensus::raft::{Replica, next_round};
 use weir_meta::MetaState;
 
@@ -43,7 +43,7 @@ impl Monitor {
                 () = tokio::time::sleep_until(due) => true,
                 // The process at the other end may have ended. The link reports this only after its reconnect pause.
                 () = broken.notified() => {
-                    tokio::time::sleep(RECONNECT_PAUSE * 3 / 2).await;
+                    tokio::time::sleep(PAST_RECONNECT_PAUSE).await;
                     false
                 }
             };

@@ -134,7 +134,9 @@ impl Group {
                 AttemptError::NotLeader(hint) => self.note_leader(hint),
                 AttemptError::Unknown
                     if weir_mutant::is(weir_mutant::Mutant::RerouteUnknown)
-                        && self.peek(|store| Ok(split::ownership(store).split.is_some())).await == Some(true) =>
+                        && self
+                            .serving()
+                            .is_some_and(|local| split::ownership(&*local.machine.store()).split.is_some()) =>
                 {
                     break Err(split::WRONG_GROUP);
                 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_consensus::limits::RECONNECT_PAUSE;
+use weir_consensus::limits::PAST_RECONNECT_PAUSE;
 use weir_meta::{MetaState, NodeState, is_later};
 use weir_proto::control as pb;
 use weir_protocol::Feature;
@@ -26,7 +26,7 @@ impl Recoverer {
         request: &RecoveryRequest,
     ) -> Result<RollCall, RecoveryError> {
         // A link repeats its last error until it reconnects, and a node may have come back since that error.
-        tokio::time::sleep(RECONNECT_PAUSE * 3 / 2).await;
+        tokio::time::sleep(PAST_RECONNECT_PAUSE).await;
         let responses: BTreeMap<String, HelloResult> = self.discovery.call_all_and(more).await;
         // Other certificates are one way to cut a copy off from its original.
         if !request.as_copy {
