@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 use weir_budget::{Governor, Reservation};
 use weir_consensus::peer::is_large;
@@ -32,6 +33,8 @@ pub(super) struct Proposal {
     pub(super) spans: Spans,
     /// Its place in the queue.
     pub(super) _place: Reservation,
+    /// The share of a large write in its group's [`LargeWriteWindow`].
+    pub(super) window_share: Option<OwnedSemaphorePermit>,
 }
 
 impl Proposal {
@@ -95,12 +98,14 @@ pub(super) struct Batch {
     pub(super) bytes: u64,
     /// Whether it is a single [large](is_large) write.
     pub(super) is_large_write: bool,
+    /// Held here, as the write stays in flight when its caller gives up.
+    _window_share: Option<OwnedSemaphorePermit>,
     pub(super) deadline: Instant,
     pub(super) spans: Spans,
 }
 
 impl Batch {
-    /// Its size, if it counts among the batches in flight. Large writes have a budget of their own, and must not take the places of
+    /// Its size, if it counts among the batches in flight. Large writes have a window of their own, and must not take the places of
     /// others while they wait.
     pub(super) fn counted_bytes(&self) -> Option<u64> {
         (!self.is_large_write).then_some(self.bytes)
@@ -113,6 +118,29 @@ pub(super) fn batch_bytes() -> u64 {
     MAX_BATCH_BYTES.min(threshold_bytes / BATCHES_PER_THRESHOLD)
 }
 
+/// Limits the large writes that this node has in flight to one group. Their leader has those of all nodes in its memory.
+pub(super) struct LargeWriteWindow {
+    free_bytes: Arc<Semaphore>,
+    batch_bytes: u64,
+}
+
+impl LargeWriteWindow {
+    pub(super) fn new(batch_bytes: u64) -> Self {
+        let free_bytes = Arc::new(Semaphore::new(LARGE_BATCHES_IN_FLIGHT * batch_bytes as usize));
+        Self {
+            free_bytes,
+            batch_bytes,
+        }
+    }
+
+    /// Waits until a write fits. It counts as one full batch at most.
+    pub(super) async fn enter(&self, bytes: u64) -> Option<OwnedSemaphorePermit> {
+        let share = bytes.min(self.batch_bytes) as u32;
+        // The semaphore is never closed.
+        Arc::clone(&self.free_bytes).acquire_many_owned(share).await.ok()
+    }
+}
+
 /// Limits of a batch.
 pub(super) struct Limits {
     pub(super) max_bytes: u64,
@@ -123,7 +151,7 @@ pub(super) struct Limits {
 /// Builds a batch from `first` and the proposals queued behind it. Also returns a proposal that was taken from the
 /// queue but may not join the batch.
 pub(super) fn gather(
-    first: Box<Proposal>,
+    mut first: Box<Proposal>,
     queue: &mut mpsc::Receiver<Box<Proposal>>,
     request_ids: &Mutex<RequestIds>,
     client: u64,
@@ -139,6 +167,7 @@ pub(super) fn gather(
     };
     let mut bytes = 0;
     let deadline = first.deadline;
+    let window_share = first.window_share.take();
     // Proposals are large, and more arrive meanwhile. So they stay in their boxes until their number is known.
     let mut taken = Vec::with_capacity(MAX_BATCH_COMMANDS.min(1 + queue.len()));
     let mut next = Some(first);
@@ -162,6 +191,7 @@ pub(super) fn gather(
         responses: Vec::with_capacity(taken.len()),
         bytes,
         is_large_write,
+        _window_share: window_share,
         deadline,
         spans: Spans::default(),
     };

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot, watch as signal};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch as signal};
 use tokio::time::{Instant, timeout};
 use weir_budget::{Kind, Pool, Reservation};
 use weir_consensus::limits::{COPIES_OF_WRITE, LEADER_CHECK_INTERVAL};
@@ -17,7 +17,7 @@ use weir_protocol::{Fault, Timestamp};
 use weir_storage::{ExtendedOp, Outcome, RulesVersion, split};
 
 use super::Group;
-use super::batch::{Batches, Limits, Proposal, RequestIds, batch_bytes, encoded_bytes, gather};
+use super::batch::{Batches, LargeWriteWindow, Limits, Proposal, RequestIds, batch_bytes, encoded_bytes, gather};
 use super::late_waker::LateWaker;
 use super::trace::Spans;
 use crate::codec::proposal_to_pb;
@@ -29,6 +29,7 @@ pub(super) struct Proposer {
     queue: Mutex<Option<mpsc::Sender<Box<Proposal>>>>,
     /// The places in the queue, which the clients share.
     places: Arc<Pool>,
+    window: LargeWriteWindow,
     /// Becomes true when the last batch has its response.
     ended: signal::Receiver<bool>,
     /// Deadline of all writes, set when the node shuts down.
@@ -56,13 +57,14 @@ impl Group {
     pub(crate) async fn propose_at(&self, op: &ExtendedOp, at: Option<Timestamp>) -> Result<Outcome, Fault> {
         let bytes = encoded_bytes(op);
         // A write is copied on its way, also on other nodes. It waits here, where it holds up no small one.
-        let _in_flight = if is_large(bytes as usize) {
+        let (_reservation, window_share) = if is_large(bytes as usize) {
             let reserved = Box::pin(timeout(WRITE_TIMEOUT, self.reserve_for_write(bytes)));
-            Some(reserved.await.map_err(|_| Fault::Overloaded)?)
+            let (reservation, window_share) = reserved.await.map_err(|_| Fault::Overloaded)?;
+            (Some(reservation), window_share)
         } else {
-            None
+            (None, None)
         };
-        let receiver = self.proposer.enqueue(self, op, bytes, at)?;
+        let receiver = self.proposer.enqueue(self, op, bytes, at, window_share)?;
         match receiver.await {
             Ok(Ok(outcome)) if outcome == split::REFUSED => Err(split::WRONG_GROUP),
             Ok(result) => result,
@@ -72,13 +74,13 @@ impl Group {
     }
 
     /// A write needs admission only at its leader. Two nodes would otherwise wait for each other's.
-    async fn reserve_for_write(&self, bytes: u64) -> Reservation {
-        let reservation = self.context.large_writes.reserve(bytes).await;
+    async fn reserve_for_write(&self, bytes: u64) -> (Reservation, Option<OwnedSemaphorePermit>) {
+        let mut reservation = self.context.large_writes.reserve(bytes).await;
+        let window_share = self.proposer.window.enter(bytes).await;
         if self.local().is_some_and(|local| local.replica.is_leader()) {
-            reservation.admitted(bytes * COPIES_OF_WRITE).await
-        } else {
-            reservation
+            reservation = reservation.admitted(bytes * COPIES_OF_WRITE).await;
         }
+        (reservation, window_share)
     }
 
     /// Reduces a limit where the journal's segments are small, as in simulations.
@@ -119,6 +121,7 @@ impl Proposer {
         let proposer = Self {
             queue: Mutex::new(Some(sender)),
             places: Pool::new(Kind::GroupQueue, MAX_WAITING_PROPOSALS as u64, 0),
+            window: LargeWriteWindow::new(batch_bytes()),
             ended,
             end_by: OnceLock::new(),
         };
@@ -131,6 +134,7 @@ impl Proposer {
         op: &ExtendedOp,
         bytes: u64,
         at: Option<Timestamp>,
+        window_share: Option<OwnedSemaphorePermit>,
     ) -> Result<oneshot::Receiver<Result<Outcome, Fault>>, Fault> {
         const CLOSED: Fault = Fault::Unavailable("the server is shutting down");
         // A batch may take one more command after it reaches its limit, and must still fit one submission to the
@@ -153,6 +157,7 @@ impl Proposer {
             deadline: Instant::now() + WRITE_TIMEOUT,
             spans: Spans::current(),
             _place: place,
+            window_share,
         });
         proposal.message.at = at.map(Timestamp::as_millis);
         queue.try_send(proposal).map_err(|error| match error {

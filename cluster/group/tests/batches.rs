@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use weir_budget::{Kind, Pool, Reservation};
 
 use super::remote::PATIENCE;
-use crate::group::batch::{Batches, Limits, Proposal, gather};
+use crate::group::batch::{Batches, LargeWriteWindow, Limits, Proposal, gather};
 use crate::group::trace::Spans;
 use crate::limits::{BATCHES_IN_FLIGHT, MAX_BATCH_BYTES};
 
@@ -41,6 +42,7 @@ async fn large_writes_are_alone_in_their_batches_and_take_no_places() {
             deadline: Instant::now() + PATIENCE,
             spans: Spans::default(),
             _place: Reservation::new(&Pool::new(Kind::GroupQueue, 1, 0)),
+            window_share: None,
         };
         assert!(sender.try_send(Box::new(proposal)).is_ok());
     }
@@ -63,4 +65,17 @@ async fn large_writes_are_alone_in_their_batches_and_take_no_places() {
         batches.push(std::future::pending(), None);
     }
     assert!(batches.can_start_another());
+}
+
+#[test]
+fn large_writes_in_flight_are_limited_to_two_full_batches() {
+    const MIB: u64 = 1 << 20;
+    for (batch_bytes, write_bytes, fitting) in [(MIB / 2, MIB, 2), (8 * MIB, MIB, 16), (8 * MIB, 64 * MIB, 2)] {
+        let window = LargeWriteWindow::new(batch_bytes);
+        let enter = || window.enter(write_bytes).now_or_never().flatten();
+        let mut shares = Vec::from_iter(std::iter::from_fn(enter).take(100));
+        assert_eq!(shares.len(), fitting);
+        shares.pop();
+        assert!(enter().is_some());
+    }
 }
