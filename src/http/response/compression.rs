@@ -47,6 +47,7 @@ pub(crate) async fn compress(pool: &Arc<Pool>, request: &HeaderMap, response: Re
     let response = response.map(|body| {
         Body::new(Compressible {
             body,
+            is_chunk_held: false,
             _compressor: compressor,
         })
     });
@@ -82,6 +83,8 @@ fn compressor_bytes(request: &HeaderMap) -> Option<u64> {
 /// A body with the memory for its compressor, which owns it and is dropped with it.
 struct Compressible {
     body: Body,
+    /// Whether the encoder still has the last chunk, which it drops only when it gets another one.
+    is_chunk_held: bool,
     _compressor: Reservation,
 }
 
@@ -90,11 +93,17 @@ impl http_body::Body for Compressible {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        // The next chunk may have to wait for the memory of the last one, so an empty chunk displaces that first.
+        if std::mem::take(&mut self.is_chunk_held) {
+            return Poll::Ready(Some(Ok(Frame::data(Bytes::new()))));
+        }
+        let next = Pin::new(&mut self.body).poll_frame(cx);
+        self.is_chunk_held = matches!(&next, Poll::Ready(Some(Ok(frame))) if frame.is_data());
+        next
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        !self.is_chunk_held && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -119,4 +128,32 @@ pub(crate) fn is_worthwhile(content_type: &ContentType) -> bool {
                 | "application/javascript"
                 | "application/xml"
         )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::{StreamExt as _, stream};
+    use http::HeaderValue;
+    use http_body_util::BodyExt as _;
+    use tokio::sync::Mutex;
+    use tokio::time::timeout;
+    use weir_budget::{Kind, hold};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn chunk_can_wait_for_memory_of_last_one() {
+        for coding in ["gzip", "zstd"] {
+            let memory = stream::repeat(Arc::new(Mutex::new(()))).take(3).then(Mutex::lock_owned);
+            let chunks = memory.map(|held| Ok::<_, Infallible>(hold(Bytes::from("message"), held)));
+            let request = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static(coding))]);
+            let pool = Pool::new(Kind::Encoders, 16 << 20, 0);
+            let response = compress(&pool, &request, Response::new(Body::from_stream(chunks))).await;
+            assert_eq!(response.headers()["content-encoding"], coding);
+            let sent = timeout(Duration::from_secs(1), response.into_body().collect()).await;
+            assert!(matches!(sent, Ok(Ok(_))), "{coding}");
+        }
+    }
 }
