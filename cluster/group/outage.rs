@@ -10,7 +10,7 @@ use weir_protocol::Fault;
 use super::{Group, LocalReplica};
 
 const NO_MAJORITY: Fault =
-    Fault::Unavailable("a majority of this stream's replicas is unreachable, so an up-to-date read is not possible");
+    Fault::Unavailable("a majority of this stream's replicas is unreachable, so writes and up-to-date reads fail");
 const STALLED: Fault = Fault::Unavailable("this node's disk has stalled; try another node");
 const CUT_OFF: Fault = Fault::Unavailable("this node cannot reach the stream's leader; try another node");
 
