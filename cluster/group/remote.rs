@@ -59,7 +59,7 @@ impl Group {
         list_response_from_pb(reply).map_err(|_| UNREACHABLE)?
     }
 
-    /// Sends a request to one replica after the other, the leader first, until one responds with intact data.
+    /// Sends a request to one replica after the other, until one responds with intact data.
     pub(crate) async fn ask<R: Message + Default>(
         &self,
         method: Method,
@@ -163,19 +163,36 @@ impl Group {
         }
     }
 
-    /// The remote replica to ask next: on even attempts the leader, on odd ones the others in turn.
+    /// The remote replica to ask next.
     fn next_reader(&self, attempt: usize, damaged: &[u64]) -> Option<(u64, u64)> {
         let is_candidate =
             |(_, node): &(u64, u64)| *node != self.context.node && !self.avoids(*node) && !damaged.contains(node);
         let leader = self.leader().filter(is_candidate);
         let table = self.context.routing.now();
-        let mut others = table.replicas(self.id).iter().copied().filter(is_candidate);
-        let count = others.clone().count();
-        let next = others.nth((attempt / 2) % count.max(1));
-        match attempt % 2 {
-            0 => leader.or(next),
-            _ => next.or(leader),
-        }
+        let candidates = table.replicas(self.id).iter().copied().filter(is_candidate);
+        let is_behind = self.voting().is_some_and(|local| local.lag().is_some());
+        choose_reader(attempt, leader, candidates, is_behind)
+    }
+}
+
+/// Alternates between the leader and its followers, which take turns.
+///
+/// The leader comes first, as it needs no read index from another node. But a replica that is behind begins with a follower:
+/// its link to the leader may be the cause, and reads would only add to that link's load.
+pub(super) fn choose_reader<T: Copy + PartialEq>(
+    attempt: usize,
+    leader: Option<T>,
+    candidates: impl Iterator<Item = T> + Clone,
+    is_behind: bool,
+) -> Option<T> {
+    let mut followers = candidates.filter(|candidate| Some(*candidate) != leader);
+    let count = followers.clone().count();
+    let follower = followers.nth((attempt / 2) % count.max(1));
+    let is_leaders_turn = attempt % 2 == usize::from(is_behind);
+    if is_leaders_turn {
+        leader.or(follower)
+    } else {
+        follower.or(leader)
     }
 }
 

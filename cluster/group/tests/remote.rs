@@ -20,6 +20,7 @@ use weir_storage::Op;
 
 use crate::background::Supervisor;
 use crate::disk::DiskSpace;
+use crate::group::remote::choose_reader;
 use crate::group::{Group, NodeContext, Routing, RoutingTable};
 use crate::health::{Delays, LocalFacts, Ping};
 use crate::tier::Tier;
@@ -247,4 +248,17 @@ async fn node_in_an_outage_forwards_only_eventual_reads() {
     let reading = tokio::spawn(async move { group.head(&name(), Consistency::Eventual).await });
     world.until_asked(Method::Head, 1).await;
     reading.abort();
+}
+
+#[test]
+fn replica_that_is_behind_asks_a_follower_first() {
+    for (leader, nodes, is_behind, expected) in [
+        (Some(1), 1..=3, false, [1, 2, 1, 3]),
+        (Some(1), 1..=3, true, [2, 1, 3, 1]),
+        (Some(1), 1..=1, true, [1, 1, 1, 1]),
+        (None, 1..=2, true, [1, 1, 2, 2]),
+    ] {
+        let asked = [0, 1, 2, 3].map(|attempt| choose_reader(attempt, leader, nodes.clone(), is_behind).unwrap());
+        assert_eq!(asked, expected);
+    }
 }
