@@ -243,6 +243,10 @@ pub(crate) const CLOCK_PAUSE: Duration = Duration::from_millis(250);
 /// Timeout of a request for another node's versions and clocks.
 pub(crate) const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a leader's entries keep waiting after its majority has stopped acknowledging it. A full link drops heartbeats for a
+/// moment. Proposing the entries again would then double its load, and hide how long they have waited.
+pub(crate) const UNACKNOWLEDGED_GRACE: Duration = Duration::from_secs(2);
+
 /// How often a node checks whether the others respond.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -13,7 +13,7 @@ use weir_consensus::raft::{LogProgress, Replica, next_round};
 use weir_journal::{Callback, Journal, ReplicaKey, SpaceStatus};
 
 use crate::health::HealthState;
-use crate::limits::PING_INTERVAL;
+use crate::limits::{PING_INTERVAL, UNACKNOWLEDGED_GRACE};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -22,10 +22,6 @@ const TRIAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// The most rounds for which the age of an uncommitted entry is tracked.
 const MAX_COMMIT_ROUNDS: usize = 60;
-
-/// A leader has lost its majority when that has not acknowledged it in so many rounds. A full link also drops heartbeats for a
-/// moment, and the age of the entries that wait on it must not begin anew then.
-const UNACKNOWLEDGED_ROUNDS: u32 = 3;
 
 /// Measures how late timers fire, and how long the journal takes to sync.
 #[derive(Clone)]
@@ -107,18 +103,18 @@ struct ReplicaMeter {
     has_led: bool,
     /// The ends of a leader's log in the latest rounds, as far as they are not committed.
     uncommitted: VecDeque<u64>,
-    unacknowledged_rounds: u32,
+    unacknowledged_for: Duration,
 }
 
 impl ReplicaMeter {
     fn note(&mut self, now: LogProgress, is_leader: bool, is_acknowledged: bool) {
-        self.unacknowledged_rounds = if is_acknowledged {
-            0
+        self.unacknowledged_for = if is_acknowledged {
+            Duration::ZERO
         } else {
-            self.unacknowledged_rounds.saturating_add(1)
+            self.unacknowledged_for + PING_INTERVAL
         };
         // Without a majority, no other leader would commit either.
-        let leads = is_leader && self.unacknowledged_rounds < UNACKNOWLEDGED_ROUNDS;
+        let leads = is_leader && self.unacknowledged_for <= UNACKNOWLEDGED_GRACE;
         let is_stuck = now.applied == self.last.applied && now.applied < self.last.committed;
         self.apply_delay = if is_stuck {
             self.apply_delay + PING_INTERVAL

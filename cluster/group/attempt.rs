@@ -7,6 +7,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -25,7 +26,7 @@ use super::batch::{Batch, NO_LEADER, RequestIds, batch_needs_room, faults_of};
 use super::trace::{Commit, Spans};
 use super::{Group, LocalReplica, Outcomes};
 use crate::codec::outcome_from_pb;
-use crate::limits::LEADER_PAUSE;
+use crate::limits::{LEADER_PAUSE, UNACKNOWLEDGED_GRACE};
 
 /// An attempt in progress.
 pub(super) enum Attempt {
@@ -255,15 +256,19 @@ async fn while_leading(
     _commit: Option<Arc<Commit>>,
 ) -> Result<ApplyResult, WriteError> {
     let mut response = std::pin::pin!(response);
-    loop {
+    let mut unacknowledged_for = Duration::ZERO;
+    while unacknowledged_for <= UNACKNOWLEDGED_GRACE {
         if let Ok(response) = tokio::time::timeout(LEADER_CHECK_INTERVAL, &mut response).await {
             return response;
         }
-        let still_leads = |replica: Arc<Replica>| replica.leads_in() == term && replica.is_acknowledged();
-        if term.is_none() || !replica.upgrade().is_some_and(still_leads) {
-            return Err(WriteError::Unknown(LeaderHint::default()));
+        let still_leads = |replica: &Arc<Replica>| term.is_some() && replica.leads_in() == term;
+        match replica.upgrade().filter(still_leads) {
+            Some(leader) if leader.is_acknowledged() => unacknowledged_for = Duration::ZERO,
+            Some(_) => unacknowledged_for += LEADER_CHECK_INTERVAL,
+            None => break,
         }
     }
+    Err(WriteError::Unknown(LeaderHint::default()))
 }
 
 fn attempt_error(error: &WriteError) -> AttemptError {
