@@ -4,12 +4,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use prost::Message as _;
+use tokio::time::Instant;
 use weir_consensus::peer::Status;
 use weir_protocol::{AsFault, Consistency, Fault};
 use weir_storage::split::WRONG_GROUP;
 
 use super::Group;
+use super::read_barrier::until_changed;
 use crate::codec::fault_to_pb;
+use crate::limits::READ_TIMEOUT;
 
 /// The local replica is missing or behind. [`Group::with_failover`] turns this into a request to another node.
 pub(crate) const NOT_SERVING: Fault = Fault::Unavailable("this node has no current replica of the stream");
@@ -88,6 +91,24 @@ impl Group {
         let result = Box::pin(remote(consistency)).await;
         self.forwarded.count.fetch_add(1, Ordering::SeqCst);
         result
+    }
+
+    /// As [`Self::with_failover`], but returns `None` if the local replica catches up while the other node is late. The link
+    /// that has delayed its entries may delay that response for much longer. `forwarded_at` is kept between the attempts of a read.
+    pub(super) async fn with_failover_until_caught_up<T, E: AsFault, F: Future<Output = Result<T, E>>>(
+        &self,
+        result: Result<T, E>,
+        consistency: Consistency,
+        remote: impl FnOnce(Consistency) -> F,
+        forwarded_at: &mut Option<Instant>,
+    ) -> Option<Result<T, E>> {
+        let may_return = matches!(fault_of(&result), Some(&NOT_SERVING))
+            && forwarded_at.get_or_insert_with(Instant::now).elapsed() < READ_TIMEOUT;
+        let failover = self.with_failover(result, consistency, remote);
+        if !may_return {
+            return Some(failover.await);
+        }
+        Box::pin(until_changed(failover, || self.serving().is_some())).await
     }
 
     /// The group's replicas on other nodes, as replica and node ids.

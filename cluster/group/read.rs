@@ -49,9 +49,15 @@ impl Group {
         read: Read,
         permit: &mut MemoryPermit,
     ) -> Result<Described<ReadResult>, ReadError> {
-        let result = self.read_local(name, read, permit).await;
         let remote = |consistency| self.read_remote(name, Read { consistency, ..read });
-        self.with_failover(result, read.consistency, remote).await
+        let mut forwarded_at = None;
+        loop {
+            let result = self.read_local(name, read, permit).await;
+            let failover = self.with_failover_until_caught_up(result, read.consistency, remote, &mut forwarded_at);
+            if let Some(result) = failover.await {
+                return result;
+            }
+        }
     }
 
     pub(crate) async fn read_local(
@@ -103,9 +109,15 @@ impl Group {
         name: &StreamName,
         consistency: Consistency,
     ) -> Result<Described<StreamMetadata>, HeadError> {
-        let result = self.head_local(name, consistency).await;
         let remote = |consistency| self.head_remote(name, consistency);
-        self.with_failover(result, consistency, remote).await
+        let mut forwarded_at = None;
+        loop {
+            let result = self.head_local(name, consistency).await;
+            let failover = self.with_failover_until_caught_up(result, consistency, remote, &mut forwarded_at);
+            if let Some(result) = failover.await {
+                return result;
+            }
+        }
     }
 
     pub(super) async fn head_local(

@@ -241,7 +241,10 @@ impl TailWatch for RemoteWatch {
             let response = tokio::select! {
                 biased;
                 () = self.contact.until(Contact::Lost) => break,
-                response = call => response,
+                response = until_changed(call, || self.group.serving().is_some()) => response,
+            };
+            let Some(response) = response else {
+                break;
             };
             self.call = None;
             match response {
