@@ -5,8 +5,8 @@
 //! replica that has it in its log and still leads. That leader will commit it, and a second copy would only slow it
 //! down.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use weir_consensus::blocking::encoded;
 use weir_consensus::limits::LEADER_CHECK_INTERVAL;
 use weir_consensus::peer::{Address, CallError, Method, Status, TrafficClass};
-use weir_consensus::raft::{ApplyResult, LeaderHint, Replica, WriteError};
+use weir_consensus::raft::{ApplyResult, LeaderHint, WriteError};
 use weir_proto::entry as pb;
 use weir_protocol::Fault;
 use weir_storage::split;
@@ -114,7 +114,12 @@ impl Group {
             .propose_as(Some(leader), batch, Some(&self.context.rounds))
             .await
             .map_err(|error| attempt_error(&error))?;
-        Ok(while_leading(Arc::downgrade(replica), term, response, commit))
+        let replica = Arc::downgrade(replica);
+        let is_acknowledged = move || {
+            let replica = replica.upgrade()?;
+            (replica.leads_in()? == term?).then(|| replica.is_acknowledged())
+        };
+        Ok(while_leading(is_acknowledged, response, commit))
     }
 
     /// Retries a batch until it has a response or reaches its deadline.
@@ -246,12 +251,13 @@ impl Group {
     }
 }
 
-/// The result of an entry in the log of a replica that leads in `term`. Stops waiting when that replica loses its
+/// The result of an entry in the log of a replica that leads. Stops waiting when that replica loses its
 /// leadership: the new leader decides what becomes of the entry, and can be asked. The old one may learn of that late
 /// or, if partitioned, never.
+///
+/// `is_acknowledged` returns `None` once the replica no longer leads in the entry's term.
 async fn while_leading(
-    replica: Weak<Replica>,
-    term: Option<u64>,
+    is_acknowledged: impl Fn() -> Option<bool>,
     response: impl Future<Output = Result<ApplyResult, WriteError>>,
     _commit: Option<Arc<Commit>>,
 ) -> Result<ApplyResult, WriteError> {
@@ -261,10 +267,9 @@ async fn while_leading(
         if let Ok(response) = tokio::time::timeout(LEADER_CHECK_INTERVAL, &mut response).await {
             return response;
         }
-        let still_leads = |replica: &Arc<Replica>| term.is_some() && replica.leads_in() == term;
-        match replica.upgrade().filter(still_leads) {
-            Some(leader) if leader.is_acknowledged() => unacknowledged_for = Duration::ZERO,
-            Some(_) => unacknowledged_for += LEADER_CHECK_INTERVAL,
+        match is_acknowledged() {
+            Some(true) => unacknowledged_for = Duration::ZERO,
+            Some(false) => unacknowledged_for += LEADER_CHECK_INTERVAL,
             None => break,
         }
     }
@@ -304,5 +309,22 @@ fn remote_outcomes(response: Result<Bytes, CallError>) -> Result<Outcomes, Attem
         }) => Err(AttemptError::StorageFull),
         Err(error) if error.is_certain() => Err(AttemptError::NotLeader(LeaderHint::default())),
         Err(_) => Err(AttemptError::Unknown),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn entry_outwaits_lost_heartbeats_but_not_a_lost_majority() {
+        // One check each: `.` is acknowledged, `x` is not, and after the last one the replica no longer leads.
+        for (checks, unused) in [(".xxxxxxxx.xxxxxxxx.", ""), (".xxxxxxxxx..", "..")] {
+            let checks = Mutex::new(checks.chars());
+            let is_acknowledged = || checks.lock().next().map(|check| check == '.');
+            let result = while_leading(is_acknowledged, std::future::pending(), None).await;
+            assert!(matches!(result, Err(WriteError::Unknown(_))));
+            assert_eq!(checks.lock().as_str(), unused);
+        }
     }
 }

@@ -16,8 +16,9 @@ use weir_consensus::raft::Rounds;
 use weir_journal::{Identity, Journal, MIN_SEGMENT_BYTES, Options, RealDisk};
 use weir_proto::peer::Frame;
 use weir_protocol::{Consistency, Fault, HeadError, StreamName};
-use weir_storage::Op;
+use weir_storage::{MemoryStorage, Op};
 
+use super::stalled_disk::open_replica;
 use crate::background::Supervisor;
 use crate::disk::DiskSpace;
 use crate::group::remote::choose_reader;
@@ -261,4 +262,22 @@ fn replica_that_is_behind_asks_a_follower_first() {
         let asked = [0, 1, 2, 3].map(|attempt| choose_reader(attempt, leader, nodes.clone(), is_behind).unwrap());
         assert_eq!(asked, expected);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_forwarded_read_returns_to_local_replica() {
+    let world = World::new().await;
+    let group = &world.groups[0];
+    let journal = Arc::clone(&group.context().journal);
+    let local = Arc::new(open_replica(journal, Arc::new(MemoryStorage::new())).await);
+    local.replica.until_established().await.unwrap();
+    let catch_up = async {
+        world.until_asked(Method::Head, 1).await;
+        group.set_local(Some(Arc::clone(&local)));
+    };
+    let name = name();
+    let (head, ()) = tokio::join!(group.head(&name, Consistency::Linearizable), catch_up);
+    assert_eq!(head, Err(HeadError::NotFound));
+    group.set_local(None);
+    local.replica.close().await.unwrap();
 }
