@@ -270,7 +270,6 @@ async fn late_forwarded_read_returns_to_local_replica() {
     let group = &world.groups[0];
     let journal = Arc::clone(&group.context().journal);
     let local = Arc::new(open_replica(journal, Arc::new(MemoryStorage::new())).await);
-    local.replica.until_established().await.unwrap();
     let catch_up = async {
         world.until_asked(Method::Head, 1).await;
         group.set_local(Some(Arc::clone(&local)));
