@@ -4,6 +4,7 @@ import base64
 import json
 import secrets
 import ssl
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -13,7 +14,7 @@ import yaml  # type: ignore[import-untyped]
 
 from client import Access, Client
 from load import OUTAGE, Load
-from page import blocks
+from page import Block, blocks
 from release import Release, merged
 from shell import bash, eventually, expect, get, kubectl, refused, run
 
@@ -80,12 +81,19 @@ def change_ca(release: Release) -> None:
     expect(release.uids() == uids, "a pod has restarted")
 
 
+def new_token(create_token: Block) -> str:
+    token = create_token.run().strip()
+    # The manual promises that all nodes know a token after this time. Polling would hide a longer delay.
+    time.sleep(1)
+    return token
+
+
 def authentication(release: Release) -> None:
     create_secret, values, create_token = blocks("Authentication")
     with release.under_load("with anonymous access, then without"):
         create_secret.run()
         release.apply(values.values() | {"config": {"auth_anonymous": "all:/"}})
-        release.access.token = create_token.run().strip()
+        release.access.token = new_token(create_token)
         release.apply({"config": {"auth_anonymous": None}})
     with refused(": 401 "):
         Client(replace(release.access, token="")).request("GET", release.load.streams[0].path)
@@ -132,6 +140,6 @@ def kustomize(release: Release) -> None:
     Path("overlay/kustomization.yaml").write_text(json.dumps(overlay))
     kubectl("apply", "-k", "overlay")
     release.settle()
-    with Load(Access(tls=trusting("ca.crt"), token=create_token.run().strip())).running("a pod is deleted"):
+    with Load(Access(tls=trusting("ca.crt"), token=new_token(create_token))).running("a pod is deleted"):
         kubectl("delete", "pod", "weir-1")
         release.settle()
