@@ -94,6 +94,9 @@ class Scripts(unittest.TestCase):
         self.assertEqual(capacity(lambda streams, again: run(streams, streams // (4 if again else 10))), 190)
         self.assertEqual(capacity(lambda streams, again: run(streams, lost=streams > 300 and again == 2)), 280)
 
+    def test_one_stall_does_not_lower_the_result(self) -> None:
+        self.assertEqual(capacity(lambda streams, again: run(streams, streams // 10 if again else 200)), 450)
+
     def test_each_side_takes_each_position(self) -> None:
         self.assertEqual("".join(turns("abc", 3)), "abcbcacab")
 

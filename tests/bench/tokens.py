@@ -8,7 +8,7 @@ from sides import running, sides_of
 from usage import measure
 
 LIMIT_MS = 50
-# From 10 to 3,700, about 10 % apart and rounded to two digits. Six runs bisect them.
+# From 10 to 3,700, about 10 % apart and rounded to two digits. A bisection tries six of them.
 STEPS = [int(float(f"{10 * 1.1**step:.2g}")) for step in range(63)]
 
 
@@ -21,17 +21,26 @@ def holds(runs: list[Run]) -> bool:
     return not errors(runs) and 2 * sum(p99_ms(run) < LIMIT_MS for run in runs) > len(runs)
 
 
+def fails(runs: list[Run], rounds: int) -> bool:
+    """Whether the step cannot hold, whatever its remaining runs show."""
+    return bool(errors(runs)) or 2 * sum(p99_ms(run) >= LIMIT_MS for run in runs) >= rounds
+
+
 def search(runs: list[Run], rounds: int) -> tuple[int, bool]:
     """Returns the number of streams to try next and False, or the result and True.
 
-    Bisects with one run per step, then repeats the highest step that held. If that fails, the search goes on below it."""
+    Bisects, then completes the runs of the highest step that held. If that fails, the search goes on below it.
+    A slow run is repeated, because a single stall would otherwise rule out all higher steps."""
     low, high = -1, len(STEPS)
     while high - low > 1:
         middle = (low + high) // 2
         done = runs_at(runs, STEPS[middle])
-        if not done or 1 < len(done) < rounds:
+        if holds(done):
+            low = middle
+        elif fails(done, rounds):
+            high = middle
+        else:
             return STEPS[middle], False
-        low, high = (middle, high) if holds(done) else (low, middle)
     if low < 0:
         return 0, True
     return STEPS[low], len(runs_at(runs, STEPS[low])) >= rounds
