@@ -6,7 +6,7 @@ import { randomId } from "../write.ts"
 import type { Writer } from "../writer.ts"
 import { continued, reporter, type RespondOptions } from "./options.ts"
 import { FAILURE } from "./reply.ts"
-import { warnOnce } from "./warn.ts"
+import { warnOnce } from "../warn.ts"
 
 /** After an abort, the model's stream has so long to end by itself. The SDK's callbacks learn of the abort only that way. */
 const WIND_DOWN_MS = 1000

@@ -1,7 +1,7 @@
 // Finds out how the installed `ai` behaves by trying it, as it does not export its version.
 import { AbstractChat, asSchema, uiMessageChunkSchema } from "ai"
 import type { ChatState, UIMessage, UIMessageChunk } from "ai"
-import { warnOnce } from "./warn.ts"
+import { warnOnce } from "../warn.ts"
 
 const DOUBLES = 'this version of "ai" can show a resumed reply twice. Upgrade it to 6.0.304, 7.0.135 or later.'
 

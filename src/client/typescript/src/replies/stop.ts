@@ -2,7 +2,7 @@
 import { hasType, isMissing, isTransient, WeirError } from "../errors.ts"
 import type { Weir } from "../weir.ts"
 import { incarnationOf } from "../write.ts"
-import { STOP_MARK_TYPE } from "./reply.ts"
+import { STOP_MARK_TYPE } from "../ai/reply.ts"
 
 const MIN_MARK_SECONDS = 300
 const MAX_MARK_SECONDS = 86_400

@@ -2,7 +2,7 @@
 import { UI_MESSAGE_STREAM_HEADERS, type UIMessageChunk } from "ai"
 import { isTransient } from "../errors.ts"
 import { settlesWithin } from "../time.ts"
-import { FAILURE, ReplyChunks, type Rebuild, type ReplyBatch } from "./reply.ts"
+import { FAILURE, ReplyChunks, type Rebuild, type ReplyBatch } from "../ai/reply.ts"
 
 /** Proxies close a silent response, and some servers send the headers only with the first bytes. */
 const COMMENT = ":\n\n"

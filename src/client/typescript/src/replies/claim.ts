@@ -4,9 +4,9 @@ import { hasType, WeirError } from "../errors.ts"
 import { settlesWithin } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import type { Writer, WriterOptions } from "../writer.ts"
-import { continued, type RespondOptions } from "./options.ts"
-import { BEGINNING, isStopMark, type Claim } from "./reply.ts"
-import { stateOf } from "./state.ts"
+import { continued, type RespondOptions } from "../ai/options.ts"
+import { BEGINNING, isStopMark, type Claim } from "../ai/reply.ts"
+import { stateOf } from "../ai/state.ts"
 
 /** Time is counted in ticks, so that it hardly passes while the event loop is blocked. */
 const TICK_MS = 100
