@@ -7,4 +7,4 @@ export type { Batch, Page, PageOptions, ReadOptions, StreamInfo } from "./read.t
 export type { Wake, WebhookOptions } from "./webhooks.ts"
 export { Weir } from "./weir.ts"
 export type { AppendOptions, Conditions, CreateOptions, Position } from "./write.ts"
-export type { Writer, WriterOptions } from "./writer.ts"
+export type { Writer, WriterOptions } from "./outbox.ts"

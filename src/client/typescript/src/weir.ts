@@ -12,7 +12,7 @@ import { Sender } from "./sender.ts"
 import { Webhooks, type Wake, type WebhookOptions } from "./webhooks.ts"
 import { append, put, remove, trim } from "./write.ts"
 import type { AppendOptions, Conditions, CreateOptions, Position } from "./write.ts"
-import { openWriter, type Writer, type WriterOptions } from "./writer.ts"
+import { openWriter, type Writer, type WriterOptions } from "./outbox.ts"
 
 /**
  * A client of one cluster. Names of streams are plain text, such as `users/42/chats/7`, and are not percent-encoded. Methods
