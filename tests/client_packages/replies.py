@@ -18,7 +18,7 @@ from gateway import Gateway
 from support import NODES, TOKEN, UNHURRIED, UnhurriedCase, new_name, weir
 from weir_client import AsyncWeir, WeirError, ai
 from weir_client._nodes import Detour
-from weir_client.ai import _claim
+from weir_client._replies import claim as _claim
 from weir_client.ai._partial_json import parse_partial
 
 CASES = json.loads(Path(__file__).with_name("replies.json").read_bytes())["cases"]
@@ -86,7 +86,7 @@ class ReplyCase(UnhurriedCase):
     def setUp(self):
         super().setUp()
         # A timer fires only in the test that is about it.
-        for timer in ["_framer.HOLD", "_model.WIND_DOWN", "_claim.TICK", "_claim.NEXT_NODE"]:
+        for timer in ["ai._framer.HOLD", "_replies.model.WIND_DOWN", "_replies.claim.TICK", "_replies.claim.NEXT_NODE"]:
             self.set_timer(timer, 300)
         self.name = new_name()
         self.gate = asyncio.Event()
@@ -94,7 +94,7 @@ class ReplyCase(UnhurriedCase):
         self.errors = []
 
     def set_timer(self, timer, seconds):
-        self.enterContext(mock.patch(f"weir_client.ai.{timer}_SECONDS", seconds))
+        self.enterContext(mock.patch(f"weir_client.{timer}_SECONDS", seconds))
 
     def respond(self, client=None, **options):
         defaults = {
@@ -200,7 +200,7 @@ class Handlers(ReplyCase):
 
     @with_client
     async def test_relay_sends_comments_until_the_reply_is_saved(self):
-        self.set_timer("_relay.SILENCE", 0.01)
+        self.set_timer("_replies.relay.SILENCE", 0.01)
         response = await self.respond(generate=lambda: model(*START, *END), on_end=lambda _: self.gate.wait())
         self.assertEqual(response.headers["x-vercel-ai-ui-message-stream"], "v1")
         received = await read_until(response, b"finish")
@@ -239,7 +239,7 @@ class Handlers(ReplyCase):
 
     @with_client
     async def test_early_data_does_not_wait_for_a_slow_model(self):
-        self.set_timer("_framer.HOLD", 0)
+        self.set_timer("ai._framer.HOLD", 0)
         response = await self.respond(generate=lambda: model({"type": "data-note", "data": 1}, self.gate, *START))
         received = await read_until(response, b"data-note")
         with self.assertLogs("weir_client", "WARNING"):
@@ -414,7 +414,7 @@ class Cancellations(ReplyCase):
             finally:
                 await self.gate.wait()
 
-        self.set_timer("_model.WIND_DOWN", 0)
+        self.set_timer("_replies.model.WIND_DOWN", 0)
         self.assertEqual(await chunks_of(await self.respond(generate=generate)), [{"type": "abort"}])
         self.assert_ended("stopped", "")
         self.gate.set()
@@ -495,7 +495,7 @@ class Outages(ReplyCase):
 
         methods = []
         thawed = threading.Event()
-        self.set_timer("_claim.TICK", 0)
+        self.set_timer("_replies.claim.TICK", 0)
         self.gate.set()
         async with AsyncWeir(self.enterContext(Gateway(NODES[0], freeze)).url, **UNHURRIED) as client:
             response = await self.respond(client, mode="direct", on_unstored=self.errors.append)
@@ -527,7 +527,7 @@ class Outages(ReplyCase):
             Gateway(NODES[0], lambda exchange: exchange.command == "PUT" and exchange.stay_silent())
         )
         others = [self.enterContext(Gateway(node)).url for node in NODES[1:]]
-        self.set_timer("_claim.NEXT_NODE", 0.05)
+        self.set_timer("_replies.claim.NEXT_NODE", 0.05)
         self.gate.set()
         async with AsyncWeir([silent.url, *others], **UNHURRIED) as client:
             await body_of(await self.respond(client, on_unstored=self.errors.append))
@@ -571,12 +571,12 @@ class Outages(ReplyCase):
             return turns
 
         # Each tick takes the same number of the loop's turns.
-        self.set_timer("_claim.TICK", 0)
+        self.set_timer("_replies.claim.TICK", 0)
         silent = await count_turns(lambda: None)
         self.assertGreater(
             await count_turns(lambda: self.weir._connection.nodes.note_served(NODES[0], Detour())), 3 * silent
         )
-        self.set_timer("_claim.TICK", 0.001)
+        self.set_timer("_replies.claim.TICK", 0.001)
         self.assertGreaterEqual(await count_turns(lambda: time.sleep(0.01)), _claim.SILENCE_TICKS)
 
     @with_client
@@ -585,7 +585,7 @@ class Outages(ReplyCase):
             await self.gate.wait()
             raise WeirError("from the test", "forbidden")
 
-        self.set_timer("_claim.NEXT_NODE", 0)
+        self.set_timer("_replies.claim.NEXT_NODE", 0)
         with mock.patch.object(_claim, "open_writer", side_effect=refuse_later) as create:
             calls = [self.respond(name=new_name(), on_unstored=self.errors.append) for _ in range(30)]
             refused = asyncio.gather(*(self.assert_refused("forbidden", call) for call in calls))

@@ -3,12 +3,12 @@ The backend of a chat whose page uses the AI SDK. Each reply is a stream of the 
 Weir or through the backend. It needs asyncio, and no particular framework.
 """
 
+from .._replies.response import Response
 from ._chunks import INTERRUPTED, ReplyState
 from ._fields import Chunk, Message
 from ._handlers import drain, respond, resume, stop
 from ._options import ReplyMode, RespondOptions, ResumeOptions
 from ._reply import Reply, read_reply
-from ._response import Response
 
 __all__ = [
     "INTERRUPTED",

@@ -8,14 +8,14 @@ from weakref import WeakSet
 from .._client import AsyncWeir
 from .._connection import check_options, log
 from .._errors import WeirError
+from .._replies.relay import Relay
+from .._replies.response import Response, no_content, ticket
+from .._replies.stop import close_if_exists, leave_stop_mark
 from .._streams import StreamInfo
 from .._tasks import share, start_task, tasks_of
 from ._options import ReplyMode, RespondOptions, ResumeOptions, check_mode
 from ._rebuild import chunks_for_version_6, chunks_of
-from ._relay import Relay
 from ._reply import check_client, follow_reply, is_stop_mark, until_closed
-from ._response import Response, no_content, ticket
-from ._stop import close_if_exists, leave_stop_mark
 from ._turn import Turn, report_end, start_work
 
 REBUILDS = {6: chunks_for_version_6, 7: chunks_of}

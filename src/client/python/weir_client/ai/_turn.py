@@ -8,17 +8,17 @@ from functools import partial
 
 from .._client import AsyncWeir
 from .._errors import MISSING, WeirError, is_transient
+from .._replies.claim import claim, claim_quickly, withdraw
+from .._replies.model import Model, Sink
+from .._replies.relay import Relay
+from .._replies.response import Response, ticket
 from .._tasks import start_task
 from .._writer import AsyncWriter
 from ._chunks import FAILURE, claim_of
-from ._claim import claim, claim_quickly, withdraw
 from ._framer import Framer
 from ._memory import MemoryStream
-from ._model import Model, Sink
 from ._options import ReplyOptions, RespondOptions, call, continued, report
-from ._relay import Relay
 from ._reply import follow_reply, read_stored, reply_of, until_closed
-from ._response import Response, ticket
 
 
 class Turn:

@@ -5,7 +5,7 @@ import math
 from .._client import AsyncWeir
 from .._errors import MISSING, WeirError, is_transient
 from .._streams import incarnation_of
-from ._reply import STOP_MARK_TYPE
+from ..ai._reply import STOP_MARK_TYPE
 
 MIN_MARK_SECONDS = 300
 MAX_MARK_SECONDS = 86_400

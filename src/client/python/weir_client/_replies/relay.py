@@ -10,10 +10,10 @@ from .._errors import WeirError, is_transient
 from .._messages import encode
 from .._streams import Batch
 from .._tasks import start_task
-from ._chunks import FAILURE, Rebuild, ReplyChunks
-from ._fields import Chunk
-from ._options import ReplyOptions, report
-from ._response import Response
+from ..ai._chunks import FAILURE, Rebuild, ReplyChunks
+from ..ai._fields import Chunk
+from ..ai._options import ReplyOptions, report
+from .response import Response
 
 HEADERS = {
     "content-type": "text/event-stream",

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterable, AsyncIterator
 from typing import Any, Protocol
 
 from .._tasks import start_task
-from ._decoder import Decoder
-from ._fields import Chunk
-from ._framer import Framer
-from ._options import Generate
+from ..ai._decoder import Decoder
+from ..ai._fields import Chunk
+from ..ai._framer import Framer
+from ..ai._options import Generate
 
 # A cancelled model has so long to clean up before its reply ends without it.
 WIND_DOWN_SECONDS = 1

@@ -13,9 +13,9 @@ from .._errors import WeirError
 from .._streams import CreateOptions
 from .._tasks import start_task
 from .._writer import AsyncWriter
-from ._fields import Chunk
-from ._options import RespondOptions
-from ._reply import BEGINNING, is_stop_mark
+from ..ai._fields import Chunk
+from ..ai._options import RespondOptions
+from ..ai._reply import BEGINNING, is_stop_mark
 
 # Time is counted in ticks, so that it hardly passes while the event loop is blocked.
 TICK_SECONDS = 0.1

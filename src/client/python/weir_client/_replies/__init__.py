@@ -1,0 +1,1 @@
+"""Replies: their claims, stops and relays."""
