@@ -260,6 +260,90 @@ await describe("the client", () => {
     assert.deepEqual(await stored(name), range(6))
   })
 
+  test("withWriter closes the stream, and after an exception leaves no reader waiting", async () => {
+    const [complete, told, timed, released] = range(4).map(newName)
+    const errorMessage = "failed"
+    function fail(writer) {
+      writer.append(1)
+      throw new Error("the model broke")
+    }
+    assert.equal(await weir.withWriter(complete, { create: {}, errorMessage }, (writer) => writer.append(1) ?? "result"), "result")
+    await assert.rejects(weir.withWriter(told, { create: {}, errorMessage }, fail), /the model broke/)
+    await assert.rejects(weir.withWriter(timed, { create: {} }, fail), /the model broke/)
+    await weir.withWriter(released, { create: { writerTimeoutSeconds: 600 }, errorMessage }, (writer) => writer.release())
+    const ends = await Promise.all([complete, told, released].map((name) => weir.read(name)))
+    assert.deepEqual(ends.map(({ messages, closed }) => [messages, closed]), [[[1], true], [[1, "failed"], true], [[], false]])
+    assert.deepEqual([await stored(timed), (await weir.head(timed)).writerTimeoutSeconds], [[1], 20])
+    await assert.rejects(weir.writer(newName(), { create: { contentType: "text/plain" }, errorMessage: {} }), TypeError)
+  })
+
+  test("a message that is too large ends the stream with the error message", async () => {
+    const name = newName()
+    const write = (writer) => [1, "x".repeat(17e6), 2].forEach((message) => writer.append(message))
+    await assert.rejects(weir.withWriter(name, { create: { writerTimeoutSeconds: 600 }, errorMessage: "failed" }, write), { type: "body-too-large" })
+    assert.deepEqual(await collect(weir.follow(name)), [1, "failed"])
+  })
+
+  test("disconnect ends open writers as an exception would, and their close then fails", async () => {
+    const client = new Weir({ nodes, token, sendIntervalMs: 600_000 })
+    const names = [newName(), newName()]
+    const writers = [await client.writer(names[0], { create: {}, errorMessage: "failed" }), await client.writer(names[1], { create: { writerTimeoutSeconds: 600 } })]
+    for (const writer of writers) writer.append(1)
+    await client.disconnect()
+    const ends = await Promise.all(names.map((name) => weir.read(name)))
+    assert.deepEqual(ends.map(({ messages, closed }) => [messages, closed]), [[[1, "failed"], true], [[1], false]])
+    for (const writer of writers) await assert.rejects(writer.close(), /disconnect/)
+  })
+
+  test("a writer continues a stream that exists with other options, or as a fork", async () => {
+    const { name: source } = await created([1], { ttlSeconds: 600 })
+    const { name: fork } = await created([], { fork: { source } })
+    for (const name of [source, fork]) {
+      await weir.withWriter(name, { create: { ttlSeconds: 900 } }, (writer) => writer.append(2))
+      assert.deepEqual(await stored(name), [1, 2])
+      await assert.rejects(weir.writer(name, { create: { ttlSeconds: 600 } }), { type: "stream-closed" })
+    }
+    const text = await created([], { contentType: "text/plain" })
+    await assert.rejects(weir.writer(text.name, { create: {} }), { type: "stream-exists" })
+  })
+
+  test("writers with the same fence do not interleave", async () => {
+    const name = newName()
+    const options = { create: {}, fence: "job ü", errorMessage: "failed" }
+    const first = await weir.writer(name, options)
+    first.append(1)
+    await first.flush()
+    const flushedAt = Date.now()
+    await until(() => Date.now() > flushedAt)
+    const second = await weir.writer(name, options)
+    second.append(2)
+    await second.flush()
+    first.append(3)
+    await assert.rejects(first.flush(), { type: "producer-fenced" })
+    await second.close()
+    assert.deepEqual(await stored(name), [1, 2])
+  })
+
+  test("a reader returns control while its stream is idle, and while Weir is silent", async () => {
+    const { name, offset } = await created([1])
+    const seen = []
+    for await (const batch of weir.follow(name, { offset: null, incarnation: "", idleMs: 10 })) {
+      if (!batch.upToDate) continue
+      seen.push(batch.messages)
+      if (seen.length <= 3) assert.equal(batch.offset, offset)
+      if (seen.length === 3) await weir.append(name, [2], { close: true })
+    }
+    assert.deepEqual([seen.slice(0, 3), seen.flat()], [[[1], [], []], [1, 2]])
+    let request
+    const silent = new Weir({ nodes, timeoutMs: 600_000, fetch: (_, { signal }) => ((request = signal), new Promise(() => {})) })
+    for await (const batch of silent.follow(name, { offset, idleMs: 10 })) {
+      assert.deepEqual([batch.messages, batch.offset], [[], offset])
+      if (request) break
+    }
+    assert.ok(request.aborted)
+    await assert.rejects(collect(weir.follow(name, { idleMs: 0 })), RangeError)
+  })
+
   test("a repeated conditional append returns its own end", async () => {
     for (const [contentType, own] of [["application/json", [TEXT, { a: [1.5] }]], ["text/plain", ["Grüße"]]]) {
       const name = newName()

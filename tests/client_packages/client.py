@@ -90,7 +90,11 @@ class Tests(Case):
             async with AsyncWeir(PROXIES, **PATIENT) as client:
                 await asyncio.gather(*(exchange_async(client, number) for number in range(4, 8)))
 
-        with ThreadPoolExecutor(12) as pool, Weir(PROXIES, **PATIENT) as faulty, self.assertLogs("httpx") as logs:
+        with (
+            ThreadPoolExecutor(12) as pool,
+            Weir(PROXIES, **PATIENT) as faulty,
+            self.assertLogs("httpx", "DEBUG") as logs,
+        ):
             works = [pool.submit(append_singly), *(pool.submit(exchange, number) for number in range(4))]
             asyncio.run(exchange_all())
             for work in works:
@@ -117,7 +121,7 @@ class Tests(Case):
     def test_writer_stops_after_a_close(self):
         name = new_name()
         writer = weir.writer(name, create={})
-        self.assertRaises(ValueError, writer.append, float("nan"))
+        self.assertRaises(TypeError, writer.append, object())
         self.assertFalse(writer.aborted.is_set())
         weir.close(name)
         self.assertTrue(writer.aborted.wait(120))
@@ -327,7 +331,7 @@ next(suspended := tokens())
         links = iter([weir.link(name, 60).replace("backend_", "backend_1"), weir.link(name, 60)])
         tokens = iter(["wrong", TOKEN])
         with Weir(NODES) as anonymous, Weir(["http://127.0.0.1:2", *NODES], token=lambda: next(tokens)) as renewing:
-            with self.assertLogs("httpx") as logs:
+            with self.assertLogs("httpx", "DEBUG") as logs:
                 self.assertEqual(collect(anonymous.follow(name, link=lambda: next(links))), [1])
             self.assertNotIn("backend_", str(logs.output))
             self.assertEqual(self.assert_fails("login-needed", lambda: anonymous.read(name)).status, 401)
@@ -343,7 +347,11 @@ next(suspended := tokens())
 
 
 def load_tests(loader, tests, _):
-    tests.addTests(loader.loadTestsFromNames(["calls", "replies", "connections", "sender", "threads", "outages"]))
+    tests.addTests(
+        loader.loadTestsFromNames(
+            ["calls", "defaults", "events", "replies", "connections", "sender", "threads", "outages"]
+        )
+    )
     return tests
 
 

@@ -86,7 +86,7 @@ fn typescript_project(set: &str) -> packages::Project {
         .map(Result::unwrap)
     {
         let is_script = entry.path().extension().is_some_and(|extension| extension == "mjs");
-        if is_script || entry.file_name() == "replies.json" {
+        if is_script || entry.file_name() == "replies.json" || entry.file_name() == "events.json" {
             fs::copy(entry.path(), project.path().join(entry.file_name())).unwrap();
         }
     }
@@ -110,7 +110,7 @@ fn test_typescript(set: &str, runtime: &Path, flags: &[&str]) {
         test.env("CERTIFICATES", &certificates);
         test
     };
-    for script in ["client.mjs", "sender.mjs", "ai.mjs", "replies.mjs", "parity.mjs"] {
+    for script in ["client.mjs", "sender.mjs", "events.mjs", "ai.mjs", "replies.mjs", "parity.mjs"] {
         run(in_project(runtime).args(flags).arg(script));
     }
     run(in_project(Path::new("node"))

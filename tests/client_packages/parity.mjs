@@ -76,6 +76,20 @@ function scenario(name, run) {
 }
 
 await describe(`ai ${version}`, () => {
+  test("a reload does not continue a reply that was stopped after a tool", async () => {
+    const result = [{ type: "tool-input-available", toolCallId: "1", toolName: "pay", input: {} }, { type: "tool-output-available", toolCallId: "1", output: 1 }]
+    let calls = 0
+    const app = application({ mode: "relay", resumeOptions: { replayEnded: true }, generate: (signal) => (calls++ === 0 ? script(...result).open(signal) : ReadableStream.from([])) })
+    const options = { sendAutomaticallyWhen: (chat) => calls === 1 && lastAssistantMessageIsCompleteWithToolCalls(chat) }
+    const first = app.open()
+    const sent = first.sendMessage(question)
+    await until(() => first.lastMessage?.parts[0]?.output)
+    await Promise.all([first.stopReply(), sent])
+    const reloaded = app.open([], options)
+    await reloaded.resumeStream()
+    assert.deepEqual([calls, reloaded.status, reloaded.lastMessage.parts[0].output], [1, "ready", 1])
+  })
+
   scenario("questions and a regeneration", async (mode) => {
     const saved = []
     const generate = answering(Array(3).fill([...BEGUN, ...REST]), { onFinish: ({ responseMessage }) => saved.push(responseMessage) })

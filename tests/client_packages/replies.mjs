@@ -3,7 +3,7 @@ import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Weir } from "weir-client"
-import { readReply, respond, resume, stop } from "weir-client/ai"
+import { INTERRUPTED, readReply, respond, resume, stop } from "weir-client/ai"
 import { until } from "../kit/node/waiting.mjs"
 import { application, asJson, script, textOf } from "./chat.mjs"
 import { describe, jwt, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
@@ -34,7 +34,7 @@ async function chunksOf(response) {
   return events.map((event) => JSON.parse(event.replace(/^data: /, "")))
 }
 
-async function writeCase(name, { messages, chunks, end, stored: expected }) {
+async function writeCase(name, { messages, chunks, end, stored: expected }, options) {
   if (!chunks) {
     const ending = end === "close" ? { closed: true } : { writerTimeoutSeconds: 1 }
     // A create that is repeated may find its stream abandoned.
@@ -46,18 +46,19 @@ async function writeCase(name, { messages, chunks, end, stored: expected }) {
     if (end === "throw") throw new Error("a secret")
     if (end === "stop") await hang()
   }
-  const response = await respond(weir, relayed({ name, messages, generate: () => ReadableStream.from(model()), onError() {} }))
+  const response = await respond(weir, relayed({ name, messages, generate: () => ReadableStream.from(model()), onError() {}, ...options }))
   if (end === "stop") {
     await until(async () => (await stored(name)).length === expected.length)
     await stop(weir, name)
   }
-  await chunksOf(response)
+  return chunksOf(response)
 }
 
-async function checkCase(shared) {
-  const name = newName()
-  await writeCase(name, shared)
+async function checkCase(shared, instant) {
+  const [name, written] = [newName(), []]
+  const sent = await writeCase(name, shared, { instant, onEnd: (ended) => written.push(ended) })
   const reply = await readReply(weir, name)
+  if (shared.chunks) assert.deepEqual([written, sent.at(-1).type], [[reply], shared.replayed.at(-1).type])
   const expected = JSON.parse(JSON.stringify(shared).replaceAll("GENERATED", reply.message.id))
   assert.deepEqual(await stored(name), expected.stored)
   const parts = expected.message.parts.map((part, index) => ({ ...reply.message.parts[index], ...part }))
@@ -68,7 +69,38 @@ async function checkCase(shared) {
 }
 
 await describe("replies", () => {
-  for (const shared of cases) test(shared.name, () => checkCase(shared))
+  for (const shared of cases) test(shared.name, () => checkCase(shared, false))
+  for (const shared of cases.filter(({ chunks }) => chunks)) test(`instant: ${shared.name}`, () => checkCase(shared, true))
+
+  test("an instant reply reaches its page while Weir is silent, and finishes only when it is stored", async () => {
+    const thawed = withResolvers()
+    let isFrozen = false
+    const client = faulty((url, init) => (isFrozen ? thawed.promise.then(() => weir.fetch(url, init)) : undefined))
+    function generate() {
+      isFrozen = true
+      return ReadableStream.from([...BEGUN, { type: "finish" }])
+    }
+    const options = relayed({ instant: true, generate })
+    let received = ""
+    const { body } = await respond(client, options)
+    const read = body.pipeTo(new WritableStream({ write: (bytes) => void (received += new TextDecoder().decode(bytes)) }))
+    await until(() => received.includes("one "))
+    assert.deepEqual([(await stored(options.name)).length, received.includes("finish")], [1, false])
+    thawed.resolve()
+    await read
+    assert.ok(received.includes("finish"))
+  })
+
+  test("a shutdown ends an instant reply for its page, and saves it", async () => {
+    const [client, saved] = [new Weir({ nodes, token }), []]
+    const page = application({ mode: "relay", instant: true, client, generate: script(...BEGUN).open, onEnd: (reply) => saved.push(reply) }).open()
+    const sent = page.sendMessage(question)
+    await until(() => page.reply)
+    await client.replies.drain({ timeoutMs: 0 })
+    assert.deepEqual(saved.map(({ message, state }) => [textOf(message), state]), [["one ", "interrupted"]])
+    await sent
+    assert.equal(page.error.message, INTERRUPTED)
+  })
 
   test("a relay has the SDK's headers, and ends after onEnd", async () => {
     let isSaved = false
@@ -83,6 +115,7 @@ await describe("replies", () => {
   test("an unknown mode is refused", async () => {
     await assert.rejects(respond(weir, relayed({ mode: "proxy" })), /mode must be/)
     await assert.rejects(resume(weir, null, { mode: "proxy" }), /mode must be/)
+    await assert.rejects(respond(weir, relayed({ mode: "direct", instant: true })), /instant needs/)
   })
 
   for (const isBack of [true, false]) {

@@ -19,6 +19,7 @@ from support import NODES, TOKEN, UNHURRIED, UnhurriedCase, new_name, weir
 from weir_client import AsyncWeir, WeirError, ai
 from weir_client._nodes import Detour
 from weir_client._replies import claim as _claim
+from weir_client._replies import stored as _stored
 from weir_client.ai._partial_json import parse_partial
 
 CASES = json.loads(Path(__file__).with_name("replies.json").read_bytes())["cases"]
@@ -142,7 +143,10 @@ class SharedCases(ReplyCase):
         name = new_name()
         ended = asyncio.get_running_loop().create_future()
         errors = []
-        await body_of(await self.write(name, case, mode=mode, on_end=ended.set_result, on_error=errors.append))
+        options = {"mode": "relay", "instant": True} if mode == "instant" else {"mode": mode}
+        body = await body_of(await self.write(name, case, **options, on_end=ended.set_result, on_error=errors.append))
+        if mode != "direct":
+            self.assertEqual(json.loads(re.findall(rb"^data: (.*)", body, re.MULTILINE)[-2]), case["replayed"][-1])
         reply = await ended
         self.assertEqual(await ai.read_reply(self.weir, name), reply)
         self.assertEqual(len(errors), case["end"] == "throw", errors)
@@ -159,6 +163,7 @@ class SharedCases(ReplyCase):
     @with_client
     async def test_replies_are_stored_sent_and_assembled_as_specified(self):
         runs = [(case, mode) for case in CASES for mode in ["direct", "relay"]]
+        runs += [(case, "instant") for case in CASES if "chunks" in case]
         outcomes = await asyncio.gather(*(self.outcome(*run) for run in runs))
         for (case, mode), outcome in zip(runs, outcomes, strict=True):
             with self.subTest(case["name"], mode=mode):
@@ -200,7 +205,7 @@ class Handlers(ReplyCase):
 
     @with_client
     async def test_relay_sends_comments_until_the_reply_is_saved(self):
-        self.set_timer("_replies.relay.SILENCE", 0.01)
+        self.set_timer("_replies.relay.COMMENT", 0.01)
         response = await self.respond(generate=lambda: model(*START, *END), on_end=lambda _: self.gate.wait())
         self.assertEqual(response.headers["x-vercel-ai-ui-message-stream"], "v1")
         received = await read_until(response, b"finish")
@@ -220,6 +225,36 @@ class Handlers(ReplyCase):
             self.assertEqual(await chunks_of(response), chunks)
 
     @with_client
+    async def test_error_that_a_framework_yields_is_reported_and_tells_no_secret(self):
+        error = {"type": "error", "errorText": "a secret"}
+        for item in [SimpleNamespace(model_dump=mock.Mock(return_value=error)), f"data: {json.dumps(error)}\n\n"]:
+            name = new_name()
+            body = await body_of(await self.respond(name=name, instant=True, generate=functools.partial(model, item)))
+            self.assertIn(b"An error occurred.", body)
+            self.assertNotIn("secret", f"{body} {weir.read(name).messages}")
+            self.assertIn("a secret", str(self.errors.pop()))
+            self.assert_ended("failed", "")
+
+    @with_client
+    async def test_message_keeps_a_filename_and_the_running_tools_of_a_step(self):
+        file = {"type": "file", "mediaType": "text/plain", "url": "data:,", "filename": "a.txt"}
+        running = {"runningToolResults": [{"toolCallId": "1"}]}
+        late = {"lateToolCallIds": ["1"]}
+        call = {"type": "tool-input-available", "toolCallId": "1", "toolName": "pay", "input": {}}
+        chunks = [
+            {"type": "start-step"},
+            call,
+            {"type": "start-step"},
+            file,
+            {"type": "finish-step", **running, **late},
+        ]
+        await body_of(await self.respond(generate=lambda: model(*chunks)))
+        first, _, second, last = self.ended[0].message["parts"]
+        self.assertEqual(
+            [first, second, last], [{"type": "step-start", **running}, {"type": "step-start", **late}, file]
+        )
+
+    @with_client
     async def test_mistakes_are_refused(self):
         for options in [
             {"client": weir},
@@ -232,6 +267,8 @@ class Handlers(ReplyCase):
                 await self.respond(**options)
         with self.assertRaises(ValueError):
             await self.respond(mode="proxy")
+        with self.assertRaises(ValueError):
+            await self.respond(mode="direct", instant=True)
         for item in ["Hello", {"text": "Hello"}, {"type": "data-set", "data": {1}}]:
             await body_of(await self.respond(name=new_name(), generate=functools.partial(model, item, self.gate)))
             self.assertIsInstance(self.errors.pop(), TypeError)
@@ -323,7 +360,7 @@ class Handlers(ReplyCase):
     @with_client
     async def test_resumes_share_their_wait_for_the_end(self):
         await self.weir.create(self.name, messages=START)
-        with mock.patch.object(ai._reply, "follow_reply", wraps=ai._reply.follow_reply) as follow:
+        with mock.patch.object(_stored, "follow_reply", wraps=_stored.follow_reply) as follow:
             for _ in range(3):
                 await ai.resume(self.weir, self.name, on_end=self.ended.append)
             await ai.stop(self.weir, self.name)
@@ -562,7 +599,7 @@ class Outages(ReplyCase):
     @with_client
     async def test_only_silence_with_a_running_loop_ends_the_wait_early(self):
         async def count_turns(each_turn):
-            waiting = asyncio.create_task(_claim.wait_while_served(self.weir, asyncio.current_task()))
+            waiting = asyncio.create_task(_claim.wait_while_served(self.weir._connection, asyncio.current_task()))
             turns = 0
             while not waiting.done():
                 each_turn()

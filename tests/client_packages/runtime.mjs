@@ -116,6 +116,49 @@ describe("the runtime", { concurrency: true }, () => {
     assert.deepEqual(await stored(name), [1, 2])
   })
 
+  test("a writer that is forgotten leaves no reader waiting", async () => {
+    async function program({ Weir, token, nodes, names }) {
+      const weir = new Weir({ nodes, token })
+      async function forget(name, options) {
+        const writer = await weir.writer(name, options)
+        writer.append("half")
+      }
+      await forget(names[0], { create: { writerTimeoutSeconds: 8 } })
+      await forget(names[1], { create: {}, errorMessage: "failed" })
+      const [v8, vm] = globalThis.Bun ? [] : await Promise.all([import("node:v8"), import("node:vm")])
+      v8?.setFlagsFromString("--expose-gc")
+      // Where the collector cannot be called, garbage brings it about.
+      const collect = globalThis.Bun?.gc ?? vm.runInNewContext("globalThis.gc") ?? (() => (globalThis.garbage = new Array(1e7).fill(0)))
+      const timer = setInterval(() => collect(true), 500)
+      for (const name of names) for await (const batch of weir.follow(name)) void batch
+      clearInterval(timer)
+      assert.ok((await weir.head(names[0])).abandoned)
+    }
+    const names = [newName(), newName()]
+    await run(program, { nodes, names })
+    assert.deepEqual(await Promise.all(names.map(stored)), [["half"], ["half", "failed"]])
+  })
+
+  test("a page that stops reading is disconnected, and an unstored reply then stops", async () => {
+    async function program({ Weir, useVirtualTime, nodes }) {
+      const pass = useVirtualTime()
+      const weir = new Weir({ nodes, fetch: () => new Promise(() => {}) })
+      let made = 0
+      let state
+      function* generate() {
+        for (; ; made++) yield "x".repeat(300_000)
+      }
+      const begun = weir.replies.begin("reply", generate, { onUnstored() {}, onEnd: (reply) => (state = reply.state) })
+      await pass(50_000)
+      assert.deepEqual([made, state], [3, undefined])
+      await pass(20_000)
+      assert.equal(state, "stopped")
+      await assert.rejects((await begun).body.getReader().read(), /stopped reading/)
+      process.exit()
+    }
+    await run(program, { nodes })
+  })
+
   test("where requests are isolated, checks keep to the send interval", async () => {
     async function program({ Weir, useVirtualTime, nodes }) {
       const pass = useVirtualTime()
@@ -143,8 +186,11 @@ describe("the runtime", { concurrency: true }, () => {
       respond(weir, { name: "reply", messages: [], generate: () => new ReadableStream(), onUnstored() {} }).then(({ body }) => body.pipeTo(page))
       await pass(1000)
       assert.equal(text, ":\n\n")
-      await pass(20_000)
-      assert.equal(text, ":\n\n".repeat(3))
+      // Bun closes a response after 8 s of silence at the earliest.
+      for (const count of [2, 3]) {
+        await pass(5000)
+        assert.equal(text, ":\n\n".repeat(count))
+      }
       process.exit()
     }
     await run(program, { nodes })

@@ -6,6 +6,11 @@ from ._errors import RestartError, RestartReason, WeirError
 from ._follow import FollowOptions
 from ._lists import ListedStream, ListOptions, PrefixUsage, StreamList, Usage
 from ._pages import Page, PageOptions
+from ._replies.api import AsyncReplies
+from ._replies.blocking import BlockingResponse, Replies
+from ._replies.format import EndState, ReplyState
+from ._replies.options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions
+from ._replies.response import Response
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._sync import Weir, Writer
 from ._webhooks import Wake, WakeStream
@@ -13,12 +18,16 @@ from ._writer import AsyncWriter, WriterOptions
 
 __all__ = [
     "AppendOptions",
+    "AsyncReplies",
     "AsyncWeir",
     "AsyncWriter",
     "Batch",
+    "BeginReplyOptions",
+    "BlockingResponse",
     "Conditions",
     "ConnectionOptions",
     "CreateOptions",
+    "EndState",
     "FollowOptions",
     "ListOptions",
     "ListedStream",
@@ -27,8 +36,14 @@ __all__ = [
     "Position",
     "PrefixUsage",
     "ReadOptions",
+    "Replies",
+    "Reply",
+    "ReplyState",
+    "ReserveReplyOptions",
+    "Response",
     "RestartError",
     "RestartReason",
+    "ResumeReplyOptions",
     "StreamInfo",
     "StreamList",
     "Usage",
@@ -36,6 +51,7 @@ __all__ = [
     "WakeStream",
     "Weir",
     "WeirError",
+    "WriteReplyOptions",
     "Writer",
     "WriterOptions",
 ]

@@ -1,26 +1,23 @@
 """The client for asyncio."""
 
-import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
 from typing import Self, Unpack, cast
 
 import httpx
 
 from . import _streams as streams
-from ._connection import Call, Connection, ConnectionOptions, check_options, log
-from ._errors import MISSING, WeirError
-from ._follow import FollowOptions, follow
+from ._connection import Call, Connection, ConnectionOptions, checked, log
+from ._follow import Follower, FollowOptions
 from ._links import sign_link
 from ._lists import ListOptions, StreamList, Usage, list_streams, usage
-from ._messages import JSON_TYPE, encode
-from ._outbox import Outbox
+from ._messages import JSON_TYPE, encode_json
 from ._pages import Page, PageOptions, pages_backwards
-from ._runner import background_loop, is_background, run_on
-from ._sender import Sender
+from ._replies.api import AsyncReplies
+from ._replies.backend import Backend
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
-from ._tasks import cancel_tasks
 from ._webhooks import Wake, Webhooks
-from ._writer import AsyncWriter, WriterOptions, open_writer
+from ._writer import OpeningWriter, WriterOptions, counts_as_async
+from ._writers import Writers
 
 
 class AsyncWeir:
@@ -31,9 +28,11 @@ class AsyncWeir:
 
     def __init__(self, nodes: str | Sequence[str], **options: Unpack[ConnectionOptions]) -> None:
         self._connection = Connection(nodes, options)
-        self._sender: Sender | None = None
-        self._outboxes: set[Outbox] = set()
+        self._writers = Writers(self._connection)
         self._webhooks = Webhooks(self._connection)
+        self._backend = Backend(self._connection, self._writers)
+        self.replies = AsyncReplies(self._backend)
+        """Replies of any JSON events, which a page reads as server-sent events, and can resume and stop at any backend."""
 
     async def request(
         self,
@@ -46,7 +45,7 @@ class AsyncWeir:
     ) -> httpx.Response:
         """Sends any request, with the token and with failover. Repeats a write only if that is safe."""
         if json is not None:
-            body = encode("json", json)
+            body = encode_json(json)
             headers = {"content-type": JSON_TYPE} | {name.lower(): value for name, value in (headers or {}).items()}
         if isinstance(body, AsyncIterable):
             # A second attempt would find it used up, and send only the rest.
@@ -68,7 +67,7 @@ class AsyncWeir:
 
     async def close(self, name: str, **conditions: Unpack[Conditions]) -> Position:
         """Closes a stream, unless it is closed. That aborts its writers, and ends its followers."""
-        check_options(conditions, Conditions)
+        conditions = checked(conditions, Conditions)
         options = cast(AppendOptions, {**conditions, "close": True})
         return await streams.append(self._connection, name, [], options)
 
@@ -80,24 +79,14 @@ class AsyncWeir:
         """Drops the messages before an offset. Returns the offset of the oldest one that is left."""
         return await streams.trim(self._connection, name, before, conditions)
 
-    async def writer(self, name: str, **options: Unpack[WriterOptions]) -> AsyncWriter:
-        """Opens a writer for an open stream."""
-        loop = background_loop()
-        # A forked process has another loop.
-        if self._sender is None or self._sender.loop is not loop:
-            self._sender = Sender(self._connection, loop)
-        writer = await open_writer(self._connection, self._sender, name, options)
-        self._outboxes = {other for other in self._outboxes if not other.is_settled()} | {writer._outbox}
-        return writer
+    @counts_as_async
+    def writer(self, name: str, **options: Unpack[WriterOptions]) -> OpeningWriter:
+        """Opens a writer for an open stream. Use the result with `async with`, or await it."""
+        return OpeningWriter(self._writers.open(name, options, self._connection.send_interval))
 
     async def head(self, name: str) -> StreamInfo | None:
         """A stream's metadata and its tail, if it exists."""
-        try:
-            return await streams.require_head(self._connection, name)
-        except WeirError as error:
-            if error.type in MISSING:
-                return None
-            raise
+        return await streams.head(self._connection, name)
 
     async def read(self, name: str, *, max_bytes: int | None = None, **options: Unpack[ReadOptions]) -> Batch:
         """Reads up to the tail. With `max_bytes`, reads about that much, and at least one message."""
@@ -112,7 +101,7 @@ class AsyncWeir:
         Yields each message once and in order, until the stream is closed. It resumes after any outage, however long. If it
         cannot continue without a gap, it raises `RestartError`.
         """
-        return follow(self._connection, name, options)
+        return Follower(self._connection, name, options)
 
     async def list(self, **options: Unpack[ListOptions]) -> StreamList:
         """One page of the streams that the client may read."""
@@ -148,16 +137,12 @@ class AsyncWeir:
 
     async def disconnect(self) -> None:
         """
-        Interrupts the replies of `weir_client.ai`, releases all writers, and closes the connections. Raises if a writer has
-        lost messages unnoticed.
+        Interrupts the running replies, ends the open writers as an exception would, and closes the connections. Raises if a
+        writer has lost messages unnoticed.
         """
-        await cancel_tasks(self)
-        outboxes = [outbox for outbox in self._outboxes if not outbox.is_settled()]
-        results = await asyncio.gather(*(outbox.disconnect() for outbox in outboxes), return_exceptions=True)
-        if self._sender and is_background(self._sender.loop):
-            await run_on(self._sender.loop, self._sender.stop)
+        await self._backend.cancel()
+        errors = await self._writers.abort_all()
         await self._connection.close()
-        errors = [result for result in results if isinstance(result, BaseException)]
         for error in errors[1:]:
             log.error("a writer has failed: %s", error)
         if errors:

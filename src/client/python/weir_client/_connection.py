@@ -3,13 +3,12 @@
 import asyncio
 import logging
 import math
-import re
 import ssl
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
-from typing import TypedDict
+from functools import cache, lru_cache
+from typing import TypedDict, TypeVar, cast
 
 import httpx
 
@@ -27,6 +26,7 @@ from ._repeat import (
     needs_incarnation,
     retry_after,
 )
+from ._request_log import logged_at_debug
 
 # A Kubernetes Service keeps sending new connections to a pod that is cut off, and each of them costs this much.
 CONNECT_SECONDS = 1
@@ -35,6 +35,7 @@ LONG_POLL_SECONDS = 60
 # The timeout doubles after so many in a row: the cluster may be slow instead of silent.
 TIMEOUTS_PER_DOUBLING = 3
 SEND_INTERVAL_SECONDS = 0.01
+STORE_INTERVAL_SECONDS = 0.1
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 # Parsing it for each request would be a large part of the cost.
@@ -42,6 +43,7 @@ bulk_url = lru_cache(httpx.URL)
 log = logging.getLogger("weir_client")
 
 Fields = Mapping[str, str | int | bool | None]
+Options = TypeVar("Options", bound=Mapping[str, object])
 
 
 class ConnectionOptions(TypedDict, total=False):
@@ -55,6 +57,8 @@ class ConnectionOptions(TypedDict, total=False):
     """For a private CA, or a client certificate."""
     send_interval: float
     """The least time between two requests with the writers' batches, unless somebody waits for one. 0.01 by default."""
+    store_interval: float
+    """The same for the replies that a page gets from this process's memory. By default 0.1, or `send_interval` if that is longer."""
 
 
 @dataclass
@@ -94,23 +98,35 @@ class Progress:
         self.is_outcome_unknown |= is_write and not isinstance(cause, NOT_SENT)
 
 
+@cache
+def warn_once(warning: str) -> None:
+    log.warning(warning)
+
+
 def defined(fields: Fields) -> dict[str, str]:
     """Headers or parameters as text, without those that are `None` or `False`."""
     given = {name: value for name, value in fields.items() if value is not None and value is not False}
     return {name: "true" if value is True else str(value) for name, value in given.items()}
 
 
-def check_options(options: Mapping[str, object], kind: type) -> None:
-    """Python itself accepts any keyword for `**options`."""
+def checked(options: Options, kind: type) -> Options:
+    """The options without those that are `None`. Python itself accepts any keyword for `**options`."""
     if unknown := options.keys() - kind.__annotations__.keys():
         raise TypeError(f"unknown option {min(unknown)!r}; the options are {', '.join(kind.__annotations__)}")
+    return cast(Options, {name: value for name, value in options.items() if value is not None})
+
+
+def interval(name: str, seconds: float) -> float:
+    if not 0 <= seconds < math.inf:
+        raise ValueError(f"{name} must be 0 seconds or more, and finite")
+    return seconds
 
 
 class Connection:
     """The application's event loop and the sender's use it at the same time."""
 
     def __init__(self, nodes: str | Sequence[str], options: ConnectionOptions) -> None:
-        check_options(options, ConnectionOptions)
+        options = checked(options, ConnectionOptions)
         self.nodes = Nodes(nodes)
         self.token = Credential(options.get("token"))
         self._timeout = options.get("timeout", 5)
@@ -118,9 +134,9 @@ class Connection:
         # Weir sends at most one heartbeat per second.
         if not 1.5 <= self._timeout < 1e5:
             raise ValueError("timeout must be 1.5 seconds or more, and finite")
-        self.send_interval = options.get("send_interval", SEND_INTERVAL_SECONDS)
-        if not 0 <= self.send_interval < math.inf:
-            raise ValueError("send_interval must be 0 seconds or more, and finite")
+        self.send_interval = interval("send_interval", options.get("send_interval", SEND_INTERVAL_SECONDS))
+        store_interval = options.get("store_interval", max(STORE_INTERVAL_SECONDS, self.send_interval))
+        self.store_interval = interval("store_interval", store_interval)
         self.slowdown = Slowdown()
         self._http = PoolingClient(options.get("ssl_context", True))
 
@@ -215,7 +231,8 @@ class Connection:
         request = self._request(node, call, progress.secret, patience)
         is_write = call.method not in READS
         try:
-            response = await self._http.send(request, stream=True)
+            with logged_at_debug():
+                response = await self._http.send(request, stream=True)
             if not response.is_success or not call.is_streamed:
                 try:
                     await response.aread()
@@ -240,7 +257,6 @@ class Connection:
         if live == "sse" and "heartbeat" not in url.params:
             url = url.copy_set_param("heartbeat", max(1, int(self._timeout / 2.5)))
         if secret and call.link:
-            logging.getLogger("httpx").addFilter(hide_links)
             url = url.copy_set_param("link", httpx.URL(secret).params.get("link", secret))
         elif secret:
             headers["authorization"] = f"Bearer {secret}"
@@ -269,12 +285,3 @@ def refused(what: str, response: httpx.Response, is_write: bool, progress: Progr
 def unanswered(what: str, cause: Exception, progress: Progress) -> WeirError:
     type = "outcome-unknown" if progress.is_outcome_unknown else "unavailable"
     return WeirError(f"{what}: {cause!r}", type, is_outcome_unknown=progress.is_outcome_unknown)
-
-
-def hide_links(record: logging.LogRecord) -> bool:
-    """httpx logs the URL of each request."""
-    message = record.getMessage()
-    if "link=" in message:
-        record.msg = re.sub(r"link=[^&\s]+", "link=***", message)
-        record.args = ()
-    return True

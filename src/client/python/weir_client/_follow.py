@@ -8,16 +8,19 @@ import math
 import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
+from dataclasses import replace
 from typing import Any
 
 import httpx
 
-from ._connection import Call, Connection, check_options, log
+from ._connection import Call, Connection, checked, log
 from ._credential import Credential, Secret
 from ._errors import MISSING, RestartError, RestartReason, WeirError, as_restart, is_transient, restart_error
 from ._messages import decode, format_of
 from ._repeat import MAX_BACKOFF_SECONDS, backoff, retry_after
-from ._streams import Batch, ReadOptions, check_snapshot, read_call
+from ._streams import Batch, ReadOptions, check_start, read_call
+from ._tasks import start_task
+from ._threads import call_soon
 
 CREATION_POLL_SECONDS = 1
 # A connection that ends sooner counts as a failure, so that reconnects never become a busy loop.
@@ -34,13 +37,69 @@ class FollowOptions(ReadOptions, total=False):
     Called in place of a `RestartError`. It must discard what was built from the stream. The iterator then starts again: from
     the snapshot or the `tail` if it did so before, and otherwise from the oldest message.
     """
+    idle_seconds: float
+    """Yields a batch without messages after so long without any other, also during an outage."""
+
+
+class Follower(AsyncGenerator[Batch, None]):
+    """Each batch is read in a task of its own, which outlasts a wait that ends early. A generator would end with that wait."""
+
+    _next: asyncio.Task[Batch | None] | None = None
+
+    def __init__(self, connection: Connection, name: str, options: FollowOptions) -> None:
+        options = checked(options, FollowOptions)
+        self._idle_seconds = options.get("idle_seconds")
+        if self._idle_seconds is not None and not 0 < self._idle_seconds < math.inf:
+            raise ValueError("idle_seconds must be more than 0, and finite")
+        self._batches = follow(connection, name, options)
+        offset, incarnation = options.get("offset") or "-1", options.get("incarnation") or ""
+        self._idle_batch = Batch(
+            messages=[], offset=offset, incarnation=incarnation, up_to_date=False, closed=False, abandoned=False
+        )
+
+    async def asend(self, _: None, /) -> Batch:
+        task = self._next = self._next or start_task(next_batch(self._batches))
+        await asyncio.wait([task], timeout=self._idle_seconds)
+        if task is not self._next:
+            raise RuntimeError("the reader was closed, or another task has taken its batch")
+        if not task.done():
+            return replace(self._idle_batch, messages=[])
+        self._next = None
+        if (batch := task.result()) is None:
+            raise StopAsyncIteration
+        self._idle_batch = replace(batch, messages=[])
+        return batch
+
+    async def athrow(self, kind: Any, error: Any = None, traceback: Any = None, /) -> Batch:
+        await self.aclose()
+        raise kind if error is None else error
+
+    async def aclose(self) -> None:
+        if task := self._next:
+            self._next = None
+            discard(task)
+            await asyncio.wait([task])
+        await self._batches.aclose()
+
+    def __del__(self) -> None:
+        if task := self._next:
+            call_soon(task.get_loop(), lambda: discard(task))
+
+
+async def next_batch(batches: AsyncGenerator[Batch, None]) -> Batch | None:
+    return await anext(batches, None)
+
+
+def discard(task: asyncio.Task[Batch | None]) -> None:
+    task.cancel()
+    # Nobody wants its error, which asyncio would log.
+    task.add_done_callback(lambda _: task.cancelled() or task.exception())
 
 
 async def follow(
     connection: Connection, name: str, options: FollowOptions, retry_for: float = math.inf
 ) -> AsyncGenerator[Batch, None]:
     """Raises `unavailable` once its connections have brought nothing for about `retry_for` seconds."""
-    check_options(options, FollowOptions)
     link = Credential(options["link"]) if options.get("link") else None
     start: ReadOptions = options
     was_up_to_date = False
@@ -113,7 +172,7 @@ async def read_live(
     try:
         if not response.headers.get("content-type", "").startswith("text/event-stream"):
             raise WeirError(f"the response for {name} is not an event stream: check that the URL points to Weir")
-        check_snapshot(name, start.get("offset", "-1"), response.headers)
+        check_start(name, start.get("offset", "-1"), response.headers)
         content_type = response.headers.get("weir-content-type")
         # Nodes of an earlier release do not name it.
         if content_type is None:

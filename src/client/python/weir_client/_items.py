@@ -3,13 +3,15 @@
 import base64
 import math
 import secrets
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
+from urllib.parse import quote
 
 from ._connection import Call, Fields, Progress, defined
-from ._messages import encode, format_of
-from ._streams import Position, StreamInfo, offset_after, producer_headers, stream_path, tail_of
+from ._messages import encode_json, format_of
+from ._streams import AppendOptions, Position, StreamInfo, end_of, producer_headers, stream_path
 
 if TYPE_CHECKING:
     from ._outbox import Outbox
@@ -39,29 +41,45 @@ class Item:
         return "HEAD" if self.kind == "check" else "POST"
 
 
+def new_epoch() -> int:
+    """Grows with the time. Under the same epoch, Weir would take the batches of one writer for repetitions of another's."""
+    return time.time_ns() // 1_000_000 * 1000 + secrets.randbelow(1000)
+
+
 class Producer:
     """Numbers the batches of one writer. A batch keeps its number until it is acknowledged."""
 
-    def __init__(self, name: str, stream: StreamInfo, expected_offset: str | None) -> None:
+    def __init__(self, name: str, stream: StreamInfo, expected_offset: str | None, fence: str | None) -> None:
         self.name = name
         self.format = format_of(stream.content_type)
+        self.has_writer_timeout = stream.writer_timeout_seconds is not None
         self.keep_alive_seconds = (stream.writer_timeout_seconds or math.inf) / KEEP_ALIVES_PER_TIMEOUT
         # It leaves a silent node in time for a short writer timeout.
         self.timeout = max(self.keep_alive_seconds, MIN_TIMEOUT_SECONDS)
         self._stream = stream
         self._offset = stream.offset
         self._expected_offset = expected_offset
-        self._id = secrets.token_hex(16)
+        self._id = secrets.token_hex(16) if fence is None else quote(fence, safe="!'()*")
+        self._epoch = 0 if fence is None else new_epoch()
         self._sequence = 0
         # A usual batch differs from the one before only in what follows this: its number and its body.
         headers = defined({**self._batch_headers(), "producer-seq": None})
-        self._prefix = encode("json", {"stream": name, "headers": headers}).removesuffix(b"}}")
+        self._prefix = encode_json({"stream": name, "headers": headers}).removesuffix(b"}}")
 
     def position(self) -> Position:
         return Position(offset=self._offset, incarnation=self._stream.incarnation)
 
-    def acknowledge(self, batch: Item, status: int, headers: Mapping[str, str]) -> None:
-        self._offset = offset_after(status, tail_of(headers), self.format, batch.body, self._expected_offset)
+    def close_options(self) -> AppendOptions:
+        """Those of an append that closes the stream in place of the next batch."""
+        options = AppendOptions(
+            content_type=self._stream.content_type, incarnation=self._stream.incarnation, close=True
+        )
+        if self._expected_offset is not None:
+            options["expected_offset"] = self._expected_offset
+        return options
+
+    def acknowledge(self, headers: Mapping[str, str]) -> None:
+        self._offset = end_of(headers)
         self._expected_offset = None
         self._sequence += 1
 
@@ -74,7 +92,7 @@ class Producer:
         if body and not item.closes and self._expected_offset is None:
             return b'%b,"producer-seq":%d}%b}' % (self._prefix, self._sequence, body)
         fields = {"stream": self.name, "method": item.method, "headers": defined(self._headers(item))}
-        return encode("json", fields).removesuffix(b"}") + body + b"}"
+        return encode_json(fields).removesuffix(b"}") + body + b"}"
 
     def _body_field(self, body: bytes) -> bytes:
         if not body:
@@ -89,7 +107,7 @@ class Producer:
 
     def _batch_headers(self) -> Fields:
         return {
-            **producer_headers(self._id, self._sequence),
+            **producer_headers(self._id, self._sequence, self._epoch),
             "content-type": self._stream.content_type,
             "stream-incarnation": self._stream.incarnation,
         }

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal, TypedDict, cast
 
-from ._connection import Call, Connection, Fields, check_options
+from ._connection import Call, Connection, Fields, checked
 from ._messages import from_json
 
 
@@ -61,7 +61,7 @@ class Usage(PrefixUsage):
 
 
 async def list_streams(connection: Connection, options: ListOptions) -> StreamList:
-    check_options(options, ListOptions)
+    options = checked(options, ListOptions)
     response = await connection.call(Call("GET", "/v1/streams", cast(Fields, options)))
     page = response.json()
     streams = [from_json(ListedStream, stream) for stream in page.get("streams", [])]

@@ -2,6 +2,7 @@
 
 import asyncio
 import atexit
+import contextlib
 import contextvars
 import math
 import os
@@ -12,13 +13,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
-from ._connection import log
-from ._errors import WeirError, closed_error, is_transient
+from ._connection import Connection, log, warn_once
+from ._errors import MISSING, WeirError, closed_error, is_transient
 from ._items import Item, Producer
-from ._messages import encode, join
+from ._messages import Encoder, join
 from ._nodes import Detour
 from ._runner import is_background
-from ._streams import tail_of
+from ._streams import append_body, tail_of
 from ._threads import call_soon
 
 if TYPE_CHECKING:
@@ -28,6 +29,12 @@ if TYPE_CHECKING:
 BATCH_BYTES = 256 * 1024
 # `ready` waits while so much is queued.
 READY_BYTES = 4 * BATCH_BYTES
+# After these errors, the stream has ended, or belongs to another writer.
+LOST_STREAM = MISSING | {"stream-closed", "incarnation-mismatch", "offset-mismatch", "producer-fenced"}
+LEFT_OPEN = (
+    "an exception has ended a writer, and the readers of its stream keep waiting: "
+    "pass error_message, or create the stream with writer_timeout_seconds"
+)
 
 # Those of the application's loops, which may stop without cancelling their tasks. A `Weir` flushes its own at the exit.
 # The callbacks of a `WeakSet` run Python code, where the exception of a signal handler would be ignored.
@@ -69,11 +76,11 @@ class Outbox:
     """
 
     def __init__(self, sender: "Sender", producer: Producer, error_message: object) -> None:
-        if error_message is not None:
-            # A message that does not suit the stream would otherwise show only after the first error.
-            encode(producer.format, error_message)
-        self._error_message = error_message
         self.producer = producer
+        self._encoder = Encoder(producer.format)
+        self._error_body: bytes | None = None
+        if error_message is not None:
+            self.set_error_message(error_message)
         self.failure: Exception | None = None
         # All its items share it, so that they go to a node that reaches its group.
         self.detour = Detour()
@@ -97,15 +104,27 @@ class Outbox:
         self._waiters: dict[asyncio.Future[None], Callable[[], bool]] = {}
         self._watchers: list[Callable[[], object]] = []
         self._is_dropped = False
+        self._is_aborted = False
         self._is_released_by_user = False
         self._has_raised = False
         self._has_logged = False
 
     # The application's side.
 
+    def set_error_message(self, message: object) -> None:
+        """It is encoded now, as a message that does not suit the stream would otherwise show only after the first error."""
+        encoder = Encoder(self.producer.format)
+        self._error_body = encoder.encode(message) + encoder.finish()
+
     def append(self, message: object) -> None:
         self._check()
-        encoded = encode(self.producer.format, message)
+        self._enqueue(self._encoder.encode(message))
+
+    def append_encoded(self, encoded: bytes) -> None:
+        self._check()
+        self._enqueue(encoded)
+
+    def _enqueue(self, encoded: bytes) -> None:
         entry = Entry(encoded, self._newest().end + len(encoded))
         # No call may come between this check and the append: threads switch at calls, and a close could miss the entry.
         if self._end:
@@ -141,27 +160,45 @@ class Outbox:
         await self._until(lambda: last.is_stored)
         return last.is_stored
 
+    async def _store_all(self) -> None:
+        while self._has_work() and not self.failure:
+            await self._store_queued()
+
     async def close(self) -> None:
         if self._end == "release":
             raise ValueError(f"the writer of {self.producer.name} was released")
+        if self._is_aborted:
+            raise ValueError(f"the writer of {self.producer.name} has ended with its error message")
         self._set_end("close")
         await self.flush()
 
     async def release(self) -> None:
         self._is_released_by_user = True
-        await self.disconnect()
-
-    async def disconnect(self) -> None:
-        """Releases the writer unasked. Its `with` block then fails, as that was meant to close the stream."""
         self._set_end("release")
         await self.flush()
 
-    def release_soon(self) -> None:
+    async def abort(self) -> None:
+        """Ends a writer that the application has not ended. Its `with` block then fails, as that was meant to close the stream."""
+        self.begin_abort()
+        await self.flush()
+
+    def begin_abort(self) -> None:
+        """Without a last message, readers would take a closed stream for a complete one."""
+        self._check_process()
+        if self._error_body is None or self._end or self.failure:
+            self._set_end("release")
+            return
+        self._is_aborted = True
+        self._enqueue(self._encoder.finish() + self._error_body)
+        self._set_end("close")
+        self._sender.hurry(self)
+
+    def abort_soon(self) -> None:
         """Does not wait, so the garbage collector can call it in any thread."""
         self._is_dropped = True
         if self._process != os.getpid():
             return
-        if self.has_ended() or not call_soon(self._sender.loop, partial(self._set_end, "release")):
+        if self.has_ended() or not call_soon(self._sender.loop, self.begin_abort):
             self._log_loss()
 
     async def end_block(self, error: BaseException | None) -> None:
@@ -179,12 +216,9 @@ class Outbox:
                 self._has_raised = not isinstance(error, GeneratorExit)
 
     async def _end_after_error(self) -> None:
-        """Without a last message, readers would take a closed stream for a complete one."""
-        if self._error_message is None or self._end:
-            await self.release()
-        else:
-            self.append(self._error_message)
-            await self.close()
+        if self._error_body is None and not self._end and not self.producer.has_writer_timeout:
+            warn_once(LEFT_OPEN)
+        await self.abort()
 
     def end_with_loop(self) -> None:
         """The sender outlives the application's loop. A loop that ends cancels its tasks, so a task can notice that."""
@@ -195,8 +229,11 @@ class Outbox:
             except asyncio.CancelledError:
                 if self._process == os.getpid():
                     # Other tasks may still append while they are cancelled.
-                    while self._has_work() and not self.failure:
-                        await self._store_queued()
+                    await self._store_all()
+                    if self._error_body is not None:
+                        await asyncio.sleep(0)
+                        self.begin_abort()
+                        await self._store_all()
                     self._log_loss()
                 raise
 
@@ -208,6 +245,20 @@ class Outbox:
         if not is_background(asyncio.get_running_loop()):
             _checked_at_exit.add(weakref.ref(self, _checked_at_exit.discard))
         asyncio.create_task(flush_when_cancelled()).add_done_callback(on_done)
+
+    async def close_after_refusal(self, connection: Connection) -> None:
+        """Stores the error message if Weir has refused a batch for what it is, for example for its size."""
+        failure, body = self.failure, self._error_body
+        if body is None or self._is_released_by_user or not isinstance(failure, WeirError):
+            return
+        if is_transient(failure) or failure.type in LOST_STREAM or self._process != os.getpid():
+            return
+        self._error_body = None
+        # The first error is the one to report.
+        with contextlib.suppress(WeirError):
+            await append_body(
+                connection, self.producer.name, join(self.producer.format, [body]), self.producer.close_options()
+            )
 
     def watch(self, on_failure: Callable[[], object]) -> None:
         """Turns on the checks while the writer is idle. `on_failure` may be called in any thread."""
@@ -252,6 +303,8 @@ class Outbox:
 
     def _set_end(self, end: Literal["close", "release"]) -> None:
         self._check_process()
+        if not self._end and (half := self._encoder.finish()):
+            self._enqueue(half)
         self._end = self._end or end
         self._wake_waiters()
 
@@ -331,13 +384,13 @@ class Outbox:
         closes = self._end == "close" and len(batch) == len(self._queue)
         return Item(self, "batch", now, join(self.producer.format, batch), len(batch), closes)
 
-    def accept(self, item: Item, status: int, headers: Mapping[str, str]) -> None:
+    def accept(self, item: Item, headers: Mapping[str, str]) -> None:
         """Takes the successful response to the item in flight."""
         if item is not self._in_flight:
             return
         try:
             if item.kind == "batch":
-                self.producer.acknowledge(item, status, headers)
+                self.producer.acknowledge(headers)
             elif item.kind == "check":
                 self._require_open(headers)
         except WeirError as error:

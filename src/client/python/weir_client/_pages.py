@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
-from ._connection import Connection, check_options
+from ._connection import Connection, checked
 from ._messages import decode, format_of
 from ._streams import ReadOptions, get, info_of
 
@@ -28,7 +28,7 @@ class Page:
 
 
 async def pages_backwards(connection: Connection, name: str, options: PageOptions) -> AsyncGenerator[Page, None]:
-    check_options(options, PageOptions)
+    options = checked(options, PageOptions)
     before = options.get("before", "now")
     newest: ReadOptions = {"tail": options.get("size", 100), "incarnation": options.get("incarnation")}
     while True:

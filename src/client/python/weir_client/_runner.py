@@ -3,10 +3,11 @@
 import asyncio
 import atexit
 import contextlib
+import inspect
 import os
 import sys
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from concurrent.futures import CancelledError
 from typing import TypeVar
 
@@ -54,6 +55,13 @@ async def run_on(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[T
     if loop is asyncio.get_running_loop():
         return await work()
     return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(result_of(work), loop))
+
+
+async def call_in_thread(callback: Callable[[T], object], argument: T) -> None:
+    """The application's function may block, and the loop has keep-alives to send."""
+    result = await asyncio.to_thread(callback, argument)
+    if inspect.isawaitable(result):
+        await result
 
 
 @contextlib.asynccontextmanager
@@ -131,6 +139,11 @@ class Runner:
             raise CancelledError
         # An error's traceback refers to this frame, which must not refer to the error in turn.
         return tasks.pop().result()
+
+    def iterate(self, items: AsyncIterator[T]) -> Generator[T, None, None]:
+        # The event loop closes `items` once nothing refers to it.
+        while item := self.run(lambda: anext(items, None)):
+            yield item
 
     def _wake(self, caller: Latch) -> None:
         self._callers.discard(caller)

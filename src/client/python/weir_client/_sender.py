@@ -36,8 +36,10 @@ Queue = deque[Outbox | Item]
 class Sender:
     """It works in rounds, on a background loop. Other threads may only call `enlist` and `hurry`."""
 
-    def __init__(self, connection: Connection, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, connection: Connection, loop: asyncio.AbstractEventLoop, interval: float) -> None:
+        """`interval` is the least time between two rounds."""
         self.loop = loop
+        self._least_interval = interval
         self._connection = connection
         self._delivery = Delivery(connection, self._repeat)
         self._outboxes: list[Outbox] = []
@@ -142,7 +144,7 @@ class Sender:
             self._timer = self.loop.call_later(self._next_round_at() - time.monotonic(), self._advance)
 
     def _interval(self) -> float:
-        return max(self._connection.send_interval, self._connection.slowdown.seconds())
+        return max(self._least_interval, self._connection.slowdown.seconds())
 
     def _next_round_at(self) -> float:
         free_at = self._round_began + (OVERTAKE_SECONDS if self._round else 0)

@@ -9,9 +9,12 @@ from urllib.parse import quote
 
 import httpx
 
-from ._connection import Call, Connection, Fields, check_options
+from ._connection import Call, Connection, Fields, checked
 from ._errors import MISSING, WeirError, as_restart, restart_error
-from ._messages import JSON_TYPE, Format, body_of, decode, format_of
+from ._messages import JSON_TYPE, body_of, decode, format_of
+
+# An offset that only this package knows. Unlike `-1`, it is refused once the stream has lost its beginning.
+BEGINNING = "beginning"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,6 +59,8 @@ class CreateOptions(TypedDict, total=False):
     expires_at: datetime
     writer_timeout_seconds: int
     """Closes the stream after this long without an append. A writer keeps it open."""
+    start_timeout_seconds: int
+    """Gives the first writer this long to begin, before the writer timeout applies. It needs cluster version 9."""
     retain_bytes: int
     retain_seconds: int
     forked_from: str
@@ -128,22 +133,9 @@ def position_of(headers: httpx.Headers) -> Position:
     return Position(offset=info.offset, incarnation=info.incarnation)
 
 
-def offset_after(status: int, tail: str, format: Format, body: bytes, expected_offset: str | None) -> str:
-    """
-    Where a producer's write has ended. Weir responds to a repeated one with the tail, which may be further on. A next write that
-    expected this tail would overlook the messages in between, so the end of a conditional write is calculated.
-    """
-    if expected_offset is None or status != httpx.codes.NO_CONTENT or not body:
-        return tail
-    start = 0 if expected_offset == "-1" else int(expected_offset.partition("_")[2])
-    # Each JSON message is stored with a comma, and without the array's brackets.
-    end = start + len(body) - (format == "json")
-    return offset_at(end)
-
-
-def offset_at(position: int) -> str:
-    """The offset after so many stored bytes."""
-    return f"{0:016}_{position:016}"
+def end_of(headers: Mapping[str, str]) -> str:
+    """After a repeated write, the tail may be further on. A next write that expected it would overlook the messages in between."""
+    return headers.get("weir-end-offset") or tail_of(headers)
 
 
 def condition_headers(conditions: Conditions) -> Fields:
@@ -153,12 +145,12 @@ def condition_headers(conditions: Conditions) -> Fields:
     }
 
 
-def producer_headers(producer: str, sequence: int) -> Fields:
-    return {"producer-id": producer, "producer-epoch": "0", "producer-seq": str(sequence)}
+def producer_headers(producer: str, sequence: int, epoch: int = 0) -> Fields:
+    return {"producer-id": producer, "producer-epoch": str(epoch), "producer-seq": str(sequence)}
 
 
 async def put(connection: Connection, name: str, options: CreateOptions) -> httpx.Response:
-    check_options(options, CreateOptions)
+    options = checked(options, CreateOptions)
     source = options.get("forked_from")
     expires_at = options.get("expires_at")
     body = body_of(format_of(options.get("content_type") or JSON_TYPE), options.get("messages", []))
@@ -167,6 +159,7 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
         "stream-ttl": options.get("ttl_seconds"),
         "stream-expires-at": expires_at.astimezone().isoformat() if expires_at else None,
         "weir-writer-timeout": options.get("writer_timeout_seconds"),
+        "weir-start-timeout": options.get("start_timeout_seconds"),
         "weir-retain-bytes": options.get("retain_bytes"),
         "weir-retain-seconds": options.get("retain_seconds"),
         "stream-forked-from": stream_path(source) if source is not None else None,
@@ -174,34 +167,34 @@ async def put(connection: Connection, name: str, options: CreateOptions) -> http
         "stream-closed": options.get("closed"),
     }
     response = await connection.call(Call("PUT", stream_path(name), headers=headers, body=body))
-    if options.get("writer_timeout_seconds") is not None and "weir-writer-timeout" not in response.headers:
-        raise WeirError(
-            f"{name} exists, but its writer timeout was ignored: upgrade all nodes first", "unsupported-feature"
-        )
+    for header in ("weir-writer-timeout", "weir-start-timeout"):
+        if headers[header] is not None and header not in response.headers:
+            message = f"{name} exists, but the header {header} was ignored: upgrade all nodes first"
+            raise WeirError(message, "unsupported-feature")
     return response
 
 
 async def append(connection: Connection, name: str, messages: Sequence[object], options: AppendOptions) -> Position:
-    check_options(options, AppendOptions)
-    content_type = options.get("content_type", JSON_TYPE)
-    format = format_of(content_type)
-    body = body_of(format, messages)
+    options = checked(options, AppendOptions)
+    body = body_of(format_of(options.get("content_type", JSON_TYPE)), messages)
+    return await append_body(connection, name, body, options)
+
+
+async def append_body(connection: Connection, name: str, body: bytes, options: AppendOptions) -> Position:
     headers = {
         **condition_headers(options),
         # As a producer of its own, it can be repeated.
         **(producer_headers(secrets.token_hex(16), 0) if body else {}),
-        "content-type": content_type,
+        "content-type": options.get("content_type", JSON_TYPE),
         "weir-snapshot": options.get("snapshot"),
         "stream-closed": options.get("close"),
     }
     response = await connection.call(Call("POST", stream_path(name), headers=headers, body=body))
-    tail = position_of(response.headers)
-    offset = offset_after(response.status_code, tail.offset, format, body, options.get("expected_offset"))
-    return Position(offset=offset, incarnation=tail.incarnation)
+    return Position(offset=end_of(response.headers), incarnation=position_of(response.headers).incarnation)
 
 
 async def trim(connection: Connection, name: str, before: str, conditions: Conditions) -> str:
-    check_options(conditions, Conditions)
+    conditions = checked(conditions, Conditions)
     headers = {**condition_headers(conditions), "weir-trim-before": before}
     response = await connection.call(Call("POST", stream_path(name), headers=headers))
     earliest: str = response.headers.get("stream-earliest-offset", "-1")
@@ -214,8 +207,17 @@ async def require_head(connection: Connection, name: str, incarnation: str | Non
     return info_of((await connection.call(call)).headers)
 
 
+async def head(connection: Connection, name: str) -> StreamInfo | None:
+    try:
+        return await require_head(connection, name)
+    except WeirError as error:
+        if error.type in MISSING:
+            return None
+        raise
+
+
 async def delete(connection: Connection, name: str, conditions: Conditions) -> None:
-    check_options(conditions, Conditions)
+    conditions = checked(conditions, Conditions)
     given = conditions.get("incarnation")
     try:
         headers = {
@@ -239,15 +241,20 @@ async def incarnation_of(connection: Connection, name: str) -> str | None:
         raise
 
 
-def check_snapshot(name: str, offset: str, headers: httpx.Headers) -> None:
-    """Without a snapshot, `offset=snapshot` reads from the oldest message. That suffices only if it is the first."""
-    if offset == "snapshot" and "stream-earliest-offset" in headers and "stream-snapshot-offset" not in headers:
+def check_start(name: str, offset: str, headers: httpx.Headers) -> None:
+    """Both `-1` and, without a snapshot, `snapshot` read from the oldest message. For some readers, that must be the first."""
+    if "stream-earliest-offset" not in headers:
+        return
+    if offset == BEGINNING:
+        raise restart_error(name, "trimmed")
+    if offset == "snapshot" and "stream-snapshot-offset" not in headers:
         raise restart_error(name, "snapshot-trimmed")
 
 
 def read_call(name: str, start: ReadOptions, **parameters: str | int | None) -> Call:
-    query = {"offset": start.get("offset", "-1"), "tail": start.get("tail"), **parameters}
-    return Call("GET", stream_path(name), query, {"stream-incarnation": start.get("incarnation")})
+    offset = start.get("offset")
+    query = {"offset": offset if offset and offset != BEGINNING else "-1", "tail": start.get("tail"), **parameters}
+    return Call("GET", stream_path(name), query, {"stream-incarnation": start.get("incarnation") or None})
 
 
 async def get(connection: Connection, name: str, start: ReadOptions, **parameters: str | int | None) -> httpx.Response:
@@ -258,11 +265,11 @@ async def get(connection: Connection, name: str, start: ReadOptions, **parameter
 
 
 async def read(connection: Connection, name: str, start: ReadOptions, max_bytes: int | None) -> Batch:
-    check_options(start, ReadOptions)
+    start = checked(start, ReadOptions)
     bodies = []
     while True:
         response = await get(connection, name, start, max_bytes=max_bytes)
-        check_snapshot(name, start.get("offset", "-1"), response.headers)
+        check_start(name, start.get("offset", "-1"), response.headers)
         bodies.append(response.content)
         info = info_of(response.headers)
         up_to_date = "stream-up-to-date" in response.headers

@@ -1,11 +1,9 @@
 """The client that blocks. It runs the one for asyncio in a thread, which also sends batches and keep-alives between calls."""
 
-import asyncio
-import inspect
 import os
 import threading
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
 from functools import partial
 from types import TracebackType
 from typing import Self, TypeVar, Unpack
@@ -14,11 +12,11 @@ import httpx
 
 from ._client import AsyncWeir
 from ._connection import ConnectionOptions
-from ._errors import RestartReason
 from ._follow import FollowOptions
 from ._lists import ListOptions, StreamList, Usage
 from ._pages import Page, PageOptions
-from ._runner import Runner
+from ._replies.blocking import Replies
+from ._runner import Runner, call_in_thread
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
 from ._webhooks import Wake
 from ._writer import AsyncWriter, WriterOptions
@@ -33,11 +31,6 @@ class ClientRunner(Runner):
         self.client = client
         super().__init__(client.disconnect)
 
-    def iterate(self, items: AsyncIterator[T]) -> Generator[T, None, None]:
-        # The event loop closes `items` once nothing refers to it.
-        while item := self.run(lambda: anext(items, None)):
-            yield item
-
     def disconnect(self) -> None:
         if not self.is_running():
             return
@@ -46,13 +39,6 @@ class ClientRunner(Runner):
         finally:
             self.stop_soon()
         self.stop()
-
-
-async def restart_in_thread(on_restart: Callable[[RestartReason], object], reason: RestartReason) -> None:
-    """The application's function may block, and the loop has keep-alives to send."""
-    result = await asyncio.to_thread(on_restart, reason)
-    if inspect.isawaitable(result):
-        await result
 
 
 class Writer:
@@ -148,6 +134,11 @@ class Weir:
         runner = self._own_runner()
         return runner.run(lambda: work(runner.client))
 
+    @property
+    def replies(self) -> Replies:
+        runner = self._own_runner()
+        return Replies(self, runner, runner.client.replies)
+
     def request(
         self,
         method: str,
@@ -192,8 +183,8 @@ class Weir:
 
     def follow(self, name: str, **options: Unpack[FollowOptions]) -> Generator[Batch, None, None]:
         runner = self._own_runner()
-        if "on_restart" in options:
-            options["on_restart"] = partial(restart_in_thread, options["on_restart"])
+        if on_restart := options.get("on_restart"):
+            options["on_restart"] = partial(call_in_thread, on_restart)
         yield from runner.iterate(runner.client.follow(name, **options))
 
     def list(self, **options: Unpack[ListOptions]) -> StreamList:

@@ -1,72 +1,48 @@
 """Appends in batches, each exactly once."""
 
 import asyncio
+import inspect
 import sys
+from collections.abc import Callable, Coroutine, Generator
 from functools import partial
 from types import TracebackType
-from typing import Self
+from typing import Any, Self, TypeVar
 
-import httpx
-
-from ._connection import Connection, check_options
-from ._credential import writer_loop
-from ._errors import closed_error
-from ._items import Producer
+from ._connection import Connection
+from ._errors import WeirError
 from ._outbox import Outbox
-from ._runner import paced, run_on
-from ._sender import Sender
-from ._streams import Conditions, CreateOptions, Position, StreamInfo, info_of, put, require_head
+from ._streams import Conditions, CreateOptions, Position
 from ._threads import call_soon, running_loop
+
+F = TypeVar("F", bound=Callable[..., object])
 
 
 class WriterOptions(Conditions, total=False):
     """The conditions apply to the first batch."""
 
     create: CreateOptions
-    """Creates the stream with these options, unless it exists."""
+    """Creates the stream with these options, unless it exists. An existing stream keeps its own."""
     error_message: object
-    """If the `with` block raises, the writer appends this message and closes the stream, so that no reader is left waiting."""
-
-
-async def open_stream(connection: Connection, name: str, options: WriterOptions) -> StreamInfo:
-    check_options(options, WriterOptions)
-    # A stream that is new cannot be the given incarnation.
-    if "create" in options and "incarnation" not in options:
-        response = await put(connection, name, options["create"])
-        if response.status_code == httpx.codes.CREATED and "stream-closed" not in response.headers:
-            return info_of(response.headers)
-    stream = await require_head(connection, name, options.get("incarnation"))
-    if stream.closed:
-        raise closed_error(name, stream.abandoned)
-    return stream
-
-
-async def open_writer(connection: Connection, sender: Sender, name: str, options: WriterOptions) -> "AsyncWriter":
-    loop = asyncio.get_running_loop()
-
-    # The writer timeout runs from the create on, and the application's loop may be blocked when the response arrives.
-    async def open_in_background() -> AsyncWriter:
-        writer_loop.set(loop)
-        async with paced():
-            stream = await open_stream(connection, name, options)
-        outbox = Outbox(sender, Producer(name, stream, options.get("expected_offset")), options.get("error_message"))
-        sender.add(outbox)
-        # If the caller is cancelled meanwhile, the writer is dropped, which releases it.
-        return AsyncWriter(outbox, loop)
-
-    writer = await run_on(sender.loop, open_in_background)
-    writer._outbox.end_with_loop()
-    return writer
+    """
+    The stream is closed with this message if the writer ends without `close` or `release`: after an exception in its `with`
+    block, a refused batch or `disconnect`, or once nothing refers to the writer.
+    """
+    fence: str
+    """
+    Writers of a stream with the same fence, such as a job's id, never interleave. Once one has written, earlier ones fail with
+    `producer-fenced`.
+    """
 
 
 class AsyncWriter:
     """
     Stores messages in order and exactly once, whichever nodes fail. After an error that retries do not cure it stores nothing
-    more, so the stream has no gap. A `with` block closes it. It is released after an exception there, unless it has an
-    `error_message`, and once nothing refers to it.
+    more, so the stream has no gap. A `with` block closes it. After an exception there, and once nothing refers to it, it is
+    released, unless it has an `error_message`.
     """
 
-    def __init__(self, outbox: Outbox, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, connection: Connection, outbox: Outbox, loop: asyncio.AbstractEventLoop) -> None:
+        self._connection = connection
         self._outbox = outbox
         self._loop = loop
         self._aborted: asyncio.Event | None = None
@@ -74,7 +50,7 @@ class AsyncWriter:
     def __del__(self) -> None:
         # `weakref.finalize` would keep a failed writer for ever, as its error has a traceback that refers to it.
         if not sys.is_finalizing():
-            self._outbox.release_soon()
+            self._outbox.abort_soon()
 
     @property
     def aborted(self) -> asyncio.Event:
@@ -107,7 +83,11 @@ class AsyncWriter:
 
     async def close(self) -> None:
         """Flushes, and closes the stream with the last batch."""
-        await self._outbox.close()
+        try:
+            await self._outbox.close()
+        except WeirError:
+            await self._outbox.close_after_refusal(self._connection)
+            raise
 
     async def release(self) -> None:
         """Flushes, and leaves the stream open. Its writer timeout then runs out, unless another writer takes over."""
@@ -119,4 +99,43 @@ class AsyncWriter:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        await self._outbox.end_block(error)
+        try:
+            await self._outbox.end_block(error)
+        finally:
+            await self._outbox.close_after_refusal(self._connection)
+
+
+def counts_as_async(function: F) -> F:
+    """Mocks and frameworks ask whether a function is `async`, and not what it returns."""
+    if sys.version_info >= (3, 12):
+        return inspect.markcoroutinefunction(function)
+    vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return function
+
+
+class OpeningWriter(Coroutine[Any, Any, AsyncWriter]):
+    """A coroutine that returns a writer, and that `async with` takes without `await` too."""
+
+    def __init__(self, opening: Coroutine[Any, Any, AsyncWriter]) -> None:
+        self._opening = opening
+
+    def __await__(self) -> Generator[Any, None, AsyncWriter]:
+        return self._opening.__await__()
+
+    def send(self, value: Any, /) -> Any:
+        return self._opening.send(value)
+
+    def throw(self, *exception: Any) -> Any:
+        return self._opening.throw(*exception)
+
+    def close(self) -> None:
+        self._opening.close()
+
+    async def __aenter__(self) -> AsyncWriter:
+        self._writer = await self._opening
+        return self._writer
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._writer.__aexit__(kind, error, traceback)

@@ -17,6 +17,7 @@ const LONG_POLL_MS = 60_000
 /** The timeout doubles after so many in a row: the cluster may be slow instead of silent. */
 const TIMEOUTS_PER_DOUBLING = 3
 const SEND_INTERVAL_MS = 7
+const STORE_INTERVAL_MS = 100
 
 export interface ConnectionOptions {
   /** The URLs of the nodes, or that of a load balancer. */
@@ -29,6 +30,8 @@ export interface ConnectionOptions {
   retryForMs?: number
   /** The least time between two requests with the messages of all writers. `flush` does not wait for it. 7 ms by default. */
   sendIntervalMs?: number
+  /** The same for the replies that a page gets from this process's memory. By default 100 ms, or `sendIntervalMs` if that is longer. */
+  storeIntervalMs?: number
   /** Called for each attempt that fails and is repeated. */
   onRetry?: (retry: Retry) => void
   /** Replaces the global `fetch`, for example to add a client certificate. */
@@ -83,6 +86,7 @@ export class Connection {
   readonly hasToken: boolean
   readonly retryForMs: number
   readonly sendIntervalMs: number
+  readonly storeIntervalMs: number
   readonly shareRequests: boolean
   readonly writePacer = new Pacer()
   /** Checks have their own, so that no number of idle writers takes a turn from a batch or a keep-alive. */
@@ -99,6 +103,7 @@ export class Connection {
     this.token = new Credential(options.token)
     this.hasToken = Boolean(options.token)
     this.sendIntervalMs = options.sendIntervalMs ?? SEND_INTERVAL_MS
+    this.storeIntervalMs = options.storeIntervalMs ?? Math.max(STORE_INTERVAL_MS, this.sendIntervalMs)
     this.shareRequests = options.shareRequests ?? !options.fetch
     this.#timeoutMs = options.timeoutMs ?? 5000
     this.retryForMs = options.retryForMs ?? 60_000
@@ -106,7 +111,9 @@ export class Connection {
     // Weir sends at most one heartbeat per second.
     if (!(this.#timeoutMs >= 1500 && this.#timeoutMs < 1e8)) throw new RangeError("timeoutMs must be 1500 or more, and finite")
     if (!(this.retryForMs >= 0)) throw new RangeError("retryForMs must not be negative")
-    if (!(this.sendIntervalMs >= 0 && this.sendIntervalMs < 1e8)) throw new RangeError("sendIntervalMs must be 0 or more, and finite")
+    for (const name of ["sendIntervalMs", "storeIntervalMs"] as const) {
+      if (!(this[name] >= 0 && this[name] < 1e8)) throw new RangeError(`${name} must be 0 or more, and finite`)
+    }
   }
 
   /** Returns only a success. */

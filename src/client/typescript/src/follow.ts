@@ -5,9 +5,9 @@ import { Credential, type Secret } from "./credential.ts"
 import { isMissing, isTransient, RestartError, WeirError, type RestartReason } from "./errors.ts"
 import { formatOf, fromBase64, type Format } from "./messages.ts"
 import { defined, streamPath } from "./names.ts"
-import { asRestart, checkSnapshot, UNCACHED, type Batch, type ReadOptions } from "./read.ts"
+import { asRestart, checkStart, offsetParameter, UNCACHED, type Batch, type ReadOptions } from "./read.ts"
 import { retryAfterMs } from "./repeat.ts"
-import { backoffMs, MAX_BACKOFF_MS, onAbort, sleep } from "./time.ts"
+import { backoffMs, MAX_BACKOFF_MS, onAbort, settlesWithin, sleep } from "./time.ts"
 import { onVisibility, untilVisible } from "./visibility.ts"
 
 const CREATION_POLL_MS = 1000
@@ -26,6 +26,8 @@ export interface FollowOptions extends ReadOptions {
   onRestart?: (reason: RestartReason) => void | Promise<void>
   /** By default, a hidden tab has no connection, and catches up when it is shown. */
   readWhenHidden?: boolean
+  /** Yields a batch without messages after so long without any other, also during an outage. */
+  idleMs?: number
 }
 
 /** Where the next connection begins. */
@@ -42,6 +44,34 @@ interface Control {
   abandoned?: boolean
 }
 
+/** `follow` with the option `idleMs`. The read goes on between the empty batches, so that it still notices a silent node. */
+export async function* followWithIdleBatches<T>(
+  connection: Connection,
+  name: string,
+  options: FollowOptions,
+  idleMs: number,
+): AsyncGenerator<Batch<T>, void, undefined> {
+  if (!(idleMs > 0 && idleMs < 1e8)) throw new RangeError("idleMs must be more than 0, and finite")
+  const reading = new AbortController()
+  const stopListening = onAbort(options.signal, () => reading.abort(options.signal?.reason))
+  const batches = follow<T>(connection, name, { ...options, signal: reading.signal })
+  let position = { offset: options.offset || "-1", incarnation: options.incarnation ?? "", upToDate: false }
+  try {
+    for (;;) {
+      const next = batches.next()
+      while (!(await settlesWithin(idleMs, next))) yield { ...position, messages: [], closed: false, abandoned: false }
+      const { done, value } = await next
+      if (done) return
+      position = { offset: value.offset, incarnation: value.incarnation, upToDate: value.upToDate }
+      yield value
+    }
+  } finally {
+    stopListening()
+    reading.abort()
+    await batches.return()
+  }
+}
+
 /** Fails with `unavailable` once its connections have brought nothing for about `retryForMs`. */
 export async function* follow<T>(
   connection: Connection,
@@ -51,7 +81,7 @@ export async function* follow<T>(
 ): AsyncGenerator<Batch<T>, void, undefined> {
   const { signal, tail } = options
   const link = options.link === undefined ? undefined : new Credential(options.link)
-  let start: Start = { offset: options.offset ?? "-1", incarnation: options.incarnation, tail }
+  let start: Start = { offset: options.offset || "-1", incarnation: options.incarnation || undefined, tail }
   let wasUpToDate = false
   let failures = 0
   let failingSince: number | undefined
@@ -116,7 +146,7 @@ async function* readLive<T>(
   link: Credential | undefined,
   signal: AbortSignal,
 ): AsyncGenerator<Batch<T>> {
-  const path = streamPath(name, { offset, tail, live: "sse" })
+  const path = streamPath(name, { offset: offsetParameter(offset), tail, live: "sse" })
   const headers = defined({ "stream-incarnation": incarnation })
   const response = await connection.call({ method: "GET", path, headers, link, signal, isStreamed: true, init: UNCACHED })
   const reader = response.body?.getReader()
@@ -124,7 +154,7 @@ async function* readLive<T>(
     if (!reader || !response.headers.get("content-type")?.startsWith("text/event-stream")) {
       throw new WeirError("unknown", `the response for ${name} is not an event stream: check that the URL points to Weir`)
     }
-    checkSnapshot(name, offset, response.headers)
+    checkStart(name, offset, response.headers)
     // Nodes of an earlier release do not name the type.
     const named = response.headers.get("weir-content-type")
     const head = () => connection.call({ method: "HEAD", path: streamPath(name), headers, link, signal })

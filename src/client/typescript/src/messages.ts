@@ -43,7 +43,7 @@ export class Encoder {
   }
 }
 
-function encodeJson(message: unknown): string {
+export function encodeJson(message: unknown): string {
   const text: string | undefined = ArrayBuffer.isView(message) ? undefined : JSON.stringify(message)
   if (text === undefined) throw new TypeError("a message of a JSON stream must be a JSON value")
   return text

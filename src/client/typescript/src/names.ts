@@ -23,8 +23,3 @@ export function defined(fields: Query): Record<string, string> {
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined && value !== false)
   return Object.fromEntries(entries.map(([name, value]) => [name, String(value)]))
 }
-
-/** The offset after so many stored bytes. */
-export function offsetAt(position: number): string {
-  return `0000000000000000_${String(position).padStart(16, "0")}`
-}

@@ -1,34 +1,30 @@
-// Appends in batches, each exactly once.
+// The queue of one writer, which it stores in batches, each exactly once.
 import { Template, type Item, type Result } from "./bulk.ts"
 import type { Connection } from "./connection.ts"
 import type { Job, Source } from "./delivery.ts"
-import { closedError, hasType } from "./errors.ts"
+import { closedError, hasType, isMissing, isTransient } from "./errors.ts"
 import { IdleWatch } from "./idle.ts"
 import { Encoder, formatOf, join, type Encoded, type Format } from "./messages.ts"
 import { Detour } from "./nodes.ts"
-import { infoOf, positionOf, requireHead, type StreamInfo } from "./read.ts"
+import { positionOf, type StreamInfo } from "./read.ts"
 import type { Sender } from "./sender.ts"
-import { calculatedEnd, put, randomId, type CreateOptions, type Position } from "./write.ts"
+import { warnOnce } from "./warn.ts"
+import { append, randomId, type Position } from "./write.ts"
+import type { WriterOptions } from "./writer.ts"
 
 /** A batch ends at this size, in bytes or characters. A larger message is sent alone. */
 const BATCH_SIZE = 256 * 1024
 /** `ready` waits while this much is queued. */
 const FULL_QUEUE_SIZE = 4 * BATCH_SIZE
 
-export interface WriterOptions {
-  /** Creates the stream with these options, unless it exists. */
-  create?: CreateOptions
-  /** Fails with `incarnation-mismatch` if the stream was replaced. */
-  incarnation?: string
-  /** Fails with `offset-mismatch` unless the stream ends there when the first batch arrives. */
-  expectedOffset?: string
-}
+const LEFT_OPEN =
+  "a writer has ended without close or release, so the readers of its stream keep waiting. " +
+  "Pass errorMessage, or create the stream with writerTimeoutSeconds."
 
 /** What a writer begins with. */
-interface Opening {
+export interface Opening {
   name: string
   stream: StreamInfo
-  expectedOffset: string | undefined
   /** Absent if the stream existed before. */
   createdAt: number | undefined
 }
@@ -45,26 +41,9 @@ interface Waiter {
   reject: (error: unknown) => void
 }
 
-export async function openWriter<T>(
-  connection: Connection,
-  sender: Sender,
-  name: string,
-  { create, incarnation, expectedOffset }: WriterOptions,
-): Promise<Writer<T>> {
-  const began = performance.now()
-  // A stream that is new cannot be the given incarnation.
-  const created = create && incarnation === undefined ? await put(connection, name, create) : undefined
-  const isNew = created?.status === 201
-  const stream = isNew ? infoOf(created.headers) : await requireHead(connection, name, { incarnation, signal: create?.signal })
-  if (stream.closed) throw closedError(name, stream.abandoned)
-  return new Writer(sender, { name, stream, expectedOffset, createdAt: isNew ? began : undefined })
-}
-
-/**
- * Stores messages in order and exactly once, whichever nodes fail. After an error that retries do not cure it stores nothing
- * more, so the stream has no gap. End it with `close` or `release`.
- */
-export class Writer<T = unknown> {
+/** See `Writer`. The sender refers only to this, so that a writer that is forgotten can be collected. */
+export class Outbox {
+  readonly #connection: Connection
   readonly #sender: Sender
   readonly #name: string
   readonly #stream: StreamInfo
@@ -75,6 +54,8 @@ export class Writer<T = unknown> {
   readonly #idle: IdleWatch
   readonly #failure = new AbortController()
   readonly #expectedOffset: string | undefined
+  readonly #errorMessage: unknown
+  readonly #onEnd: () => void
   #offset: string
   #sequence = 0
   #queue: Encoded[] = []
@@ -83,25 +64,33 @@ export class Writer<T = unknown> {
   #stepsDone = 0
   #waiters: Waiter[] = []
   #end: "close" | "release" | undefined
+  #isAborted = false
   /** Set from the first message of a batch until that is stored. */
   #job: Job | undefined
   /** Set once the job is sent, so that every attempt has the same bytes. */
   #batch: Batch | undefined
+  /** The request that stores the error message of a writer that has failed. Calls reject only after it, as their caller may exit. */
+  #farewell: Promise<void> | undefined
 
-  /** @internal */
-  constructor(sender: Sender, { name, stream, expectedOffset, createdAt }: Opening) {
+  /** `onEnd` is called when it has nothing more to send. */
+  constructor(connection: Connection, sender: Sender, { name, stream, createdAt }: Opening, options: WriterOptions, onEnd: () => void) {
+    this.#connection = connection
     this.#sender = sender
     this.#name = name
     this.#stream = stream
     this.#format = formatOf(stream.contentType)
     this.#encoder = new Encoder(this.#format)
     this.#offset = stream.offset
-    this.#expectedOffset = expectedOffset
+    this.#expectedOffset = options.expectedOffset
+    this.#errorMessage = options.errorMessage
+    this.#onEnd = onEnd
+    // A message that does not suit the stream would otherwise show only after the first error.
+    if (this.#errorMessage !== undefined) new Encoder(this.#format).encode(this.#errorMessage)
     this.#template = new Template("POST", name, {
       "content-type": stream.contentType,
       "stream-incarnation": stream.incarnation,
-      "producer-id": randomId(),
-      "producer-epoch": 0,
+      "producer-id": options.fence === undefined ? randomId() : encodeURIComponent(options.fence),
+      "producer-epoch": options.fence === undefined ? 0 : newEpoch(),
     })
     const detour = new Detour()
     this.#idle = new IdleWatch(sender, name, stream, {
@@ -123,51 +112,90 @@ export class Writer<T = unknown> {
     this.#idle.start(createdAt)
   }
 
-  /** Aborts when the writer fails, as when somebody else closes or deletes the stream. Its reason is the error. */
   get signal(): AbortSignal {
     this.#idle.checkForClose()
     return this.#failure.signal
   }
 
-  /** The stream's tail when the last batch was acknowledged. */
+  get hasWriterTimeout(): boolean {
+    return this.#stream.writerTimeoutSeconds !== undefined
+  }
+
+  get isFull(): boolean {
+    return this.#queuedSize >= FULL_QUEUE_SIZE
+  }
+
   get position(): Position {
     return { offset: this.#offset, incarnation: this.#stream.incarnation }
   }
 
-  /** Queues a message. Throws if the writer has failed. A fast source should await `ready` before each. */
-  append(message: T): void {
-    this.#failure.signal.throwIfAborted()
-    if (this.#end) throw new TypeError(`the writer of ${this.#name} has ended`)
+  append(message: unknown): void {
+    this.#checkOpen()
     this.#enqueue(this.#encoder.encode(message))
   }
 
-  /** Resolves when less than about 1 MiB is queued, which is usually at once. Rejects if the writer has failed. */
-  ready(): Promise<void> {
-    return this.#waitUntil(() => this.#queuedSize < FULL_QUEUE_SIZE)
+  appendEncoded(json: string): void {
+    this.#checkOpen()
+    this.#enqueue(json)
   }
 
-  /** Sends without delay, and resolves when all messages so far are stored. Rejects if the writer has failed. */
+  ready(): Promise<void> {
+    return this.#waitUntil(() => !this.isFull)
+  }
+
   flush(): Promise<void> {
     const steps = this.#steps
     return this.#waitUntil(() => this.#stepsDone >= steps)
   }
 
-  /** Flushes, and closes the stream with the last batch. */
   async close(): Promise<void> {
+    this.#checkNotAborted()
     if (this.#end === "release") throw new TypeError(`the writer of ${this.#name} was released`)
     this.#enqueue(this.#encoder.finish())
     if (!this.#end) this.#steps++
     this.#end = "close"
     await this.flush()
-    this.#idle.stop()
+    this.#stop()
   }
 
-  /** Flushes, and leaves the stream open. Its writer timeout then runs out, unless another writer takes over. */
   async release(): Promise<void> {
     this.#enqueue(this.#encoder.finish())
     this.#end ??= "release"
     await this.flush()
-    this.#idle.stop()
+    this.#stop()
+  }
+
+  /** Closes the stream, unless the application has ended the writer. */
+  async finish(): Promise<void> {
+    this.#checkNotAborted()
+    await (this.#end === "release" ? this.flush() : this.close())
+  }
+
+  /** Ends a writer that the application has not ended. Without a last message, readers would take a closed stream for a complete one. */
+  async abort(): Promise<void> {
+    if (this.#end || this.#failure.signal.aborted) return this.flush()
+    const ended = this.#endAfterError()
+    this.#isAborted = true
+    await ended
+  }
+
+  /** A close that follows `abort` must not pass for a success. */
+  #checkNotAborted(): void {
+    if (this.#isAborted) throw new TypeError(`the writer of ${this.#name} was ended by disconnect`)
+  }
+
+  #endAfterError(): Promise<void> {
+    if (this.#errorMessage !== undefined) {
+      this.append(this.#errorMessage)
+      return this.close()
+    }
+    if (!this.hasWriterTimeout) warnOnce(LEFT_OPEN)
+    return this.release()
+  }
+
+  #checkOpen(): void {
+    this.#failure.signal.throwIfAborted()
+    if (this.#end) throw new TypeError(`the writer of ${this.#name} has ended`)
   }
 
   #enqueue(encoded: Encoded): void {
@@ -179,6 +207,7 @@ export class Writer<T = unknown> {
   }
 
   async #waitUntil(isDone: () => boolean): Promise<void> {
+    if (this.#failure.signal.aborted) await this.#farewell
     this.#failure.signal.throwIfAborted()
     if (isDone()) return
     await new Promise<void>((resolve, reject) => {
@@ -217,10 +246,10 @@ export class Writer<T = unknown> {
     return this.#queue.splice(0, count)
   }
 
-  #acknowledge({ template, body, steps, cutAt }: Batch, { status, headers }: Result): void {
+  #acknowledge({ steps, cutAt }: Batch, { headers }: Result): void {
     // `Headers` are slow to build, so `positionOf` only gets to report a missing offset.
     const tail = headers?.["stream-next-offset"] ?? positionOf(new Headers(headers)).offset
-    this.#offset = calculatedEnd(status, body, template.headers["stream-expected-offset"]) ?? tail
+    this.#offset = headers?.["weir-end-offset"] ?? tail
     this.#job = undefined
     this.#batch = undefined
     this.#sequence++
@@ -244,7 +273,35 @@ export class Writer<T = unknown> {
     const error = isAbandoned ? closedError(this.#name, true, cause) : cause
     this.#queue = []
     this.#batch = undefined
+    this.#farewell = this.#closeAfter(error).then(() => {
+      this.#onEnd()
+      for (const { reject } of this.#waiters.splice(0)) reject(error)
+    })
     this.#failure.abort(error)
-    for (const { reject } of this.#waiters.splice(0)) reject(error)
   }
+
+  /** Tells the readers if Weir has refused a batch for what it is, for example for its size. */
+  async #closeAfter(error: unknown): Promise<void> {
+    if (this.#errorMessage === undefined || this.#end === "release" || isTransient(error) || hasLostStream(error)) return
+    const { contentType, incarnation } = this.#stream
+    const expectedOffset = this.#sequence === 0 ? this.#expectedOffset : undefined
+    const options = { contentType, incarnation, expectedOffset, close: true }
+    // The first error is the one to report.
+    await append(this.#connection, this.#name, [this.#errorMessage], options).catch(() => {})
+  }
+
+  #stop(): void {
+    this.#idle.stop()
+    this.#onEnd()
+  }
+}
+
+/** Whether the stream has ended, or belongs to another writer. */
+function hasLostStream(error: unknown): boolean {
+  return isMissing(error) || hasType(error, "stream-closed", "incarnation-mismatch", "offset-mismatch", "producer-fenced")
+}
+
+/** Grows with the time. Under the same epoch, Weir would take the batches of one writer for repetitions of another's. */
+function newEpoch(): number {
+  return Date.now() * 1000 + Math.floor(Math.random() * 1000)
 }

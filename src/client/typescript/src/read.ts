@@ -55,6 +55,9 @@ export interface StreamInfo extends Position {
   writerTimeoutSeconds?: number
 }
 
+/** An offset that only this package knows. Unlike `-1`, it is refused once the stream has lost its beginning. */
+export const BEGINNING = "beginning"
+
 /** Chromium makes a request wait for another tab's to the same URL, unless it bypasses the cache. */
 export const UNCACHED: RequestInit = { cache: "no-store" }
 
@@ -111,15 +114,19 @@ export function asRestart(error: unknown, name: string): unknown {
   return error
 }
 
-/** Without a snapshot, `offset=snapshot` reads from the oldest message. That suffices only if it is the first. */
-export function checkSnapshot(name: string, offset: string, headers: Headers): void {
-  if (offset === "snapshot" && headers.has("stream-earliest-offset") && !headers.has("stream-snapshot-offset")) {
-    throw new RestartError("snapshot-trimmed", name)
-  }
+export function offsetParameter(offset: string): string {
+  return offset === BEGINNING ? "-1" : offset
+}
+
+/** Both `-1` and, without a snapshot, `snapshot` read from the oldest message. For some readers, that must be the first. */
+export function checkStart(name: string, offset: string, headers: Headers): void {
+  if (!headers.has("stream-earliest-offset")) return
+  if (offset === BEGINNING) throw new RestartError("trimmed", name)
+  if (offset === "snapshot" && !headers.has("stream-snapshot-offset")) throw new RestartError("snapshot-trimmed", name)
 }
 
 async function get(connection: Connection, name: string, path: string, options: ReadOptions): Promise<Response> {
-  const headers = defined({ "stream-incarnation": options.incarnation })
+  const headers = defined({ "stream-incarnation": options.incarnation || undefined })
   try {
     return await connection.call({ method: "GET", path, headers, signal: options.signal, init: UNCACHED })
   } catch (error) {
@@ -133,11 +140,12 @@ export async function read<T>(
   options: ReadOptions & { maxBytes?: number },
 ): Promise<Batch<T>> {
   const bodies: Uint8Array[] = []
-  let { offset = "-1", incarnation, tail } = options
+  let { incarnation, tail } = options
+  let offset = options.offset || "-1"
   for (;;) {
-    const path = streamPath(name, { offset, tail, max_bytes: options.maxBytes })
+    const path = streamPath(name, { offset: offsetParameter(offset), tail, max_bytes: options.maxBytes })
     const response = await get(connection, name, path, { incarnation, signal: options.signal })
-    checkSnapshot(name, offset, response.headers)
+    checkStart(name, offset, response.headers)
     bodies.push(new Uint8Array(await response.arrayBuffer()))
     const info = infoOf(response.headers)
     offset = info.offset

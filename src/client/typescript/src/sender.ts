@@ -21,6 +21,7 @@ export class Sender {
   /** The least time between the checks of an idle writer. Hosts that isolate requests also limit the outgoing ones. */
   readonly checkIntervalMs: number
   readonly #connection: Connection
+  readonly #intervalMs: number
   readonly #delivery: Delivery
   /** Jobs for the next round. */
   readonly #waiting = new Set<Job>()
@@ -35,7 +36,9 @@ export class Sender {
   readonly #watchers = new Set<OnTick>()
   #tickTimer: Timer | undefined
 
-  constructor(connection: Connection, routes: Routes) {
+  /** `intervalMs` is the least time between two rounds. */
+  constructor(connection: Connection, routes: Routes, intervalMs: number) {
+    this.#intervalMs = intervalMs
     this.checkIntervalMs = isolatesRequests() ? connection.sendIntervalMs : 0
     this.#connection = connection
     this.#delivery = new Delivery(connection, routes, (job, pauseMs) => this.#repeat(job, pauseMs))
@@ -94,8 +97,8 @@ export class Sender {
   #msUntilRound(): number {
     const now = performance.now()
     const { beganAt, isFinished } = this.#round
-    const { sendIntervalMs, throttle } = this.#connection
-    return beganAt + Math.max(sendIntervalMs, throttle.intervalMs(now), isFinished ? 0 : MAX_WAIT_MS) - now
+    const { throttle } = this.#connection
+    return beganAt + Math.max(this.#intervalMs, throttle.intervalMs(now), isFinished ? 0 : MAX_WAIT_MS) - now
   }
 
   #scheduleRound(): void {

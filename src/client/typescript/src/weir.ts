@@ -1,18 +1,17 @@
 import { Connection, type ConnectionOptions } from "./connection.ts"
 import { fetchWithFailover } from "./fetch.ts"
-import { follow, type FollowOptions } from "./follow.ts"
+import { follow, followWithIdleBatches, type FollowOptions } from "./follow.ts"
 import { signLink } from "./links.ts"
 import { getJson, list, type ListOptions, type StreamList, type Usage } from "./list.ts"
 import { streamPath } from "./names.ts"
 import { head, pagesBackwards, positionOf, read } from "./read.ts"
 import type { Batch, Page, PageOptions, ReadOptions, StreamInfo } from "./read.ts"
-import { Routes } from "./routes.ts"
-import { isolatesRequests } from "./runtime.ts"
-import { Sender } from "./sender.ts"
+import { Replies } from "./replies/index.ts"
 import { Webhooks, type Wake, type WebhookOptions } from "./webhooks.ts"
 import { append, put, remove, trim } from "./write.ts"
 import type { AppendOptions, Conditions, CreateOptions, Position } from "./write.ts"
-import { openWriter, type Writer, type WriterOptions } from "./outbox.ts"
+import type { Writer, WriterOptions } from "./writer.ts"
+import { Writers } from "./writers.ts"
 
 /**
  * A client of one cluster. Names of streams are plain text, such as `users/42/chats/7`, and are not percent-encoded. Methods
@@ -21,13 +20,16 @@ import { openWriter, type Writer, type WriterOptions } from "./outbox.ts"
 export class Weir {
   /** @internal */
   readonly connection: Connection
-  readonly #routes = new Routes()
-  readonly #sender: Sender
+  /** @internal */
+  readonly writers: Writers
+  /** Replies of any JSON events, which a page reads as server-sent events, and can resume and stop at any backend. */
+  readonly replies: Replies
   readonly #webhooks: Webhooks
 
   constructor(options: ConnectionOptions) {
     this.connection = new Connection(options)
-    this.#sender = new Sender(this.connection, this.#routes)
+    this.writers = new Writers(this.connection)
+    this.replies = new Replies(this)
     this.#webhooks = new Webhooks(this.connection)
   }
 
@@ -67,13 +69,17 @@ export class Weir {
     return trim(this.connection, name, before, conditions)
   }
 
-  /** Opens a writer for an open stream. */
+  /** Opens a writer for an open stream. Prefer `withWriter`, unless the writer must outlive one function. */
   writer<T = unknown>(name: string, options: WriterOptions = {}): Promise<Writer<T>> {
-    // A shared sender runs in the async context of any of its writers. Where requests are isolated, it would also end with the one
-    // that happens to run it, and strand the writers of the others.
-    const sharesSender = this.connection.shareRequests && !isolatesRequests()
-    const sender = sharesSender ? this.#sender : new Sender(this.connection, this.#routes)
-    return openWriter(this.connection, sender, name, options)
+    return this.writers.openWriter(name, options)
+  }
+
+  /**
+   * Gives a writer to `write`, and closes the stream when that returns. If it throws, the stream ends with the `errorMessage`, or
+   * else by its writer timeout, which is 20 s by default for a stream that this call creates.
+   */
+  withWriter<T = unknown, Result = void>(name: string, options: WriterOptions, write: (writer: Writer<T>) => Result): Promise<Awaited<Result>> {
+    return this.writers.withWriter(name, options, write)
   }
 
   /** A stream's metadata and its tail, or `undefined` if it does not exist. */
@@ -96,7 +102,8 @@ export class Weir {
    * continue without a gap, it throws a `RestartError`.
    */
   follow<T = unknown>(name: string, options: FollowOptions = {}): AsyncGenerator<Batch<T>, void, undefined> {
-    return follow(this.connection, name, options)
+    const { idleMs } = options
+    return idleMs === undefined ? follow(this.connection, name, options) : followWithIdleBatches(this.connection, name, options, idleMs)
   }
 
   /** One page of the streams that the client may read. */
@@ -134,5 +141,14 @@ export class Weir {
   /** Returns the body of a subscription's webhook. Rejects any other request with `invalid-webhook`. */
   verifyWebhook(request: Request, options: WebhookOptions): Promise<Wake> {
     return this.#webhooks.verify(request, options)
+  }
+
+  /**
+   * Call it before the process exits. It interrupts the running replies, and ends the open writers as an exception would. Rejects
+   * if their queued messages cannot be stored.
+   */
+  async disconnect(): Promise<void> {
+    await this.replies.drain({ timeoutMs: 0 })
+    await this.writers.abortAll()
   }
 }

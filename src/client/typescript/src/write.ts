@@ -2,7 +2,7 @@
 import type { Connection } from "./connection.ts"
 import { isMissing, WeirError } from "./errors.ts"
 import { Encoder, formatOf, join, JSON_TYPE, type Encoded } from "./messages.ts"
-import { defined, offsetAt, streamPath, type Query } from "./names.ts"
+import { defined, streamPath, type Query } from "./names.ts"
 import { positionOf, requireHead } from "./read.ts"
 
 /** An offset is valid within one incarnation of its stream, so store both. */
@@ -27,6 +27,8 @@ export interface CreateOptions<T = unknown> {
   expiresAt?: Date
   /** Closes the stream after this long without an append. A `Writer` keeps it open. */
   writerTimeoutSeconds?: number
+  /** Gives the first writer this long to begin, before the writer timeout applies. It needs cluster version 9. */
+  startTimeoutSeconds?: number
   retainBytes?: number
   retainSeconds?: number
   /** Begins with the messages of another stream, up to an offset or to its tail. */
@@ -75,6 +77,7 @@ export async function put(connection: Connection, name: string, options: CreateO
     "stream-ttl": options.ttlSeconds,
     "stream-expires-at": options.expiresAt?.toISOString(),
     "weir-writer-timeout": options.writerTimeoutSeconds,
+    "weir-start-timeout": options.startTimeoutSeconds,
     "weir-retain-bytes": options.retainBytes,
     "weir-retain-seconds": options.retainSeconds,
     "stream-forked-from": fork && streamPath(fork.source),
@@ -82,9 +85,8 @@ export async function put(connection: Connection, name: string, options: CreateO
     "stream-closed": options.closed,
   })
   const response = await connection.call({ method: "PUT", path: streamPath(name), headers, body, signal })
-  if (options.writerTimeoutSeconds !== undefined && !response.headers.has("weir-writer-timeout")) {
-    throw new WeirError("unsupported-feature", `${name} exists, but its writer timeout was ignored: upgrade all nodes first`)
-  }
+  const ignored = ["weir-writer-timeout", "weir-start-timeout"].find((header) => header in headers && !response.headers.has(header))
+  if (ignored) throw new WeirError("unsupported-feature", `${name} exists, but the header ${ignored} was ignored: upgrade all nodes first`)
   return response
 }
 
@@ -107,19 +109,8 @@ export async function append(
   })
   const response = await connection.call({ method: "POST", path: streamPath(name), headers, body, signal: options.signal })
   const tail = positionOf(response.headers)
-  return { ...tail, offset: calculatedEnd(response.status, body, options.expectedOffset) ?? tail.offset }
-}
-
-/**
- * Where a conditional write has ended, if its response does not say. Weir responds to a repeated one with the tail, which may be
- * further on. A next write that expected this tail would overlook the messages in between.
- */
-export function calculatedEnd(status: number, body: Encoded | undefined, expectedOffset: string | undefined): string | undefined {
-  if (status !== 204 || !body || expectedOffset === undefined) return undefined
-  // Each JSON message is stored with a comma, and without the array's brackets.
-  const bytes = typeof body === "string" ? new TextEncoder().encode(body).length - 1 : body.length
-  const start = expectedOffset === "-1" ? 0 : Number(expectedOffset.split("_")[1])
-  return offsetAt(start + bytes)
+  // After a repeated write, the tail may be further on. A next write that expected it would overlook the messages in between.
+  return { ...tail, offset: response.headers.get("weir-end-offset") ?? tail.offset }
 }
 
 export async function trim(connection: Connection, name: string, before: string, conditions: Conditions): Promise<string> {

@@ -1,1 +1,4 @@
-"""Replies: their claims, stops and relays."""
+"""
+Replies. `api` and `blocking` are for those of any JSON events, whose format is in `events`. The adapter in `weir_client.ai` stores
+and sends another format with the other parts.
+"""

@@ -3,20 +3,22 @@
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
-from weakref import WeakKeyDictionary
+from typing import Literal
 
 import httpx
 
-from .._client import AsyncWeir
-from .._errors import WeirError
-from .._streams import CreateOptions
+from .._connection import Connection
+from .._errors import MISSING, RestartError, WeirError
+from .._streams import BEGINNING, Batch, CreateOptions, delete, put, read
 from .._tasks import start_task
 from .._writer import AsyncWriter
-from ..ai._fields import Chunk
-from ..ai._options import RespondOptions
-from ..ai._reply import BEGINNING, is_stop_mark
+from .backend import Backend
 
+TTL_SECONDS = 86_400
+WRITER_TIMEOUT_SECONDS = 20
+START_TIMEOUT_SECONDS = 3600
 # Time is counted in ticks, so that it hardly passes while the event loop is blocked.
 TICK_SECONDS = 0.1
 # Leaves time to respond within a second.
@@ -29,53 +31,111 @@ MAX_ATTEMPTS = 3
 # Only so many replies at a time ask further nodes. In a burst all are slow, and further creates would add to that.
 MAX_HEDGED = 8
 
-Opener = Callable[[AsyncWeir, RespondOptions], Awaitable[AsyncWriter]]
+# How a reply ends without its model.
+EarlyEnd = Literal["stopped", "interrupted"]
 
-# For each client, the names whose create is repeated at another node.
-_hedged: WeakKeyDictionary[AsyncWeir, set[str]] = WeakKeyDictionary()
+
+@dataclass(frozen=True, kw_only=True)
+class ClaimOptions:
+    name: str
+    ttl_seconds: int | None = None
+    writer_timeout_seconds: int | None = None
+    # Whether the page reads from memory, so that the stream can wait for larger batches.
+    instant: bool = False
+
+    def create_options(self) -> CreateOptions:
+        timeout = self.writer_timeout_seconds
+        return {
+            "ttl_seconds": TTL_SECONDS if self.ttl_seconds is None else self.ttl_seconds,
+            "writer_timeout_seconds": WRITER_TIMEOUT_SECONDS if timeout is None else timeout,
+        }
+
+
+Opener = Callable[[Backend, ClaimOptions], Awaitable[AsyncWriter]]
+
+
+async def reserve(backend: Backend, options: ClaimOptions, start_timeout_seconds: int | None) -> None:
+    """Creates the stream without a claim. It may be repeated, and may come after a stop."""
+    create = options.create_options()
+    create["start_timeout_seconds"] = START_TIMEOUT_SECONDS if start_timeout_seconds is None else start_timeout_seconds
+    cause = None
+    try:
+        response = await put(backend.connection, options.name, create)
+        if response.status_code == httpx.codes.CREATED:
+            return
+    except WeirError as error:
+        if error.type != "stream-exists":
+            raise
+        cause = error
+    stream = await empty_stream(backend.connection, options.name)
+    if not stream or (cause and not stream.closed):
+        raise taken_error(options.name) from cause
 
 
 async def claim(
-    weir: AsyncWeir, first: Chunk, options: RespondOptions, opener: Opener | None = None
-) -> AsyncWriter | None:
-    """
-    Raises if another request has begun the reply. A repeated create could not tell, but a repeated append can. Returns nothing
-    if a stop came first.
-    """
-    name = options["name"]
+    backend: Backend, first: object, options: ClaimOptions, opener: Opener | None = None
+) -> AsyncWriter | EarlyEnd:
+    """Raises if another request has begun the reply. A repeated create could not tell, but a repeated append can."""
     try:
-        writer = await (opener or open_writer)(weir, options)
+        writer = await (opener or open_writer)(backend, options)
+        if not writer._outbox.producer.has_writer_timeout:
+            await writer.release()
+            raise WeirError(f"{options.name} has no writer timeout", "stream-exists")
         writer.append(first)
         await writer.flush()
     except WeirError as cause:
         if cause.type not in ("offset-mismatch", "stream-closed", "stream-exists"):
             raise
-        stream = None if cause.type == "offset-mismatch" else await weir.head(name)
-        if stream and stream.offset == BEGINNING and (cause.type == "stream-closed" or is_stop_mark(stream)):
-            return None
-        conflict = httpx.Response(httpx.codes.CONFLICT)
-        raise WeirError(f"{name} is taken: each reply needs a new name", "stream-exists", conflict) from cause
+        stream = await empty_stream(backend.connection, options.name) if cause.type == "stream-closed" else None
+        if not stream:
+            raise taken_error(options.name) from cause
+        return "interrupted" if stream.abandoned else "stopped"
     return writer
 
 
-async def claim_quickly(weir: AsyncWeir, first: Chunk, options: RespondOptions) -> AsyncWriter | None:
+async def open_writer(backend: Backend, options: ClaimOptions) -> AsyncWriter:
+    connection = backend.connection
+    interval = connection.store_interval if options.instant else connection.send_interval
+    return await backend.writers.open(
+        options.name, {"create": options.create_options(), "expected_offset": "-1"}, interval
+    )
+
+
+async def empty_stream(connection: Connection, name: str) -> Batch | None:
+    """Returns nothing unless the stream exists, and has never had a message."""
+    try:
+        batch = await read(connection, name, {"offset": BEGINNING}, max_bytes=1)
+    except WeirError as error:
+        if error.type in MISSING or isinstance(error, RestartError):
+            return None
+        raise
+    return None if batch.messages else batch
+
+
+def taken_error(name: str) -> WeirError:
+    return WeirError(
+        f"{name} is taken: each reply needs a new name", "stream-exists", httpx.Response(httpx.codes.CONFLICT)
+    )
+
+
+async def claim_quickly(backend: Backend, first: object, options: ClaimOptions) -> AsyncWriter | EarlyEnd:
     """Like `claim`, but raises `unavailable` once Weir is silent."""
     given_up = asyncio.Event()
-    claimed = start_task(claim(weir, first, options, partial(open_at_any_node, given_up=given_up)), weir)
+    claimed = start_task(claim(backend, first, options, partial(open_at_any_node, given_up=given_up)), backend)
     try:
-        await wait_while_served(weir, claimed)
+        await wait_while_served(backend.connection, claimed)
     finally:
         given_up.set()
-        _hedged.get(weir, set()).discard(options["name"])
+        backend.hedged.discard(options.name)
     if claimed.done():
         return claimed.result()
-    start_task(withdraw_later(weir, options["name"], claimed), weir)
-    raise WeirError(f"{options['name']} is not stored: Weir did not create the stream in time", "unavailable")
+    start_task(withdraw_later(backend, options.name, claimed), backend)
+    raise WeirError(f"{options.name} is not stored: Weir did not create the stream in time", "unavailable")
 
 
-async def wait_while_served(weir: AsyncWeir, task: asyncio.Task[object]) -> None:
+async def wait_while_served(connection: Connection, task: asyncio.Task[object]) -> None:
     """Waits for a task while Weir serves any request of this client."""
-    nodes = weir._connection.nodes
+    nodes = connection.nodes
     silent_ticks = 0
     for _ in range(DEADLINE_TICKS):
         served_count = nodes.served_count
@@ -85,45 +145,37 @@ async def wait_while_served(weir: AsyncWeir, task: asyncio.Task[object]) -> None
             return
 
 
-async def withdraw_later(weir: AsyncWeir, name: str, claimed: asyncio.Task[AsyncWriter | None]) -> None:
+async def withdraw_later(backend: Backend, name: str, claimed: asyncio.Task[AsyncWriter | EarlyEnd]) -> None:
     """Cancelling would not undo a create that is on its way, and only the claim shows that the stream is no other request's."""
     with contextlib.suppress(WeirError):
-        if writer := await claimed:
-            await withdraw(weir, name, writer)
+        if isinstance(writer := await claimed, AsyncWriter):
+            await withdraw(backend, name, writer)
 
 
-async def withdraw(weir: AsyncWeir, name: str, writer: AsyncWriter) -> None:
+async def withdraw(backend: Backend, name: str, writer: AsyncWriter) -> None:
     """Frees the name of a reply that will not be written. If that fails, the writer timeout ends the reply."""
     with contextlib.suppress(WeirError):
         await writer.release()
     with contextlib.suppress(WeirError):
-        await weir.delete(name, incarnation=writer.position.incarnation)
+        await delete(backend.connection, name, {"incarnation": writer.position.incarnation})
 
 
-async def open_writer(weir: AsyncWeir, options: RespondOptions) -> AsyncWriter:
-    create: CreateOptions = {
-        "ttl_seconds": options.get("ttl_seconds", 86_400),
-        "writer_timeout_seconds": options.get("writer_timeout_seconds", 20),
-    }
-    return await weir.writer(options["name"], create=create, expected_offset="-1")
-
-
-async def open_at_any_node(weir: AsyncWeir, options: RespondOptions, given_up: asyncio.Event) -> AsyncWriter:
+async def open_at_any_node(backend: Backend, options: ClaimOptions, given_up: asyncio.Event) -> AsyncWriter:
     """Does not wait for the timeout of a silent node. The earlier attempts go on, as the cluster may only be slow."""
-    nodes = weir._connection.nodes
-    hedged = _hedged.setdefault(weir, set())
+    nodes = backend.connection.nodes
+    hedged = backend.hedged
     node = nodes.current
-    attempts = {start_task(open_writer(weir, options))}
+    attempts = {start_task(open_writer(backend, options))}
     try:
         while len(attempts) < MAX_ATTEMPTS:
             done, _ = await asyncio.wait(attempts, timeout=NEXT_NODE_SECONDS, return_when=asyncio.FIRST_COMPLETED)
             if done or given_up.is_set():
                 break
-            if options["name"] in hedged or len(hedged) < MAX_HEDGED:
-                hedged.add(options["name"])
+            if options.name in hedged or len(hedged) < MAX_HEDGED:
+                hedged.add(options.name)
                 nodes.leave(node)
                 node = nodes.current
-                attempts.add(start_task(open_writer(weir, options)))
+                attempts.add(start_task(open_writer(backend, options)))
         done, _ = await asyncio.wait(attempts, return_when=asyncio.FIRST_COMPLETED)
         return done.pop().result()
     finally:

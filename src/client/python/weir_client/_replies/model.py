@@ -1,16 +1,14 @@
-"""Runs the application's model, and copies its chunks to a reply's stream."""
+"""Runs the application's model, and copies what it yields to a reply."""
 
 import asyncio
 import contextlib
 import inspect
-from collections.abc import AsyncIterable, AsyncIterator
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
 from typing import Any, Protocol
 
 from .._tasks import start_task
-from ..ai._decoder import Decoder
-from ..ai._fields import Chunk
-from ..ai._framer import Framer
-from ..ai._options import Generate
+
+Generate = Callable[[], AsyncIterable[object] | Awaitable[AsyncIterable[object]]]
 
 # A cancelled model has so long to clean up before its reply ends without it.
 WIND_DOWN_SECONDS = 1
@@ -22,18 +20,29 @@ class Sink(Protocol):
     @property
     def aborted(self) -> asyncio.Event: ...
 
-    def append(self, chunk: Chunk, /) -> None: ...
+    def append(self, message: object, /) -> None: ...
 
     async def ready(self) -> None: ...
+
+
+class Copier(Protocol):
+    """Turns what a model yields into the messages of its sink."""
+
+    def add(self, item: object, /) -> None: ...
+
+    def release(self) -> None:
+        """Appends what it has held back, however the model has ended."""
+
+    def end(self) -> None:
+        """The model has returned."""
 
 
 class Model:
     """One task starts, iterates and closes it, as cancel scopes and context variables must end in the task where they began."""
 
-    def __init__(self, generate: Generate, sink: Sink, framer: Framer) -> None:
+    def __init__(self, generate: Generate, sink: Sink, copier: Copier) -> None:
         self._sink = sink
-        self._framer = framer
-        self._decoder = Decoder()
+        self._copier = copier
         self._has_begun: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._is_cancelled = False
         self._task = start_task(self._run(generate))
@@ -82,7 +91,7 @@ class Model:
             try:
                 await self._copy(items)
             finally:
-                self._framer.release()
+                self._copier.release()
                 if hasattr(items, "aclose"):
                     await items.aclose()
         except Exception as error:  # noqa: BLE001 (`end` returns it)
@@ -92,8 +101,7 @@ class Model:
     async def _copy(self, items: AsyncIterator[object]) -> None:
         async for item in items:
             try:
-                for chunk in self._decoder.feed(item):
-                    self._framer.add(chunk)
+                self._copier.add(item)
                 await self._sink.ready()
                 # A model that never waits would block the loop.
                 await asyncio.sleep(0)
@@ -102,9 +110,7 @@ class Model:
                 raise
         # A model may return when it is cancelled, which does not complete its reply.
         if not self._is_cancelled:
-            for chunk in self._decoder.finish():
-                self._framer.add(chunk)
-            self._framer.end()
+            self._copier.end()
 
     async def _cancel_within(self, items: AsyncIterator[object]) -> None:
         """

@@ -1,105 +1,208 @@
-"""Sends a reply to the page as the AI SDK's own event stream."""
+"""Sends a reply to one page, from the memory of its writer or from Weir."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable
+import json
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import replace
+from typing import Any
 
-from .._client import AsyncWeir
-from .._errors import WeirError, is_transient
-from .._messages import encode
+from .._messages import to_json
 from .._streams import Batch
 from .._tasks import start_task
-from ..ai._chunks import FAILURE, Rebuild, ReplyChunks
-from ..ai._fields import Chunk
-from ..ai._options import ReplyOptions, report
+from .backend import OnError, report
+from .format import View, batch_of
 from .response import Response
 
-HEADERS = {
-    "content-type": "text/event-stream",
-    # Middleware that compresses would hold the events back.
-    "cache-control": "no-cache, no-transform",
-    "x-vercel-ai-ui-message-stream": "v1",
-    "x-accel-buffering": "no",
-}
-# Proxies close a silent response, and some servers send the headers only with the first bytes.
+# Proxies close a silent response, and a blocking web server notices only by a write that its page has left.
 COMMENT = b":\n\n"
-SILENCE_SECONDS = 10
-DONE = b"data: [DONE]\n\n"
-UNREACHABLE: Chunk = {"type": "error", "errorText": "The reply cannot be reached."}
+COMMENT_SECONDS = 5
+# While a page is this far behind, nothing more is kept for it.
+BUFFER_BYTES = 1024 * 1024
+# A page whose buffer stays full for so long is disconnected. A framework may also leave a body without closing it.
+STALL_SECONDS = 60
 
 
-@dataclass
 class Relay:
-    weir: AsyncWeir
-    batches: AsyncGenerator[Batch, None]
-    # The response ends only after this.
-    work: asyncio.Task[None]
-    options: ReplyOptions
-    rebuild: Rebuild | None = None
-    on_leave: Callable[[], None] | None = None
+    """
+    Reading from Weir takes a task of its own. Once the page has left, Starlette cancels every wait of the body's task, also those
+    that would close a connection. Nothing here refers to the body, so that one which is dropped is closed.
+    """
+
+    def __init__(
+        self,
+        view: View,
+        owner: object,
+        on_error: OnError | None,
+        *,
+        follow: Callable[[], AsyncGenerator[Batch, None]] | None,
+        given: int = 0,
+        work: Callable[[], Awaitable[object]] | None = None,
+        on_leave: Callable[[], None] | None = None,
+    ) -> None:
+        """
+        `follow` reads the reply's stream from its beginning, if there is one. The page has `given` messages already. The response
+        ends only after `work`, as its end may end a serverless function too.
+        """
+        self._view = view
+        self._owner = owner
+        self._on_error = on_error
+        self._follow = follow
+        self._given = given
+        self._work = work
+        self._on_leave = on_leave
+        self._buffer = bytearray()
+        self._has_bytes = asyncio.Event()
+        self._has_room = asyncio.Event()
+        # Final messages, which the page gets only once they are stored, or others follow.
+        self._held: list[Any] = []
+        self._takes_messages = True
+        self._has_ended = False
+        self._is_stalled = False
+        self._task: asyncio.Task[None] | None = None
+        self._timer: asyncio.TimerHandle | None = None
 
     async def response(self) -> Response:
         body = self._body()
         # Only a generator that has begun cleans up when it is closed or dropped.
         await anext(body)
-        return Response(status=200, headers=dict(HEADERS), body=body)
+        # Middleware that compresses would hold the events back.
+        return Response(
+            status=200, headers={**self._view.headers, "cache-control": "no-cache, no-transform"}, body=body
+        )
+
+    def is_full(self) -> bool:
+        return len(self._buffer) >= BUFFER_BYTES and not self._has_ended
+
+    def show(self, message: object) -> None:
+        """Sends a message that may not be stored yet. A page that is too far behind continues from Weir instead."""
+        if not self._takes_messages:
+            return
+        if self._follow and self.is_full():
+            self.read_stored()
+        elif self._view.is_final(message):
+            # The source may change an object that it has yielded.
+            self._held.append(json.loads(to_json(message)))
+        else:
+            messages = [*self._held, message]
+            self._held.clear()
+            self._given += len(messages)
+            self._send(self._view.events(batch_of(messages)))
+
+    def show_end(self, last: Batch) -> None:
+        """Sends the last batch, once the whole reply is stored."""
+
+        async def send() -> None:
+            self._send(self._view.events(replace(last, messages=self._held + last.messages)))
+
+        self._finish(send)
+
+    def read_stored(self) -> None:
+        """Sends the rest of the reply from Weir."""
+        self._finish(self._send_stored)
+
+    def fail(self, error: Exception) -> None:
+        """Ends the response at once, as Weir cannot be reached. A page that reads from Weir finds that out for itself."""
+        if self._takes_messages:
+            self._close(error)
+
+    async def ready(self) -> None:
+        """Returns when the page can take more, or is gone."""
+        try:
+            while self.is_full():
+                self._has_room.clear()
+                async with asyncio.timeout(STALL_SECONDS):
+                    await self._has_room.wait()
+        except TimeoutError:
+            self._is_stalled = True
+            self._leave()
 
     async def _body(self) -> AsyncGenerator[bytes, None]:
-        """
-        Another task does the reading. Once the page has left, Starlette cancels every wait of this one, also those that would
-        close a connection. That task never waits for the page, as a framework may leave a body without closing it.
-        """
-        reply = ReplyChunks(self.rebuild)
-        pieces: asyncio.Queue[bytes | None] = asyncio.Queue()
-        reader = start_task(self._read(reply, pieces.put_nowait), self.weir)
-        reader.add_done_callback(lambda _: pieces.put_nowait(None))
         try:
+            self._plan_comment()
             yield b""
-            yield COMMENT
-            while piece := await next_piece(pieces):
-                yield piece
-            # A client that disconnects cancels its tasks.
-            last = [UNREACHABLE] if reader.cancelled() else reader.result()
-            yield as_events(reply.end_parts() + last) + DONE
+            yield self._view.opening
+            while self._buffer or not self._has_ended:
+                if self._buffer:
+                    yield self._take()
+                else:
+                    self._has_bytes.clear()
+                    await self._has_bytes.wait()
+            if self._is_stalled:
+                raise TimeoutError("the page has stopped reading its reply")
         finally:
-            reader.cancel()
-            if self.on_leave:
-                self.on_leave()
+            self._leave()
 
-    async def _read(self, reply: ReplyChunks, send: Callable[[bytes], None]) -> list[Chunk]:
-        """Returns the chunks that end the response."""
-        last: list[Chunk] = []
+    def _take(self) -> bytes:
+        piece = bytes(self._buffer)
+        self._buffer.clear()
+        self._has_room.set()
+        return piece
+
+    def _plan_comment(self) -> None:
+        if not self._has_ended:
+            self._timer = asyncio.get_running_loop().call_later(COMMENT_SECONDS, self._comment)
+
+    def _comment(self) -> None:
+        if not self._buffer:
+            self._send(COMMENT)
+        self._plan_comment()
+
+    def _finish(self, send_rest: Callable[[], Awaitable[None]]) -> None:
+        if self._takes_messages:
+            self._takes_messages = False
+            self._task = start_task(self._run(send_rest), self._owner)
+            # A client that disconnects cancels its tasks, perhaps before they have begun.
+            self._task.add_done_callback(lambda _: self._close(asyncio.CancelledError()))
+
+    async def _run(self, send_rest: Callable[[], Awaitable[None]]) -> None:
         try:
-            async with aclosing(self.batches):
-                async for batch in self.batches:
-                    chunks = reply.add(batch)
-                    if batch.closed:
-                        chunks, last = split_at_error(chunks)
-                    if chunks:
-                        send(as_events(chunks))
+            await send_rest()
         except Exception as error:  # noqa: BLE001 (it is reported)
-            await report(error, self.options)
-            is_outage = isinstance(error, WeirError) and is_transient(error)
-            return [UNREACHABLE if is_outage else FAILURE]
-        # Unlike awaiting the task, this does not pass a cancellation on.
-        await asyncio.wait([self.work])
-        return last
+            await report(error, self._on_error)
+            self._close(error)
+            return
+        if self._work:
+            await self._work()
+        self._close(None)
 
+    async def _send_stored(self) -> None:
+        if not self._follow:
+            return
+        known = self._given
+        await self.ready()
+        async with aclosing(self._follow()) as batches:
+            async for batch in batches:
+                messages = batch.messages
+                # The page may have seen more than was stored, and then still needs the message that says how the reply has ended.
+                ends_reply = bool(messages) and self._view.is_final(messages[-1])
+                fresh = messages[min(known, len(messages) - ends_reply) :]
+                known = max(known - len(messages), 0)
+                self._send(self._view.events(replace(batch, messages=fresh)))
+                await self.ready()
 
-async def next_piece(pieces: asyncio.Queue[bytes | None]) -> bytes | None:
-    try:
-        async with asyncio.timeout(SILENCE_SECONDS):
-            return await pieces.get()
-    except TimeoutError:
-        return COMMENT
+    def _send(self, events: bytes) -> None:
+        if events and not self._has_ended:
+            self._buffer += events
+            self._has_bytes.set()
 
+    def _close(self, error: BaseException | None) -> None:
+        if not self._has_ended:
+            self._send(self._view.closing(error))
+            self._end()
 
-def split_at_error(chunks: list[Chunk]) -> tuple[list[Chunk], list[Chunk]]:
-    """A page leaves at an error, which may end a serverless function before it has saved the reply."""
-    index = next((index for index, chunk in enumerate(chunks) if chunk["type"] == "error"), len(chunks))
-    return chunks[:index], chunks[index:]
+    def _leave(self) -> None:
+        self._buffer.clear()
+        self._end()
+        if self._task:
+            self._task.cancel()
+        if self._on_leave:
+            self._on_leave()
 
-
-def as_events(chunks: list[Chunk]) -> bytes:
-    return b"".join(b"data: %b\n\n" % encode("json", chunk) for chunk in chunks)
+    def _end(self) -> None:
+        self._has_ended = True
+        self._takes_messages = False
+        self._has_bytes.set()
+        self._has_room.set()
+        if self._timer:
+            self._timer.cancel()

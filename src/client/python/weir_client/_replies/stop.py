@@ -2,33 +2,41 @@
 
 import math
 
-from .._client import AsyncWeir
+from .._connection import Connection
 from .._errors import MISSING, WeirError, is_transient
-from .._streams import incarnation_of
-from ..ai._reply import STOP_MARK_TYPE
+from .._streams import append, incarnation_of, put
+from .stored import STOP_MARK_TYPE
 
 MIN_MARK_SECONDS = 300
 MAX_MARK_SECONDS = 86_400
 
 
-async def leave_stop_mark(weir: AsyncWeir, name: str) -> None:
+async def stop(connection: Connection, name: str, leaves_mark: bool) -> None:
+    existed = await close_if_exists(connection, name)
+    if not existed and leaves_mark:
+        await leave_stop_mark(connection, name)
+
+
+async def leave_stop_mark(connection: Connection, name: str) -> None:
     """Takes the place of a missing stream. The mark outlasts the retries of the reply's create."""
-    ttl_seconds = math.ceil(min(MIN_MARK_SECONDS + weir._connection.retry_for, MAX_MARK_SECONDS))
+    ttl_seconds = math.ceil(min(MIN_MARK_SECONDS + connection.retry_for, MAX_MARK_SECONDS))
     try:
-        await weir.create(name, content_type=STOP_MARK_TYPE, closed=True, ttl_seconds=ttl_seconds)
+        await put(connection, name, {"content_type": STOP_MARK_TYPE, "closed": True, "ttl_seconds": ttl_seconds})
     except WeirError as error:
         if is_transient(error) and error.type != "storage-full":
             raise
         # The reply's create came first, or the token or a quota allows no mark.
-        await close_if_exists(weir, name)
+        await close_if_exists(connection, name)
 
 
-async def close_if_exists(weir: AsyncWeir, name: str) -> bool:
+async def close_if_exists(connection: Connection, name: str) -> bool:
     """Returns whether there was a stream. A close can be repeated only with an incarnation, so a missing stream gets none."""
     incarnation = None
     try:
-        incarnation = await incarnation_of(weir._connection, name)
-        await (weir.close(name, incarnation=incarnation) if incarnation else weir.close(name))
+        incarnation = await incarnation_of(connection, name)
+        await append(
+            connection, name, [], {"incarnation": incarnation, "close": True} if incarnation else {"close": True}
+        )
     except WeirError as error:
         if error.type not in MISSING and error.type != "incarnation-mismatch":
             raise

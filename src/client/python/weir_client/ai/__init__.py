@@ -3,8 +3,9 @@ The backend of a chat whose page uses the AI SDK. Each reply is a stream of the 
 Weir or through the backend. It needs asyncio, and no particular framework.
 """
 
+from .._replies.format import ReplyState
 from .._replies.response import Response
-from ._chunks import INTERRUPTED, ReplyState
+from ._chunks import INTERRUPTED
 from ._fields import Chunk, Message
 from ._handlers import drain, respond, resume, stop
 from ._options import ReplyMode, RespondOptions, ResumeOptions

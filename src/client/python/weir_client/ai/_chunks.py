@@ -2,19 +2,16 @@
 
 from collections.abc import Callable
 from itertools import groupby
-from typing import Literal
 
+from .._replies.format import ReplyState
 from .._streams import Batch
-from ._fields import Chunk, Message, pick
+from ._fields import Chunk, Message, current_step, is_tool, pick
 
 INTERRUPTED = "The reply was interrupted."
 """The message of `useChat`'s error for a reply whose backend is gone."""
 
 # The message of the error itself may have secrets.
 FAILURE: Chunk = {"type": "error", "errorText": "An error occurred."}
-
-ReplyState = Literal["streaming", "complete", "stopped", "failed", "interrupted"]
-"""A reply is `stopped` on request, has `failed` if the model has or a chunk is refused, and is `interrupted` if its backend is gone."""
 
 Rebuild = Callable[[Message], list[Chunk]]
 
@@ -25,6 +22,9 @@ class ReplyChunks:
     def __init__(self, rebuild: Rebuild | None = None) -> None:
         """Without `rebuild`, the reader must have the message that the reply continues."""
         self.state: ReplyState = "streaming"
+        self.message_id: str | None = None
+        # Whether the message's last step has any tool call.
+        self.step_has_calls = False
         self._rebuild = rebuild
         # The state that the writer has announced.
         self._announced: ReplyState | None = None
@@ -35,8 +35,7 @@ class ReplyChunks:
         chunks: list[Chunk] = []
         for chunk in join_texts(join_inputs(with_last_id(batch.messages))):
             if is_claim(chunk):
-                if chunk["continues"] and self._rebuild:
-                    chunks += self._rebuild(chunk["continues"])
+                chunks += self._continue(chunk["continues"])
                 continue
             # `useChat` reads nothing after an error.
             if chunk["type"] == "error":
@@ -55,8 +54,20 @@ class ReplyChunks:
         self._ends.clear()
         return ends
 
+    def _continue(self, message: Message | None) -> list[Chunk]:
+        """Returns the chunks that the reader needs of the message."""
+        if not message:
+            return []
+        parts = message["parts"]
+        self.message_id = message["id"]
+        self.step_has_calls = any(map(is_tool, parts[current_step(parts) :]))
+        return self._rebuild(message) if self._rebuild else []
+
     def _track(self, chunk: Chunk) -> None:
+        self.step_has_calls |= chunk["type"].startswith("tool-")
         match chunk["type"]:
+            case "start":
+                self.message_id = chunk.get("messageId") or self.message_id
             case "text-start" | "reasoning-start":
                 end = chunk["type"].replace("-start", "-end")
                 self._ends[end, chunk.get("id")] = {"type": end, **pick(chunk, "id")}
@@ -65,13 +76,18 @@ class ReplyChunks:
             case "finish-step" | "reset-step":
                 # The SDK may forget the parts here, and would then refuse their ends.
                 self._ends.clear()
-            case "start-step" if self._announced == "complete":
+            case "start-step":
+                self.step_has_calls = False
                 # Another model's stream follows one that has finished.
-                self._announced = None
+                if self._announced in ("complete", "interrupted"):
+                    self._announced = None
             case "error":
                 self._announced = "failed"
             case "abort":
                 self._announced = self._announced or "stopped"
+            case "finish" if chunk.get("finishReason") == "interrupted":
+                # The provider's response has ended early.
+                self._announced = self._announced or "interrupted"
             case "finish":
                 self._announced = self._announced or "complete"
 

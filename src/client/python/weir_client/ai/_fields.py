@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from .._messages import ENCODER
+from .._messages import to_json
 
 Chunk = dict[str, Any]
 """The AI SDK's `UIMessageChunk`."""
@@ -39,23 +39,6 @@ def current_step(parts: list[Part]) -> int:
     return max((index + 1 for index, part in enumerate(parts) if part["type"] == "step-start"), default=0)
 
 
-def to_plain(value: object) -> object:
-    """The JSON of a Pydantic model, and any other value as it is."""
-    if not hasattr(value, "model_dump"):
-        return value
-    plain = value.model_dump(mode="json", by_alias=True, exclude_none=True)
-    return with_given_nulls(plain, value.model_dump(mode="json", by_alias=True, exclude_unset=True))
-
-
-def with_given_nulls(plain: object, given: object) -> object:
-    """Puts back each `None` that was set explicitly. One that is only a field's default stays out."""
-    if isinstance(plain, dict) and isinstance(given, dict):
-        return plain | {name: with_given_nulls(plain.get(name), value) for name, value in given.items()}
-    if isinstance(plain, list) and isinstance(given, list) and len(plain) == len(given):
-        return list(map(with_given_nulls, plain, given))
-    return plain
-
-
 def message_without_nulls(message: Message) -> Message:
     parts = [without_nulls(part) for part in message["parts"]]
     for part in parts:
@@ -66,5 +49,5 @@ def message_without_nulls(message: Message) -> Message:
 
 def snapshot(source: dict[str, Any]) -> dict[str, Any]:
     """A copy as it would be stored. Raises for a value that JSON lacks."""
-    copy: dict[str, Any] = json.loads(ENCODER.encode(source))
+    copy: dict[str, Any] = json.loads(to_json(source))
     return copy

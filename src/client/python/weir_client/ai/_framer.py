@@ -2,24 +2,28 @@
 
 import asyncio
 import contextlib
-import functools
 import re
 import secrets
 from collections.abc import Callable
 from typing import Literal
 
-from .._connection import log
+from .._connection import warn_once
 from .._errors import WeirError
+from ._decoder import Decoder
 from ._fields import Chunk, snapshot, without_nulls
 
 # What an application yields before the model's chunks, whose `start` has the message's id.
 EARLY_TYPES = re.compile(r"data-.*|source-.*|file|message-metadata")
 HOLD_SECONDS = 0.1
 MAX_HELD_CHUNKS = 100
+LATE_ID = 'a reply announced its id only after its first part was sent: yield the chunk "start" before any other'
 
 
 class Framer:
-    def __init__(self, append: Callable[[Chunk], None], continued_id: str | None, has_on_end: bool) -> None:
+    def __init__(
+        self, decoder: Decoder, append: Callable[[Chunk], None], continued_id: str | None, has_on_end: bool
+    ) -> None:
+        self._decoder = decoder
         self._append = append
         self._continued_id = continued_id
         self._has_on_end = has_on_end
@@ -28,7 +32,11 @@ class Framer:
         # Early chunks that wait for the id.
         self._held: list[Chunk] = []
 
-    def add(self, chunk: Chunk) -> None:
+    def add(self, item: object) -> None:
+        for chunk in self._decoder.feed(item):
+            self._add(chunk)
+
+    def _add(self, chunk: Chunk) -> None:
         if chunk["type"] == "start":
             self._start(chunk)
             return
@@ -55,6 +63,8 @@ class Framer:
             self._id = "provisional"
 
     def end(self) -> None:
+        for chunk in self._decoder.finish():
+            self._add(chunk)
         self.release()
         if not self._has_end:
             self._append({"type": "finish"})
@@ -72,10 +82,5 @@ class Framer:
             return own or self._continued_id or secrets.token_hex(16)
         if self._id == "final" or not own:
             return None
-        warn_of_late_id()
+        warn_once(LATE_ID)
         return None if self._has_on_end else own
-
-
-@functools.cache
-def warn_of_late_id() -> None:
-    log.warning('a reply announced its id only after its first part was sent: yield the chunk "start" before any other')

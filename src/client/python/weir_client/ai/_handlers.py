@@ -1,24 +1,35 @@
 """The handlers of a page's three requests, and of the backend's shutdown."""
 
 import asyncio
-from functools import cache, partial
+from functools import partial
 from typing import Unpack
 from weakref import WeakSet
 
 from .._client import AsyncWeir
-from .._connection import check_options, log
-from .._errors import WeirError
+from .._connection import checked, warn_once
+from .._links import can_sign, sign_link
+from .._messages import JSON_TYPE, encode_json
+from .._replies import stop as stops
+from .._replies.backend import call, report
+from .._replies.draft import Draft, DraftOptions, detached
+from .._replies.format import Format
+from .._replies.model import Model
 from .._replies.relay import Relay
-from .._replies.response import Response, no_content, ticket
-from .._replies.stop import close_if_exists, leave_stop_mark
+from .._replies.response import Response, body_of, no_content
+from .._replies.stored import find_reply, follow_reply, read_claimed, until_closed
 from .._streams import StreamInfo
-from .._tasks import share, start_task, tasks_of
-from ._options import ReplyMode, RespondOptions, ResumeOptions, check_mode
+from .._tasks import share, start_task
+from ._chunks import FAILURE, claim_of
+from ._decoder import Decoder
+from ._fields import Message
+from ._framer import Framer
+from ._options import ReplyMode, RespondOptions, ResumeOptions, check_mode, continued
 from ._rebuild import chunks_for_version_6, chunks_of
-from ._reply import check_client, follow_reply, is_stop_mark, until_closed
-from ._turn import Turn, report_end, start_work
+from ._reply import check_client, reply_of
+from ._view import ChunkView
 
 REBUILDS = {6: chunks_for_version_6, 7: chunks_of}
+LINK_SECONDS = 3600
 
 _relaying_clients: WeakSet[AsyncWeir] = WeakSet()
 
@@ -29,7 +40,7 @@ async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Respons
     page, even if this call is cancelled.
     """
     check_client(weir)
-    check_options(options, RespondOptions)
+    options = checked(options, RespondOptions)
     check_mode(options)
     if not isinstance(options.get("name"), str) or not callable(options.get("generate")):
         raise TypeError("respond needs a name and a generate function that returns the chunks")
@@ -37,54 +48,83 @@ async def respond(weir: AsyncWeir, **options: Unpack[RespondOptions]) -> Respons
         warn_once("pass messages to respond, or a tool approval or a client-side tool starts a second message")
     if options.get("mode") == "relay":
         _relaying_clients.add(weir)
-    begun = start_task(Turn(weir, options).begin(), weir)
+    elif options.get("instant"):
+        raise ValueError('instant needs mode="relay", as a page in direct mode reads from Weir')
+    continues = continued(options.get("messages", ()))
+    # The model's own `finish` marks a complete reply, and only the writer timeout an interrupted one.
+    format = Format(claim=claim_of(continues), endings={"failed": [FAILURE]})
+    draft = Draft(weir._backend, format, draft_options(options))
+    return await detached(draft, partial(begin, weir, draft, continues, options))
+
+
+def draft_options(options: RespondOptions) -> DraftOptions:
+    name, on_end = options["name"], options.get("on_end")
+    return DraftOptions(
+        name=name,
+        ttl_seconds=options.get("ttl_seconds"),
+        writer_timeout_seconds=options.get("writer_timeout_seconds"),
+        instant=options.get("instant", False),
+        on_unstored=options.get("on_unstored"),
+        on_end=(lambda batch: on_end(reply_of(name, batch))) if on_end else None,
+        on_error=options.get("on_error"),
+    )
+
+
+async def begin(weir: AsyncWeir, draft: Draft, continues: Message | None, options: RespondOptions) -> Response:
+    is_relayed = options.get("mode") == "relay" or draft.is_unstored
+    page = draft.open_page(ChunkView()) if is_relayed else None
     try:
-        # Unlike awaiting the task, this does not pass a cancellation on.
-        await asyncio.wait([begun])
-    except asyncio.CancelledError:
-        start_work(weir, partial(discard, begun), options)
+        model = None if draft.aborted.is_set() else await start_model(draft, continues, options)
+    except Exception:
+        # The page may send the same message again.
+        await draft.withdraw()
         raise
-    if begun.cancelled():
-        raise WeirError(f"{options['name']} has not begun: the client is disconnected", "unavailable")
-    return begun.result()
+    draft.start(model)
+    return await (draft.respond(page) if page else ticket(weir, options["name"]))
 
 
-@cache
-def warn_once(warning: str) -> None:
-    log.warning(warning)
-
-
-async def discard(begun: asyncio.Task[Response]) -> None:
-    """Ends a response that no page will read."""
-    response = await begun
-    await response.body.aclose()
+async def start_model(draft: Draft, continues: Message | None, options: RespondOptions) -> Model:
+    decoder = Decoder(lambda error: start_task(report(error, options.get("on_error")), draft.backend))
+    continued_id = continues["id"] if continues else None
+    model = Model(options["generate"], draft, Framer(decoder, draft.append, continued_id, "on_end" in options))
+    await model.begin()
+    return model
 
 
 async def resume(weir: AsyncWeir, name: str | None, **options: Unpack[ResumeOptions]) -> Response:
     """Handles `GET api/ID/stream`: gives the page a reply from its beginning, or tells it that there is none."""
     check_client(weir)
-    check_options(options, ResumeOptions)
+    options = checked(options, ResumeOptions)
     check_mode(options)
     rebuild = REBUILDS.get(options.get("sdk_version", 6))
     if not rebuild:
         raise ValueError("sdk_version must be 6 or 7")
-    if not name or not (stream := await weir.head(name)) or is_stop_mark(stream):
+    if not name or not (stream := await find_reply(weir._connection, name)):
         return no_content()
-    work = start_work(weir, partial(report_when_closed, weir, name, stream, options), options)
+    on_error = options.get("on_error")
+    work = weir._backend.start_work(partial(report_when_closed, weir, name, stream, options), on_error)
     if stream.closed:
         await asyncio.wait([work])
         if not options.get("replay_ended", True):
             return no_content()
     if options.get("mode") != "relay":
         return await ticket(weir, name, ended=stream.closed and "replay_ended" not in options)
-    return await Relay(weir, follow_reply(weir, name), work, options, rebuild).response()
+    follow = partial(follow_reply, weir._connection, name)
+    # Unlike awaiting the task, waiting for it does not pass a cancellation on.
+    page = Relay(ChunkView(rebuild), weir._backend, on_error, follow=follow, work=partial(asyncio.wait, [work]))
+    page.read_stored()
+    return await page.response()
 
 
 async def report_when_closed(weir: AsyncWeir, name: str, stream: StreamInfo, options: ResumeOptions) -> None:
-    if options.get("on_end") and not stream.closed:
+    on_end = options.get("on_end")
+    if not on_end:
+        return
+    if not stream.closed:
         # The wait outlasts its page, so each reload would add a live read.
-        await share((weir, name, stream.incarnation), partial(until_closed, weir, name), weir)
-    await report_end(weir, name, stream.incarnation, options)
+        await share((weir, name, stream.incarnation), partial(until_closed, weir._connection, name), weir._backend)
+    if batch := await read_claimed(weir._connection, name, stream.incarnation):
+        await call(on_end, reply_of(name, batch))
 
 
 async def stop(weir: AsyncWeir, name: str | None, *, mode: ReplyMode | None = None) -> Response:
@@ -97,20 +137,25 @@ async def stop(weir: AsyncWeir, name: str | None, *, mode: ReplyMode | None = No
         check_mode({"mode": mode})
     elif weir in _relaying_clients:
         warn_once('stop needs mode="relay" too; otherwise it cannot stop a reply that has not begun')
-    if not name:
-        return no_content()
-    existed = await close_if_exists(weir, name)
-    # A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.
-    if not existed and mode == "relay":
-        await leave_stop_mark(weir, name)
+    if name:
+        # A `WeirChatTransport` repeats a stop that may have come before the reply. A stock page does not.
+        await stops.stop(weir._connection, name, leaves_mark=mode == "relay")
     return no_content()
 
 
 async def drain(weir: AsyncWeir) -> None:
-    """
-    Waits until the client's replies have ended, and `on_end` has returned for each. Call it before `disconnect`, which
-    interrupts them. Cancelling it, as with `asyncio.timeout`, ends only the wait.
-    """
+    """The same as `weir.replies.drain()`."""
     check_client(weir)
-    while tasks := tasks_of(weir):
-        await asyncio.wait(tasks)
+    await weir.replies.drain()
+
+
+async def ticket(weir: AsyncWeir, name: str, ended: bool = False) -> Response:
+    """Tells the page where to read a reply. It may have one that has `ended` from the application's database."""
+    fields: dict[str, object] = {"name": name}
+    token = await weir._connection.token.get()
+    if token and can_sign(token):
+        fields["link"] = sign_link(token, name, LINK_SECONDS)
+    if ended:
+        fields["ended"] = True
+    headers = {"content-type": JSON_TYPE, "cache-control": "no-store"}
+    return Response(status=200, headers=headers, body=body_of(encode_json(fields)))

@@ -2,13 +2,13 @@
 
 import copy
 
-from ._fields import Chunk, Message, Part, current_step, pick
+from ._fields import Chunk, Message, Part, current_step, is_tool, pick
 from ._tools import ToolCalls
 
 # The chunks that are a whole part, with the fields that it keeps.
 WHOLE_PARTS = {
     "custom": ("kind", "providerMetadata"),
-    "file": ("mediaType", "url", "providerMetadata"),
+    "file": ("mediaType", "url", "filename", "providerMetadata"),
     "reasoning-file": ("mediaType", "url", "providerMetadata"),
     "source-url": ("sourceId", "url", "title", "providerMetadata"),
     "source-document": ("sourceId", "mediaType", "title", "filename", "providerMetadata"),
@@ -55,6 +55,8 @@ class MessageBuilder:
                 self._add_metadata(chunk)
             case ["start"] | ["finish"] | ["message", "metadata"] if chunk.get("messageMetadata") is not None:
                 self._add_metadata(chunk)
+            case ["finish", "step"]:
+                return self._finish_step(chunk)
             case ["reset", "step"]:
                 return self._reset_step()
             case _ if kind in WHOLE_PARTS:
@@ -62,6 +64,21 @@ class MessageBuilder:
             case _:
                 return False
         return True
+
+    def _finish_step(self, chunk: Chunk) -> bool:
+        """Notes the tools that outlast their step, each in the part that starts its step. Returns whether there are any."""
+        for result in chunk.get("runningToolResults") or []:
+            calls = (
+                n for n, part in enumerate(self._parts) if is_tool(part) and part["toolCallId"] == result["toolCallId"]
+            )
+            self._extend_step(self._parts[: max(calls, default=0)], "runningToolResults", [result])
+        if "lateToolCallIds" in chunk:
+            self._extend_step(self._parts, "lateToolCallIds", chunk["lateToolCallIds"])
+        return "runningToolResults" in chunk or "lateToolCallIds" in chunk
+
+    def _extend_step(self, parts: list[Part], field: str, values: list[object]) -> None:
+        if first := current_step(parts):
+            parts[first - 1].setdefault(field, []).extend(values)
 
     def _reset_step(self) -> bool:
         """Returns whether the step had any parts."""

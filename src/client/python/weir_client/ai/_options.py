@@ -1,18 +1,15 @@
 """The options of the handlers. A callback may be `async`. Any other runs on the event loop, and should not block it."""
 
-import inspect
-from collections.abc import AsyncIterable, Awaitable, Callable, Sequence
-from typing import Literal, Required, TypedDict, TypeVar, get_args
+from collections.abc import Callable, Sequence
+from typing import Literal, Required, TypedDict, get_args
 
-from .._connection import log
 from .._errors import WeirError
-from ._fields import Message, message_without_nulls, snapshot, to_plain
+from .._messages import to_plain
+from .._replies.model import Generate
+from ._fields import Message, message_without_nulls, snapshot
 from ._reply import Reply
 
-T = TypeVar("T")
-
 ReplyMode = Literal["direct", "relay"]
-Generate = Callable[[], AsyncIterable[object] | Awaitable[AsyncIterable[object]]]
 
 
 class ReplyOptions(TypedDict, total=False):
@@ -37,6 +34,8 @@ class RespondOptions(ReplyOptions, total=False):
     """
     messages: Sequence[object]
     """The conversation so far, as dicts or Pydantic models. If its last message is the assistant's, the reply continues that."""
+    instant: bool
+    """In relay mode, gives this request's page each chunk at once, before it is stored. By default, it gets only what is stored."""
     on_unstored: Callable[[WeirError], object] | None
     """
     Lets the reply go straight to the page if Weir is silent for a second instead of beginning it, and is called before that.
@@ -72,21 +71,3 @@ def continued(messages: Sequence[object]) -> Message | None:
     if "id" not in last or not isinstance(last.get("parts"), list):
         raise TypeError("the message that a reply continues must have an id and parts")
     return message_without_nulls(snapshot(last))
-
-
-async def call(callback: Callable[[T], object], argument: T) -> None:
-    result = callback(argument)
-    if inspect.isawaitable(result):
-        await result
-
-
-async def report(error: Exception, options: ReplyOptions) -> None:
-    """Never raises, as the reply and its response must still get their ends."""
-    on_error = options.get("on_error")
-    if on_error is None:
-        log.error("an error has occurred in a reply", exc_info=error)
-        return
-    try:
-        await call(on_error, error)
-    except Exception:  # noqa: BLE001 (it is logged)
-        log.exception("on_error has failed for %r", error)

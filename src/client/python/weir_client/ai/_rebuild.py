@@ -2,16 +2,25 @@
 
 from collections.abc import Iterator
 
-from .._messages import ENCODER
+from .._messages import to_json
 from ._fields import Chunk, Message, Part, is_tool, omit, pick, without_nulls
 
 
 def chunks_of(message: Message, has_responses: bool = True) -> list[Chunk]:
     """`has_responses` says whether the page knows the chunk for the response to an approval."""
     chunks = [{"type": "start", **pick(message, messageId="id", messageMetadata="metadata")}]
+    step: Part = {}
     for index, part in enumerate(message["parts"]):
+        if part["type"] == "step-start":
+            chunks += end_of_step(step)
+            step = without_nulls(part)
         chunks.extend(chunks_of_part(without_nulls(part), part.get("id") or f"earlier-{index}", has_responses))
-    return chunks
+    return chunks + end_of_step(step)
+
+
+def end_of_step(step: Part) -> list[Chunk]:
+    """The part that starts a step keeps the fields of the chunk that finishes it, such as `runningToolResults`."""
+    return [step | {"type": "finish-step"}] if len(step) > 1 else []
 
 
 def chunks_for_version_6(message: Message) -> list[Chunk]:
@@ -81,7 +90,7 @@ def chunks_of_input(part: Part, has_responses: bool) -> Iterator[Chunk]:
 def input_text(part: Part) -> str:
     if part["state"] == "input-streaming" and isinstance(text := part.get("rawInput"), str):
         return text
-    return ENCODER.encode(part["input"]) if "input" in part else ""
+    return to_json(part["input"]) if "input" in part else ""
 
 
 def chunks_of_approval(part: Part, has_responses: bool) -> Iterator[Chunk]:

@@ -1,12 +1,10 @@
 // Runs the model, and turns its chunks into those that a reply stores.
 import type { UIMessage, UIMessageChunk } from "ai"
-import { hasType, WeirError } from "../errors.ts"
+import type { Draft } from "../replies/draft.ts"
 import { onAbort, settlesWithin, sleep } from "../time.ts"
-import { randomId } from "../write.ts"
-import type { Writer } from "../outbox.ts"
-import { continued, reporter, type RespondOptions } from "./options.ts"
-import { FAILURE } from "./reply.ts"
 import { warnOnce } from "../warn.ts"
+import { randomId } from "../write.ts"
+import { continued, type RespondOptions } from "./options.ts"
 
 /** After an abort, the model's stream has so long to end by itself. The SDK's callbacks learn of the abort only that way. */
 const WIND_DOWN_MS = 1000
@@ -18,46 +16,36 @@ const HOLD_MS = 100
 const MAX_HELD_CHUNKS = 100
 const LATE_ID = 'a reply announced its id only after its first part was sent. Write { type: "start" } before any other chunk.'
 
-export type Sink = Pick<Writer<UIMessageChunk>, "append" | "ready" | "signal">
+type Sink = Pick<Draft<UIMessageChunk>, "append" | "isFull" | "ready" | "signal">
 
-/** Starts the model. Returns nothing if a close of the stream has aborted that. */
-export async function begin(sink: Sink, options: Pick<RespondOptions, "generate">): Promise<ReadableStream<UIMessageChunk> | undefined> {
-  const model = new AbortController()
-  onAbort(sink.signal, () => model.abort(asAbortError(sink.signal.reason)))
+/** Starts the model. Returns nothing if the reply has ended first. */
+export async function begin({ signal }: Sink, options: Pick<RespondOptions, "generate">): Promise<ReadableStream<UIMessageChunk> | undefined> {
+  if (signal.aborted) return undefined
   try {
-    return await options.generate(model.signal)
+    return await options.generate(signal)
   } catch (error) {
     const isAbort = error instanceof Error && error.name === "AbortError"
-    if (isAbort && hasType(sink.signal.reason, "stream-closed")) return undefined
+    if (isAbort && signal.aborted) return undefined
     throw error
   }
-}
-
-/** A provider's `fetch` rejects with the signal's reason, which the SDK takes for a failure under any other name. */
-function asAbortError(reason: unknown): unknown {
-  if (!(reason instanceof WeirError)) return reason
-  const error = new WeirError(reason.type, reason.message, reason)
-  error.name = "AbortError"
-  return error
 }
 
 /** Copies the model's chunks until they end or fail, or the sink aborts. */
 export async function copy<Message extends UIMessage>(
   chunks: ReadableStream<UIMessageChunk>,
   sink: Sink,
-  { messages, onEnd, onError }: RespondOptions<Message>,
+  { messages, onEnd }: RespondOptions<Message>,
 ): Promise<void> {
   const framer = new Framer(sink, continued(messages)?.id, onEnd !== undefined)
+  const reader = new ModelReader(chunks, sink.signal)
   try {
-    const reader = new ModelReader(chunks, sink.signal)
     await pump(reader, sink, framer)
-      .catch((error) => (sink.signal.aborted ? drain(reader) : Promise.reject(error)))
-      .finally(() => reader.cancel())
   } catch (error) {
-    if (sink.signal.aborted) return
+    if (sink.signal.aborted) return await drain(reader)
     framer.release()
-    sink.append(FAILURE)
-    void reporter({ onError })(error)
+    throw error
+  } finally {
+    reader.cancel()
   }
 }
 
@@ -95,7 +83,8 @@ class ModelReader {
 
 async function pump(reader: ModelReader, sink: Sink, framer: Framer): Promise<void> {
   for (;;) {
-    await sink.ready()
+    sink.signal.throwIfAborted()
+    if (sink.isFull) await sink.ready()
     const next = reader.read()
     if (framer.held) await Promise.race([next, framer.held.overdue]).then((result) => result ?? framer.release())
     const { done, value } = await next

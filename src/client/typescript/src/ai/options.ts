@@ -18,6 +18,8 @@ export interface RespondOptions<Message extends UIMessage = UIMessage> {
   generate: (abortSignal: AbortSignal) => ReadableStream<UIMessageChunk> | Promise<ReadableStream<UIMessageChunk>>
   /** `direct` by default. */
   mode?: ReplyMode
+  /** In relay mode, gives this request's page each chunk at once, before it is stored. By default, it gets only what is stored. */
+  instant?: boolean
   /**
    * Lets the reply go straight to the page if Weir is silent for a second instead of beginning it, and is called before that. Such a reply
    * cannot be resumed, and stops when its page leaves. If this throws, so does `respond`.
@@ -61,17 +63,6 @@ export interface StopOptions {
 
 export function checkMode(mode: ReplyMode = "direct"): void {
   if (mode !== "direct" && mode !== "relay") throw new TypeError(`mode must be "direct" or "relay", not ${JSON.stringify(mode)}`)
-}
-
-/** Passes an error to `onError`. It never fails, as the reply and its response must still get their ends. */
-export function reporter({ onError = console.error }: Pick<ResumeOptions, "onError">): (error: unknown) => Promise<void> {
-  return async (error) => {
-    try {
-      await onError(error)
-    } catch (failure) {
-      console.error("weir-client: onError has failed:", failure, "It was called with:", error)
-    }
-  }
 }
 
 /** The message that a reply adds to. */

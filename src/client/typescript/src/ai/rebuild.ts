@@ -8,7 +8,21 @@ type ToolPart = Loose & { approval?: Record<string, unknown> }
 /** `hasResponses` says whether the page knows the chunk for the response to an approval, which `ai` 6 does not. */
 export function chunksOf({ id, metadata, parts }: UIMessage, hasResponses = true): UIMessageChunk[] {
   const start = { type: "start", messageId: id, messageMetadata: metadata }
-  return [start, ...(parts as Loose[]).flatMap((part, index) => chunksOfPart(part, index, hasResponses))] as UIMessageChunk[]
+  const chunks: Loose[] = [start]
+  let step: Loose | undefined
+  for (const [index, part] of (parts as Loose[]).entries()) {
+    if (part.type === "step-start") {
+      chunks.push(...endOfStep(step))
+      step = part
+    }
+    chunks.push(...chunksOfPart(part, index, hasResponses))
+  }
+  return [...chunks, ...endOfStep(step)] as UIMessageChunk[]
+}
+
+/** The part that starts a step keeps the fields of the chunk that finishes it, such as `runningToolResults`. */
+function endOfStep(step: Loose | undefined): Loose[] {
+  return step && Object.keys(step).length > 1 ? [{ ...step, type: "finish-step" }] : []
 }
 
 /** The transport of `ai` 6 refuses the response to an approval. A granted one is left out, as it is invalid without its response. */

@@ -1,9 +1,7 @@
 // Turns a reply's stream into what the AI SDK reads.
 import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
-import { isMissing } from "../errors.ts"
-import { follow, type FollowOptions } from "../follow.ts"
-import { offsetAt } from "../names.ts"
-import type { Batch, StreamInfo } from "../read.ts"
+import type { ReplyBatch as Batch, ReplyState } from "../replies/format.ts"
+import { readStored } from "../replies/stored.ts"
 import type { Weir } from "../weir.ts"
 import { chunksOf } from "./rebuild.ts"
 
@@ -12,16 +10,6 @@ export const INTERRUPTED = "The reply was interrupted."
 
 /** The message of the error itself may have secrets. */
 export const FAILURE: UIMessageChunk = { type: "error", errorText: "An error occurred." }
-
-/** Unlike `-1`, it is refused once a reply has lost its beginning. */
-export const BEGINNING = offsetAt(0)
-
-export const STOP_MARK_TYPE = "text/x.weir-stop-mark"
-
-/** A stop mark is no reply: one may have had its name, and have expired. */
-export function isStopMark({ contentType }: StreamInfo): boolean {
-  return contentType === STOP_MARK_TYPE
-}
 
 /** What the backend tells the page of a reply. */
 export interface Ticket {
@@ -32,13 +20,10 @@ export interface Ticket {
   ended?: true
 }
 
-export type ReplyBatch = Pick<Batch<UIMessageChunk>, "messages" | "closed" | "abandoned">
+export type ReplyBatch = Batch<UIMessageChunk>
 
 /** Returns the chunks that a page needs of the message that a reply continues. */
 export type Rebuild = (continues: UIMessage) => UIMessageChunk[]
-
-/** A reply is `stopped` on request, has `failed` if the model has or a chunk is refused, and is `interrupted` if its backend is gone. */
-export type ReplyState = "streaming" | "complete" | "stopped" | "failed" | "interrupted"
 
 export interface Reply<Message extends UIMessage = UIMessage> {
   message: Message
@@ -50,6 +35,9 @@ export class ReplyChunks {
   state: ReplyState = "streaming"
   /** The tool calls that wait for a result, and not for the user. A page may give them one at any time. */
   readonly openCalls = new Set<string>()
+  messageId: string | undefined
+  /** Whether the message's last step has any tool call. */
+  stepHasCalls = false
   /** The state that the writer has announced. */
   #announced: ReplyState | undefined
   /** The chunks that would end the parts in progress. */
@@ -97,7 +85,11 @@ export class ReplyChunks {
   }
 
   #track(chunk: UIMessageChunk): void {
+    this.stepHasCalls ||= chunk.type.startsWith("tool-")
     switch (chunk.type) {
+      case "start":
+        this.messageId = chunk.messageId ?? this.messageId
+        return
       case "text-start":
         return void this.#ends.set(`text-end ${chunk.id}`, { type: "text-end", id: chunk.id })
       case "reasoning-start":
@@ -117,8 +109,9 @@ export class ReplyChunks {
         // The SDK may forget the parts here, and would then refuse their ends.
         return this.#ends.clear()
       case "start-step":
+        this.stepHasCalls = false
         // Another model's stream follows one that has finished.
-        if (this.#announced === "complete") this.#announced = undefined
+        if (this.#announced === "complete" || this.#announced === "interrupted") this.#announced = undefined
         return
       case "error":
         this.#announced = "failed"
@@ -127,7 +120,8 @@ export class ReplyChunks {
         this.#announced ??= "stopped"
         return
       case "finish":
-        this.#announced ??= "complete"
+        // The provider's response has ended early. Older versions of the SDK lack this reason.
+        this.#announced ??= (chunk.finishReason as string) === "interrupted" ? "interrupted" : "complete"
     }
   }
 
@@ -158,33 +152,14 @@ function joinDeltas(first: UIMessageChunk | undefined, second: UIMessageChunk): 
   return { ...second, delta: first.delta + second.delta, providerMetadata: second.providerMetadata ?? first.providerMetadata }
 }
 
-/** Like the SDK's own transport, it reads in a hidden tab too, and does not wait for ever. */
-export function followReply({ connection }: Weir, name: string, options: FollowOptions): AsyncGenerator<ReplyBatch, void, undefined> {
-  return follow<UIMessageChunk>(connection, name, { offset: BEGINNING, readWhenHidden: true, ...options }, connection.retryForMs)
-}
-
 /** A reply as far as it is stored, or `undefined` if it has expired or never began. Rejects if it is trimmed. */
 export async function readReply<Message extends UIMessage = UIMessage>(
   weir: Weir,
   name: string,
   { signal }: { signal?: AbortSignal } = {},
 ): Promise<Reply<Message> | undefined> {
-  const batch = await readStored(weir, name, signal)
-  if (batch?.closed && batch.messages.length === 0) {
-    const stream = await weir.head(name, { signal })
-    if (!stream || isStopMark(stream)) return undefined
-  }
+  const batch = await readStored<UIMessageChunk>(weir, name, signal)
   return batch && replyOf(name, batch)
-}
-
-/** All messages of a reply's stream, or `undefined` if that is missing. */
-export async function readStored(weir: Weir, name: string, signal?: AbortSignal): Promise<Batch<UIMessageChunk> | undefined> {
-  try {
-    return await weir.read<UIMessageChunk>(name, { offset: BEGINNING, signal })
-  } catch (error) {
-    if (isMissing(error)) return undefined
-    throw error
-  }
 }
 
 /** Builds a reply from all messages of its stream. */

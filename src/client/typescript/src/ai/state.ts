@@ -3,8 +3,6 @@ import type { Weir } from "../weir.ts"
 /** What the replies of one client have in common. */
 class ClientState {
   hasRelayed = false
-  /** The names whose create is repeated at another node. */
-  readonly hedged = new Set<string>()
   /** The waits for the ends of replies, by incarnation and name. */
   readonly endings = new Map<string, Promise<void>>()
 }

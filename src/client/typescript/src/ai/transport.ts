@@ -1,12 +1,13 @@
 // The page's side.
 import type { ChatRequestOptions, ChatTransport, HttpChatTransportInitOptions, UIMessage, UIMessageChunk } from "ai"
 import { hasType, WeirError } from "../errors.ts"
+import { followReply } from "../replies/stored.ts"
 import { unref } from "../runtime.ts"
 import { abortable, onAbort, sleep } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { Backend, discard, type Reconnect, type Send, type Source } from "./backend.ts"
 import { chunksOf } from "./rebuild.ts"
-import { followReply, ReplyChunks, type Ticket } from "./reply.ts"
+import { ReplyChunks, type Ticket } from "./reply.ts"
 import { acceptsApprovalResponses, replacesOnResume } from "./sdk.ts"
 
 /** How long a message waits for an earlier stop, whose requests may never end. */
@@ -230,7 +231,7 @@ export class WeirChatTransport<Message extends UIMessage = UIMessage> implements
   #follow(ticket: Ticket, options: Reconnect, reply: ReplyChunks, turn: Turn, reading: AbortController): ReadableStream<UIMessageChunk> {
     const { hasToken } = this.#weir.connection
     const link = ticket.link === undefined || hasToken ? undefined : this.#links(ticket, options)
-    const batches = followReply(this.#weir, ticket.name, { signal: reading.signal, link })
+    const batches = followReply<UIMessageChunk>(this.#weir, ticket.name, { signal: reading.signal, link })
     onAbort(reading.signal, () => void batches.return().catch(() => {}))
     turn.reply = reply
     return streamOf(turn, reading, async () => {

@@ -1,13 +1,15 @@
 // Creates a reply's stream, and decides which request writes it.
-import type { UIMessage, UIMessageChunk } from "ai"
-import { hasType, WeirError } from "../errors.ts"
+import { hasType, isMissing, RestartError, WeirError } from "../errors.ts"
+import type { Outbox } from "../outbox.ts"
+import { BEGINNING } from "../read.ts"
 import { settlesWithin } from "../time.ts"
 import type { Weir } from "../weir.ts"
-import type { Writer, WriterOptions } from "../outbox.ts"
-import { continued, type RespondOptions } from "../ai/options.ts"
-import { BEGINNING, isStopMark, type Claim } from "../ai/reply.ts"
-import { stateOf } from "../ai/state.ts"
+import { put, type CreateOptions } from "../write.ts"
+import { WRITER_TIMEOUT_SECONDS } from "../writers.ts"
+import type { ReserveReplyOptions, WriteReplyOptions } from "./options.ts"
 
+const TTL_SECONDS = 86_400
+const START_TIMEOUT_SECONDS = 3600
 /** Time is counted in ticks, so that it hardly passes while the event loop is blocked. */
 const TICK_MS = 100
 /** Leaves time to respond within a second. */
@@ -20,42 +22,91 @@ const MAX_ATTEMPTS = 3
 /** Only so many replies at a time ask further nodes. In a burst all are slow, and further creates would add to that. */
 const MAX_HEDGED = 8
 
-export type ReplyWriter = Writer<UIMessageChunk>
+/** For each client, the names whose create is repeated at another node. */
+const hedgedNames = new WeakMap<Weir, Set<string>>()
 
-/**
- * Fails if another request has begun the reply. A repeated create could not tell, but a repeated append can. Returns nothing if a
- * stop came first.
- */
-export async function claim<Message extends UIMessage>(
-  weir: Weir,
-  { name, messages, ttlSeconds = 86_400, writerTimeoutSeconds = 20 }: RespondOptions<Message>,
-  open = (options: WriterOptions): Promise<ReplyWriter> => weir.writer(name, options),
-): Promise<ReplyWriter | undefined> {
-  const first: Claim = { type: "start", continues: continued(messages) }
+export interface ClaimOptions extends WriteReplyOptions {
+  name: string
+  /** Whether the page reads from memory, so that the stream can wait for larger batches. */
+  instant?: boolean
+}
+
+/** How a reply ends without its model. */
+export type EarlyEnd = "stopped" | "interrupted"
+
+function createOptions({ ttlSeconds = TTL_SECONDS, writerTimeoutSeconds = WRITER_TIMEOUT_SECONDS }: WriteReplyOptions): CreateOptions {
+  return { ttlSeconds, writerTimeoutSeconds }
+}
+
+/** Creates the stream without a claim. It may be repeated, and may come after a stop. */
+export async function reserve(weir: Weir, name: string, options: ReserveReplyOptions): Promise<void> {
+  const { startTimeoutSeconds = START_TIMEOUT_SECONDS, signal } = options
+  let cause: unknown
   try {
-    const writer = await open({ create: { ttlSeconds, writerTimeoutSeconds }, expectedOffset: "-1" })
-    writer.append(first)
-    await writer.flush()
-    return writer
+    const { status } = await put(weir.connection, name, { ...createOptions(options), startTimeoutSeconds, signal })
+    if (status === 201) return
+  } catch (error) {
+    if (!hasType(error, "stream-exists")) throw error
+    cause = error
+  }
+  const stream = await emptyStream(weir, name, signal)
+  if (!stream || (cause && !stream.closed)) throw takenError(name, cause)
+}
+
+/** Fails if another request has begun the reply. A repeated create could not tell, but a repeated append can. */
+export async function claim(weir: Weir, first: unknown, options: ClaimOptions, open = openOutbox): Promise<Outbox | EarlyEnd> {
+  const { name } = options
+  try {
+    const outbox = await open(weir, options)
+    if (!outbox.hasWriterTimeout) {
+      await outbox.release()
+      throw new WeirError("stream-exists", `${name} has no writer timeout`)
+    }
+    outbox.append(first)
+    await outbox.flush()
+    return outbox
   } catch (cause) {
     if (!hasType(cause, "offset-mismatch", "stream-closed", "stream-exists")) throw cause
-    const stream = cause.type === "offset-mismatch" ? undefined : await weir.head(name)
-    if (stream?.offset === BEGINNING && (cause.type === "stream-closed" || isStopMark(stream))) return undefined
-    throw new WeirError("stream-exists", `${name} is taken: each reply needs a new name`, { status: 409, cause })
+    const stream = cause.type === "stream-closed" ? await emptyStream(weir, name) : undefined
+    if (!stream) throw takenError(name, cause)
+    return stream.abandoned ? "interrupted" : "stopped"
   }
 }
 
+function openOutbox(weir: Weir, options: ClaimOptions, signal?: AbortSignal): Promise<Outbox> {
+  const { sendIntervalMs, storeIntervalMs } = weir.connection
+  const create = { ...createOptions(options), signal }
+  return weir.writers.openOutbox(options.name, { create, expectedOffset: "-1" }, options.instant ? storeIntervalMs : sendIntervalMs)
+}
+
+/** Returns nothing unless the stream exists, and has never had a message. */
+async function emptyStream(weir: Weir, name: string, signal?: AbortSignal): Promise<{ closed: boolean; abandoned: boolean } | undefined> {
+  try {
+    const batch = await weir.read(name, { offset: BEGINNING, maxBytes: 1, signal })
+    return batch.messages.length === 0 ? batch : undefined
+  } catch (error) {
+    if (isMissing(error) || error instanceof RestartError) return undefined
+    throw error
+  }
+}
+
+function takenError(name: string, cause: unknown): WeirError {
+  return new WeirError("stream-exists", `${name} is taken: each reply needs a new name`, { status: 409, cause })
+}
+
 /** Like `claim`, but fails with `unavailable` once Weir is silent. */
-export async function claimQuickly<Message extends UIMessage>(weir: Weir, options: RespondOptions<Message>): Promise<ReplyWriter | undefined> {
+export async function claimQuickly(weir: Weir, first: unknown, options: ClaimOptions): Promise<Outbox | EarlyEnd> {
   const { name } = options
+  const hedged = hedgedNames.get(weir) ?? new Set()
+  hedgedNames.set(weir, hedged)
   const waiting = new AbortController()
-  const claimed = claim(weir, options, (writerOptions) => openAtAnyNode(weir, name, writerOptions, waiting.signal))
+  const claimed = claim(weir, first, options, () => openAtAnyNode(weir, options, hedged, waiting.signal))
   const isSettled = await settlesWhileServed(weir, claimed)
   waiting.abort()
-  stateOf(weir).hedged.delete(name)
+  hedged.delete(name)
   if (isSettled) return claimed
   // An abort would not undo a create that is on its way, and only the claim shows that the stream is no other request's.
-  claimed.then((writer) => writer && withdraw(weir, name, writer)).catch(() => {})
+  claimed.then((outbox) => (typeof outbox === "string" ? undefined : withdraw(weir, name, outbox))).catch(() => {})
   throw new WeirError("unavailable", `${name} is not stored: Weir did not create the stream in time`)
 }
 
@@ -71,17 +122,17 @@ async function settlesWhileServed({ connection: { nodes } }: Weir, promise: Prom
 }
 
 /** Frees the name of a reply that will not be written. If that fails, the writer timeout ends the reply. */
-export async function withdraw(weir: Weir, name: string, writer: ReplyWriter): Promise<void> {
-  await writer.release().catch(() => {})
-  await weir.delete(name, { incarnation: writer.position.incarnation }).catch(() => {})
+export async function withdraw(weir: Weir, name: string, outbox: Outbox): Promise<void> {
+  await outbox.release().catch(() => {})
+  await weir.delete(name, { incarnation: outbox.position.incarnation }).catch(() => {})
 }
 
 /** Does not wait for the timeout of a silent node. The earlier attempts go on, as the cluster may only be slow. */
-async function openAtAnyNode(weir: Weir, name: string, options: WriterOptions, waiting: AbortSignal): Promise<ReplyWriter> {
+async function openAtAnyNode(weir: Weir, options: ClaimOptions, hedged: Set<string>, waiting: AbortSignal): Promise<Outbox> {
   const { nodes } = weir.connection
-  const { hedged } = stateOf(weir)
+  const { name } = options
   const opening = new AbortController()
-  const open = () => weir.writer<UIMessageChunk>(name, { ...options, create: { ...options.create, signal: opening.signal } })
+  const open = () => openOutbox(weir, options, opening.signal)
   let node = nodes.current
   const attempts = [open()]
   while (attempts.length < MAX_ATTEMPTS) {
@@ -92,12 +143,12 @@ async function openAtAnyNode(weir: Weir, name: string, options: WriterOptions, w
     node = nodes.current
     attempts.push(open())
   }
-  let first: ReplyWriter | undefined
+  let first: Outbox | undefined
   try {
     first = await Promise.race(attempts)
     return first
   } finally {
     opening.abort()
-    for (const attempt of attempts) attempt.then((writer) => (writer === first ? undefined : writer.release())).catch(() => {})
+    for (const attempt of attempts) attempt.then((outbox) => (outbox === first ? undefined : outbox.release())).catch(() => {})
   }
 }

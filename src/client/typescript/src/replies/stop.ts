@@ -2,13 +2,18 @@
 import { hasType, isMissing, isTransient, WeirError } from "../errors.ts"
 import type { Weir } from "../weir.ts"
 import { incarnationOf } from "../write.ts"
-import { STOP_MARK_TYPE } from "../ai/reply.ts"
+import { STOP_MARK_TYPE } from "./stored.ts"
 
 const MIN_MARK_SECONDS = 300
 const MAX_MARK_SECONDS = 86_400
 
+export async function stop(weir: Weir, name: string, { leavesMark, signal }: { leavesMark: boolean; signal?: AbortSignal }): Promise<void> {
+  const existed = await closeIfExists(weir, name, signal)
+  if (!existed && leavesMark) await leaveStopMark(weir, name, signal)
+}
+
 /** Takes the place of a missing stream. The mark outlasts the retries of the reply's create. */
-export async function leaveStopMark(weir: Weir, name: string, signal?: AbortSignal): Promise<void> {
+async function leaveStopMark(weir: Weir, name: string, signal?: AbortSignal): Promise<void> {
   const ttlSeconds = Math.min(MIN_MARK_SECONDS + Math.ceil(weir.connection.retryForMs / 1000), MAX_MARK_SECONDS)
   try {
     await weir.create(name, { contentType: STOP_MARK_TYPE, closed: true, ttlSeconds, signal })
@@ -21,7 +26,7 @@ export async function leaveStopMark(weir: Weir, name: string, signal?: AbortSign
 }
 
 /** Returns whether there was a stream. The close can be repeated only with an incarnation, so a missing stream gets none. */
-export async function closeIfExists(weir: Weir, name: string, signal?: AbortSignal): Promise<boolean> {
+async function closeIfExists(weir: Weir, name: string, signal?: AbortSignal): Promise<boolean> {
   let incarnation: string | undefined
   try {
     incarnation = await incarnationOf(weir.connection, name, signal)

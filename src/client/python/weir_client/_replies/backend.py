@@ -1,0 +1,79 @@
+"""What the replies of one client share."""
+
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import Protocol, TypeVar
+
+from .._connection import Connection, log
+from .._tasks import cancel_tasks, start_task, tasks_of
+from .._writers import Writers
+
+T = TypeVar("T")
+
+OnError = Callable[[Exception], object]
+
+
+class Running(Protocol):
+    done: asyncio.Event
+
+    def interrupt(self) -> None: ...
+
+
+class Backend:
+    """It owns the tasks that `drain` waits for."""
+
+    def __init__(self, connection: Connection, writers: Writers) -> None:
+        self.connection = connection
+        self.writers = writers
+        self.drafts: set[Running] = set()
+        # The names whose create is repeated at another node.
+        self.hedged: set[str] = set()
+        # The owner of the responses whose pages can reconnect to another backend.
+        self.resumable = object()
+
+    def start_work(self, work: Callable[[], Awaitable[object]], on_error: OnError | None) -> asyncio.Task[None]:
+        """Starts what goes on after the response."""
+
+        async def reporting() -> None:
+            try:
+                await work()
+            except Exception as error:  # noqa: BLE001 (it is reported)
+                await report(error, on_error)
+
+        return start_task(reporting(), self)
+
+    async def drain(self, timeout: float | None) -> None:
+        if timeout is not None and not timeout >= 0:
+            raise ValueError("timeout must be 0 seconds or more")
+        try:
+            async with asyncio.timeout(timeout):
+                while tasks := tasks_of(self):
+                    await asyncio.wait(tasks)
+        except TimeoutError:
+            rest = list(self.drafts)
+            for draft in rest:
+                draft.interrupt()
+            for draft in rest:
+                await draft.done.wait()
+
+    async def cancel(self) -> None:
+        await cancel_tasks(self)
+        await cancel_tasks(self.resumable)
+
+
+async def call(callback: Callable[[T], object], argument: T) -> None:
+    result = callback(argument)
+    if inspect.isawaitable(result):
+        await result
+
+
+async def report(error: Exception, on_error: OnError | None) -> None:
+    """Never raises, as the reply and its response must still get their ends."""
+    if on_error is None:
+        log.error("an error has occurred in a reply", exc_info=error)
+        return
+    try:
+        await call(on_error, error)
+    except Exception:  # noqa: BLE001 (it is logged)
+        log.exception("on_error has failed for %r", error)

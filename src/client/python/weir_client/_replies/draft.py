@@ -1,0 +1,266 @@
+"""Writes one reply, from its claim to `on_end`. Each message goes to Weir, and to the page that has asked if that reads from memory."""
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from functools import partial
+
+from .._errors import MISSING, WeirError, closed_error, is_transient
+from .._messages import encode_json, join
+from .._streams import Batch, append
+from .._tasks import start_task
+from .._threads import call_soon
+from .._writer import AsyncWriter
+from .backend import Backend, OnError, call, report
+from .claim import ClaimOptions, EarlyEnd, claim, claim_quickly, withdraw
+from .format import EndState, Format, View, batch_of
+from .model import Model
+from .relay import Relay
+from .response import Response
+from .stored import follow_reply, read_claimed, until_closed
+
+
+@dataclass(frozen=True, kw_only=True)
+class DraftOptions(ClaimOptions):
+    on_unstored: Callable[[WeirError], object] | None = None
+    # Gets all messages of the reply, once it has ended.
+    on_end: Callable[[Batch], object] | None = None
+    on_error: OnError | None = None
+
+
+class Draft:
+    """After `claim`, its user must call `start` or `withdraw`."""
+
+    def __init__(self, backend: Backend, format: Format, options: DraftOptions) -> None:
+        self.backend = backend
+        self.options = options
+        # Set when the reply has ended, and `on_end` has returned.
+        self.done = asyncio.Event()
+        self.is_unstored = False
+        self._format = format
+        self._aborted = asyncio.Event()
+        # The JSON of all messages, if `on_end` needs it.
+        self._kept = [encode_json(format.claim)] if options.on_end else None
+        # Absent if the reply is not stored, or has ended before its claim.
+        self._writer: AsyncWriter | None = None
+        self._page: Relay | None = None
+        # Why the model was aborted, unless that was a failure of the writer.
+        self._early_end: EarlyEnd | None = None
+
+    @property
+    def aborted(self) -> asyncio.Event:
+        """Set when the model should end: the reply is stopped or interrupted, or cannot be stored."""
+        # The loop may have had no turn since the failure.
+        if self._writer and self._writer._outbox.failure:
+            self._aborted.set()
+        return self._aborted
+
+    @property
+    def incarnation(self) -> str | None:
+        return self._writer.position.incarnation if self._writer else None
+
+    async def claim(self) -> None:
+        """Raises if the name is taken."""
+        self.backend.drafts.add(self)
+        try:
+            await self._claim()
+        except BaseException:
+            self._finish()
+            raise
+
+    def append(self, message: object) -> None:
+        if self._early_end:
+            raise closed_error(self.options.name, abandoned=False)
+        encoded = encode_json(message)
+        if self._writer:
+            self._writer._outbox.append_encoded(encoded)
+        if self._kept:
+            self._kept.append(encoded)
+        if self._page:
+            self._page.show(message)
+
+    async def ready(self) -> None:
+        """Only a reply that is not stored waits for its page."""
+        if sink := self._writer or self._page:
+            await sink.ready()
+
+    def open_page(self, view: View) -> Relay:
+        """The page that has asked. Open it before the model begins, and `respond` to it after."""
+        name = self.options.name
+        follow = partial(follow_reply, self.backend.connection, name, self.incarnation) if self._writer else None
+        # A page that leaves stops an unstored reply, which no other request could reach.
+        on_leave = partial(self._end_early, "stopped") if self.is_unstored else None
+        page = Relay(view, self.backend, self.options.on_error, follow=follow, work=self.done.wait, on_leave=on_leave)
+        if self.options.instant or not self._writer:
+            self._page = page
+            page.show(self._format.claim)
+        return page
+
+    async def respond(self, page: Relay) -> Response:
+        if page is not self._page:
+            page.read_stored()
+        return await page.response()
+
+    def start(self, model: Model | None) -> asyncio.Task[EndState]:
+        """Ends the reply after its model. The task passes all errors to `on_error`."""
+        task = start_task(self._run(model), self.backend)
+        task.add_done_callback(self._on_done)
+        return task
+
+    async def withdraw(self) -> None:
+        """Frees the name of a reply whose model has not begun."""
+        try:
+            if self._writer:
+                await withdraw(self.backend, self.options.name, self._writer)
+        finally:
+            self._finish()
+
+    def interrupt(self) -> None:
+        self._end_early("interrupted")
+
+    def abandon(self) -> None:
+        """Ends a reply whose task is cancelled. The sender stores the rest, and `disconnect` or the end of the loop waits for that."""
+        if self._writer:
+            self._writer._outbox.begin_abort()
+        if self._page:
+            self._page.fail(WeirError(f"{self.options.name} is interrupted", "unavailable"))
+        self._finish()
+
+    async def _claim(self) -> None:
+        on_unstored = self.options.on_unstored
+        try:
+            claimed = await (claim_quickly if on_unstored else claim)(self.backend, self._format.claim, self.options)
+        except WeirError as error:
+            if not on_unstored or not is_transient(error):
+                raise
+            await call(on_unstored, error)
+            self.is_unstored = True
+            return
+        if isinstance(claimed, str):
+            self._end_early(claimed)
+            return
+        self._writer = claimed
+        claimed._outbox.watch(partial(call_soon, asyncio.get_running_loop(), self._aborted.set))
+        for message in self._format.endings.get("interrupted", []):
+            claimed._outbox.set_error_message(message)
+
+    def _end_early(self, state: EarlyEnd) -> None:
+        if not self.aborted.is_set():
+            self._early_end = state
+            self._aborted.set()
+
+    async def _run(self, model: Model | None) -> EndState:
+        failure = await model.end() if model else None
+        # A writer that has failed refuses the end too.
+        state: EndState = "failed" if failure else self._early_end or "complete"
+        if failure:
+            await report(failure, self.options.on_error)
+        is_left_open = state == "interrupted" and state not in self._format.endings
+        last = batch_of(self._format.endings.get(state, []), closed=True, abandoned=is_left_open)
+        try:
+            await self._store(last)
+        except WeirError as error:
+            await self._reporting(self._end_as_stored(error))
+            return state_after(error)
+        await self._reporting(self._end_from_memory(last))
+        return state
+
+    async def _reporting(self, work: Awaitable[None]) -> None:
+        try:
+            await work
+        except Exception as error:  # noqa: BLE001 (it is reported)
+            await report(error, self.options.on_error)
+
+    async def _store(self, last: Batch) -> None:
+        if not self._writer:
+            return
+        if last.abandoned:
+            await self._writer.release()
+            return
+        for message in last.messages:
+            self._writer.append(message)
+        # The writer's own `close` would answer a refusal with the message for an interruption.
+        await self._writer._outbox.close()
+
+    async def _end_from_memory(self, last: Batch) -> None:
+        if self._page:
+            self._page.show_end(last)
+        if self.options.on_end and self._kept:
+            messages = json.loads(join("json", self._kept))
+            await call(self.options.on_end, replace(last, messages=messages + last.messages))
+
+    async def _end_as_stored(self, error: WeirError) -> None:
+        """After a failure of the writer, only Weir knows what the reply has, and how it has ended."""
+        if self._page and is_transient(error):
+            self._page.fail(error)
+        elif self._page:
+            self._page.read_stored()
+        if state_after(error) == "failed":
+            await self._close_as_failed(error)
+        # Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
+        if state_after(error) == "interrupted":
+            await report(error, self.options.on_error)
+        on_end = self.options.on_end
+        if on_end and (batch := await read_claimed(self.backend.connection, self.options.name, self.incarnation or "")):
+            await call(on_end, batch)
+
+    async def _close_as_failed(self, error: WeirError) -> None:
+        """Pages would otherwise wait for the writer timeout. If this fails too, they do."""
+        connection, name = self.backend.connection, self.options.name
+        is_over_quota = False
+        try:
+            await append(
+                connection, name, self._format.endings["failed"], {"incarnation": self.incarnation or "", "close": True}
+            )
+        except WeirError as refusal:
+            is_over_quota = refusal.type == "quota-exceeded"
+            if not is_over_quota and refusal.type != "stream-closed":
+                raise error from refusal
+        await report(error, self.options.on_error)
+        # A bare close would fit, but would pass the reply off as stopped.
+        if is_over_quota:
+            await until_closed(connection, name)
+
+    def _on_done(self, task: asyncio.Task[EndState]) -> None:
+        if task.cancelled() or task.exception():
+            self.abandon()
+        self._finish()
+
+    def _finish(self) -> None:
+        self.backend.drafts.discard(self)
+        self.done.set()
+
+
+def state_after(error: WeirError) -> EndState:
+    if error.type == "stream-closed":
+        return "interrupted" if error.abandoned else "stopped"
+    return "stopped" if error.type in MISSING else "failed"
+
+
+async def detached(draft: Draft, begin: Callable[[], Awaitable[Response]]) -> Response:
+    """Claims a reply and begins it in a task of its own, so that a stored reply goes on even if its handler is cancelled."""
+
+    async def claim_and_begin() -> Response:
+        await draft.claim()
+        try:
+            return await begin()
+        except asyncio.CancelledError:
+            draft.abandon()
+            raise
+
+    async def discard() -> None:
+        """Ends a response that no page will read."""
+        response = await begun
+        await response.body.aclose()
+
+    begun = start_task(claim_and_begin(), draft.backend)
+    try:
+        # Unlike awaiting the task, this does not pass a cancellation on.
+        await asyncio.wait([begun])
+    except asyncio.CancelledError:
+        draft.backend.start_work(discard, draft.options.on_error)
+        raise
+    if begun.cancelled():
+        raise WeirError(f"{draft.options.name} has not begun: the client is disconnected", "unavailable")
+    return begun.result()

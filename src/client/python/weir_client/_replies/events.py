@@ -1,0 +1,124 @@
+"""How a reply of any JSON events is stored and sent."""
+
+import asyncio
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from .._connection import log
+from .._errors import WeirError
+from .._messages import encode_json, to_json
+from .._streams import Batch
+from .format import EndState, Format, ReplyState
+from .model import Sink
+
+# The field of the package's own messages. Events are stored as they are, unless they could be taken for one of those.
+MARK = "weir-reply"
+STORED_STATES: tuple[EndState, ...] = ("complete", "failed", "interrupted")
+# How soon an `EventSource` reconnects. Its own default is 3 s.
+RETRY_MS = 500
+# Stands for the incarnation in the ids of a reply without a stream.
+UNSTORED = "unstored"
+
+EVENTS = Format(claim={MARK: "begin"}, endings={state: [{MARK: state}] for state in STORED_STATES})
+
+
+class EventCopier:
+    def __init__(self, sink: Sink) -> None:
+        self._sink = sink
+
+    def add(self, event: object) -> None:
+        self._sink.append({MARK: "event", "event": event} if f'"{MARK}"' in to_json(event) else event)
+
+    def release(self) -> None:
+        """It holds nothing back."""
+
+    def end(self) -> None:
+        """The draft adds the last message."""
+
+
+def mark_of(message: object) -> Any:
+    return message.get(MARK) if isinstance(message, dict) else None
+
+
+class EventReader:
+    """Takes the events and the state of a reply from consecutive batches of its stream."""
+
+    def __init__(self, name: str, count: int = 0) -> None:
+        self.state: ReplyState = "streaming"
+        # How many messages came before the next. The claim is the first, so this is also the number of the next event.
+        self.count = count
+        self._name = name
+
+    def add(self, batch: Batch) -> list[Any]:
+        events = []
+        for message in batch.messages:
+            mark = mark_of(message)
+            if self.count == 0:
+                self._require_claim(mark)
+            elif mark in STORED_STATES:
+                self.state = mark
+            else:
+                events.append(message["event"] if mark == "event" else message)
+            self.count += 1
+        if batch.closed and self.state == "streaming":
+            self.state = "interrupted" if batch.abandoned else "stopped"
+        return events
+
+    def _require_claim(self, mark: object) -> None:
+        if mark != "begin":
+            raise WeirError(f"{self._name} was not written by replies.begin or replies.write", "invalid-reply")
+
+
+@dataclass(frozen=True)
+class EventId:
+    """What a page has, by the id of its last event."""
+
+    incarnation: str
+    # Absent after the end.
+    number: int | None
+
+
+def parse_event_id(text: str) -> EventId | None:
+    match = re.fullmatch(r"([!-~]+):(end|[0-9]{1,15})", text)
+    return EventId(match[1], None if match[2] == "end" else int(match[2])) if match else None
+
+
+class EventView:
+    """Ids count events, because an event is sent before it has an offset."""
+
+    headers: Mapping[str, str] = {"content-type": "text/event-stream", "x-accel-buffering": "no"}
+    opening = b"retry: %d\n\n" % RETRY_MS
+
+    def __init__(self, reader: EventReader, incarnation: str, end_event: Callable[[EndState], object] | None) -> None:
+        self._reader = reader
+        self._incarnation = incarnation.encode()
+        self._end_event = end_event
+
+    def is_final(self, message: object) -> bool:
+        return mark_of(message) in STORED_STATES
+
+    def events(self, batch: Batch) -> bytes:
+        first = max(self._reader.count, 1)
+        numbered = enumerate(self._reader.add(batch), first)
+        return b"".join(
+            b"id: %b:%d\ndata: %b\n\n" % (self._incarnation, n, encode_json(event)) for n, event in numbered
+        )
+
+    def closing(self, error: BaseException | None) -> bytes:
+        known = self._reader.state
+        # Without an end, the page reconnects to another backend.
+        if known == "streaming" and isinstance(error, asyncio.CancelledError):
+            return b""
+        state = "interrupted" if known == "streaming" else known
+        return b"id: %b:end\n%b\n" % (self._incarnation, self._end_fields(state))
+
+    def _end_fields(self, state: EndState) -> bytes:
+        if self._end_event:
+            try:
+                event = self._end_event(state)
+                return b"" if event is None else b"data: %b\n" % encode_json(event)
+            except Exception:  # noqa: BLE001 (the page must still get an end)
+                log.exception("end_event has failed")
+        return b"event: end\ndata: %b\n" % encode_json({"state": state})

@@ -1,0 +1,114 @@
+// How a reply of any JSON events is stored and sent.
+import { WeirError } from "../errors.ts"
+import { encodeJson } from "../messages.ts"
+import { reporter, type EndState, type Format, type ReplyBatch, type ReplyState, type View } from "./format.ts"
+import type { PageEventOptions } from "./options.ts"
+
+/** The field of the package's own messages. Events are stored as they are, unless they could be taken for one of those. */
+const MARK = "weir-reply"
+const STORED_STATES: unknown[] = ["complete", "failed", "interrupted"]
+/** How soon an `EventSource` reconnects. Its own default is 3 s. */
+const RETRY_MS = 500
+const END = "end"
+/** Stands for the incarnation in the ids of a reply without a stream. */
+export const UNSTORED = "unstored"
+
+export const EVENTS: Format<unknown> = {
+  claim: { [MARK]: "begin" },
+  ending: (state) => [{ [MARK]: state }],
+}
+
+export function messageOf(event: unknown): unknown {
+  return encodeJson(event).includes(`"${MARK}"`) ? { [MARK]: "event", event } : event
+}
+
+function markOf(message: unknown): unknown {
+  return (message as { [MARK]?: unknown } | null)?.[MARK]
+}
+
+/** Takes the events and the state of a reply from consecutive batches of its stream. */
+export class EventReader {
+  state: ReplyState = "streaming"
+  /** How many messages came before the next. The claim is the first, so this is also the number of the next event. */
+  count: number
+  readonly #name: string
+
+  constructor(name: string, count = 0) {
+    this.#name = name
+    this.count = count
+  }
+
+  add({ messages, closed, abandoned }: ReplyBatch<unknown>): unknown[] {
+    const events: unknown[] = []
+    for (const message of messages) {
+      const mark = markOf(message)
+      if (this.count++ === 0) this.#requireClaim(mark)
+      else if (STORED_STATES.includes(mark)) this.state = mark as EndState
+      else events.push(mark === "event" ? (message as { event: unknown }).event : message)
+    }
+    if (closed && this.state === "streaming") this.state = abandoned ? "interrupted" : "stopped"
+    return events
+  }
+
+  #requireClaim(mark: unknown): void {
+    if (mark !== "begin") throw new WeirError("invalid-reply", `${this.#name} was not written by replies.begin or replies.write`)
+  }
+}
+
+/** What a page has, by the id of its last event. */
+export interface EventId {
+  incarnation: string
+  /** Absent after the end. */
+  number: number | undefined
+}
+
+export function parseEventId(id: string): EventId | undefined {
+  const [, incarnation, number] = /^([!-~]+):(end|\d{1,15})$/.exec(id) ?? []
+  return incarnation === undefined ? undefined : { incarnation, number: number === END ? undefined : Number(number) }
+}
+
+/** Ids count events, because an event is sent before it has an offset. */
+export class EventView implements View<unknown> {
+  readonly headers = { "content-type": "text/event-stream", "x-accel-buffering": "no" }
+  readonly opening = `retry: ${RETRY_MS}\n\n`
+  readonly #reader: EventReader
+  readonly #incarnation: string
+  readonly #options: PageEventOptions
+
+  constructor(reader: EventReader, incarnation: string, options: PageEventOptions) {
+    this.#reader = reader
+    this.#incarnation = incarnation
+    this.#options = options
+  }
+
+  isFinal(message: unknown): boolean {
+    return STORED_STATES.includes(markOf(message))
+  }
+
+  events(batch: ReplyBatch<unknown>): string {
+    let number = Math.max(this.#reader.count, 1)
+    let text = ""
+    for (const event of this.#reader.add(batch)) text += `id: ${this.#incarnation}:${number++}\ndata: ${JSON.stringify(event)}\n\n`
+    return text
+  }
+
+  closing(): string {
+    const { state: known } = this.#reader
+    const state = known === "streaming" ? "interrupted" : known
+    const fields = this.#ownEnd(state) ?? `event: ${END}\ndata: ${JSON.stringify({ state })}\n`
+    return `id: ${this.#incarnation}:${END}\n${fields}\n`
+  }
+
+  /** The fields of the application's own last event. If that fails, the page must still get an end. */
+  #ownEnd(state: EndState): string | undefined {
+    const { endEvent } = this.#options
+    if (!endEvent) return undefined
+    try {
+      const event = endEvent(state)
+      return event === undefined ? "" : `data: ${encodeJson(event)}\n`
+    } catch (error) {
+      void reporter(this.#options)(error)
+      return undefined
+    }
+  }
+}

@@ -1,0 +1,122 @@
+// Replies of any JSON events. The adapter in `../ai` stores and sends another format with the same parts.
+import { abortable, settlesWithin, sleep } from "../time.ts"
+import type { Weir } from "../weir.ts"
+import { reserve } from "./claim.ts"
+import { Draft } from "./draft.ts"
+import { EventReader, EVENTS, EventView, messageOf, parseEventId, UNSTORED } from "./events.ts"
+import { reporter, type EndState, type ReplyBatch } from "./format.ts"
+import type { BeginReplyOptions, Generate, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions } from "./options.ts"
+import { noContent, Relay } from "./relay.ts"
+import { stop } from "./stop.ts"
+import { findReply, followReply, readStored } from "./stored.ts"
+
+/** Each reply has a stream of its own, and needs a new name. */
+export class Replies {
+  /** @internal Those that this client writes, also for the AI adapter. */
+  readonly drafts = new Set<Pick<Draft<unknown>, "done" | "interrupt">>()
+  readonly #weir: Weir
+
+  /** @internal */
+  constructor(weir: Weir) {
+    this.#weir = weir
+  }
+
+  /** Starts a reply, and returns it as server-sent events. It goes on without the page. Rejects with `stream-exists` if the name is taken. */
+  async begin<Event = unknown>(name: string, generate: Generate<Event>, options: BeginReplyOptions<Event> = {}): Promise<Response> {
+    checkGenerate(generate)
+    const { instant = true, onEnd } = options
+    const onBatch = onEnd && ((batch: ReplyBatch<unknown>) => onEnd(replyOf(name, batch)))
+    const draft = await Draft.begin(this.#weir, EVENTS, { ...options, name, instant, onEnd: onBatch })
+    const response = draft.relay(new EventView(new EventReader(name), draft.incarnation ?? UNSTORED, options))
+    void draft.run(() => abortable(copy(generate, draft), draft.signal))
+    options.waitUntil?.(draft.done)
+    return response
+  }
+
+  /** Creates a reply that a worker will `write`, so that pages can wait for it and stop it meanwhile. It needs cluster version 9. */
+  reserve(name: string, options: ReserveReplyOptions = {}): Promise<void> {
+    return reserve(this.#weir, name, options)
+  }
+
+  /**
+   * Writes a reply that other processes serve, and returns how it has ended. Rejects if the model or Weir fails. A second attempt
+   * rejects with `stream-exists`, and starts no model.
+   */
+  async write(name: string, generate: Generate, options: WriteReplyOptions = {}): Promise<EndState> {
+    checkGenerate(generate)
+    const { ttlSeconds, writerTimeoutSeconds } = options
+    const errors: unknown[] = []
+    const draft = await Draft.begin(this.#weir, EVENTS, { name, ttlSeconds, writerTimeoutSeconds, onError: (error) => errors.push(error) })
+    const state = await draft.run(() => abortable(copy(generate, draft), draft.signal))
+    if (errors.length > 0) throw errors[0]
+    return state
+  }
+
+  /** Returns the events after `lastEventId` as server-sent events. The status is 204 if the page has seen the end, or there is no reply. */
+  async resume(name: string | null | undefined, options: ResumeReplyOptions = {}): Promise<Response> {
+    const { lastEventId } = options
+    const last = lastEventId ? parseEventId(lastEventId) : undefined
+    if (lastEventId && !last) return new Response("Last-Event-ID is not the id of an event of a reply.\n", { status: 400 })
+    if (last && last.number === undefined) return noContent()
+    const stream = await findReply(this.#weir, name, options.signal)
+    const incarnation = last?.incarnation ?? stream?.incarnation
+    if (incarnation === undefined) return noContent()
+    const given = last?.number === undefined ? 0 : last.number + 1
+    const view = new EventView(new EventReader(name ?? "", given), incarnation, options)
+    // If the page's reply is gone or another has taken its place, the page gets only an end.
+    const isThere = name && stream?.incarnation === incarnation
+    const follow = isThere ? (signal: AbortSignal) => followReply(this.#weir, name, { incarnation, signal }) : undefined
+    const page = new Relay({ view, follow, given, onError: reporter(options) })
+    page.readStored()
+    return page.response
+  }
+
+  /** Ends a reply in all tabs, and aborts its model wherever that runs. A reply that has not begun yet starts no model. */
+  async stop(name: string | null | undefined, { signal }: { signal?: AbortSignal } = {}): Promise<void> {
+    if (name) await stop(this.#weir, name, { leavesMark: true, signal })
+  }
+
+  /** A reply as far as it is stored, or `undefined` if there is none. Rejects if it is trimmed. */
+  async read<Event = unknown>(name: string, { signal }: { signal?: AbortSignal } = {}): Promise<Reply<Event> | undefined> {
+    const batch = await readStored(this.#weir, name, signal)
+    return batch && replyOf(name, batch)
+  }
+
+  /** Waits until the replies that this client writes have ended, also those of the AI adapter. After `timeoutMs`, it interrupts them. */
+  async drain({ timeoutMs = Infinity }: { timeoutMs?: number } = {}): Promise<void> {
+    if (!(timeoutMs >= 0 && (timeoutMs < 1e8 || timeoutMs === Infinity))) throw new RangeError("timeoutMs must be from 0 to a day, or Infinity")
+    const ended = this.#untilEnded()
+    if (timeoutMs === Infinity) await ended
+    else await settlesWithin(timeoutMs, ended)
+    const rest = [...this.drafts]
+    for (const draft of rest) draft.interrupt()
+    await Promise.all(rest.map(({ done }) => done))
+    // The responses get their last events now.
+    await sleep(0)
+  }
+
+  /** Also waits for those that begin meanwhile. */
+  async #untilEnded(): Promise<void> {
+    for (const { done } of this.drafts) await done
+  }
+}
+
+function checkGenerate(generate: unknown): void {
+  if (typeof generate !== "function") throw new TypeError("generate must be a function that returns the events, so that a stopped reply starts no model")
+}
+
+async function copy(generate: Generate, draft: Draft<unknown>): Promise<void> {
+  draft.signal.throwIfAborted()
+  const events = await generate(draft.signal)
+  if (typeof events === "string") throw new TypeError("generate must return an iterable of events, not a string")
+  for await (const event of events) {
+    draft.append(messageOf(event))
+    if (draft.isFull) await draft.ready()
+  }
+}
+
+function replyOf<Event>(name: string, batch: ReplyBatch<unknown>): Reply<Event> {
+  const reader = new EventReader(name)
+  const events = reader.add(batch) as Event[]
+  return { events, state: reader.state }
+}

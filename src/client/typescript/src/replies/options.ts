@@ -1,0 +1,56 @@
+// The options and results of `weir.replies`.
+import type { WeirError } from "../errors.ts"
+import type { EndState, ReplyState } from "./format.ts"
+
+type Events<Event> = AsyncIterable<Event> | Iterable<Event>
+
+/** Starts the model, which yields JSON values. The signal aborts when the reply is stopped or interrupted, or cannot be stored. */
+export type Generate<Event = unknown> = (signal: AbortSignal) => Events<Event> | PromiseLike<Events<Event>>
+
+export interface Reply<Event = unknown> {
+  events: Event[]
+  state: ReplyState
+}
+
+export interface WriteReplyOptions {
+  /** The stream is deleted after this long without a reader. A day by default. */
+  ttlSeconds?: number
+  /** The reply counts as interrupted this long after its writer is gone. 20 s by default. */
+  writerTimeoutSeconds?: number
+}
+
+export interface ReserveReplyOptions extends WriteReplyOptions {
+  /** The reply counts as interrupted if no worker has begun it after this long. An hour by default. */
+  startTimeoutSeconds?: number
+  signal?: AbortSignal
+}
+
+export interface PageEventOptions {
+  /** Replaces the event named `end` with an ordinary event, or with none for `undefined`. It suits a page with a protocol of its own. */
+  endEvent?: (state: EndState) => unknown
+  /** Gets the errors that occur after the response has begun, such as the model's. By default they are logged. */
+  onError?: (error: unknown) => void
+}
+
+export interface BeginReplyOptions<Event = unknown> extends WriteReplyOptions, PageEventOptions {
+  /** By default, the page gets each event at once, before it is stored. With `false`, it gets only what is stored. */
+  instant?: boolean
+  /** Gets the reply as it was stored, once it has ended. */
+  onEnd?: (reply: Reply<Event>) => unknown
+  /**
+   * Lets the reply go on without a stream if Weir is silent for a second instead of beginning it, and is called before that. Such a
+   * reply cannot be resumed, and stops when its page leaves. If this throws, so does `begin`.
+   */
+  onUnstored?: (error: WeirError) => unknown
+  /** The request's `signal`. It stops only an unstored reply, whose page may leave before there is a response to cancel. */
+  requestSignal?: AbortSignal
+  /** Keeps a serverless function running until the reply is written. */
+  waitUntil?: (work: Promise<void>) => void
+}
+
+export interface ResumeReplyOptions extends PageEventOptions {
+  /** The request's header `Last-Event-ID`. Without it, the page gets the reply from its beginning. */
+  lastEventId?: string | null
+  /** Ends the search for the reply, which takes `retryForMs` while Weir is down. It has no effect on the response. */
+  signal?: AbortSignal
+}

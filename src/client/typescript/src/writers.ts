@@ -1,0 +1,98 @@
+// Opens the writers of one client, and ends those that the application does not end.
+import type { Connection } from "./connection.ts"
+import { closedError, hasType, isMissing } from "./errors.ts"
+import { formatOf, JSON_TYPE } from "./messages.ts"
+import { Outbox, type Opening } from "./outbox.ts"
+import { infoOf, requireHead } from "./read.ts"
+import { Routes } from "./routes.ts"
+import { isolatesRequests } from "./runtime.ts"
+import { Sender } from "./sender.ts"
+import { put, type CreateOptions } from "./write.ts"
+import { Writer, type WriterOptions } from "./writer.ts"
+
+export const WRITER_TIMEOUT_SECONDS = 20
+
+/** Keep-alives would otherwise hold the stream of a forgotten writer open until the process ends. */
+let forgotten: FinalizationRegistry<Outbox> | undefined
+
+export class Writers {
+  readonly #connection: Connection
+  readonly #routes = new Routes()
+  /** By their interval. */
+  readonly #senders = new Map<number, Sender>()
+  readonly #outboxes = new Set<Outbox>()
+
+  constructor(connection: Connection) {
+    this.#connection = connection
+  }
+
+  /** The caller must end it. */
+  async openOutbox(name: string, options: WriterOptions, intervalMs = this.#connection.sendIntervalMs): Promise<Outbox> {
+    const opening = await openStream(this.#connection, name, options)
+    const outbox = new Outbox(this.#connection, this.#sender(intervalMs), opening, options, () => this.#outboxes.delete(outbox))
+    // Where requests are isolated, a writer ends with its request, and no other may touch it.
+    if (!isolatesRequests()) this.#outboxes.add(outbox)
+    return outbox
+  }
+
+  async openWriter<T>(name: string, options: WriterOptions): Promise<Writer<T>> {
+    const outbox = await this.openOutbox(name, options)
+    const writer = new Writer<T>(outbox)
+    if (isolatesRequests() || typeof FinalizationRegistry === "undefined") return writer
+    forgotten ??= new FinalizationRegistry((outbox) => void outbox.abort().catch(() => {}))
+    forgotten.register(writer, outbox)
+    return writer
+  }
+
+  async withWriter<T, Result>(name: string, options: WriterOptions, write: (writer: Writer<T>) => Result): Promise<Awaited<Result>> {
+    const create = options.create && { ...options.create, writerTimeoutSeconds: options.create.writerTimeoutSeconds ?? WRITER_TIMEOUT_SECONDS }
+    const outbox = await this.openOutbox(name, { ...options, create })
+    let result: Awaited<Result>
+    try {
+      result = await write(new Writer<T>(outbox))
+    } catch (error) {
+      // The function's own error goes first.
+      await outbox.abort().catch(() => {})
+      throw error
+    }
+    await outbox.finish()
+    return result
+  }
+
+  async abortAll(): Promise<void> {
+    const results = await Promise.allSettled([...this.#outboxes].map((outbox) => outbox.abort()))
+    const failure = results.find((result) => result.status === "rejected")
+    if (failure) throw failure.reason
+  }
+
+  #sender(intervalMs: number): Sender {
+    const sender = this.#senders.get(intervalMs) ?? new Sender(this.#connection, this.#routes, intervalMs)
+    // A shared sender runs in the async context of any of its writers. Where requests are isolated, it would also end with the one
+    // that happens to run it, and strand the writers of the others.
+    if (this.#connection.shareRequests && !isolatesRequests()) this.#senders.set(intervalMs, sender)
+    return sender
+  }
+}
+
+async function openStream(connection: Connection, name: string, { create, incarnation }: WriterOptions): Promise<Opening> {
+  // A stream that is new cannot be the given incarnation.
+  const opening = create && incarnation === undefined ? await createStream(connection, name, create) : undefined
+  const stream = opening?.stream ?? (await requireHead(connection, name, { incarnation, signal: create?.signal }))
+  if (stream.closed) throw closedError(name, stream.abandoned)
+  return opening ?? { name, stream, createdAt: undefined }
+}
+
+/** Returns nothing if the same stream exists. One that differs will do, unless it takes another kind of messages. */
+async function createStream(connection: Connection, name: string, create: CreateOptions): Promise<Opening | undefined> {
+  const createdAt = performance.now()
+  try {
+    const { status, headers } = await put(connection, name, create)
+    return status === 201 ? { name, stream: infoOf(headers), createdAt } : undefined
+  } catch (conflict) {
+    if (!hasType(conflict, "stream-exists")) throw conflict
+    const stream = await requireHead(connection, name, create).catch((error) => Promise.reject(isMissing(error) ? conflict : error))
+    const contentType = create.contentType ?? (create.fork ? stream.contentType : JSON_TYPE)
+    if (!stream.closed && formatOf(contentType) !== formatOf(stream.contentType)) throw conflict
+    return { name, stream, createdAt: undefined }
+  }
+}

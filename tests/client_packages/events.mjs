@@ -1,0 +1,321 @@
+// Replies of any events: the cases that both packages share, and the way of an event from memory to its page.
+import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
+import { Weir } from "weir-client"
+import { until } from "../kit/node/waiting.mjs"
+import { describe, newName, nodes, range, stored, test, token, weir, withResolvers } from "./support.mjs"
+
+const { cases } = JSON.parse(readFileSync("events.json"))
+const OPENING = "retry: 500\n\n"
+const PATIENT = { writerTimeoutSeconds: 600 }
+const hang = () => new Promise(() => {})
+const unexpected = () => assert.fail("started")
+
+/** Yields the steps, but waits for a function's result. */
+const model = (...steps) =>
+  async function* (signal) {
+    for (const step of steps) {
+      if (typeof step === "function") await step(signal)
+      else yield step
+    }
+  }
+
+function eventsIn(text) {
+  const blocks = text.split(/(?<=\n\n)/).filter((block) => block !== ":\n\n")
+  assert.equal(blocks.shift() ?? OPENING, OPENING)
+  return blocks
+}
+
+const idOf = (event) => /^id: (.*)/.exec(event)[1]
+const dataOf = (event) => JSON.parse(/^data: (.*)/m.exec(event)[1])
+const sentBy = async (response) => eventsIn(await (await response).text())
+const dataSentBy = async (response) => (await sentBy(response)).map(dataOf)
+
+/** Reads a response in the background. */
+function open(response) {
+  const page = { text: "", data: () => eventsIn(page.text).map(dataOf) }
+  page.done = response.body.pipeTo(new WritableStream({ write: (bytes) => void (page.text += new TextDecoder().decode(bytes)) }))
+  return page
+}
+
+/** A client whose requests wait between `freeze` and `thaw`. `onBody` sees the body of each. */
+function freezable({ onBody, ...options } = {}) {
+  let thawed
+  async function fetch(url, init) {
+    onBody?.(init.body)
+    await thawed?.promise
+    return weir.fetch(url, init)
+  }
+  const client = new Weir({ nodes, token, timeoutMs: 600_000, shareRequests: true, fetch, ...options })
+  return { client, freeze: () => void (thawed = withResolvers()), thaw: () => thawed.resolve() }
+}
+
+/** Each writes a reply, and returns its response and the state that the backend was told. */
+const WAYS = {
+  async begin(client, name, generate, errors, instant) {
+    let ended
+    const sent = await sentBy(client.replies.begin(name, generate, { ...PATIENT, instant, onEnd: (reply) => (ended = reply), onError: (error) => errors.push(error) }))
+    assert.deepEqual(ended, await weir.replies.read(name))
+    return [sent, ended.state]
+  },
+  "begin, not instant": (...parameters) => WAYS.begin(...parameters, false),
+  async write(client, name, generate, errors) {
+    await weir.replies.reserve(name, PATIENT)
+    const sent = sentBy(await weir.replies.resume(name))
+    const state = await client.replies.write(name, generate, PATIENT).catch((error) => (errors.push(error), "failed"))
+    return [await sent, state]
+  },
+}
+
+async function checkWay(way, shared) {
+  const [client, name, errors] = [new Weir({ nodes, token }), newName(), []]
+  async function end(ending) {
+    await until(async () => (await stored(name)).length === shared.events.length + 1)
+    void ending()
+    await hang()
+  }
+  const last = {
+    return: [],
+    throw: [() => Promise.reject(new Error("a secret"))],
+    invalid: [undefined, hang],
+    stop: [() => end(() => weir.replies.stop(name))],
+    drain: [() => end(() => client.replies.drain({ timeoutMs: 1 }))],
+  }[shared.end]
+  const [sent, state] = await WAYS[way](client, name, model(...shared.events, ...last), errors)
+  assert.deepEqual([state, errors.length], [shared.state, Number(shared.state === "failed")])
+  assert.deepEqual(sent, await checkStored(name, shared))
+}
+
+/** Returns the events that a page must get. */
+async function checkStored(name, { events, state, ...shared }) {
+  const { incarnation } = await weir.head(name)
+  const sent = shared.sent.map((event) => event.replace("TAG", incarnation))
+  const resumed = (lastEventId) => weir.replies.resume(name, { lastEventId })
+  assert.deepEqual(await sentBy(resumed(null)), sent)
+  for (const [index, event] of sent.slice(0, -1).entries()) assert.deepEqual(await sentBy(resumed(idOf(event))), sent.slice(index + 1))
+  assert.equal((await resumed(idOf(sent.at(-1)))).status, 204)
+  // This page has seen more than was stored.
+  if (state !== "complete") assert.deepEqual(await sentBy(resumed(`${incarnation}:99`)), sent.slice(-1))
+  assert.deepEqual([await stored(name), await weir.replies.read(name)], [shared.stored, { events, state }])
+  return sent
+}
+
+async function checkAbandoned(shared) {
+  const name = newName()
+  // A create that is repeated may find its stream abandoned.
+  await weir.create(name, { messages: shared.stored, writerTimeoutSeconds: 1 }).catch(({ status }) => assert.equal(status, 409))
+  await checkStored(name, shared)
+}
+
+await describe("events", () => {
+  for (const shared of cases) {
+    if (shared.end === "abandon") test(shared.name, () => checkAbandoned(shared))
+    else for (const way in WAYS) test(`${way}: ${shared.name}`, () => checkWay(way, shared))
+  }
+
+  test("a page gets each event while Weir is silent, and the end only when all is stored", async () => {
+    const [{ client, freeze, thaw }, name] = [freezable(), newName()]
+    const response = await client.replies.begin(name, model(freeze, 1, 2), PATIENT)
+    assert.deepEqual(["content-type", "cache-control"].map((name) => response.headers.get(name)), ["text/event-stream", "no-cache, no-transform"])
+    const page = open(response)
+    await until(() => page.data().length >= 2)
+    assert.deepEqual([await weir.replies.read(name), page.data()], [{ events: [], state: "streaming" }, [1, 2]])
+    // Another backend waits for what this page has seen already.
+    const resumed = await weir.replies.resume(name, { lastEventId: idOf(eventsIn(page.text)[0]) })
+    thaw()
+    await page.done
+    assert.deepEqual([page.data(), await dataSentBy(resumed)], [[1, 2, { state: "complete" }], [2, { state: "complete" }]])
+  })
+
+  test("without instant, a page gets only what is stored", async () => {
+    const [{ client, freeze, thaw }, name] = [freezable(), newName()]
+    const yielded = withResolvers()
+    const page = open(await client.replies.begin(name, model(freeze, 1, yielded.resolve), { ...PATIENT, instant: false }))
+    await yielded.promise
+    assert.deepEqual([(await weir.replies.read(name)).events, page.data()], [[], []])
+    thaw()
+    await page.done
+    assert.deepEqual(page.data(), [1, { state: "complete" }])
+  })
+
+  test("the interval of instant replies holds up no other writer", async () => {
+    const client = new Weir({ nodes, token, storeIntervalMs: 600_000 })
+    const [name, other, gate] = [newName(), newName(), withResolvers()]
+    // The claim has begun the interval.
+    const page = open(await client.replies.begin(name, model(1, () => gate.promise), PATIENT))
+    await until(() => page.data().length === 1)
+    await client.withWriter(other, { create: PATIENT }, async (writer) => {
+      for (const count of [1, 2]) {
+        writer.append(count)
+        await until(async () => (await stored(other)).length === count)
+      }
+    })
+    assert.deepEqual((await weir.replies.read(name)).events, [])
+    gate.resolve()
+    await page.done
+    assert.deepEqual(await weir.replies.read(name), { events: [1], state: "complete" })
+  })
+
+  test("the model waits while a full backlog is not stored", async () => {
+    let made = 0
+    const isSent = withResolvers()
+    const { client, freeze, thaw } = freezable({ onBody: (body) => body?.length > 200_000 && isSent.resolve() })
+    function* generate() {
+      freeze()
+      for (; made < 20; made++) yield "x".repeat(200_000)
+    }
+    const data = dataSentBy(client.replies.begin(newName(), generate, PATIENT))
+    await isSent.promise
+    await weir.create(newName())
+    assert.ok(made < 10)
+    thaw()
+    assert.equal((await data).length, 21)
+  })
+
+  test("a slow page holds up no model, takes little memory, and gets each event once", async () => {
+    const [name, ended] = [newName(), withResolvers()]
+    const events = range(20).map((n) => `${n}`.repeat(150_000))
+    let liveReads = 0
+    const client = new Weir({ nodes, token, fetch: (url, init) => ((liveReads += url.includes("live=sse")), weir.fetch(url, init)) })
+    const response = await client.replies.begin(name, () => events, { ...PATIENT, onEnd: ended.resolve })
+    assert.equal((await ended.promise).state, "complete")
+    assert.equal(liveReads, 0)
+    const sent = await sentBy(response)
+    assert.deepEqual([sent.map(dataOf), idOf(sent[19]).endsWith(":20"), liveReads > 0], [[...events, { state: "complete" }], true, true])
+  })
+
+  test("a page that has seen events beyond a stop is told of the stop, and onEnd gets what is stored", async () => {
+    const [{ client, freeze, thaw }, name, saved] = [freezable(), newName(), []]
+    const page = open(await client.replies.begin(name, model(freeze, 1), { ...PATIENT, onEnd: (reply) => saved.push(reply) }))
+    await until(() => page.data().length === 1)
+    await weir.replies.stop(name)
+    thaw()
+    await page.done
+    assert.deepEqual([page.data(), saved], [[1, { state: "stopped" }], [{ events: [], state: "stopped" }]])
+  })
+
+  test("an event that Weir refuses fails the reply", async () => {
+    const [name, errors] = [newName(), []]
+    const data = await dataSentBy(weir.replies.begin(name, model(1, "x".repeat(17e6), hang), { ...PATIENT, onError: ({ type }) => errors.push(type) }))
+    assert.deepEqual([data.at(-1), errors, await weir.replies.read(name)], [{ state: "failed" }, ["body-too-large"], { events: [1], state: "failed" }])
+  })
+
+  test("a reply that Weir never takes is not reported complete", async () => {
+    let isDown = false
+    const fetch = (url, init) => (isDown ? Promise.reject(new TypeError("connection refused")) : weir.fetch(url, init))
+    const client = new Weir({ nodes, token, retryForMs: 0, timeoutMs: 600_000, fetch })
+    const options = { ...PATIENT, onEnd: unexpected, onError() {} }
+    assert.deepEqual(await dataSentBy(client.replies.begin(newName(), model(() => (isDown = true), 1), options)), [1, { state: "interrupted" }])
+  })
+
+  test("a reply goes on without its page, and drain waits for it", async () => {
+    const [client, name, gate, saved] = [new Weir({ nodes, token }), newName(), withResolvers(), []]
+    const response = await client.replies.begin(name, model(1, () => gate.promise, 2), { ...PATIENT, onEnd: (reply) => saved.push(reply) })
+    await response.body.cancel()
+    const drained = client.replies.drain()
+    await weir.head(name)
+    gate.resolve()
+    await drained
+    assert.deepEqual(saved, [{ events: [1, 2], state: "complete" }])
+  })
+
+  test("a stop aborts the model's signal, and closes its generator", async () => {
+    const [name, closed] = [newName(), withResolvers()]
+    async function* generate(signal) {
+      try {
+        await weir.replies.stop(name)
+        await until(() => signal.aborted)
+        yield "late"
+        unexpected()
+      } finally {
+        closed.resolve(signal.reason.name)
+      }
+    }
+    assert.deepEqual([await weir.replies.write(name, generate, PATIENT), await closed.promise], ["stopped", "AbortError"])
+  })
+
+  test("a job may wait for longer than the writer timeout, which then ends the reply of a dead worker", async () => {
+    const [name, clock] = [newName(), newName()]
+    await weir.replies.reserve(name, { writerTimeoutSeconds: 1 })
+    await weir.replies.reserve(name, { writerTimeoutSeconds: 1 })
+    const data = dataSentBy(await weir.replies.resume(name))
+    await weir.create(clock, { writerTimeoutSeconds: 5 }).catch(({ status }) => assert.equal(status, 409))
+    await until(async () => (await weir.head(clock)).closed)
+    await weir.append(name, [{ "weir-reply": "begin" }, 1], { expectedOffset: "-1" })
+    assert.deepEqual(await data, [1, { state: "interrupted" }])
+  })
+
+  test("a job that is stopped or overdue in its queue starts no model", async () => {
+    const [stopped, overdue, unknown] = range(3).map(newName)
+    await weir.replies.reserve(stopped)
+    await weir.replies.reserve(overdue, { writerTimeoutSeconds: 1, startTimeoutSeconds: 2 })
+    const pages = [stopped, overdue].map((name) => dataSentBy(weir.replies.resume(name)))
+    await Promise.all([weir.replies.stop(stopped), weir.replies.stop(unknown)])
+    assert.deepEqual(await Promise.all(pages), [[{ state: "stopped" }], [{ state: "interrupted" }]])
+    await weir.replies.reserve(unknown)
+    assert.deepEqual(await Promise.all([stopped, overdue, unknown].map((name) => weir.replies.write(name, unexpected))), ["stopped", "interrupted", "stopped"])
+    assert.deepEqual(await dataSentBy(weir.replies.begin(unknown, unexpected)), [{ state: "stopped" }])
+    assert.deepEqual([await weir.replies.read(unknown), (await weir.replies.resume(unknown)).status], [undefined, 204])
+  })
+
+  test("of several attempts, only one starts its model", async () => {
+    const [name, gate] = [newName(), withResolvers()]
+    await weir.replies.reserve(name, PATIENT)
+    let refusals = 0
+    function refused({ type }) {
+      if (++refusals === 2) gate.resolve()
+      return type
+    }
+    const outcomes = await Promise.all(range(3).map(() => weir.replies.write(name, model(1, () => gate.promise, 2)).catch(refused)))
+    assert.deepEqual(outcomes.sort(), ["complete", "stream-exists", "stream-exists"])
+    for (const again of [weir.replies.write, weir.replies.begin]) await assert.rejects(again.call(weir.replies, name, unexpected), { type: "stream-exists" })
+    await assert.rejects(weir.replies.reserve(name), { type: "stream-exists" })
+    assert.deepEqual(await weir.replies.read(name), { events: [1, 2], state: "complete" })
+  })
+
+  test("a page never gets the events of another reply in place of its own", async () => {
+    const name = newName()
+    const [first] = await sentBy(weir.replies.begin(name, model(1)))
+    await weir.delete(name)
+    const resumed = () => dataSentBy(weir.replies.resume(name, { lastEventId: idOf(first) }))
+    assert.deepEqual([await resumed(), (await weir.replies.resume(name)).status], [[{ state: "interrupted" }], 204])
+    await weir.replies.write(name, model("a", "b"))
+    assert.deepEqual(await resumed(), [{ state: "interrupted" }])
+  })
+
+  test("a reply without Weir goes to its page, if the application allows that", async () => {
+    const client = new Weir({ nodes, retryForMs: 0, fetch: () => Promise.reject(new TypeError("connection refused")) })
+    await assert.rejects(client.replies.begin(newName(), unexpected), { isOutcomeUnknown: true })
+    const saved = []
+    const data = await dataSentBy(client.replies.begin(newName(), model(1), { onUnstored() {}, onEnd: (reply) => saved.push(reply) }))
+    assert.deepEqual([data, saved], [[1, { state: "complete" }], [{ events: [1], state: "complete" }]])
+  })
+
+  test("the application may choose the last event", async () => {
+    const [name, errors] = [newName(), []]
+    const [, last] = await sentBy(weir.replies.begin(name, model(1), { endEvent: (state) => ({ type: state }) }))
+    const id = `id: ${idOf(last)}\n`
+    assert.equal(last, `${id}data: {"type":"complete"}\n\n`)
+    assert.equal((await sentBy(weir.replies.resume(name, { endEvent() {} })))[1], `${id}\n`)
+    const failing = await sentBy(weir.replies.resume(name, { endEvent: unexpected, onError: (error) => errors.push(error) }))
+    assert.deepEqual([failing[1], errors.length], [`${id}event: end\ndata: {"state":"complete"}\n\n`, 1])
+  })
+
+  test("mistakes are refused", async () => {
+    const [name, plain, empty, trimmed] = range(4).map(newName)
+    await assert.rejects(weir.replies.begin(name, [1]), /must be a function/)
+    assert.equal(await weir.head(name), undefined)
+    await assert.rejects(weir.replies.write(name, () => "text"), /not a string/)
+    assert.equal((await weir.replies.resume(name, { lastEventId: "7" })).status, 400)
+    await assert.rejects(weir.replies.drain({ timeoutMs: -1 }), RangeError)
+    await weir.create(plain, { messages: [1], closed: true })
+    await assert.rejects(weir.replies.read(plain), { type: "invalid-reply" })
+    // Nothing would end the reply of a dead worker there.
+    await weir.create(empty)
+    await assert.rejects(weir.replies.write(empty, unexpected), { type: "stream-exists" })
+    await weir.replies.write(trimmed, model(1))
+    await weir.trim(trimmed, (await weir.read(trimmed, { maxBytes: 1 })).offset)
+    await assert.rejects(weir.replies.read(trimmed), { reason: "trimmed" })
+    assert.deepEqual(await dataSentBy(weir.replies.resume(trimmed, { onError() {} })), [{ state: "interrupted" }])
+  })
+})

@@ -1,0 +1,409 @@
+"""Replies of any events: the cases that both packages share, the way of an event from memory, and the blocking client."""
+
+import asyncio
+import contextlib
+import functools
+import json
+import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from unittest import mock
+
+from gateway import Gateway
+from support import NODES, UNHURRIED, UnhurriedCase, new_name, run_program, weir
+from weir_client import AsyncWeir, Reply, Weir, WeirError
+from weir_kit import wait_until
+
+from replies import body_of, drop, model, read_until, user, with_client
+
+CASES = json.loads(Path(__file__).with_name("events.json").read_bytes())["cases"]
+PATIENT = {"writer_timeout_seconds": 600}
+COMPLETE = {"state": "complete"}
+INTERRUPTED = {"state": "interrupted"}
+
+
+def events_in(body):
+    opening, *events = [block for block in re.findall(r".*?\n\n", body.decode(), re.DOTALL) if block != ":\n\n"]
+    assert opening == "retry: 500\n\n", opening
+    return events
+
+
+def sent_by(response):
+    return events_in(b"".join(response.body))
+
+
+def id_of(event):
+    return re.match(r"id: (.*)", event)[1]
+
+
+def data_in(body):
+    return [json.loads(re.search(r"^data: (.*)", event, re.MULTILINE)[1]) for event in events_in(body)]
+
+
+def data_of(response):
+    return data_in(b"".join(response.body))
+
+
+def blocking_model(*steps):
+    """Yields the steps, but calls a function, and raises an exception."""
+    for step in steps:
+        if callable(step):
+            step()
+        elif isinstance(step, BaseException):
+            raise step
+        else:
+            yield step
+
+
+class SharedCases(UnhurriedCase):
+    maxDiff = None
+
+    def steps(self, case, wait):
+        last = {"return": [], "throw": [KeyError("secret")], "invalid": [{1}, wait]}
+        return [*case["events"], *last.get(case["end"], [wait])]
+
+    def end(self, name, case, drain):
+        """Ends a reply whose model waits."""
+        if case["end"] in ("stop", "drain"):
+            wait_until(lambda: (reply := weir.replies.read(name)) and reply.events == case["events"], "the events")
+            weir.replies.stop(name) if case["end"] == "stop" else drain()
+
+    def write_async(self, name, case, way, **options):
+        async def write():
+            async with AsyncWeir(NODES, **UNHURRIED) as client:
+                loop = asyncio.get_running_loop()
+                generate = functools.partial(model, *self.steps(case, asyncio.Event()))
+
+                def drain():
+                    asyncio.run_coroutine_threadsafe(client.replies.drain(0), loop).result()
+
+                ending = asyncio.create_task(asyncio.to_thread(self.end, name, case, drain))
+                try:
+                    if way == "write":
+                        return await client.replies.write(name, generate, **options)
+                    return await body_of(await client.replies.begin(name, generate, **options))
+                finally:
+                    await ending
+
+        return asyncio.run(write())
+
+    def write_blocking(self, name, case, way, **options):
+        with Weir(NODES, **UNHURRIED) as client, ThreadPoolExecutor() as pool:
+            ending = pool.submit(self.end, name, case, lambda: client.replies.drain(0))
+
+            def wait():
+                ending.result()
+                wait_until(lambda: not client._own_runner().client._backend.drafts, "the end")
+
+            generate = functools.partial(blocking_model, *self.steps(case, wait))
+            if way == "write":
+                return client.replies.write(name, generate, **options)
+            return b"".join(client.replies.begin(name, generate, **options).body)
+
+    def check_way(self, case, write, way):
+        name, ended, errors = new_name(), [], []
+        if way == "write":
+            weir.replies.reserve(name, **PATIENT)
+            response = weir.replies.resume(name)
+            try:
+                state = write(name, case, way, **PATIENT)
+            except (KeyError, TypeError) as error:
+                errors.append(error)
+                state = "failed"
+            sent = sent_by(response)
+        else:
+            options = {"instant": way == "instant", "on_end": ended.append, "on_error": errors.append}
+            sent = events_in(write(name, case, way, **PATIENT, **options))
+            self.assertEqual(ended, [weir.replies.read(name)])
+            state = ended[0].state
+        self.assertEqual((state, len(errors)), (case["state"], case["state"] == "failed"))
+        self.assertEqual(sent, self.check_stored(name, case))
+
+    def check_abandoned(self, case):
+        name = new_name()
+        # The repetition of a create is refused if the writer timeout has run out meanwhile.
+        with contextlib.suppress(WeirError):
+            weir.create(name, messages=case["stored"], writer_timeout_seconds=1)
+        self.check_stored(name, case)
+
+    def check_stored(self, name, case):
+        """Returns the events that a page must get."""
+        incarnation = weir.head(name).incarnation
+        sent = [event.replace("TAG", incarnation) for event in case["sent"]]
+        for index, last in enumerate([None, *map(id_of, sent[:-1])]):
+            self.assertEqual(sent_by(weir.replies.resume(name, last_event_id=last)), sent[index:])
+        self.assertEqual(weir.replies.resume(name, last_event_id=id_of(sent[-1])).status, 204)
+        if case["state"] != "complete":
+            # This page has seen more than was stored.
+            self.assertEqual(sent_by(weir.replies.resume(name, last_event_id=f"{incarnation}:99")), sent[-1:])
+        self.assertEqual(weir.read(name).messages, case["stored"])
+        self.assertEqual(weir.replies.read(name), Reply(events=case["events"], state=case["state"]))
+        return sent
+
+    def test_replies_are_stored_sent_and_resumed_as_specified(self):
+        checks = {}
+        with ThreadPoolExecutor(8) as pool:
+            for case in sorted(CASES, key=lambda case: case["end"] != "abandon"):
+                if case["end"] == "abandon":
+                    checks[case["name"]] = pool.submit(self.check_abandoned, case)
+                    continue
+                for write in [self.write_async, self.write_blocking]:
+                    for way in ["instant", "stored", "write"]:
+                        checks[f"{write.__name__}, {way}: {case['name']}"] = pool.submit(
+                            self.check_way, case, write, way
+                        )
+        for name, check in checks.items():
+            with self.subTest(name):
+                check.result()
+
+
+class EventCase(UnhurriedCase):
+    def setUp(self):
+        super().setUp()
+        self.name = new_name()
+        self.errors = []
+        self.ended = []
+        self.thawed = threading.Event()
+        self.thawed.set()
+
+    def freezable(self):
+        """The URL of a node whose requests wait while `thawed` is clear."""
+
+        def rule(exchange):
+            self.thawed.wait(240)
+
+        url = self.enterContext(Gateway(NODES[0], rule)).url
+        self.addCleanup(self.thawed.set)
+        return url
+
+    def client(self, **options):
+        return self.enterContext(Weir(self.freezable(), **UNHURRIED | options))
+
+    def begin(self, client, *steps, **options):
+        options = {**PATIENT, "on_end": self.ended.append, "on_error": self.errors.append, **options}
+        return client.replies.begin(self.name, functools.partial(blocking_model, *steps), **options)
+
+    def read_until(self, response, marker):
+        received = b""
+        while marker not in received:
+            received += next(response.body)
+        return received
+
+
+class Instant(EventCase):
+    def test_page_gets_each_event_while_weir_is_silent_and_the_end_only_when_all_is_stored(self):
+        self.enterContext(mock.patch("weir_client._replies.relay.COMMENT_SECONDS", 0.05))
+        response = self.begin(self.client(), self.thawed.clear, 1, 2)
+        self.assertEqual(response.headers["cache-control"], "no-cache, no-transform")
+        received = self.read_until(response, b"data: 2")
+        self.assertEqual([next(response.body) for _ in range(3)], [b":\n\n"] * 3)
+        self.assertEqual(weir.replies.read(self.name), Reply(events=[], state="streaming"))
+        resumed = weir.replies.resume(self.name, last_event_id=id_of(events_in(received)[0]))
+        self.thawed.set()
+        self.assertEqual(data_in(received + b"".join(response.body)), [1, 2, COMPLETE])
+        self.assertEqual(data_of(resumed), [2, COMPLETE])
+
+    def test_interval_of_instant_replies_holds_up_no_other_writer(self):
+        client, other, gate = self.client(store_interval=600), new_name(), threading.Event()
+        stored = functools.partial(wait_until, lambda: weir.replies.read(self.name).events, "an event")
+        # The first batch begins the interval.
+        response = self.begin(client, 1, stored, 2, gate.wait)
+        self.addCleanup(gate.set)
+        self.read_until(response, b"data: 2")
+        with client.writer(other, create={}) as writer:
+            for count in [1, 2]:
+                writer.append(count)
+                wait_until(lambda count=count: len(weir.read(other).messages) == count, "the message")
+        self.assertEqual(weir.replies.read(self.name).events, [1])
+        gate.set()
+        self.read_until(response, b"complete")
+
+    def test_model_waits_while_a_full_backlog_is_not_stored(self):
+        made = []
+        steps = [step for _ in range(20) for step in ("x" * 200_000, lambda: made.append(1))]
+        response = self.begin(self.client(), self.thawed.clear, *steps)
+        received = self.read_until(response, b":6\n")
+        weir.create(new_name())
+        self.assertEqual(len(made), 5)
+        self.thawed.set()
+        self.assertEqual(len(data_in(received + b"".join(response.body))), 21)
+
+    def test_slow_page_holds_up_no_model_takes_little_memory_and_gets_each_event_once(self):
+        events = [str(number) * 150_000 for number in range(20)]
+        response = self.begin(self.client(), *events)
+        wait_until(lambda: self.ended, "the end")
+        first = next(response.body) + next(response.body)
+        self.assertLess(len(first), 1_400_000)
+        self.assertEqual(data_in(first + b"".join(response.body)), [*events, COMPLETE])
+
+    def test_page_that_stops_reading_is_disconnected(self):
+        self.enterContext(mock.patch("weir_client._replies.relay.STALL_SECONDS", 0))
+        client = self.client()
+        response = self.begin(client, *["x" * 300_000] * 5)
+        client.replies.drain()
+        self.assertRaises(TimeoutError, list, response.body)
+        self.assertEqual(self.ended[0].state, "complete")
+
+    def test_page_that_has_seen_events_beyond_a_stop_is_told_of_the_stop(self):
+        response = self.begin(self.client(), self.thawed.clear, 1)
+        received = self.read_until(response, b"data: 1")
+        weir.replies.stop(self.name)
+        self.thawed.set()
+        self.assertEqual(data_in(received + b"".join(response.body)), [1, {"state": "stopped"}])
+        self.assertEqual(self.ended, [Reply(events=[], state="stopped")])
+
+    def test_event_that_weir_refuses_fails_the_reply(self):
+        self.assertEqual(data_of(self.begin(weir, 1, "x" * 17_000_000))[-1], {"state": "failed"})
+        self.assertEqual([error.type for error in self.errors], ["body-too-large"])
+        self.assertEqual(self.ended, [Reply(events=[1], state="failed")])
+
+    def test_reply_that_weir_never_takes_is_not_reported_complete(self):
+        gateway = self.enterContext(Gateway(NODES[0]))
+        with Weir(gateway.url, **UNHURRIED | {"retry_for": 0}) as client:
+            self.assertEqual(data_of(self.begin(client, lambda: setattr(gateway, "rule", drop), 1)), [1, INTERRUPTED])
+            client.replies.drain()
+        self.assertEqual((self.ended, len(self.errors)), ([], 1))
+
+    def test_reply_without_weir_goes_to_its_page_if_the_application_allows_that(self):
+        with Weir(self.enterContext(Gateway(NODES[0], drop)).url, retry_for=0) as client:
+            self.assertRaises(WeirError, self.begin, client, self.fail)
+            self.assertEqual(data_of(self.begin(client, 1, on_unstored=lambda _: None)), [1, COMPLETE])
+        self.assertEqual(self.ended, [Reply(events=[1], state="complete")])
+
+
+class Workers(EventCase):
+    def test_job_that_is_stopped_or_overdue_in_its_queue_starts_no_model(self):
+        stopped, overdue, unknown = names = [new_name() for _ in range(3)]
+        weir.replies.reserve(stopped)
+        weir.replies.reserve(stopped)
+        weir.replies.reserve(overdue, writer_timeout_seconds=1, start_timeout_seconds=2)
+        pages = [weir.replies.resume(name) for name in (stopped, overdue)]
+        weir.replies.stop(stopped)
+        weir.replies.stop(unknown)
+        weir.replies.reserve(unknown)
+        self.assertEqual([data_of(page) for page in pages], [[{"state": "stopped"}], [INTERRUPTED]])
+        self.assertEqual([weir.replies.write(name, self.fail) for name in names], ["stopped", "interrupted", "stopped"])
+        self.assertEqual((weir.replies.read(unknown), weir.replies.resume(unknown).status), (None, 204))
+
+    def test_second_attempt_starts_no_model(self):
+        def attempt():
+            for again in [weir.replies.write, weir.replies.begin]:
+                self.assert_fails("stream-exists", functools.partial(again, self.name, self.fail))
+            self.assert_fails("stream-exists", lambda: weir.replies.reserve(self.name, **PATIENT))
+
+        weir.replies.reserve(self.name, **PATIENT)
+        self.assertEqual(weir.replies.write(self.name, lambda: blocking_model(1, attempt, 2)), "complete")
+        attempt()
+        self.assertEqual(weir.replies.read(self.name).events, [1, 2])
+
+    def test_blocking_worker_runs_its_model_in_its_own_thread_and_closes_it_after_a_stop(self):
+        def generate():
+            try:
+                threads.append(threading.current_thread())
+                weir.replies.stop(self.name)
+                while True:
+                    yield "late"
+            finally:
+                threads.append(threading.current_thread())
+
+        threads = []
+        self.assertEqual(weir.replies.write(self.name, generate, **PATIENT), "stopped")
+        self.assertEqual(threads, [threading.current_thread()] * 2)
+
+    def test_worker_that_exits_interrupts_its_reply(self):
+        with self.assertRaises(SystemExit):
+            weir.replies.write(self.name, lambda: blocking_model(1, SystemExit()), **PATIENT)
+        self.assertEqual(weir.replies.read(self.name), Reply(events=[1], state="interrupted"))
+
+    def test_cancellation_disconnect_and_the_end_of_the_loop_interrupt_a_reply(self):
+        async def run(name, end):
+            client = AsyncWeir(NODES, **UNHURRIED)
+            job = asyncio.create_task(client.replies.write(name, lambda: model(1, asyncio.Event()), **PATIENT))
+            while not ((reply := await client.replies.read(name)) and reply.events):
+                await asyncio.sleep(0.01)
+            if end == "cancel":
+                job.cancel()
+                self.assertEqual(data_in(await body_of(await client.replies.resume(name))), [1, INTERRUPTED])
+            elif end == "disconnect":
+                await client.disconnect()
+                self.assertEqual(await job, "interrupted")
+
+        for end in ["cancel", "disconnect", "loop"]:
+            with self.subTest(end):
+                asyncio.run(run(name := new_name(), end))
+                self.assertEqual(weir.replies.read(name), Reply(events=[1], state="interrupted"))
+
+
+class Pages(EventCase):
+    def test_blocking_model_has_the_context_of_its_request_and_goes_on_without_its_page(self):
+        gate = threading.Event()
+        self.addCleanup(user.reset, user.set("Ada"))
+        client = self.client()
+
+        def save(_):
+            # It would be refused on the client's own loop.
+            self.ended.append(client.replies.read(self.name))
+
+        response = client.replies.begin(self.name, lambda: blocking_model(user.get(), gate.wait, 2), on_end=save)
+        self.read_until(response, b"Ada")
+        response.body.close()
+        gate.set()
+        client.replies.drain()
+        self.assertEqual(self.ended, [Reply(events=["Ada", 2], state="complete")])
+
+    def test_program_finishes_its_blocking_replies_before_it_exits(self):
+        code = """
+exiting = threading.Event()
+def generate():
+    yield 1
+    exiting.wait()
+    yield 2
+connect().replies.begin(name, generate, on_end=lambda reply: print(reply.state))
+threading._register_atexit(exiting.set)
+"""
+        result = run_program(self.name, code)
+        self.assertEqual((result.stdout, result.stderr), ("complete\n", ""))
+        self.assertEqual(weir.replies.read(self.name), Reply(events=[1, 2], state="complete"))
+
+    @with_client
+    async def test_shutdown_lets_a_resumed_page_reconnect_and_does_not_wait_for_it(self):
+        await self.weir.replies.reserve(self.name)
+        async with AsyncWeir(NODES, **UNHURRIED) as client:
+            response = await client.replies.resume(self.name)
+            received = await read_until(response, b"retry")
+            await client.replies.drain()
+        self.assertEqual(events_in(received + await body_of(response)), [])
+
+    def test_page_never_gets_the_events_of_another_reply_in_place_of_its_own(self):
+        first, _ = sent_by(self.begin(weir, 1))
+        weir.delete(self.name)
+        self.assertEqual(data_of(weir.replies.resume(self.name, last_event_id=id_of(first))), [INTERRUPTED])
+        self.assertEqual(weir.replies.resume(self.name).status, 204)
+        weir.replies.write(self.name, lambda: ["a", "b"])
+        self.assertEqual(data_of(weir.replies.resume(self.name, last_event_id=id_of(first))), [INTERRUPTED])
+
+    def test_application_may_choose_the_last_event(self):
+        _, last = sent_by(self.begin(weir, 1, end_event=lambda state: {"type": state}))
+        id = f"id: {id_of(last)}\n"
+        self.assertEqual(last, id + 'data: {"type":"complete"}\n\n')
+        self.assertEqual(sent_by(weir.replies.resume(self.name, end_event=lambda _: None))[1], id + "\n")
+        with self.assertLogs("weir_client", "ERROR"):
+            self.assertEqual(data_of(weir.replies.resume(self.name, end_event=int)), [1, COMPLETE])
+
+    def test_mistakes_are_refused(self):
+        self.assertRaises(TypeError, weir.replies.begin, self.name, [1])
+        self.assertRaises(TypeError, weir.replies.begin, self.name, list, onEnd=print)
+        self.assertIsNone(weir.head(self.name))
+        for generate in [lambda: "text", functools.partial(model, 1)]:
+            self.assertRaises(TypeError, weir.replies.write, new_name(), generate)
+        self.assertEqual(weir.replies.resume(self.name, last_event_id="7").status, 400)
+        self.assertRaises(ValueError, weir.replies.drain, -1)
+        weir.create(plain := new_name(), messages=[1], closed=True)
+        self.assert_fails("invalid-reply", lambda: weir.replies.read(plain))
+        # Nothing would end the reply of a dead worker there.
+        weir.create(empty := new_name())
+        self.assert_fails("stream-exists", lambda: weir.replies.write(empty, self.fail))
+        weir.replies.write(trimmed := new_name(), lambda: [1])
+        weir.trim(trimmed, weir.read(trimmed, max_bytes=1).offset)
+        self.assert_fails("offset-trimmed", lambda: weir.replies.read(trimmed))
