@@ -206,16 +206,15 @@ class Instant(EventCase):
 
     def test_interval_of_instant_replies_holds_up_no_other_writer(self):
         client, other, gate = self.client(store_interval=600), new_name(), threading.Event()
-        stored = functools.partial(wait_until, lambda: weir.replies.read(self.name).events, "an event")
-        # The first batch begins the interval.
-        response = self.begin(client, 1, stored, 2, gate.wait)
+        # The claim begins the interval.
+        response = self.begin(client, 1, gate.wait)
         self.addCleanup(gate.set)
-        self.read_until(response, b"data: 2")
+        self.read_until(response, b"data: 1")
         with client.writer(other, create={}) as writer:
             for count in [1, 2]:
                 writer.append(count)
                 wait_until(lambda count=count: len(weir.read(other).messages) == count, "the message")
-        self.assertEqual(weir.replies.read(self.name).events, [1])
+        self.assertEqual(weir.replies.read(self.name).events, [])
         gate.set()
         self.read_until(response, b"complete")
 

@@ -107,12 +107,21 @@ async function goesOn(chat, reply) {
   assert.deepEqual(chat.model.calls.at(-1).prompt, ["count", reply, "next"])
 }
 
-/** Injects a fault while both models speak, and waits for words that they have said after it. */
+/** Like `advance`, in a second tab, which gets only what Weir has stored. */
+async function advanceStored(chat) {
+  const tab = await openTab(chat.page)
+  await advance({ ...chat, page: tab })
+  return tab
+}
+
+/** Injects a fault while both models speak, and waits until words that they have said after it are shown and stored. */
 async function survives(fault) {
-  await inBoth(advance)
+  const tabs = await inBoth(advanceStored)
   for (const { call } of chats) call.isPaused = false
   await fault()
+  await inBoth((chat) => advance({ ...chat, page: tabs[chats.indexOf(chat)] }))
   await inBoth(advance)
+  await Promise.all(tabs.map((tab) => tab.close()))
 }
 
 before(async () => {
@@ -204,6 +213,7 @@ test("the reply of a killed backend is saved by the next question, or by a reloa
     const other = { ...chat, page: await chat.page.context().newPage() }
     await beginStored(chat)
     await beginStored(other)
+    for (const each of [chat, other]) await (await advanceStored(each)).close()
     await chat.backend.kill()
     await startBackend(chat)
     for (const each of [chat, other]) assert.deepEqual(saved(each), ["count", undefined])

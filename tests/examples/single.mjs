@@ -99,7 +99,7 @@ test("the plain EventSource reconnects, and tells how a stream ends", async () =
   })
   await until(() => refusals >= 3)
   await send("POST", { text: "again" }, { "Stream-Closed": "true" })
-  await shows(page, ["Hello world again (complete)"], "output")
+  await shows(page, ["Hello world again (closed)"], "output")
   await page.unrouteAll({ behavior: "wait" })
 
   // A close between two responses reaches the browser as a 204, without an event.
@@ -108,8 +108,13 @@ test("the plain EventSource reconnects, and tells how a stream ends", async () =
   await page.reload()
   await shows(page, ["Hello world "], "output")
   await page.route(/live=sse/, (route) => send("POST", undefined, { "Stream-Closed": "true" }).then(() => route.continue()))
-  await shows(page, ["Hello world (complete)"], "output")
+  await shows(page, ["Hello world (closed)"], "output")
   await page.unrouteAll({ behavior: "wait" })
+
+  await send("DELETE")
+  await send("PUT", [...hello, { error: "failed" }], { "Stream-Closed": "true" })
+  await page.reload()
+  await shows(page, ["Hello world (failed) (closed)"], "output")
 
   await send("DELETE")
   await send("PUT", hello, { "Weir-Writer-Timeout": "5" })

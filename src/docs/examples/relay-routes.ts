@@ -14,7 +14,7 @@ app.post("/api/chat", async (c) => {
   const name = `replies/${crypto.randomUUID()}`
   lastReplies.set(id, name)
   const generate = (abortSignal: AbortSignal) => toUIMessageStream(streamText({ model, prompt, abortSignal }))
-  return respond(weir, { mode: "relay", name, messages, generate })
+  return respond(weir, { mode: "relay", instant: true, name, messages, generate })
 })
 app.get("/api/chat/:id/stream", (c) => resume(weir, lastReplies.get(c.req.param("id")), { mode: "relay" }))
 app.delete("/api/chat/:id/stream", (c) => stop(weir, lastReplies.get(c.req.param("id")), { mode: "relay" }))

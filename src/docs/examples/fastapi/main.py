@@ -32,7 +32,7 @@ async def lifespan(_app: FastAPI) -> AsyncIterator[None]:
     async with weir:
         yield
         # The server waits for open responses, but knows nothing of the replies whose pages have left.
-        await ai.drain(weir)
+        await weir.replies.drain(timeout=20)
 
 
 app = FastAPI(lifespan=lifespan, openapi_url=None)
@@ -58,6 +58,7 @@ async def ask(body: SubmitMessage, tasks: BackgroundTasks) -> Response:
     response = await ai.respond(
         weir,
         mode="relay",
+        instant=True,
         name=name,
         messages=body.messages,
         generate=VercelAIAdapter(agent, body, sdk_version=7).run_stream,

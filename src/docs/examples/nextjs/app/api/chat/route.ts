@@ -23,5 +23,5 @@ export async function POST(request: Request): Promise<Response> {
     database.markUnstored(name)
   }
   const requestSignal = request.signal
-  return respond(weir, { mode: "relay", name, messages, generate, onEnd, onUnstored, requestSignal, waitUntil: after })
+  return respond(weir, { mode: "relay", instant: true, name, messages, generate, onEnd, onUnstored, requestSignal, waitUntil: after })
 }
