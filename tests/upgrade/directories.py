@@ -23,7 +23,9 @@ DATA = Path(__file__).parent / "data"
 # ephemeral range. The first one serves as a lock for all of them. It is also where a cluster's webhooks go; single nodes have
 # ports of their own for that, as several are read at a time.
 PORTS = range(31_400, 31_404)
-WEBHOOKS = range(31_404, 31_422)
+WEBHOOKS = range(31_404, 31_425)
+# The same as `PORTS`, for a cluster that need not wait until all earlier ones were read.
+VERSION_8_PORTS = range(31_430, 31_434)
 NODES = 3
 # Of a cluster, before any split.
 GROUPS = 2
@@ -39,7 +41,7 @@ class Recording:
     is_killed: bool
     # The cluster version that was in force.
     version: int = 1
-    # Held while the recording is made or read.
+    # Held while the recording is made or read. A cluster's peer ports follow it.
     port: int | None = None
     # A recording with which it begins: its cluster version is raised.
     older: str | None = None
@@ -91,6 +93,26 @@ class Recording:
         """Whether it went through `weir cluster recover` between the chapters."""
         return self.version >= 7 and self.nodes > 1
 
+    @property
+    def has_imports(self) -> bool:
+        """Whether it also has finished and unfinished imports."""
+        return self.version >= 8
+
+    @property
+    def awaits_repack(self) -> bool:
+        """Whether its check waits a minute for a repack. Version 8 has the objects of version 7, so one recording is enough."""
+        return self.version < 8 or (self.nodes == 1 and not self.is_backup)
+
+    @property
+    def has_cordon(self) -> bool:
+        """Whether one of its nodes is cordoned, and a group's leader is pinned."""
+        return self.version >= 8 and self.nodes > 1
+
+    @property
+    def has_survivors(self) -> bool:
+        """Whether it has a backup that its last node made without a majority."""
+        return self.version >= 8 and self.nodes > 1
+
 
 RECORDINGS = {
     "redb-ended": Recording("redb", 1, False),
@@ -121,6 +143,10 @@ RECORDINGS = {
     "7/file-killed": Recording("file", 1, True, 7, WEBHOOKS[16]),
     "7/points": Recording("redb", 1, False, 7, WEBHOOKS[17], is_backup=True),
     "7/cluster": Recording("redb", NODES, True, 7, PORTS[0]),
+    "8/redb-killed": Recording("redb", 1, True, 8, WEBHOOKS[18]),
+    "8/file-killed": Recording("file", 1, True, 8, WEBHOOKS[19]),
+    "8/points": Recording("redb", 1, False, 8, WEBHOOKS[20], is_backup=True),
+    "8/cluster": Recording("redb", NODES, True, 8, VERSION_8_PORTS[0]),
 }
 
 
@@ -158,8 +184,10 @@ def _servers(recording: Recording, weir: Path, home: Path, more: Sequence[str]) 
     if recording.nodes == 1:
         yield Node(weir, ["dev", *common, "--data-dir", home / "node-1"], home / "node-1.log")
         return
-    nodes = ["--groups", str(GROUPS), "--nodes", ",".join(f"127.0.0.1:{port}" for port in PORTS[1:])]
-    for number, port in enumerate(PORTS[1:], 1):
+    assert recording.port, "a cluster has fixed ports"
+    peers = [recording.port + number for number in range(1, recording.nodes + 1)]
+    nodes = ["--groups", str(GROUPS), "--nodes", ",".join(f"127.0.0.1:{port}" for port in peers)]
+    for number, port in enumerate(peers, 1):
         arguments = ["serve", *common, *nodes, "--data-dir", home / f"node-{number}"]
         yield Node(weir, arguments, home / f"node-{number}.log", addresses=Addresses(peer=port))
 

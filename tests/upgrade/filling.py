@@ -20,6 +20,7 @@ import tier
 import tokens
 import version6
 import version7
+import version8
 from directories import GROUPS, Recording, servers, unpack
 from exchanges import address
 from nodes import send, split, upgrade
@@ -56,6 +57,8 @@ def first_chapter(recording: Recording) -> Iterator[story.Write]:
         yield from version6.first_chapter()
     if recording.has_writers:
         yield from version7.first_chapter()
+    if recording.has_imports:
+        yield from version8.first_chapter()
 
 
 def second_chapter(recording: Recording) -> Iterator[story.Write]:
@@ -71,10 +74,14 @@ def second_chapter(recording: Recording) -> Iterator[story.Write]:
         yield from version6.second_chapter()
     if recording.has_writers:
         yield from version7.second_chapter()
+    if recording.has_imports:
+        yield from version8.second_chapter()
 
 
 def settle_first_chapter(recording: Recording, nodes: Sequence[Node], bucket: Bucket | None) -> None:
-    """Waits for what the nodes do by themselves: they enforce limits, and fill the bucket."""
+    """Adds the writes that depend on responses, and waits until the nodes have enforced limits and filled the bucket."""
+    if recording.has_imports:
+        write(nodes, version8.into_existing(nodes[0]))
     if recording.has_retention:
         retention.wait_for_limits(nodes[0])
     if recording.has_snapshots:
@@ -197,6 +204,9 @@ def fill_three(recording: Recording, weir: Path, home: Path, bucket: Bucket | No
     with running(nodes):
         settle(nodes)
         begin(recording, nodes[0])
+        # The cluster records authentication only while all nodes respond.
+        if recording.has_writers:
+            version7.wait_for_records(nodes[0], None)
         first, second, last = nodes
         last.kill()
         write([first, second], first_chapter(recording))
@@ -212,12 +222,20 @@ def fill_three(recording: Recording, weir: Path, home: Path, bucket: Bucket | No
             raise Failure("the last node got no snapshot")
         if recording.is_recovered:
             recover(nodes)
+        # After the recovery, which ends cordons. The erasure puts this into the meta group's snapshot.
+        if recording.has_cordon:
+            version8.steer(nodes)
         erase_and_split(recording, nodes)
+        # The same for its log.
+        if recording.has_cordon:
+            version8.steer(nodes)
         write(nodes, second_chapter(recording))
         clients = work(recording, second)
         first.stop()
         last_chapter([second, last], bucket)
         write([second, last], [story.post("text", story.TEXT, b"written by two\n")] * 2)
-        for node in (second, last):
-            node.kill()
+        second.kill()
+        if recording.has_survivors:
+            last.require("cluster", "backup", str(home / "backup"), "--survivors")
+        last.kill()
     return clients

@@ -149,6 +149,26 @@ fn version_7_points_are_restored_intact() {
 }
 
 #[test]
+fn version_8_store_opens_intact_and_continues_its_imports() {
+    check("recordings.py", &["8/redb-killed"]);
+}
+
+#[test]
+fn version_8_files_open_intact() {
+    check("recordings.py", &["8/file-killed"]);
+}
+
+#[test]
+fn version_8_cordoned_cluster_opens_intact() {
+    check("recordings.py", &["8/cluster"]);
+}
+
+#[test]
+fn version_8_points_are_restored_intact() {
+    check("recordings.py", &["8/points"]);
+}
+
+#[test]
 fn released_replies_are_read_unchanged() {
     let project = packages::npm_with_client("client_packages");
     check("replies.py", &["--project", project.path().to_str().unwrap()]);

@@ -21,10 +21,16 @@ def add(node: Node, location: Path) -> None:
     node.require("cluster", "backup", str(location), "--point", "--full-every", FULL_EVERY)
 
 
+def first(node: Node, location: Path) -> Recorded:
+    """The point from before the second chapter."""
+    (backup,) = series.printed(node.program, "backups", location)["backups"]
+    point: Recorded = backup["points"][0]
+    return point
+
+
 def bring_back(node: Node, location: Path) -> Recorded:
     """Restores a deleted stream by the time of the first point, and reads it."""
-    (backup,) = series.printed(node.program, "backups", location)["backups"]
-    _restore(node, location, backup["points"][0], UNDONE, "new/undone")
+    _restore(node, location, first(node, location), UNDONE, "new/undone")
     requests = [Request("HEAD", f"{ROOT}new/undone"), Request("GET", f"{ROOT}new/undone?offset=-1&tail=2")]
     return {request.method: describe(send(node.client, request), request) for request in requests}
 

@@ -132,6 +132,11 @@ def questions(recording: Recording, clients: Clients) -> Mapping[str, Sequence[P
         stored += tier.stored()
         writes += tier.writes()
         still += tier.stored_still()
+    if recording.has_imports:
+        # These come first, as an import is discarded when the cluster has run for five minutes without a part.
+        stored = [*version8.stored(), *stored]
+        writes = [*version8.writes(), *writes]
+        still += version8.stored_still()
     return {"stored": stored, "writes": writes, "stored still": still}
 
 
@@ -183,7 +188,7 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
         home = Path(directory)
         unpack(name, home)
         bucket = stack.enter_context(bucket_of(recording, home))
-        if recording.is_series:
+        if recording.is_series or recording.has_survivors:
             examiner.take("backups", series.describe(weir, home / "backup"))
         if recording.is_backup:
             restore(weir, home, bucket)
@@ -196,6 +201,8 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
             examiner.ask("stored", nodes)
             if recording.has_writers and not recording.is_backup:
                 examiner.take("status", version7.status(nodes[0]))
+            if recording.has_cordon:
+                version8.check_cordon(nodes)
             if recording.has_logins and port:
                 take = stack.enter_context(subscriptions.receiving(port))
                 examiner.take("webhook", take())
@@ -215,13 +222,16 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
                 # From version 6 on, a scrub covers the bucket, with the recorded objects in it.
                 if bucket and version >= 6:
                     scrub(nodes[0])
+            if recording.has_cordon:
+                version8.check_cordon(nodes)
             if recording.nodes > 1:
                 compare_replicas(nodes[0])
         if bucket:
             tier.connect(nodes, bucket, tier.AT_ONCE)
             with running(nodes):
-                tier.wait_for_repack(bucket, small)
-                examiner.ask("stored still", nodes)
+                if recording.awaits_repack:
+                    tier.wait_for_repack(bucket, small)
+                    examiner.ask("stored still", nodes)
                 tier.recall(nodes[0])
                 examiner.ask("stored still", nodes)
                 if recording.nodes > 1:
@@ -231,9 +241,14 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
 
 
 def continue_backups(recording: Recording, node: Node, location: Path, examiner: Examiner) -> None:
-    """Takes a stream from the recorded series, and adds to the series."""
+    """Takes streams from the recorded backups, and adds to a series."""
     if recording.has_points:
         examiner.take("brought back", points.bring_back(node, location))
+    if recording.has_points and recording.has_imports:
+        first = points.first(node, location)
+        examiner.take("imports brought back", version8.bring_back(node, location, "--at", first["completed_at"]))
+    if recording.has_survivors:
+        examiner.take("imports brought back", version8.bring_back(node, location))
     if recording.is_series:
         series.extend(node, location)
     elif recording.has_points:
