@@ -170,8 +170,16 @@ fn version_8_points_are_restored_intact() {
 
 #[test]
 fn released_replies_are_read_unchanged() {
+    // The tests of the packages install the same environment.
+    let (_, python) = packages::python_on("python-oldest", "client_packages");
+    let site = packages::python_client(&python);
     let project = packages::npm_with_client("client_packages");
-    check("replies.py", &["--project", project.path().to_str().unwrap()]);
+    let arguments = [
+        ["--project", project.path().to_str().unwrap()],
+        ["--python", python.to_str().unwrap()],
+        ["--site", site.path().to_str().unwrap()],
+    ];
+    check("replies.py", arguments.as_flattened());
 }
 
 #[test]

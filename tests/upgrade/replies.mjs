@@ -1,38 +1,10 @@
-// Writes or reads replies through the AI adapter: `replies.mjs write|read URL`. See replies.py.
+// Writes or reads replies through the AI adapter: `replies.mjs write|read URL PLANS`. See `Plan` in replies.py.
 import { readUIMessageStream } from "ai"
 import { Weir } from "weir-client"
 import { readReply, respond, resume, stop, WeirChatTransport } from "weir-client/ai"
 
-const [work, url] = process.argv.slice(-2)
+const [work, url, plans] = process.argv.slice(-3)
 const weir = new Weir({ nodes: url })
-
-const BEGUN = [
-  { type: "start", messageId: "answer", messageMetadata: { model: "recorded" } },
-  { type: "start-step" },
-  { type: "reasoning-start", id: "r" },
-  { type: "reasoning-delta", id: "r", delta: "A tool knows." },
-  { type: "reasoning-end", id: "r" },
-  { type: "tool-input-start", toolCallId: "call", toolName: "weather" },
-  { type: "tool-input-delta", toolCallId: "call", inputTextDelta: '{"city":"Köln"}' },
-  { type: "tool-input-available", toolCallId: "call", toolName: "weather", input: { city: "Köln" } },
-  { type: "tool-output-available", toolCallId: "call", output: { degrees: 21 } },
-  { type: "text-start", id: "t" },
-  { type: "text-delta", id: "t", delta: "It is " },
-  { type: "text-delta", id: "t", delta: "21 °C." },
-]
-const WHOLE = [...BEGUN, { type: "text-end", id: "t" }, { type: "finish-step" }, { type: "finish" }]
-const EARLIER = { id: "answer", role: "assistant", parts: [{ type: "text", text: "Let me see.", state: "done" }] }
-
-const stall = () => new Promise(() => {})
-const REPLIES = {
-  complete: { chunks: WHOLE },
-  continued: { chunks: WHOLE, messages: [EARLIER] },
-  failed: { chunks: BEGUN, next: () => Promise.reject(new Error("the model has failed")) },
-  stopped: { chunks: BEGUN, next: stall },
-  streaming: { chunks: BEGUN, next: stall, writerTimeoutSeconds: 3600 },
-  // Its timeout still runs when the server is killed, so the program that opens the recording must end it.
-  interrupted: { chunks: BEGUN, next: stall, writerTimeoutSeconds: 2 },
-}
 
 async function waitFor(name, isReached) {
   for await (const batch of weir.follow(name)) {
@@ -40,32 +12,54 @@ async function waitFor(name, isReached) {
   }
 }
 
-async function write(name, { chunks, next, messages = [], writerTimeoutSeconds }) {
+async function write({ name, chunks, end, messages, writer_timeout_s: writerTimeoutSeconds }) {
+  if (end === "mark") return stop(weir, name, { mode: "relay" })
+  const stalls = end === "stop" || end === "stall" || end === "timeout"
   async function* model() {
     yield* chunks
-    await next?.()
+    if (end === "error") throw new Error("the model has failed")
+    if (stalls) await new Promise(() => {})
   }
   await respond(weir, { name, messages, writerTimeoutSeconds, generate: () => ReadableStream.from(model()), onError() {} })
   const hasLastChunk = (batch) => batch.messages.some(({ delta }) => delta === chunks.at(-1).delta)
-  await waitFor(name, next === stall ? hasLastChunk : (batch) => batch.closed)
-  if (name === "stopped") await stop(weir, name)
+  await waitFor(name, stalls ? hasLastChunk : (batch) => batch.closed)
+  if (end === "stop") await stop(weir, name)
 }
 
 /** What a page shows after a reload. */
 async function replay(name) {
   const transport = new WeirChatTransport({ weir, fetch: () => resume(weir, name) })
   const stream = await transport.reconnectToStream({ chatId: name })
+  if (!stream) return null
   const page = { errors: [] }
   const onError = (error) => page.errors.push(error.message)
   for await (const message of readUIMessageStream({ stream, onError })) page.message = message
   return page
 }
 
-async function read(name) {
-  const page = name === "streaming" ? undefined : await replay(name)
-  console.log(JSON.stringify({ name, page, backend: await readReply(weir, name) }))
+/** What becomes of a request that arrives after its stop. */
+async function respondLate({ name, chunks, messages }) {
+  const late = { started: false }
+  const generate = () => {
+    late.started = true
+    return ReadableStream.from(chunks)
+  }
+  const onEnd = (reply) => {
+    late.saved = reply
+  }
+  const response = await respond(weir, { name, messages, mode: "relay", generate, onEnd })
+  await response.text()
+  return late
 }
 
-for (const [name, reply] of Object.entries(REPLIES)) await (work === "write" ? write(name, reply) : read(name))
+async function read(plan) {
+  const { name, end } = plan
+  const page = end === "stall" ? undefined : await replay(name)
+  const backend = (await readReply(weir, name)) ?? null
+  const late = end === "mark" ? await respondLate(plan) : undefined
+  console.log(JSON.stringify({ name, page, backend, late }))
+}
+
+for (const plan of JSON.parse(plans)) await (work === "write" ? write(plan) : read(plan))
 // The stalled replies lose their backend.
 if (work === "write") process.exit()

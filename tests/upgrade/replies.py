@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Replies of a model, as a released AI adapter stored them on a released server, and what it read of them.
+"""Replies of a model, as released AI adapters stored them on a released server, and what they read of them.
 
-`replies.py make` records them anew. `replies.py check` reads them with another package and program, and compares."""
+`replies.py make NAME` records them anew. `replies.py check` reads them with other packages and another program, and compares."""
 
 from __future__ import annotations
 
@@ -10,69 +10,170 @@ import json
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from typing import Literal
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
 from weir_kit import TIMEOUT_S, Failure, Node, environment, running
 
 from directories import DATA, Recording, pack, servers, unpack
-from exchanges import covers
+from exchanges import Recorded, covers
 from filling import in_the_past
+from nodes import Request, send
+from story import ROOT
 
-NAME = "7/replies"
-FILE = DATA / f"{NAME}.jsonl"
-SCRIPT = Path(__file__).with_suffix(".mjs")
+HERE = Path(__file__).resolve().parent
 SERVER = Recording("redb", nodes=1, is_killed=True)
 
+BEGUN: tuple[Recorded, ...] = (
+    {"type": "start", "messageId": "answer", "messageMetadata": {"model": "recorded"}},
+    {"type": "start-step"},
+    {"type": "reasoning-start", "id": "r"},
+    {"type": "reasoning-delta", "id": "r", "delta": "A tool knows."},
+    {"type": "reasoning-end", "id": "r"},
+    {"type": "tool-input-start", "toolCallId": "call", "toolName": "weather"},
+    {"type": "tool-input-delta", "toolCallId": "call", "inputTextDelta": '{"city":"Köln"}'},
+    {"type": "tool-input-available", "toolCallId": "call", "toolName": "weather", "input": {"city": "Köln"}},
+    {"type": "tool-output-available", "toolCallId": "call", "output": {"degrees": 21}},
+    {"type": "text-start", "id": "t"},
+    {"type": "text-delta", "id": "t", "delta": "It is "},
+    {"type": "text-delta", "id": "t", "delta": "21 °C."},
+)
+WHOLE = (*BEGUN, {"type": "text-end", "id": "t"}, {"type": "finish-step"}, {"type": "finish"})
+EARLIER = {"id": "answer", "role": "assistant", "parts": [{"type": "text", "text": "Let me see.", "state": "done"}]}
 
-def run_adapter(project: Path, work: str, node: Node) -> str:
-    """Runs the script from stdin, so that it imports the project's packages."""
-    return subprocess.check_output(
-        ["node", "--input-type=module", "-", work, f"http://{node.client}"],
-        input=SCRIPT.read_text(encoding="utf-8"),
-        encoding="utf-8",
-        cwd=project,
-        env=environment(),
-        timeout=TIMEOUT_S,
-    )
+
+@dataclass(frozen=True)
+class Plan:
+    """How a reply comes about. The adapters' scripts get these as JSON."""
+
+    name: str
+    chunks: Sequence[Recorded]
+    # What follows the chunks. With `stall` and `timeout`, the backend dies. With `mark`, a stop comes before the request.
+    end: Literal["finish", "error", "stop", "stall", "timeout", "mark"]
+    messages: Sequence[Recorded] = ()
+    writer_timeout_s: int = 3600
 
 
-def read(weir: Path, project: Path) -> str:
-    """Opens the recording, and returns a line of JSON for each reply."""
+REPLIES = (
+    Plan("complete", WHOLE, "finish"),
+    Plan("continued", WHOLE, "finish", [EARLIER]),
+    Plan("failed", BEGUN, "error"),
+    Plan("stopped", BEGUN, "stop"),
+    Plan("streaming", BEGUN, "stall"),
+    # Its timeout still runs when the server is killed, so the program that opens the recording must end it.
+    Plan("interrupted", BEGUN, "timeout", writer_timeout_s=4),
+)
+# A mark lives for six minutes. Its TTL counts only while a server runs, and each check begins with the recorded rest.
+MARK = Plan("marked", WHOLE, "mark", [EARLIER])
+
+# What each recording's adapters have written. Each of them reads all of it.
+RECORDINGS: Mapping[str, Mapping[str, Sequence[Plan]]] = {
+    "7/replies": {"typescript": REPLIES},
+    "8/replies": {
+        language: [replace(plan, name=f"{language}/{plan.name}") for plan in (MARK, *REPLIES)]
+        for language in ("python", "typescript")
+    },
+}
+
+
+@dataclass(frozen=True)
+class Packages:
+    """Where the client packages are installed."""
+
+    project: Path
+    python: Path
+    site: Path
+
+    def run(self, language: str, work: str, node: Node, plans: Sequence[Plan]) -> str:
+        """Runs an adapter's script from stdin, so that it imports the packages of its working directory."""
+        if language == "python":
+            command = [str(self.python), "-B"]
+            script = HERE / "reply_backend.py"
+            folder = self.site
+        else:
+            command = ["node", "--input-type=module"]
+            script = HERE / "replies.mjs"
+            folder = self.project
+        done = subprocess.run(
+            [*command, "-", work, node.url, json.dumps([asdict(plan) for plan in plans])],
+            input=script.read_text(encoding="utf-8"),
+            stdout=subprocess.PIPE,
+            encoding="utf-8",
+            cwd=folder,
+            env=environment(),
+            timeout=TIMEOUT_S,
+            check=False,
+        )
+        if done.returncode != 0:
+            raise Failure(f"{script.name} {work} ended with {done.returncode}")
+        return done.stdout
+
+
+def plans_of(name: str) -> list[Plan]:
+    """The replies of all adapters."""
+    return [plan for plans in RECORDINGS[name].values() for plan in plans]
+
+
+def read(name: str, weir: Path, packages: Packages) -> Iterator[str]:
+    """Opens the recording, and gives a line of JSON for each adapter and reply."""
     with tempfile.TemporaryDirectory(prefix="weir-") as home:
-        unpack(NAME, Path(home))
+        unpack(name, Path(home))
         nodes = servers(SERVER, weir, Path(home))
         with running(nodes):
-            return run_adapter(project, "read", nodes[0])
+            for language in RECORDINGS[name]:
+                yield from packages.run(language, "read", nodes[0], plans_of(name)).splitlines()
 
 
-def make(weir: Path, project: Path) -> None:
-    """Writes the replies, kills the server, and records what the same package reads."""
+def require_open(node: Node, name: str) -> None:
+    """Checks that a reply's writer timeout has not ended it yet."""
+    if "stream-closed" in send(node.client, Request("HEAD", ROOT + name)).headers:
+        raise Failure(f"{name} has ended too early: record it on a machine that is less busy")
+
+
+def make(name: str, weir: Path, packages: Packages) -> None:
+    """Writes the replies, kills the server, and records what the same packages read."""
     with tempfile.TemporaryDirectory(prefix="weir-") as home:
         nodes = in_the_past(servers(SERVER, weir, Path(home)))
         with running(nodes):
-            run_adapter(project, "write", nodes[0])
-        pack(NAME, Path(home))
-    FILE.write_text(read(weir, project), encoding="utf-8")
+            for language, plans in RECORDINGS[name].items():
+                packages.run(language, "write", nodes[0], plans)
+            for plan in plans_of(name):
+                if plan.end == "timeout":
+                    require_open(nodes[0], plan.name)
+        pack(name, Path(home))
+    lines = [f"{line}\n" for line in read(name, weir, packages)]
+    (DATA / f"{name}.jsonl").write_text("".join(lines), encoding="utf-8")
 
 
-def check(weir: Path, project: Path) -> None:
+def check(name: str, weir: Path, packages: Packages) -> None:
     """Compares. New fields are allowed."""
-    recorded = FILE.read_text(encoding="utf-8").splitlines()
-    for wanted, found in zip(recorded, read(weir, project).splitlines(), strict=True):
+    recorded = (DATA / f"{name}.jsonl").read_text(encoding="utf-8").splitlines()
+    lines = list(read(name, weir, packages))
+    for wanted, found in zip(recorded, lines, strict=True):
         if not covers(json.loads(found), json.loads(wanted)):
-            raise Failure(f"a reply differs\n  was {wanted}\n  is  {found}")
+            raise Failure(f"{name}: a reply differs\n  was {wanted}\n  is  {found}")
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("work", choices=["make", "check"])
+    parser.add_argument("names", nargs="*", metavar="NAME", help=f"{', '.join(RECORDINGS)}; all when absent")
     parser.add_argument("--weir", type=Path, required=True, help="the program")
     parser.add_argument("--project", type=Path, required=True, help="has weir-client and ai installed")
-    options = parser.parse_args()
+    parser.add_argument("--python", type=Path, default=sys.executable, help="an interpreter that has httpx")
+    parser.add_argument("--site", type=Path, required=True, help="the folder that has weir_client")
+    options = parser.parse_intermixed_args()
+    if options.work == "make" and not options.names:
+        parser.error("make needs the name of the release's recording")
+    # A resolved link would leave its virtual environment.
+    packages = Packages(options.project, options.python.absolute(), options.site)
     try:
-        (make if options.work == "make" else check)(options.weir.resolve(), options.project)
+        for name in options.names or RECORDINGS:
+            (make if options.work == "make" else check)(name, options.weir.resolve(), packages)
     except Failure as failure:
         print(failure, file=sys.stderr)
         return 1
