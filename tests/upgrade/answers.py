@@ -16,6 +16,7 @@ from exchanges import ROOTED, SUBSCRIPTIONS, TOKENS
 from nodes import Request, send
 from story import BYTES, JSON, ROOT, TEXT
 from subscriptions import ask, receiving, say
+from version8 import IMPORTS
 
 PRODUCER = {**TEXT, "Producer-Id": "p"}
 START = f"{0:016}_{0:016}"
@@ -228,6 +229,37 @@ VERSION_7_ADMIN_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
     ("POST", "/v1/cluster/backup/survivors", JSON, b"{}"),
 )
 
+# The same for cluster version 8, with whole paths. The cluster has three nodes.
+IMPORT = {**TEXT, "Weir-Import-Id": "i"}
+LATER_PART = {**IMPORT, "Weir-Import-Start": SECOND, "Weir-Import-Offset": f"{0:016}_{8:016}"}
+VERSION_8_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
+    ("POST", f"{IMPORTS}whole", {**IMPORT, "Weir-Import-Start": SECOND}, b"two "),
+    ("PUT", f"{ROOT}whole", TEXT, b""),
+    ("POST", f"{IMPORTS}whole", {**LATER_PART, "Weir-Import-Last": "true", "Stream-Closed": "true"}, b"six "),
+    ("POST", f"{IMPORTS}half", IMPORT, b"one "),
+    ("DELETE", f"{IMPORTS}half", {"Weir-Import-Id": "i"}, b""),
+    ("PUT", f"{ROOT}open", TEXT, b""),
+    # The requests from here on have no effect.
+    ("POST", f"{IMPORTS}whole", IMPORT, b"x"),
+    ("POST", f"{IMPORTS}half", LATER_PART, b"x"),
+    ("POST", f"{IMPORTS}half", TEXT, b"x"),
+    ("POST", f"{IMPORTS}half", {**IMPORT, "Stream-Closed": "true"}, b"x"),
+    ("POST", f"{IMPORTS}half", {**IMPORT, "Weir-Import-Start": "x"}, b"x"),
+    ("POST", "/v1/bulk", JSON, b"[]"),
+)
+BULK_ITEMS: tuple[dict[str, object], ...] = (
+    {"stream": "open", "text": "one ", "headers": {"Producer-Id": "p", "Producer-Epoch": 0, "Producer-Seq": 0}},
+    {"stream": "open", "base64": "dHdvIA==", "headers": {"Content-Type": "text/plain"}},
+    {"stream": "open", "method": "HEAD"},
+    {"stream": "whole", "text": "x"},
+    {"stream": "absent", "json": [1]},
+)
+VERSION_8_ADMIN_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
+    ("POST", "/v1/cluster/nodes/3/cordon", JSON, b"{}"),
+    ("POST", "/v1/cluster/nodes/9/cordon", JSON, b"{}"),
+    ("POST", "/v1/cluster/nodes/3/uncordon", JSON, b"{}"),
+)
+
 
 # The headers of every response, and the fields of every problem document. Lists of single responses omit them.
 ALWAYS = (
@@ -303,6 +335,19 @@ def version_7(node: Node) -> Iterator[Item]:
     login = tokens.login(tokens.OPERATOR)
     requests = [Request(method, path, {**more, **login}, body) for method, path, more, body in VERSION_7_ADMIN_REQUESTS]
     yield from _single(_answered(node.admin, requests, True, (tokens.OPERATOR,)))
+
+
+def version_8(node: Node) -> Iterator[Item]:
+    """Imports, bulk requests and cordons, on both ports."""
+    yield from _single(_answered(node.client, [Request(*request) for request in VERSION_8_REQUESTS]))
+    answer = send(node.client, Request("POST", "/v1/bulk", JSON, json.dumps(BULK_ITEMS).encode()))
+    yield "POST /v1/bulk", str(answer.status)
+    yield "POST /v1/bulk", answer.headers["content-type"]
+    for result in map(json.loads, answer.body.splitlines()):
+        item = f"POST /v1/bulk, item {json.dumps(BULK_ITEMS[result['item']])}"
+        yield item, str(result["status"])
+        yield from ((item, field) for field in fields(result))
+    yield from _single(_answered(node.admin, [Request(*request) for request in VERSION_8_ADMIN_REQUESTS], True))
 
 
 def splits(node: Node) -> Iterator[Item]:
@@ -431,8 +476,8 @@ def _short(text: str, hidden: Sequence[str] = ()) -> str:
 
 
 def metrics(node: Node) -> Iterator[Item]:
-    """Names, kinds and labels. Values of labels count where they are words, not numbers or versions, and not the names of
-    background tasks, which are internal."""
+    """Names, kinds and labels. Values of labels count where they are words, not numbers or versions. The names of
+    background tasks are internal, and a node's status depends on the machine."""
     text = send(node.admin, Request("GET", "/metrics")).body.decode()
     kinds = dict(re.findall(r"^# TYPE (\S+) (\S+)$", text, re.MULTILINE))
     yield from kinds.items()
@@ -440,7 +485,7 @@ def metrics(node: Node) -> Iterator[Item]:
         name = sample if sample in kinds else sample.rpartition("_")[0]
         for label, value in re.findall(r'(\w+)="([^"]*)"', labels):
             yield name, label
-            if label != "task" and re.fullmatch(r"[a-z][a-z-]+", value):
+            if label != "task" and name != "weir_node_status" and re.fullmatch(r"[a-z][a-z-]+", value):
                 yield name, f"{label}={value}"
 
 

@@ -7,6 +7,7 @@ import re
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from threading import Thread
@@ -110,6 +111,10 @@ def _setting(weir: Path, key: str, arguments: Sequence[str], variables: dict[str
     return str(json.loads(done.stdout)[key]["source"]) if done.returncode == 0 else f"refused: {done.stderr}"
 
 
+# These are null only while the machine is quick enough.
+HEALTH_FIELDS = (".node_health[].cause", ".node_health[].detail")
+
+
 def fields(value: Any, path: str = "") -> Iterator[str]:
     """Every field of a JSON value, with its type. The elements of an array are merged into one."""
     match value:
@@ -122,6 +127,8 @@ def fields(value: Any, path: str = "") -> Iterator[str]:
             yield f"{path} array"
             for inner in value:
                 yield from fields(inner, f"{path}[]")
+        case str() | None if path in HEALTH_FIELDS:
+            yield f"{path} string or null"
         case bool():
             yield f"{path} boolean"
         case int() | float():
@@ -242,6 +249,27 @@ def printed_of_version_7(node: Node) -> Iterator[Item]:
         yield from _printed_to_operators(node, [*points, restore])
     limit = ("token", "limit", "a", "--max-requests", "5")
     yield from _printed_to_operators(node, [limit, ("cluster", "auth", "required"), ("cluster", "recover", "--yes")])
+
+
+def printed_of_version_8(node: Node) -> Iterator[Item]:
+    """What the commands for cordons, undone deletes and survivors print with `--json`. The cluster has `whole`, and node 3."""
+    # On a busy machine, the other nodes may take over later than the command waits.
+    cordon = [("cluster", "cordon", "3")]
+    yield from wait_until(lambda: list(_printed_to_operators(node, cordon)), "a cordon", tolerate=(Failure,))
+    yield from _printed_to_operators(node, [("cluster", "uncordon", "3")])
+    with tempfile.TemporaryDirectory(prefix="weir-") as home:
+        series = f"{home}/series"
+        node.require("cluster", "backup", series, "--point")
+        since = datetime.now(UTC).isoformat()
+        delete = Request("DELETE", "/v1/stream/whole")
+        # The group may still be changing its leader.
+        wait_until(lambda: send(node.client, delete).status in (204, 404), "the stream to be deleted")
+        yield from _printed_to_operators(
+            node, [("cluster", "restore-streams", series, "whole", "--deleted-since", since)]
+        )
+        survivors = f"{home}/survivors"
+        yield from _printed_to_operators(node, [("cluster", "backup", survivors, "--survivors")])
+        yield from _printed_to_operators(node, [("cluster", "backups", survivors)])
 
 
 def printed_of_tokens(node: Node) -> Iterator[Item]:

@@ -16,7 +16,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
-from weir_kit import Failure, Node, running
+from weir_kit import Failure, Node, cluster_of, free_addresses, running, settle
 from weir_kit.bucket import serving
 
 import answers
@@ -24,7 +24,7 @@ import commands
 import tier
 import tokens
 import version6
-from directories import RECORDINGS, servers
+from directories import NODES, RECORDINGS, servers
 from listing import Parts, grouped, parse, render
 
 FILE = Path(__file__).parent / "interface.txt"
@@ -79,6 +79,11 @@ def sections(weir: Path, home: Path) -> Iterator[Section]:
     with running([node]):
         yield "version 7", "requests to both ports of a server with logins", answers.version_7(node)
         yield "printed JSON of version 7", "the fields of what --json prints", commands.printed_of_version_7(node)
+    nodes = cluster_of(weir, Path(tempfile.mkdtemp(dir=home)), free_addresses(NODES), ["--groups", 1])
+    with running(nodes):
+        settle(nodes)
+        yield "version 8", "requests to both ports of a cluster's node", answers.version_8(nodes[0])
+        yield "printed JSON of version 8", "the fields of what --json prints", commands.printed_of_version_8(nodes[0])
     more = "the tables of the reference, which the program's own tests compare with it: not all can be had at will"
     yield "all codes of src/server", more, answers.documented(REFERENCE / "admin.md", REFERENCE / "commands.md")
     yield "all codes of src/http", more, answers.documented(REFERENCE / "errors.md")
