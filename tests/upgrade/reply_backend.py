@@ -18,6 +18,8 @@ from weir_client.ai import Reply, read_reply, respond, resume, stop
 
 Json = dict[str, Any]
 STALLING = ("stop", "stall", "timeout")
+# A relay may add these, as they have no content of the model. It does so to end a stopped reply with an empty step.
+FRAMING = ("start", "start-step")
 
 
 async def model(plan: Json) -> AsyncIterator[Json]:
@@ -50,12 +52,13 @@ async def write(weir: AsyncWeir, plan: Json) -> None:
 
 
 async def replay(weir: AsyncWeir, name: str) -> list[Json] | None:
-    """The chunks that a page gets after a reload."""
+    """The chunks that a page gets after a reload, without `FRAMING`."""
     response = await resume(weir, name, mode="relay")
     body = b"".join([piece async for piece in response.body])
     if response.status == 204:
         return None
-    return [json.loads(line.removeprefix(b"data: ")) for line in body.splitlines() if line.startswith(b"data: {")]
+    chunks = [json.loads(line.removeprefix(b"data: ")) for line in body.splitlines() if line.startswith(b"data: {")]
+    return [chunk for chunk in chunks if chunk["type"] not in FRAMING]
 
 
 async def respond_late(weir: AsyncWeir, plan: Json) -> Json:
