@@ -70,6 +70,18 @@ class Writers(UnhurriedCase):
             self.assertEqual(caught.exception.type, "body-too-large")
             self.assert_told(name)
 
+    def test_writer_outside_a_block_stores_its_error_message_after_a_refusal(self):
+        writer = weir.writer(name := new_name(), **TOLD)
+        writer.append(1)
+        self.assert_fails("body-too-large", lambda: writer.append("x" * 17_000_000))
+        self.assert_told(name)
+
+    def test_keep_alives_come_in_time_for_a_ttl_that_is_shorter_than_the_writer_timeout(self):
+        gateway, name = self.enterContext(Gateway(NODES[0])), new_name()
+        create = {"ttl_seconds": 12, "writer_timeout_seconds": 6000}
+        with Weir(gateway.url, **UNHURRIED) as client, client.writer(name, create=create):
+            wait_until(lambda: gateway.keep_alives(name) >= 2, "two keep-alives")
+
     def test_exception_that_leaves_readers_waiting_is_reported(self):
         for create, count in [({}, 1), ({"writer_timeout_seconds": 600}, 0)]:
             with (

@@ -22,7 +22,7 @@ const model = (...steps) =>
 
 function eventsIn(text) {
   const blocks = text.split(/(?<=\n\n)/).filter((block) => block !== ":\n\n")
-  assert.equal(blocks.shift() ?? OPENING, OPENING)
+  assert.equal(blocks.shift() || OPENING, OPENING)
   return blocks
 }
 
@@ -95,7 +95,7 @@ async function checkStored(name, { events, state, ...shared }) {
   for (const [index, event] of sent.slice(0, -1).entries()) assert.deepEqual(await sentBy(resumed(idOf(event))), sent.slice(index + 1))
   assert.equal((await resumed(idOf(sent.at(-1)))).status, 204)
   // This page has seen more than was stored.
-  if (state !== "complete") assert.deepEqual(await sentBy(resumed(`${incarnation}:99`)), sent.slice(-1))
+  assert.deepEqual(await sentBy(resumed(`${incarnation}:99`)), [sent.at(-1).replace("complete", "interrupted")])
   assert.deepEqual([await stored(name), await weir.replies.read(name)], [shared.stored, { events, state }])
   return sent
 }
@@ -219,6 +219,21 @@ await describe("events", () => {
     assert.deepEqual(saved, [{ events: [1, 2], state: "complete" }])
   })
 
+  test("drain gives up on a reply that cannot store its end", async () => {
+    const [{ client, freeze }, name] = [freezable(), newName()]
+    const page = open(await client.replies.begin(name, model(freeze, 1, hang), PATIENT))
+    await until(() => page.data().length === 1)
+    await client.replies.drain({ timeoutMs: 0 })
+    assert.equal((await weir.replies.read(name)).state, "streaming")
+  })
+
+  test("a silent reply outlasts a TTL that is shorter than its writer timeout, but not a delete", async () => {
+    const [name, keptAlive] = [newName(), withResolvers()]
+    const { client } = freezable({ onBody: (body) => String(body).includes("weir-keep-alive") && keptAlive.resolve() })
+    const generate = model(() => keptAlive.promise, () => weir.delete(name))
+    assert.equal(await client.replies.write(name, generate, { ttlSeconds: 12, writerTimeoutSeconds: 6000 }), "interrupted")
+  })
+
   test("a stop aborts the model's signal, and closes its generator", async () => {
     const [name, closed] = [newName(), withResolvers()]
     async function* generate(signal) {
@@ -308,7 +323,9 @@ await describe("events", () => {
     await assert.rejects(weir.replies.write(name, () => "text"), /not a string/)
     assert.equal((await weir.replies.resume(name, { lastEventId: "7" })).status, 400)
     await assert.rejects(weir.replies.drain({ timeoutMs: -1 }), RangeError)
-    await weir.create(plain, { messages: [1], closed: true })
+    await assert.rejects(weir.replies.reserve(name, { ttlSeconds: 60, startTimeoutSeconds: 61 }), RangeError)
+    const { incarnation } = await weir.create(plain, { messages: [1, 2], closed: true })
+    assert.deepEqual(await dataSentBy(weir.replies.resume(plain, { lastEventId: `${incarnation}:0`, onError() {} })), [{ state: "interrupted" }])
     await assert.rejects(weir.replies.read(plain), { type: "invalid-reply" })
     // Nothing would end the reply of a dead worker there.
     await weir.create(empty)

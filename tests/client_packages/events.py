@@ -134,9 +134,9 @@ class SharedCases(UnhurriedCase):
         for index, last in enumerate([None, *map(id_of, sent[:-1])]):
             self.assertEqual(sent_by(weir.replies.resume(name, last_event_id=last)), sent[index:])
         self.assertEqual(weir.replies.resume(name, last_event_id=id_of(sent[-1])).status, 204)
-        if case["state"] != "complete":
-            # This page has seen more than was stored.
-            self.assertEqual(sent_by(weir.replies.resume(name, last_event_id=f"{incarnation}:99")), sent[-1:])
+        # This page has seen more than was stored.
+        ahead = sent_by(weir.replies.resume(name, last_event_id=f"{incarnation}:99"))
+        self.assertEqual(ahead, [sent[-1].replace("complete", "interrupted")])
         self.assertEqual(weir.read(name).messages, case["stored"])
         self.assertEqual(weir.replies.read(name), Reply(events=case["events"], state=case["state"]))
         return sent
@@ -310,6 +310,40 @@ class Workers(EventCase):
         self.assertEqual(weir.replies.write(self.name, generate, **PATIENT), "stopped")
         self.assertEqual(threads, [threading.current_thread()] * 2)
 
+    def test_drain_in_a_signal_handler_interrupts_the_write_that_it_has_suspended(self):
+        code = """
+import signal
+weir = connect()
+signal.signal(signal.SIGTERM, lambda *_: weir.replies.drain())
+def generate():
+    yield 1
+    signal.raise_signal(signal.SIGTERM)
+    yield 2
+print(weir.replies.write(name, generate))
+"""
+        self.assertEqual(run_program(self.name, code).stdout, "interrupted\n")
+        self.assertEqual(weir.replies.read(self.name), Reply(events=[1], state="interrupted"))
+
+    @with_client
+    async def test_write_that_is_cancelled_during_its_claim_ends_its_writer(self):
+        def hold_claim(exchange):
+            if b"weir-reply" in exchange.body:
+                loop.call_soon_threadsafe(job.cancel)
+                self.thawed.wait(240)
+
+        loop = asyncio.get_running_loop()
+        self.thawed.clear()
+        async with AsyncWeir(self.enterContext(Gateway(NODES[0], hold_claim)).url, **UNHURRIED) as client:
+            job = asyncio.create_task(client.replies.write(self.name, self.fail, **PATIENT))
+            await asyncio.wait([job])
+            self.thawed.set()
+            [outbox] = client._writers._outboxes
+            await asyncio.to_thread(wait_until, outbox.has_ended, "the writer's end")
+
+    def test_reply_that_is_deleted_is_interrupted(self):
+        steps = [1, lambda: weir.delete(self.name)]
+        self.assertEqual(weir.replies.write(self.name, lambda: blocking_model(*steps)), "interrupted")
+
     def test_worker_that_exits_interrupts_its_reply(self):
         with self.assertRaises(SystemExit):
             weir.replies.write(self.name, lambda: blocking_model(1, SystemExit()), **PATIENT)
@@ -351,19 +385,46 @@ class Pages(EventCase):
         client.replies.drain()
         self.assertEqual(self.ended, [Reply(events=["Ada", 2], state="complete")])
 
-    def test_program_finishes_its_blocking_replies_before_it_exits(self):
+    def test_replies_and_their_callbacks_work_after_the_main_thread_has_ended(self):
         code = """
-exiting = threading.Event()
-def generate():
-    yield 1
-    exiting.wait()
-    yield 2
-connect().replies.begin(name, generate, on_end=lambda reply: print(reply.state))
-threading._register_atexit(exiting.set)
+def serve():
+    threading.main_thread().join()
+    weir = connect()
+    weir.replies.begin(name, lambda: [1], on_end=lambda _: print(weir.replies.read(name).state))
+    weir.replies.drain()
+threading.Thread(target=serve).start()
 """
         result = run_program(self.name, code)
         self.assertEqual((result.stdout, result.stderr), ("complete\n", ""))
-        self.assertEqual(weir.replies.read(self.name), Reply(events=[1, 2], state="complete"))
+
+    def test_exit_interrupts_a_model_that_is_silent(self):
+        code = """
+def generate():
+    yield 1
+    yielded.set()
+    threading.Event().wait()
+yielded = threading.Event()
+connect().replies.begin(name, generate)
+yielded.wait()
+"""
+        for first in ["", "import gevent.monkey; gevent.monkey.patch_all()"]:
+            result = run_program(name := new_name(), code, first)
+            self.assertEqual((result.returncode, result.stderr), (0, ""))
+            self.assertEqual(weir.replies.read(name), Reply(events=[1], state="interrupted"))
+
+    def test_forked_process_can_use_the_replies_of_its_parent(self):
+        result = run_program(
+            self.name, "replies = connect().replies\nin_child(lambda: replies.write(name, lambda: [1]))"
+        )
+        self.assertEqual((result.returncode, weir.replies.read(self.name).state), (0, "complete"))
+
+    def test_drain_gives_up_on_a_reply_that_cannot_store_its_end(self):
+        self.enterContext(mock.patch("weir_client._replies.backend.GRACE_SECONDS", 0))
+        client = self.client()
+        self.read_until(self.begin(client, self.thawed.clear, 1), b"data: 1")
+        client.replies.drain(0)
+        self.assertEqual((self.ended, weir.replies.read(self.name).state), ([], "streaming"))
+        self.thawed.set()
 
     @with_client
     async def test_shutdown_lets_a_resumed_page_reconnect_and_does_not_wait_for_it(self):
@@ -394,12 +455,17 @@ threading._register_atexit(exiting.set)
         self.assertRaises(TypeError, weir.replies.begin, self.name, [1])
         self.assertRaises(TypeError, weir.replies.begin, self.name, list, onEnd=print)
         self.assertIsNone(weir.head(self.name))
-        for generate in [lambda: "text", functools.partial(model, 1)]:
+        for generate in [lambda: "text", lambda: {"a": 1}, functools.partial(model, 1)]:
             self.assertRaises(TypeError, weir.replies.write, new_name(), generate)
         self.assertEqual(weir.replies.resume(self.name, last_event_id="7").status, 400)
         self.assertRaises(ValueError, weir.replies.drain, -1)
-        weir.create(plain := new_name(), messages=[1], closed=True)
+        weir.create(plain := new_name(), messages=[1, 2], closed=True)
         self.assert_fails("invalid-reply", lambda: weir.replies.read(plain))
+        response = weir.replies.resume(
+            plain, last_event_id=f"{weir.head(plain).incarnation}:0", on_error=self.errors.append
+        )
+        self.assertEqual((data_of(response), self.errors[0].type), ([INTERRUPTED], "invalid-reply"))
+        self.assertRaises(ValueError, weir.replies.reserve, self.name, ttl_seconds=60, start_timeout_seconds=61)
         # Nothing would end the reply of a dead worker there.
         weir.create(empty := new_name())
         self.assert_fails("stream-exists", lambda: weir.replies.write(empty, self.fail))

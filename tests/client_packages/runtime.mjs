@@ -125,12 +125,24 @@ describe("the runtime", { concurrency: true }, () => {
       }
       await forget(names[0], { create: { writerTimeoutSeconds: 8 } })
       await forget(names[1], { create: {}, errorMessage: "failed" })
+      // A writer that has ended is collected even if its signal refers to it.
+      async function end(name) {
+        const writer = await weir.writer(name, { create: {} })
+        writer.signal.addEventListener("abort", () => writer.position)
+        await writer.close()
+        registry.register(writer)
+      }
+      let onCollected
+      const collected = new Promise((resolve) => (onCollected = resolve))
+      const registry = (globalThis.registry = new FinalizationRegistry(onCollected))
+      await end(`${names[0]}/ended`)
       const [v8, vm] = globalThis.Bun ? [] : await Promise.all([import("node:v8"), import("node:vm")])
       v8?.setFlagsFromString("--expose-gc")
       // Where the collector cannot be called, garbage brings it about.
       const collect = globalThis.Bun?.gc ?? vm.runInNewContext("globalThis.gc") ?? (() => (globalThis.garbage = new Array(1e7).fill(0)))
       const timer = setInterval(() => collect(true), 500)
       for (const name of names) for await (const batch of weir.follow(name)) void batch
+      await collected
       clearInterval(timer)
       assert.ok((await weir.head(names[0])).abandoned)
     }

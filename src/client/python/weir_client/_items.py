@@ -41,6 +41,12 @@ class Item:
         return "HEAD" if self.kind == "check" else "POST"
 
 
+def silence_seconds(stream: StreamInfo) -> float:
+    """How long a writer that sends keep-alives may be silent. They renew a TTL too, which may be the shorter."""
+    timeout = stream.writer_timeout_seconds
+    return min(timeout, stream.ttl_seconds or math.inf) if timeout else math.inf
+
+
 def new_epoch() -> int:
     """Grows with the time. Under the same epoch, Weir would take the batches of one writer for repetitions of another's."""
     return time.time_ns() // 1_000_000 * 1000 + secrets.randbelow(1000)
@@ -53,7 +59,7 @@ class Producer:
         self.name = name
         self.format = format_of(stream.content_type)
         self.has_writer_timeout = stream.writer_timeout_seconds is not None
-        self.keep_alive_seconds = (stream.writer_timeout_seconds or math.inf) / KEEP_ALIVES_PER_TIMEOUT
+        self.keep_alive_seconds = silence_seconds(stream) / KEEP_ALIVES_PER_TIMEOUT
         # It leaves a silent node in time for a short writer timeout.
         self.timeout = max(self.keep_alive_seconds, MIN_TIMEOUT_SECONDS)
         self._stream = stream

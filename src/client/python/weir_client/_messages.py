@@ -71,7 +71,13 @@ def to_json(value: object) -> str:
         return ENCODER.encode(json.loads(json.dumps(value, default=json_value), parse_constant=lambda _: None))
 
 
+class Json(bytes):
+    """A value that is encoded already."""
+
+
 def encode_json(value: object) -> bytes:
+    if isinstance(value, Json):
+        return value
     # A model may return half of a surrogate pair, which stays an escape.
     return to_json(value).encode(errors="backslashreplace")
 

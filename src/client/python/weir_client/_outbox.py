@@ -9,11 +9,12 @@ import os
 import weakref
 from collections import deque
 from collections.abc import Callable, Mapping
+from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
-from ._connection import Connection, log, warn_once
+from ._connection import log, warn_once
 from ._errors import MISSING, WeirError, closed_error, is_transient
 from ._items import Item, Producer
 from ._messages import Encoder, join
@@ -80,7 +81,10 @@ class Outbox:
         self._encoder = Encoder(producer.format)
         self._error_body: bytes | None = None
         if error_message is not None:
-            self.set_error_message(error_message)
+            self.set_abort_message(error_message)
+        self._refusal_body = self._error_body
+        # The request that stores the error message after a refusal.
+        self._farewell: Future[None] | None = None
         self.failure: Exception | None = None
         # All its items share it, so that they go to a node that reaches its group.
         self.detour = Detour()
@@ -111,7 +115,7 @@ class Outbox:
 
     # The application's side.
 
-    def set_error_message(self, message: object) -> None:
+    def set_abort_message(self, message: object) -> None:
         """It is encoded now, as a message that does not suit the stream would otherwise show only after the first error."""
         encoder = Encoder(self.producer.format)
         self._error_body = encoder.encode(message) + encoder.finish()
@@ -146,8 +150,9 @@ class Outbox:
             self._check()
 
     async def flush(self) -> None:
-        self._check()
-        if not await self._store_queued():
+        self._check_process()
+        if self.failure or not await self._store_queued():
+            await self.await_farewell()
             self._check()
 
     async def _store_queued(self) -> bool:
@@ -202,6 +207,7 @@ class Outbox:
             self._log_loss()
 
     async def end_block(self, error: BaseException | None) -> None:
+        await self.await_farewell()
         if error is None:
             await (self.release() if self._is_released_by_user else self.close())
         elif not self.is_settled():
@@ -246,19 +252,10 @@ class Outbox:
             _checked_at_exit.add(weakref.ref(self, _checked_at_exit.discard))
         asyncio.create_task(flush_when_cancelled()).add_done_callback(on_done)
 
-    async def close_after_refusal(self, connection: Connection) -> None:
-        """Stores the error message if Weir has refused a batch for what it is, for example for its size."""
-        failure, body = self.failure, self._error_body
-        if body is None or self._is_released_by_user or not isinstance(failure, WeirError):
-            return
-        if is_transient(failure) or failure.type in LOST_STREAM or self._process != os.getpid():
-            return
-        self._error_body = None
-        # The first error is the one to report.
-        with contextlib.suppress(WeirError):
-            await append_body(
-                connection, self.producer.name, join(self.producer.format, [body]), self.producer.close_options()
-            )
+    async def await_farewell(self) -> None:
+        """A call raises the writer's error only after this, as its caller may exit."""
+        if self._farewell and self._process == os.getpid():
+            await asyncio.wait([asyncio.shield(asyncio.wrap_future(self._farewell))])
 
     def watch(self, on_failure: Callable[[], object]) -> None:
         """Turns on the checks while the writer is idle. `on_failure` may be called in any thread."""
@@ -415,7 +412,24 @@ class Outbox:
         elif item.kind != "batch" and is_transient(error):
             self._go_on(item)
         else:
+            self._close_after(error)
             self.fail(error)
+
+    def _close_after(self, error: WeirError) -> None:
+        """Tells the readers if Weir has refused a batch for what it is, for example for its size."""
+        body = self._refusal_body
+        if body is None or self._is_released_by_user or is_transient(error) or error.type in LOST_STREAM:
+            return
+
+        async def close() -> None:
+            producer = self.producer
+            # The first error is the one to report.
+            with contextlib.suppress(WeirError):
+                await append_body(
+                    self._sender.connection, producer.name, join(producer.format, [body]), producer.close_options()
+                )
+
+        self._farewell = asyncio.run_coroutine_threadsafe(close(), self._sender.loop)
 
     def _go_on(self, item: Item) -> None:
         """Ends the item in flight, whose entries are stored if it has any."""

@@ -40,7 +40,7 @@ class Sender:
         """`interval` is the least time between two rounds."""
         self.loop = loop
         self._least_interval = interval
-        self._connection = connection
+        self.connection = connection
         self._delivery = Delivery(connection, self._repeat)
         self._outboxes: list[Outbox] = []
         # These do not wait for the interval.
@@ -144,7 +144,7 @@ class Sender:
             self._timer = self.loop.call_later(self._next_round_at() - time.monotonic(), self._advance)
 
     def _interval(self) -> float:
-        return max(self._least_interval, self._connection.slowdown.seconds())
+        return max(self._least_interval, self.connection.slowdown.seconds())
 
     def _next_round_at(self) -> float:
         free_at = self._round_began + (OVERTAKE_SECONDS if self._round else 0)
@@ -167,7 +167,7 @@ class Sender:
         self._round.clear()
         if is_full:
             self._interval_began = now
-        if self._delivery.routes[self._connection.nodes.current].works:
+        if self._delivery.routes[self.connection.nodes.current].works:
             first_attempts = [self._urgent, self._fresh, self._checks] if is_full else [self._urgent]
             self._round.update(self._send_together(first_attempts, now))
             # Behind a proxy that buffers responses, they would hold up the fresh items.
@@ -181,7 +181,7 @@ class Sender:
         by_node = defaultdict(list)
         for queue in queues:
             for item in drain(queue, now):
-                node = self._connection.nodes.choose(item.outbox.detour)
+                node = self.connection.nodes.choose(item.outbox.detour)
                 if len(item.body) > MAX_ITEM_BYTES:
                     self._start(self._send_single(item), [item])
                 elif self._delivery.routes[node].works:
@@ -203,7 +203,7 @@ class Sender:
                 self._round.add(self._start(self._send_single(item), [item]))
 
     async def _send_single(self, item: Item) -> None:
-        node = self._connection.nodes.choose(item.outbox.detour)
+        node = self.connection.nodes.choose(item.outbox.detour)
         # Only a success shows that a probe is worth it. So an outage does not lengthen the pause between probes.
         if await self._delivery.send_single(node, item) and self._delivery.routes[node].begin_probe():
             self._start(self._delivery.probe(node, item), [])

@@ -15,6 +15,7 @@ from ._connection import ConnectionOptions
 from ._follow import FollowOptions
 from ._lists import ListOptions, StreamList, Usage
 from ._pages import Page, PageOptions
+from ._replies.api import AsyncReplies
 from ._replies.blocking import Replies
 from ._runner import Runner, call_in_thread
 from ._streams import AppendOptions, Batch, Conditions, CreateOptions, Position, ReadOptions, StreamInfo
@@ -136,8 +137,11 @@ class Weir:
 
     @property
     def replies(self) -> Replies:
+        return Replies(self._replies_of_process)
+
+    def _replies_of_process(self) -> tuple[Runner, AsyncReplies]:
         runner = self._own_runner()
-        return Replies(self, runner, runner.client.replies)
+        return runner, runner.client.replies
 
     def request(
         self,

@@ -53,8 +53,7 @@ class Threads:
             loop = asyncio.ProactorEventLoop()
         else:
             loop = asyncio.SelectorEventLoop()
-        # Under a common limit, the blocked token functions of some clients would stall the others.
-        loop.set_default_executor(LastingExecutor(max_workers=sys.maxsize))
+        loop.set_default_executor(LastingExecutor())
         thread = threading.Thread(target=run, args=[loop], name="weir-client", daemon=True)
         thread.start()
         return loop, thread.join
@@ -71,15 +70,28 @@ class Threads:
 
 
 class LastingExecutor(ThreadPoolExecutor):
-    """Resolves host names and gets tokens also after the main thread's end, when Python's executors take no more work."""
+    """
+    Gives each function a daemon thread. Python's own executors take no more work after the main thread's end, and hold up the exit
+    for as long as a function blocks.
+    """
 
     def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        future: Future[T] = Future()
+
+        def run() -> None:
+            if not future.set_running_or_notify_cancel():
+                return
+            try:
+                future.set_result(work(*args, **kwargs))
+            except BaseException as error:  # noqa: BLE001 (the future raises it)
+                future.set_exception(error)
+
         try:
-            return super().submit(work, *args, **kwargs)
+            threading.Thread(target=run, name="weir-client-call", daemon=True).start()
         except RuntimeError:
-            future: Future[T] = Future()
-            future.set_result(work(*args, **kwargs))
-            return future
+            # Some versions of Python start no thread in an exit handler.
+            run()
+        return future
 
 
 class GeventThreads(Threads):

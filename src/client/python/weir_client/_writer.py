@@ -8,8 +8,6 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from ._connection import Connection
-from ._errors import WeirError
 from ._outbox import Outbox
 from ._streams import Conditions, CreateOptions, Position
 from ._threads import call_soon, running_loop
@@ -41,8 +39,7 @@ class AsyncWriter:
     released, unless it has an `error_message`.
     """
 
-    def __init__(self, connection: Connection, outbox: Outbox, loop: asyncio.AbstractEventLoop) -> None:
-        self._connection = connection
+    def __init__(self, outbox: Outbox, loop: asyncio.AbstractEventLoop) -> None:
         self._outbox = outbox
         self._loop = loop
         self._aborted: asyncio.Event | None = None
@@ -83,11 +80,7 @@ class AsyncWriter:
 
     async def close(self) -> None:
         """Flushes, and closes the stream with the last batch."""
-        try:
-            await self._outbox.close()
-        except WeirError:
-            await self._outbox.close_after_refusal(self._connection)
-            raise
+        await self._outbox.close()
 
     async def release(self) -> None:
         """Flushes, and leaves the stream open. Its writer timeout then runs out, unless another writer takes over."""
@@ -99,10 +92,7 @@ class AsyncWriter:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        try:
-            await self._outbox.end_block(error)
-        finally:
-            await self._outbox.close_after_refusal(self._connection)
+        await self._outbox.end_block(error)
 
 
 def counts_as_async(function: F) -> F:

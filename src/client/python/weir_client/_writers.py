@@ -1,6 +1,7 @@
 """Opens the writers of one client, and ends those that the application does not end."""
 
 import asyncio
+from dataclasses import replace
 
 import httpx
 
@@ -37,7 +38,7 @@ class Writers:
             outbox = Outbox(sender, producer, options.get("error_message"))
             sender.add(outbox)
             # If the caller is cancelled meanwhile, the writer is dropped, which ends it.
-            return AsyncWriter(self._connection, outbox, loop)
+            return AsyncWriter(outbox, loop)
 
         writer = await run_on(sender.loop, open_in_background)
         writer._outbox.end_with_loop()
@@ -48,6 +49,8 @@ class Writers:
         """Returns the errors of the writers that have lost messages unnoticed."""
         outboxes = [outbox for outbox in self._outboxes if not outbox.is_settled()]
         results = await asyncio.gather(*(outbox.abort() for outbox in outboxes), return_exceptions=True)
+        for outbox in self._outboxes:
+            await outbox.await_farewell()
         for sender in self._senders.values():
             if is_background(sender.loop):
                 await run_on(sender.loop, sender.stop)
@@ -88,4 +91,7 @@ async def create_stream(connection: Connection, name: str, create: CreateOptions
         if not stream.closed and format_of(content_type) != format_of(stream.content_type):
             raise
         return stream
-    return info_of(response.headers) if response.status_code == httpx.codes.CREATED else None
+    if response.status_code != httpx.codes.CREATED:
+        return None
+    # The response does not repeat the TTL.
+    return replace(info_of(response.headers), ttl_seconds=create.get("ttl_seconds"))

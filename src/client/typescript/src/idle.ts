@@ -21,6 +21,11 @@ interface WatchedWriter {
   fail(error: unknown): void
 }
 
+/** How long a writer that sends keep-alives may be silent. They renew a TTL too, which may be the shorter. */
+function silenceSeconds({ writerTimeoutSeconds, ttlSeconds = Infinity }: StreamInfo): number {
+  return writerTimeoutSeconds === undefined ? Infinity : Math.min(writerTimeoutSeconds, ttlSeconds)
+}
+
 export class IdleWatch {
   /** Leaves a silent node in time for a short writer timeout. */
   readonly timeoutMs: number
@@ -40,7 +45,7 @@ export class IdleWatch {
     const headers = { "stream-incarnation": stream.incarnation }
     this.#sender = sender
     this.#writer = writer
-    this.#keepAliveMs = ((stream.writerTimeoutSeconds ?? Infinity) * 1000) / KEEP_ALIVES_PER_TIMEOUT
+    this.#keepAliveMs = (silenceSeconds(stream) * 1000) / KEEP_ALIVES_PER_TIMEOUT
     this.#ticksPerCloseCheck = Math.max(TICKS_PER_CLOSE_CHECK, Math.ceil(sender.checkIntervalMs / TICK_MS))
     this.#keepAlive = new Template("POST", name, { ...headers, "weir-keep-alive": true })
     this.#closeCheck = new Template("HEAD", name, headers)

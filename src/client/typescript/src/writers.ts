@@ -29,7 +29,7 @@ export class Writers {
   /** The caller must end it. */
   async openOutbox(name: string, options: WriterOptions, intervalMs = this.#connection.sendIntervalMs): Promise<Outbox> {
     const opening = await openStream(this.#connection, name, options)
-    const outbox = new Outbox(this.#connection, this.#sender(intervalMs), opening, options, () => this.#outboxes.delete(outbox))
+    const outbox = new Outbox(this.#connection, this.#sender(intervalMs), opening, options, () => this.#forget(outbox))
     // Where requests are isolated, a writer ends with its request, and no other may touch it.
     if (!isolatesRequests()) this.#outboxes.add(outbox)
     return outbox
@@ -40,7 +40,7 @@ export class Writers {
     const writer = new Writer<T>(outbox)
     if (isolatesRequests() || typeof FinalizationRegistry === "undefined") return writer
     forgotten ??= new FinalizationRegistry((outbox) => void outbox.abort().catch(() => {}))
-    forgotten.register(writer, outbox)
+    forgotten.register(writer, outbox, outbox)
     return writer
   }
 
@@ -65,6 +65,12 @@ export class Writers {
     if (failure) throw failure.reason
   }
 
+  #forget(outbox: Outbox): void {
+    this.#outboxes.delete(outbox)
+    // A listener of its signal may refer to the writer, which the registry would then keep for ever.
+    forgotten?.unregister(outbox)
+  }
+
   #sender(intervalMs: number): Sender {
     const sender = this.#senders.get(intervalMs) ?? new Sender(this.#connection, this.#routes, intervalMs)
     // A shared sender runs in the async context of any of its writers. Where requests are isolated, it would also end with the one
@@ -87,7 +93,9 @@ async function createStream(connection: Connection, name: string, create: Create
   const createdAt = performance.now()
   try {
     const { status, headers } = await put(connection, name, create)
-    return status === 201 ? { name, stream: infoOf(headers), createdAt } : undefined
+    // The response does not repeat the TTL.
+    const stream = { ...infoOf(headers), ttlSeconds: create.ttlSeconds }
+    return status === 201 ? { name, stream, createdAt } : undefined
   } catch (conflict) {
     if (!hasType(conflict, "stream-exists")) throw conflict
     const stream = await requireHead(connection, name, create).catch((error) => Promise.reject(isMissing(error) ? conflict : error))

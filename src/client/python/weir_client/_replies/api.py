@@ -40,7 +40,15 @@ class AsyncReplies:
     ) -> Response:
         """Starts a reply, and returns it as server-sent events. It goes on without the page. Raises `stream-exists` if the name is taken."""
         check_generate(generate)
-        return await begin(self._backend, name, lambda _: generate, options)
+        options = checked(options, BeginReplyOptions)
+        draft = Draft(self._backend, EVENTS, draft_options(name, options))
+
+        async def respond() -> Response:
+            page = draft.open_page(EventView(name, draft.incarnation or UNSTORED, options.get("end_event")))
+            start(draft, generate)
+            return await draft.respond(page)
+
+        return await detached(draft, respond)
 
     async def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
         """Creates a reply that a worker will `write`, so that pages can wait for it and stop it meanwhile. It needs cluster version 9."""
@@ -81,12 +89,12 @@ class AsyncReplies:
         known = last or stream
         if not known:
             return no_content()
-        given = last.number + 1 if last and last.number is not None else 0
-        view = EventView(EventReader(name or "", given), known.incarnation, options.get("end_event"))
+        seen = last.number if last and last.number else 0
+        view = EventView(name or "", known.incarnation, options.get("end_event"), seen)
         # If the page's reply is gone or another has taken its place, the page gets only an end.
         is_there = stream and stream.incarnation == known.incarnation
         follow = partial(follow_reply, connection, name, known.incarnation) if name and is_there else None
-        page = Relay(view, self._backend.resumable, options.get("on_error"), follow=follow, given=given)
+        page = Relay(view, self._backend.resumable, options.get("on_error"), follow=follow)
         page.read_stored()
         return await page.response()
 
@@ -103,7 +111,7 @@ class AsyncReplies:
     async def drain(self, timeout: float | None = None) -> None:
         """
         Waits until the replies that this client writes have ended, also those of `weir_client.ai`. After `timeout` seconds, it
-        interrupts them. Cancelling it ends only the wait.
+        interrupts them, and waits 3 seconds at most. Cancelling it ends only the wait.
         """
         await self._backend.drain(timeout)
 
@@ -113,12 +121,9 @@ def check_generate(generate: object) -> None:
         raise TypeError("generate must be a function that returns the events, so that a stopped reply starts no model")
 
 
-async def begin(
-    backend: Backend, name: str, generate_for: Callable[[Draft], Generate], options: BeginReplyOptions
-) -> Response:
-    options = checked(options, BeginReplyOptions)
+def draft_options(name: str, options: BeginReplyOptions) -> DraftOptions:
     on_end = options.get("on_end")
-    draft_options = DraftOptions(
+    return DraftOptions(
         name=name,
         ttl_seconds=options.get("ttl_seconds"),
         writer_timeout_seconds=options.get("writer_timeout_seconds"),
@@ -127,14 +132,6 @@ async def begin(
         on_end=(lambda batch: on_end(reply_of(name, batch))) if on_end else None,
         on_error=options.get("on_error"),
     )
-    draft = Draft(backend, EVENTS, draft_options)
-
-    async def respond() -> Response:
-        page = draft.open_page(EventView(EventReader(name), draft.incarnation or UNSTORED, options.get("end_event")))
-        start(draft, generate_for(draft))
-        return await draft.respond(page)
-
-    return await detached(draft, respond)
 
 
 def worker_draft(backend: Backend, name: str, options: WriteReplyOptions, on_error: OnError) -> Draft:

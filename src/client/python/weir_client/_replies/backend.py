@@ -1,6 +1,7 @@
 """What the replies of one client share."""
 
 import asyncio
+import contextlib
 import inspect
 from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar
@@ -10,6 +11,9 @@ from .._tasks import cancel_tasks, start_task, tasks_of
 from .._writers import Writers
 
 T = TypeVar("T")
+
+# An interrupted reply has so long to store its end and to run `on_end`. Weir may be down, and then the writer timeout ends it.
+GRACE_SECONDS = 3
 
 OnError = Callable[[Exception], object]
 
@@ -54,8 +58,10 @@ class Backend:
             rest = list(self.drafts)
             for draft in rest:
                 draft.interrupt()
-            for draft in rest:
-                await draft.done.wait()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(GRACE_SECONDS):
+                    for draft in rest:
+                        await draft.done.wait()
 
     async def cancel(self) -> None:
         await cancel_tasks(self)

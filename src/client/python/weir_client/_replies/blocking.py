@@ -1,23 +1,27 @@
 """Replies of any JSON events, for a client that blocks. Its loop runs those for asyncio, and a thread runs each model."""
 
 import asyncio
-import contextlib
-from collections.abc import AsyncGenerator, Callable, Generator, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Mapping
+from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Unpack
+from typing import Any, TypeVar, Unpack
 
 from .._runner import Runner, call_in_thread
 from .._tasks import start_task
 from .._threads import call_soon
-from .api import AsyncReplies, begin, check_generate, worker_draft, write
+from .api import AsyncReplies, check_generate, worker_draft, write
 from .draft import Draft
 from .format import EndState
-from .model import Generate
 from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions
 from .response import Response
 
+T = TypeVar("T")
+
 CALLBACKS = ("on_end", "on_error", "on_unstored")
+
+# The reply whose model the calling thread runs.
+_writing: ContextVar[Draft] = ContextVar("weir_client_writing")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,35 +39,31 @@ class Replies:
     it yields its next event: its generator is then closed. Callbacks run in threads, so they may block.
     """
 
-    def __init__(self, client: object, runner: Runner, replies: AsyncReplies) -> None:
-        # A client stops once nothing refers to it.
-        self._client = client
-        self._runner = runner
-        self._replies = replies
+    def __init__(self, of_process: Callable[[], tuple[Runner, AsyncReplies]]) -> None:
+        """A forked process has its own runner. The function also keeps the client, which stops once nothing refers to it."""
+        self._of_process = of_process
 
     def begin(
         self, name: str, generate: Callable[[], Iterable[object]], **options: Unpack[BeginReplyOptions]
     ) -> BlockingResponse:
         """The model runs in a thread of its own, with a copy of the caller's context variables."""
         check_generate(generate)
-
-        def generate_for(draft: Draft) -> Generate:
-            return Feed(self._client, self._runner, draft, generate).events_of_new_thread
-
-        backend = self._replies._backend
-        return self._blocking(self._runner.run(lambda: begin(backend, name, generate_for, in_threads(options))))
+        runner, replies = self._of_process()
+        events = Feed(self, runner, generate).events_of_new_thread
+        return self._blocking(runner, runner.run(lambda: replies.begin(name, events, **in_threads(options))))
 
     def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
-        self._runner.run(lambda: self._replies.reserve(name, **options))
+        self._run(lambda replies: replies.reserve(name, **options))
 
     def write(
         self, name: str, generate: Callable[[], Iterable[object]], **options: Unpack[WriteReplyOptions]
     ) -> EndState:
         """The model runs in the calling thread."""
         check_generate(generate)
+        runner, replies = self._of_process()
         errors: list[Exception] = []
-        draft = worker_draft(self._replies._backend, name, options, errors.append)
-        feed = Feed(self._client, self._runner, draft, generate)
+        draft = worker_draft(replies._backend, name, options, errors.append)
+        feed = Feed(self, runner, generate)
         tasks: list[asyncio.Task[EndState]] = []
 
         async def start() -> None:
@@ -74,34 +74,52 @@ class Replies:
             draft.interrupt()
             await asyncio.gather(*tasks, return_exceptions=True)
 
+        token = _writing.set(draft)
         try:
-            self._runner.run(start)
+            runner.run(start)
             feed.serve()
         except BaseException:
             # After Ctrl-C, or a worker's own signal handler.
-            if self._runner.is_running():
-                self._runner.run(interrupt)
+            if runner.is_running():
+                runner.run(interrupt)
             raise
-        return tasks[0].result() if tasks[0].done() else self._runner.run(lambda: tasks[0])
+        finally:
+            _writing.reset(token)
+        return tasks[0].result() if tasks[0].done() else runner.run(lambda: tasks[0])
 
     def resume(self, name: str | None, **options: Unpack[ResumeReplyOptions]) -> BlockingResponse:
-        return self._blocking(self._runner.run(lambda: self._replies.resume(name, **in_threads(options))))
+        runner, replies = self._of_process()
+        return self._blocking(runner, runner.run(lambda: replies.resume(name, **in_threads(options))))
 
     def stop(self, name: str | None) -> None:
-        self._runner.run(lambda: self._replies.stop(name))
+        self._run(lambda replies: replies.stop(name))
 
     def read(self, name: str) -> Reply | None:
-        return self._runner.run(lambda: self._replies.read(name))
+        return self._run(lambda replies: replies.read(name))
 
     def drain(self, timeout: float | None = None) -> None:
-        self._runner.run(lambda: self._replies.drain(timeout))
+        """In a signal handler, it interrupts the `write` that the handler has suspended, as that could never end."""
+        suspended = _writing.get(None)
 
-    def _blocking(self, response: Response) -> BlockingResponse:
-        return BlockingResponse(status=response.status, headers=response.headers, body=self._iterate(response.body))
+        async def drain(replies: AsyncReplies) -> None:
+            if suspended:
+                suspended.interrupt()
+            await replies.drain(timeout)
 
-    def _iterate(self, body: AsyncGenerator[bytes, None]) -> Generator[bytes, None, None]:
+        self._run(drain)
+
+    def _run(self, work: Callable[[AsyncReplies], Awaitable[T]]) -> T:
+        runner, replies = self._of_process()
+        return runner.run(lambda: work(replies))
+
+    def _blocking(self, runner: Runner, response: Response) -> BlockingResponse:
+        return BlockingResponse(
+            status=response.status, headers=response.headers, body=self._iterate(runner, response.body)
+        )
+
+    def _iterate(self, runner: Runner, body: AsyncGenerator[bytes, None]) -> Generator[bytes, None, None]:
         """As a method, it keeps the client running."""
-        yield from self._runner.iterate(body)
+        yield from runner.iterate(body)
 
 
 def in_threads(options: Any) -> Any:
@@ -118,10 +136,10 @@ class End:
 class Feed:
     """Hands the events of a model that blocks to the client's loop, one at a time, and only when the loop asks for one."""
 
-    def __init__(self, client: object, runner: Runner, draft: Draft, generate: Callable[[], Iterable[object]]) -> None:
-        self._client = client
+    def __init__(self, replies: Replies, runner: Runner, generate: Callable[[], Iterable[object]]) -> None:
+        # It keeps the client running.
+        self._replies = replies
         self._runner = runner
-        self._draft = draft
         self._generate = generate
         self._items: asyncio.Queue[object] = asyncio.Queue()
         # True asks for an event, and False says that no more are wanted.
@@ -164,18 +182,14 @@ class Feed:
         self._send(end)
 
     def _serve_in_thread(self) -> None:
-        """Python waits for this thread before it exits, so the thread waits for the reply's end."""
         try:
-            # After a disconnect, nothing is left to do.
-            with contextlib.suppress(ValueError):
-                self.serve()
-                self._runner.run(self._draft.done.wait)
+            self.serve()
         except BaseException as error:  # noqa: BLE001 (it would end only this thread, and leave the reply open)
             self._send(End(RuntimeError(f"the model has raised {error!r}")))
 
     def _copy(self) -> None:
         result = self._generate()
-        if isinstance(result, str | bytes) or not isinstance(result, Iterable):
+        if isinstance(result, str | bytes | Mapping) or not isinstance(result, Iterable):
             raise TypeError(f"generate must return an iterable of events, not a {type(result).__name__}")
         events = iter(result)
         try:

@@ -11,6 +11,7 @@ import httpx
 
 from .._connection import Connection
 from .._errors import MISSING, RestartError, WeirError
+from .._outbox import Outbox
 from .._streams import BEGINNING, Batch, CreateOptions, delete, put, read
 from .._tasks import start_task
 from .._writer import AsyncWriter
@@ -57,7 +58,13 @@ Opener = Callable[[Backend, ClaimOptions], Awaitable[AsyncWriter]]
 async def reserve(backend: Backend, options: ClaimOptions, start_timeout_seconds: int | None) -> None:
     """Creates the stream without a claim. It may be repeated, and may come after a stop."""
     create = options.create_options()
-    create["start_timeout_seconds"] = START_TIMEOUT_SECONDS if start_timeout_seconds is None else start_timeout_seconds
+    if start_timeout_seconds is None:
+        start_timeout_seconds = min(START_TIMEOUT_SECONDS, create["ttl_seconds"])
+    if start_timeout_seconds > create["ttl_seconds"]:
+        raise ValueError(
+            "start_timeout_seconds must not exceed ttl_seconds, or a reply that is stopped could begin again"
+        )
+    create["start_timeout_seconds"] = start_timeout_seconds
     cause = None
     try:
         response = await put(backend.connection, options.name, create)
@@ -78,11 +85,7 @@ async def claim(
     """Raises if another request has begun the reply. A repeated create could not tell, but a repeated append can."""
     try:
         writer = await (opener or open_writer)(backend, options)
-        if not writer._outbox.producer.has_writer_timeout:
-            await writer.release()
-            raise WeirError(f"{options.name} has no writer timeout", "stream-exists")
-        writer.append(first)
-        await writer.flush()
+        await append_claim(writer._outbox, first)
     except WeirError as cause:
         if cause.type not in ("offset-mismatch", "stream-closed", "stream-exists"):
             raise
@@ -91,6 +94,18 @@ async def claim(
             raise taken_error(options.name) from cause
         return "interrupted" if stream.abandoned else "stopped"
     return writer
+
+
+async def append_claim(outbox: Outbox, first: object) -> None:
+    try:
+        if not outbox.producer.has_writer_timeout:
+            raise WeirError(f"{outbox.producer.name} has no writer timeout", "stream-exists")
+        outbox.append(first)
+        await outbox.flush()
+    except BaseException:
+        # The exception refers to the writer, whose keep-alives would go on for as long as somebody keeps that.
+        outbox.begin_abort()
+        raise
 
 
 async def open_writer(backend: Backend, options: ClaimOptions) -> AsyncWriter:

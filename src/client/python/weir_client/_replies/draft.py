@@ -143,7 +143,7 @@ class Draft:
         self._writer = claimed
         claimed._outbox.watch(partial(call_soon, asyncio.get_running_loop(), self._aborted.set))
         for message in self._format.endings.get("interrupted", []):
-            claimed._outbox.set_error_message(message)
+            claimed._outbox.set_abort_message(message)
 
     def _end_early(self, state: EarlyEnd) -> None:
         if not self.aborted.is_set():
@@ -180,8 +180,7 @@ class Draft:
             return
         for message in last.messages:
             self._writer.append(message)
-        # The writer's own `close` would answer a refusal with the message for an interruption.
-        await self._writer._outbox.close()
+        await self._writer.close()
 
     async def _end_from_memory(self, last: Batch) -> None:
         if self._page:
@@ -199,7 +198,7 @@ class Draft:
         if state_after(error) == "failed":
             await self._close_as_failed(error)
         # Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
-        if state_after(error) == "interrupted":
+        if error.abandoned:
             await report(error, self.options.on_error)
         on_end = self.options.on_end
         if on_end and (batch := await read_claimed(self.backend.connection, self.options.name, self.incarnation or "")):
@@ -208,11 +207,11 @@ class Draft:
     async def _close_as_failed(self, error: WeirError) -> None:
         """Pages would otherwise wait for the writer timeout. If this fails too, they do."""
         connection, name = self.backend.connection, self.options.name
+        endings = self._format.endings
+        ending = endings["interrupted" if is_transient(error) and "interrupted" in endings else "failed"]
         is_over_quota = False
         try:
-            await append(
-                connection, name, self._format.endings["failed"], {"incarnation": self.incarnation or "", "close": True}
-            )
+            await append(connection, name, ending, {"incarnation": self.incarnation or "", "close": True})
         except WeirError as refusal:
             is_over_quota = refusal.type == "quota-exceeded"
             if not is_over_quota and refusal.type != "stream-closed":
@@ -235,7 +234,7 @@ class Draft:
 def state_after(error: WeirError) -> EndState:
     if error.type == "stream-closed":
         return "interrupted" if error.abandoned else "stopped"
-    return "stopped" if error.type in MISSING else "failed"
+    return "interrupted" if error.type in MISSING else "failed"
 
 
 async def detached(draft: Draft, begin: Callable[[], Awaitable[Response]]) -> Response:

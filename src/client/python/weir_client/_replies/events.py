@@ -8,13 +8,14 @@ from typing import Any
 
 from .._connection import log
 from .._errors import WeirError
-from .._messages import encode_json, to_json
+from .._messages import Json, encode_json
 from .._streams import Batch
 from .format import EndState, Format, ReplyState
 from .model import Sink
 
 # The field of the package's own messages. Events are stored as they are, unless they could be taken for one of those.
 MARK = "weir-reply"
+QUOTED_MARK = encode_json(MARK)
 STORED_STATES: tuple[EndState, ...] = ("complete", "failed", "interrupted")
 # How soon an `EventSource` reconnects. Its own default is 3 s.
 RETRY_MS = 500
@@ -29,7 +30,8 @@ class EventCopier:
         self._sink = sink
 
     def add(self, event: object) -> None:
-        self._sink.append({MARK: "event", "event": event} if f'"{MARK}"' in to_json(event) else event)
+        encoded = encode_json(event)
+        self._sink.append({MARK: "event", "event": event} if QUOTED_MARK in encoded else Json(encoded))
 
     def release(self) -> None:
         """It holds nothing back."""
@@ -45,23 +47,24 @@ def mark_of(message: object) -> Any:
 class EventReader:
     """Takes the events and the state of a reply from consecutive batches of its stream."""
 
-    def __init__(self, name: str, count: int = 0) -> None:
+    def __init__(self, name: str) -> None:
         self.state: ReplyState = "streaming"
-        # How many messages came before the next. The claim is the first, so this is also the number of the next event.
-        self.count = count
+        # How many events it has read.
+        self.count = 0
         self._name = name
+        self._has_claim = False
 
     def add(self, batch: Batch) -> list[Any]:
         events = []
         for message in batch.messages:
             mark = mark_of(message)
-            if self.count == 0:
+            if not self._has_claim:
                 self._require_claim(mark)
             elif mark in STORED_STATES:
                 self.state = mark
             else:
                 events.append(message["event"] if mark == "event" else message)
-            self.count += 1
+        self.count += len(events)
         if batch.closed and self.state == "streaming":
             self.state = "interrupted" if batch.abandoned else "stopped"
         return events
@@ -69,6 +72,7 @@ class EventReader:
     def _require_claim(self, mark: object) -> None:
         if mark != "begin":
             raise WeirError(f"{self._name} was not written by replies.begin or replies.write", "invalid-reply")
+        self._has_claim = True
 
 
 @dataclass(frozen=True)
@@ -91,8 +95,12 @@ class EventView:
     headers: Mapping[str, str] = {"content-type": "text/event-stream", "x-accel-buffering": "no"}
     opening = b"retry: %d\n\n" % RETRY_MS
 
-    def __init__(self, reader: EventReader, incarnation: str, end_event: Callable[[EndState], object] | None) -> None:
-        self._reader = reader
+    def __init__(
+        self, name: str, incarnation: str, end_event: Callable[[EndState], object] | None, seen: int = 0
+    ) -> None:
+        """The page has `seen` so many events already."""
+        self._reader = EventReader(name)
+        self._seen = seen
         self._incarnation = incarnation.encode()
         self._end_event = end_event
 
@@ -100,18 +108,18 @@ class EventView:
         return mark_of(message) in STORED_STATES
 
     def events(self, batch: Batch) -> bytes:
-        first = max(self._reader.count, 1)
-        numbered = enumerate(self._reader.add(batch), first)
-        return b"".join(
-            b"id: %b:%d\ndata: %b\n\n" % (self._incarnation, n, encode_json(event)) for n, event in numbered
-        )
+        first = self._reader.count + 1
+        fresh = ((n, event) for n, event in enumerate(self._reader.add(batch), first) if n > self._seen)
+        return b"".join(b"id: %b:%d\ndata: %b\n\n" % (self._incarnation, n, encode_json(event)) for n, event in fresh)
 
     def closing(self, error: BaseException | None) -> bytes:
         known = self._reader.state
         # Without an end, the page reconnects to another backend.
         if known == "streaming" and isinstance(error, asyncio.CancelledError):
             return b""
-        state = "interrupted" if known == "streaming" else known
+        # No page has seen more than a complete reply has, unless its events were those of another.
+        is_foreign = known == "complete" and self._reader.count < self._seen
+        state = "interrupted" if known == "streaming" or is_foreign else known
         return b"id: %b:end\n%b\n" % (self._incarnation, self._end_fields(state))
 
     def _end_fields(self, state: EndState) -> bytes:

@@ -36,19 +36,19 @@ class Relay:
         on_error: OnError | None,
         *,
         follow: Callable[[], AsyncGenerator[Batch, None]] | None,
-        given: int = 0,
         work: Callable[[], Awaitable[object]] | None = None,
         on_leave: Callable[[], None] | None = None,
     ) -> None:
         """
-        `follow` reads the reply's stream from its beginning, if there is one. The page has `given` messages already. The response
-        ends only after `work`, as its end may end a serverless function too.
+        `follow` reads the reply's stream from its beginning, if there is one. The response ends only after `work`, as
+        its end may end a serverless function too.
         """
         self._view = view
         self._owner = owner
         self._on_error = on_error
         self._follow = follow
-        self._given = given
+        # How many messages the page has got from memory.
+        self._given = 0
         self._work = work
         self._on_leave = on_leave
         self._buffer = bytearray()

@@ -40,7 +40,8 @@ function createOptions({ ttlSeconds = TTL_SECONDS, writerTimeoutSeconds = WRITER
 
 /** Creates the stream without a claim. It may be repeated, and may come after a stop. */
 export async function reserve(weir: Weir, name: string, options: ReserveReplyOptions): Promise<void> {
-  const { startTimeoutSeconds = START_TIMEOUT_SECONDS, signal } = options
+  const { ttlSeconds = TTL_SECONDS, startTimeoutSeconds = Math.min(START_TIMEOUT_SECONDS, ttlSeconds), signal } = options
+  if (startTimeoutSeconds > ttlSeconds) throw new RangeError("startTimeoutSeconds must not exceed ttlSeconds, or a reply that is stopped could begin again")
   let cause: unknown
   try {
     const { status } = await put(weir.connection, name, { ...createOptions(options), startTimeoutSeconds, signal })

@@ -192,7 +192,7 @@ export class Draft<Message> {
     else this.#page?.readStored()
     if (stateAfter(error) === "failed") await this.#closeAsFailed(error)
     // Unlike a stop, this is a fault: the backend was blocked or cut off for the whole writer timeout.
-    if (stateAfter(error) === "interrupted") void this.#onError(error)
+    if (hasType(error, "stream-closed") && error.abandoned) void this.#onError(error)
     const batch = onEnd && (await readClaimed<Message>(this.#weir, name, this.incarnation ?? ""))
     if (batch) await onEnd(batch)
   }
@@ -200,9 +200,10 @@ export class Draft<Message> {
   /** Pages would otherwise wait for the writer timeout. If this fails too, they do. */
   async #closeAsFailed(error: unknown): Promise<void> {
     const { name } = this.#options
+    const ending = (isTransient(error) ? this.#format.ending("interrupted") : undefined) ?? this.#format.ending("failed") ?? []
     let isOverQuota = false
     try {
-      await this.#weir.append(name, this.#format.ending("failed") ?? [], { incarnation: this.incarnation, close: true })
+      await this.#weir.append(name, ending, { incarnation: this.incarnation, close: true })
     } catch (refusal) {
       isOverQuota = hasType(refusal, "quota-exceeded")
       if (!isOverQuota && !hasType(refusal, "stream-closed")) throw error
@@ -220,7 +221,7 @@ export class Draft<Message> {
 
 function stateAfter(error: unknown): EndState {
   if (hasType(error, "stream-closed")) return error.abandoned ? "interrupted" : "stopped"
-  return isMissing(error) ? "stopped" : "failed"
+  return isMissing(error) ? "interrupted" : "failed"
 }
 
 /** A provider's `fetch` rejects with the signal's reason, which SDKs take for a failure under any other name. */

@@ -29,29 +29,31 @@ function markOf(message: unknown): unknown {
 /** Takes the events and the state of a reply from consecutive batches of its stream. */
 export class EventReader {
   state: ReplyState = "streaming"
-  /** How many messages came before the next. The claim is the first, so this is also the number of the next event. */
-  count: number
+  /** How many events it has read. */
+  count = 0
   readonly #name: string
+  #hasClaim = false
 
-  constructor(name: string, count = 0) {
+  constructor(name: string) {
     this.#name = name
-    this.count = count
   }
 
   add({ messages, closed, abandoned }: ReplyBatch<unknown>): unknown[] {
     const events: unknown[] = []
     for (const message of messages) {
       const mark = markOf(message)
-      if (this.count++ === 0) this.#requireClaim(mark)
+      if (!this.#hasClaim) this.#requireClaim(mark)
       else if (STORED_STATES.includes(mark)) this.state = mark as EndState
       else events.push(mark === "event" ? (message as { event: unknown }).event : message)
     }
+    this.count += events.length
     if (closed && this.state === "streaming") this.state = abandoned ? "interrupted" : "stopped"
     return events
   }
 
   #requireClaim(mark: unknown): void {
     if (mark !== "begin") throw new WeirError("invalid-reply", `${this.#name} was not written by replies.begin or replies.write`)
+    this.#hasClaim = true
   }
 }
 
@@ -74,9 +76,12 @@ export class EventView implements View<unknown> {
   readonly #reader: EventReader
   readonly #incarnation: string
   readonly #options: PageEventOptions
+  readonly #seen: number
 
-  constructor(reader: EventReader, incarnation: string, options: PageEventOptions) {
-    this.#reader = reader
+  /** The page has `seen` so many events already. */
+  constructor(name: string, incarnation: string, options: PageEventOptions, seen = 0) {
+    this.#reader = new EventReader(name)
+    this.#seen = seen
     this.#incarnation = incarnation
     this.#options = options
   }
@@ -86,15 +91,20 @@ export class EventView implements View<unknown> {
   }
 
   events(batch: ReplyBatch<unknown>): string {
-    let number = Math.max(this.#reader.count, 1)
+    let number = this.#reader.count
     let text = ""
-    for (const event of this.#reader.add(batch)) text += `id: ${this.#incarnation}:${number++}\ndata: ${JSON.stringify(event)}\n\n`
+    for (const event of this.#reader.add(batch)) {
+      number++
+      if (number > this.#seen) text += `id: ${this.#incarnation}:${number}\ndata: ${JSON.stringify(event)}\n\n`
+    }
     return text
   }
 
   closing(): string {
-    const { state: known } = this.#reader
-    const state = known === "streaming" ? "interrupted" : known
+    const { state: known, count } = this.#reader
+    // No page has seen more than a complete reply has, unless its events were those of another.
+    const isCutOff = known === "streaming" || (known === "complete" && count < this.#seen)
+    const state = isCutOff ? "interrupted" : known
     const fields = this.#ownEnd(state) ?? `event: ${END}\ndata: ${JSON.stringify({ state })}\n`
     return `id: ${this.#incarnation}:${END}\n${fields}\n`
   }

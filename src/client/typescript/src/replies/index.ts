@@ -10,6 +10,9 @@ import { noContent, Relay } from "./relay.ts"
 import { stop } from "./stop.ts"
 import { findReply, followReply, readStored } from "./stored.ts"
 
+/** An interrupted reply has so long to store its end and to run `onEnd`. Weir may be down, and then the writer timeout ends it. */
+const GRACE_MS = 3000
+
 /** Each reply has a stream of its own, and needs a new name. */
 export class Replies {
   /** @internal Those that this client writes, also for the AI adapter. */
@@ -27,7 +30,7 @@ export class Replies {
     const { instant = true, onEnd } = options
     const onBatch = onEnd && ((batch: ReplyBatch<unknown>) => onEnd(replyOf(name, batch)))
     const draft = await Draft.begin(this.#weir, EVENTS, { ...options, name, instant, onEnd: onBatch })
-    const response = draft.relay(new EventView(new EventReader(name), draft.incarnation ?? UNSTORED, options))
+    const response = draft.relay(new EventView(name, draft.incarnation ?? UNSTORED, options))
     void draft.run(() => abortable(copy(generate, draft), draft.signal))
     options.waitUntil?.(draft.done)
     return response
@@ -61,12 +64,11 @@ export class Replies {
     const stream = await findReply(this.#weir, name, options.signal)
     const incarnation = last?.incarnation ?? stream?.incarnation
     if (incarnation === undefined) return noContent()
-    const given = last?.number === undefined ? 0 : last.number + 1
-    const view = new EventView(new EventReader(name ?? "", given), incarnation, options)
+    const view = new EventView(name ?? "", incarnation, options, last?.number)
     // If the page's reply is gone or another has taken its place, the page gets only an end.
     const isThere = name && stream?.incarnation === incarnation
     const follow = isThere ? (signal: AbortSignal) => followReply(this.#weir, name, { incarnation, signal }) : undefined
-    const page = new Relay({ view, follow, given, onError: reporter(options) })
+    const page = new Relay({ view, follow, onError: reporter(options) })
     page.readStored()
     return page.response
   }
@@ -82,7 +84,7 @@ export class Replies {
     return batch && replyOf(name, batch)
   }
 
-  /** Waits until the replies that this client writes have ended, also those of the AI adapter. After `timeoutMs`, it interrupts them. */
+  /** Waits until the replies that this client writes have ended, also those of the AI adapter. After `timeoutMs`, it interrupts them, and waits 3 s at most. */
   async drain({ timeoutMs = Infinity }: { timeoutMs?: number } = {}): Promise<void> {
     if (!(timeoutMs >= 0 && (timeoutMs < 1e8 || timeoutMs === Infinity))) throw new RangeError("timeoutMs must be from 0 to a day, or Infinity")
     const ended = this.#untilEnded()
@@ -90,7 +92,7 @@ export class Replies {
     else await settlesWithin(timeoutMs, ended)
     const rest = [...this.drafts]
     for (const draft of rest) draft.interrupt()
-    await Promise.all(rest.map(({ done }) => done))
+    await settlesWithin(GRACE_MS, Promise.all(rest.map(({ done }) => done)))
     // The responses get their last events now.
     await sleep(0)
   }

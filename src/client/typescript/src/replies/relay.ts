@@ -20,8 +20,6 @@ export interface RelayOptions<Message> {
   view: View<Message>
   /** The reply's stream from its beginning. A reply that is not stored has none. */
   follow?: (signal: AbortSignal) => AsyncIterable<ReplyBatch<Message>>
-  /** How many messages the page has already. */
-  given?: number
   /** The response ends only after this, as its end may end a serverless function too. */
   work?: Promise<unknown>
   onError: (error: unknown) => void
@@ -33,14 +31,14 @@ export class Relay<Message> {
   readonly #left = new AbortController()
   readonly #timer: Timer
   #output!: ReadableStreamDefaultController<Uint8Array>
-  #given: number
+  /** How many messages the page has got from memory. */
+  #given = 0
   /** Final messages, which the page gets only once they are stored, or others follow. */
   #held: Message[] = []
   #takesMessages = true
 
   constructor(options: RelayOptions<Message>) {
     this.#options = options
-    this.#given = options.given ?? 0
     this.#timer = setInterval(() => this.isFull || this.#send(COMMENT), COMMENT_MS)
     unref(this.#timer)
     const source: UnderlyingDefaultSource<Uint8Array> = { start: (output) => void (this.#output = output), cancel: () => this.#leave() }
