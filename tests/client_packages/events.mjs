@@ -141,19 +141,20 @@ await describe("events", () => {
   test("the interval of instant replies holds up no other writer", async () => {
     const client = new Weir({ nodes, token, storeIntervalMs: 600_000 })
     const [name, other, gate] = [newName(), newName(), withResolvers()]
-    // The claim has begun the interval.
-    const page = open(await client.replies.begin(name, model(1, () => gate.promise), PATIENT))
-    await until(() => page.data().length === 1)
+    // The first batch begins the interval.
+    const firstBatch = () => until(async () => (await stored(name)).length === 2)
+    const page = open(await client.replies.begin(name, model(1, firstBatch, 2, () => gate.promise), PATIENT))
+    await until(() => page.data().length === 2)
     await client.withWriter(other, { create: PATIENT }, async (writer) => {
       for (const count of [1, 2]) {
         writer.append(count)
         await until(async () => (await stored(other)).length === count)
       }
     })
-    assert.deepEqual((await weir.replies.read(name)).events, [])
+    assert.deepEqual((await weir.replies.read(name)).events, [1])
     gate.resolve()
     await page.done
-    assert.deepEqual(await weir.replies.read(name), { events: [1], state: "complete" })
+    assert.deepEqual(await weir.replies.read(name), { events: [1, 2], state: "complete" })
   })
 
   test("the model waits while a full backlog is not stored", async () => {
