@@ -36,6 +36,9 @@ PYTHON = {
     "new_optional_argument": ("def X(a: int): ...", "def X(a: int, b: int = 0): ..."),
     "new_option": ("class X(TypedDict, total=False): a: int", "class X(TypedDict, total=False): a: int; b: int"),
     "new_reason": ("X = Literal['a']", "X = Literal['a', 'b']"),
+    "marked_coroutine": ("async def X() -> int: ...", "def X() -> Own: ...\nX._is_coroutine = True"),
+    "breaks_unmarked_coroutine": ("async def X() -> int: ...", "def X() -> Own: ..."),
+    "breaks_coroutine_result": ("async def X() -> str: ...", "def X() -> Own: ...\nX._is_coroutine = True"),
     "breaks_required_argument": ("def X(a: int = 0): ...", "def X(a: int): ..."),
     "breaks_renamed_argument": ("def X(a: int = 0): ...", "def X(b: int = 0): ..."),
     "breaks_order": ("def X(a: int, b: int): ...", "def X(b: int, a: int): ..."),
@@ -58,7 +61,8 @@ def typescript(home: Path, items: Mapping[str, str]) -> Parts:
 
 
 def python(home: Path, items: Mapping[str, str]) -> Parts:
-    lines = ["from typing import Literal, TypedDict", f"__all__ = {list(items)}", *items.values()]
+    imports = ["from collections.abc import Coroutine", "from typing import Literal, TypedDict"]
+    lines = [*imports, "class Own(Coroutine[None, None, int]): ...", f"__all__ = {list(items)}", *items.values()]
     (home / "weir_client").mkdir()
     (home / "weir_client/__init__.py").write_text("\n".join(lines))
     sys.modules.pop("weir_client", None)

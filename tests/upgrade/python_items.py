@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from types import ModuleType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints, is_typeddict
 
@@ -61,8 +61,7 @@ def _is_internal(function: Callable[..., object], package: ModuleType) -> bool:
 
 def _function(path: str, function: Callable[..., object]) -> Iterator[Fact]:
     hints = get_type_hints(function)
-    kind = "async def" if inspect.iscoroutinefunction(function) else "def"
-    yield path, f"{kind} -> {_text(hints.get('return'))}"
+    yield path, _result(function, hints.get("return"))
     parameters = [each for each in inspect.signature(function).parameters.values() if each.name != "self"]
     for index, parameter in enumerate(parameters):
         hint = _text(hints[parameter.name])
@@ -75,6 +74,15 @@ def _function(path: str, function: Callable[..., object]) -> Iterator[Fact]:
             yield path, f"argument {index} is {parameter.name}"
         if parameter.default is parameter.empty:
             yield path, f"requires {parameter.name}"
+
+
+def _result(function: Callable[..., object], hint: Any) -> str:
+    """A function that is marked as `async` and returns a coroutine of its own class does all that `async def` does."""
+    # Before 3.12, mocks look for this mark, and `inspect` knows none.
+    if not inspect.iscoroutinefunction(function) and not hasattr(function, "_is_coroutine"):
+        return f"def -> {_text(hint)}"
+    coroutines = [base for base in getattr(hint, "__orig_bases__", ()) if get_origin(base) is Coroutine]
+    return f"async def -> {_text(get_args(coroutines[0])[-1] if coroutines else hint)}"
 
 
 def _text(hint: Any) -> str:
