@@ -1,0 +1,76 @@
+"""Answers straight from the request, with the OpenAI SDK and with AG-UI. It keeps no sessions, and needs MODEL_URL and MODEL."""
+
+import os
+import ssl
+from collections.abc import Iterator
+from uuid import UUID, uuid4
+
+from ag_ui.core import BaseEvent, RunAgentInput, RunFinishedEvent, RunStartedEvent, TextMessageChunkEvent
+from flask import Flask, Response, request
+from openai import OpenAI
+from weir_client import Weir, WeirError
+
+weir = Weir(
+    os.environ.get("NODE_URLS", "http://127.0.0.1:4437").split(","),
+    token=os.environ.get("WEIR_TOKEN"),
+    ssl_context=ssl.create_default_context(cafile=os.environ.get("WEIR_CA")),
+)
+openai = OpenAI(base_url=os.environ["MODEL_URL"], api_key=os.environ.get("MODEL_API_KEY", "none"))
+MODEL = os.environ["MODEL"]
+app = Flask(__name__)
+
+
+def run_model(question: str) -> Iterator[dict[str, str]]:
+    chunks = openai.chat.completions.create(model=MODEL, messages=[{"role": "user", "content": question}], stream=True)
+    with chunks:
+        for chunk in chunks:
+            if chunk.choices and chunk.choices[0].delta.content:
+                yield {"type": "text", "text": chunk.choices[0].delta.content}
+
+
+@app.post("/replies/<uuid:reply>")
+def ask(reply: UUID) -> Response:
+    question = request.json["question"]
+    response = weir.replies.begin(f"replies/{reply}", lambda: run_model(question))
+    return Response(response.body, response.status, response.headers)
+
+
+@app.get("/replies/<uuid:reply>")
+def resume(reply: UUID) -> Response:
+    last_event_id = request.headers.get("Last-Event-ID") or request.args.get("after")
+    response = weir.replies.resume(f"replies/{reply}", last_event_id=last_event_id)
+    return Response(response.body, response.status, response.headers)
+
+
+@app.delete("/replies/<uuid:reply>")
+def stop(reply: UUID) -> Response:
+    weir.replies.stop(f"replies/{reply}")
+    return Response(status=204)
+
+
+def run_agent(run: RunAgentInput) -> Iterator[BaseEvent]:
+    """Stands for an agent that yields AG-UI's events."""
+    message_id = str(uuid4())
+    yield RunStartedEvent(thread_id=run.thread_id, run_id=run.run_id)
+    for event in run_model(str(run.messages[-1].content)):
+        yield TextMessageChunkEvent(message_id=message_id, delta=event["text"])
+    yield RunFinishedEvent(thread_id=run.thread_id, run_id=run.run_id)
+
+
+def end_event(state: str) -> object:
+    if state == "complete":
+        return None
+    return {"type": "RUN_ERROR", "code": state, "message": f"The reply has ended as {state}."}
+
+
+@app.post("/ag-ui")
+def ag_ui() -> Response:
+    run = RunAgentInput.model_validate(request.json)
+    name = f"replies/{UUID(run.run_id)}"
+    try:
+        response = weir.replies.begin(name, lambda: run_agent(run), end_event=end_event)
+    except WeirError as error:
+        if error.type != "stream-exists":
+            raise
+        response = weir.replies.resume(name, end_event=end_event)
+    return Response(response.body, response.status, response.headers)
