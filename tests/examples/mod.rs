@@ -67,3 +67,11 @@ fn nextjs_and_fastapi_relay_replies_through_faults() {
     let fastapi = packages::python_site(&python, &format!("{EXAMPLES}/fastapi"));
     node_test_with("relay.mjs", &[format!("--nextjs={}", nextjs.display())], &[fastapi]);
 }
+
+#[test]
+fn agent_behind_queue_serves_session_through_faults() {
+    let ag_ui = packages::npm("examples/ag_ui");
+    let (_, python) = packages::python(EXAMPLES);
+    let agent = packages::python_site(&python, &format!("{EXAMPLES}/agent"));
+    node_test_with("agent.mjs", &[format!("--ag-ui={}", ag_ui.display())], &[agent]);
+}
