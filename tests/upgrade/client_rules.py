@@ -36,7 +36,7 @@ PYTHON = {
     "new_optional_argument": ("def X(a: int): ...", "def X(a: int, b: int = 0): ..."),
     "new_option": ("class X(TypedDict, total=False): a: int", "class X(TypedDict, total=False): a: int; b: int"),
     "new_reason": ("X = Literal['a']", "X = Literal['a', 'b']"),
-    "marked_coroutine": ("async def X() -> int: ...", "def X() -> Own: ...\nX._is_coroutine = True"),
+    "coroutine_with_mark": ("async def X() -> int: ...", "def X() -> Own: ...\nX._is_coroutine = True"),
     "breaks_unmarked_coroutine": ("async def X() -> int: ...", "def X() -> Own: ..."),
     "breaks_coroutine_result": ("async def X() -> str: ...", "def X() -> Own: ...\nX._is_coroutine = True"),
     "breaks_required_argument": ("def X(a: int = 0): ...", "def X(a: int): ..."),
