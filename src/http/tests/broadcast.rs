@@ -334,6 +334,7 @@ async fn response_ends_at_deadline_after_broadcast() {
             while let Some(event) = timeout(patience, client.next()).await.expect("it does not end") {
                 told += usize::from(event.kind == "data");
             }
+            assert_eq!(client.retry.as_deref(), Some("500"));
         }
         if told == CLIENTS {
             return;

@@ -42,7 +42,7 @@ async fn shutdown_finishes_requests_and_ends_live_reads() {
     server.front.trigger.fire();
     assert_eq!(poll.response().await.status, 204);
     assert_eq!(poll.rest().await, "");
-    assert_eq!(sse.rest().await, "0\r\n\r\n");
+    assert_eq!(sse.rest().await, "B\r\nretry:500\n\n\r\n0\r\n\r\n");
     assert_eq!(idle.rest().await, "");
     assert_eq!(silent.rest().await, "");
     assert!(TcpStream::connect(server.address).await.is_err());

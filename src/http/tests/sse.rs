@@ -122,6 +122,7 @@ async fn close_ends_response() {
         let mut events = subscribe(&front, "s", from).await;
         assert_eq!(events.control().await, end);
         assert_eq!(events.next().await, None);
+        assert_eq!(events.retry, None);
     }
     let mut events = subscribe(&front, "s", "-1").await;
     assert_eq!(events.data().await, "all");
@@ -140,6 +141,7 @@ async fn append_with_close_sends_one_event_pair() {
     assert_eq!(events.data().await, "bye");
     assert_eq!(events.control().await["streamClosed"], true);
     assert_eq!(events.next().await, None);
+    assert_eq!(events.retry, None);
 }
 
 #[tokio::test]
@@ -213,6 +215,7 @@ async fn idle_response_gets_comments_and_ends_at_deadline() {
     }
     assert_eq!(events.next().await, None);
     assert_eq!(began.elapsed().as_secs(), 60);
+    assert_eq!(events.retry.as_deref(), Some("500"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -235,6 +238,7 @@ async fn busy_response_ends_at_deadline() {
     }
     assert_eq!(began.elapsed().as_millis() / 1000, 2);
     assert_eq!(last, json!(offset(13)).to_string());
+    assert_eq!(events.retry.as_deref(), Some("500"));
 }
 
 #[tokio::test]
@@ -248,6 +252,7 @@ async fn shutdown_ends_response() {
         front.trigger.fire();
     };
     assert_eq!(tokio::join!(events.next(), end).0, None);
+    assert_eq!(events.retry.as_deref(), Some("500"));
 }
 
 /// Acts like a browser's `EventSource`, which requests the same URL again with its last event's id.

@@ -192,6 +192,8 @@ pub(crate) struct Events {
     body: Body,
     buffer: Vec<u8>,
     parser: Parser,
+    /// The value of the `retry` field, once it has arrived.
+    pub(crate) retry: Option<String>,
 }
 
 impl Events {
@@ -202,6 +204,7 @@ impl Events {
             body: response.into_body(),
             buffer: Vec::new(),
             parser: Parser::default(),
+            retry: None,
         }
     }
 
@@ -210,6 +213,11 @@ impl Events {
         loop {
             if let Some(end) = self.buffer.windows(2).position(|pair| pair == b"\n\n") {
                 let block: Vec<u8> = self.buffer.drain(..end + 2).collect();
+                assert_eq!(self.retry, None, "the response goes on after its retry field");
+                if let Some(value) = block.strip_prefix(b"retry:") {
+                    self.retry = Some(String::from_utf8(value.trim_ascii_end().to_vec()).unwrap());
+                    continue;
+                }
                 if block.starts_with(b":") {
                     let kind = "comment".to_owned();
                     return Some(Event {

@@ -40,6 +40,9 @@ const KEEP_ALIVE: Bytes = Bytes::from_static(b": keep-alive\n\n");
 /// What a client with `heartbeat=N` gets instead. A browser's `EventSource` shows no comments, and no events without data.
 const HEARTBEAT: Bytes = Bytes::from_static(b"event: heartbeat\ndata: {}\n\n");
 
+/// Makes a browser's `EventSource` reconnect after 500 ms. By default it waits for seconds, during which its page stands still.
+const RETRY: Bytes = Bytes::from_static(b"retry:500\n\n");
+
 /// A heartbeat that was withheld is tried again this soon, so that an election does not cost a client two intervals.
 const HEARTBEAT_RETRY: Duration = Duration::from_millis(250);
 
@@ -92,6 +95,8 @@ enum Next {
     Wait,
     /// Tell the client that the stream has ended.
     Finish,
+    /// End the response although there may be more to read, and tell the client to return soon.
+    Reconnect,
     /// End the response.
     End,
 }
@@ -249,7 +254,11 @@ impl Subscriber {
             }
             match self.next {
                 Next::End => return None,
-                Next::Read if Instant::now() >= self.deadline || self.app.has_ended() => return None,
+                Next::Reconnect => {
+                    self.next = Next::End;
+                    return Some(RETRY);
+                }
+                Next::Read if Instant::now() >= self.deadline || self.app.has_ended() => self.next = Next::Reconnect,
                 Next::Read => self.read_next().await,
                 Next::Wait => self.wait().await,
                 Next::Finish => Box::pin(self.finish()).await,
@@ -269,7 +278,7 @@ impl Subscriber {
         }
         let batch = self.next_batch().await;
         if self.app.confirm_login().await.is_err() {
-            self.next = Next::End;
+            self.next = Next::Reconnect;
             return;
         }
         match batch {
@@ -283,14 +292,14 @@ impl Subscriber {
             }
             // The headers are sent already, so ending the response is the only way to report this. The client learns
             // the reason when it reconnects.
-            Err(ReadMiss::OverBudget | ReadMiss::Replaced | ReadMiss::Failed(_)) => self.next = Next::End,
+            Err(ReadMiss::OverBudget | ReadMiss::Replaced | ReadMiss::Failed(_)) => self.next = Next::Reconnect,
         }
     }
 
     async fn pause(&mut self, pause: Duration) {
         tokio::select! {
             biased;
-            () = &mut self.end_signal => self.next = Next::End,
+            () = &mut self.end_signal => self.next = Next::Reconnect,
             () = &mut self.timer => self.on_timer(),
             () = sleep(pause) => {}
         }
@@ -375,7 +384,7 @@ impl Subscriber {
                 TailEvent::Gone => Box::pin(self.resume()).await,
                 event => self.on_tail_event(event),
             },
-            () = &mut self.end_signal => self.next = Next::End,
+            () = &mut self.end_signal => self.next = Next::Reconnect,
             () = &mut self.timer => self.on_timer(),
         }
     }
@@ -383,7 +392,7 @@ impl Subscriber {
     async fn resume(&mut self) {
         tokio::select! {
             biased;
-            () = &mut self.end_signal => self.next = Next::End,
+            () = &mut self.end_signal => self.next = Next::Reconnect,
             event = resume(&self.app, &self.name, self.incarnation, &mut self.watch) => self.on_tail_event(event),
         }
     }
@@ -410,7 +419,7 @@ impl Subscriber {
                 false
             }
             () = &mut self.end_signal => {
-                self.next = Next::End;
+                self.next = Next::Reconnect;
                 false
             }
             () = &mut self.timer => true,
@@ -429,7 +438,7 @@ impl Subscriber {
     fn on_timer(&mut self) {
         let now = Instant::now();
         if now >= self.deadline {
-            self.next = Next::End;
+            self.next = Next::Reconnect;
             return;
         }
         if now >= self.sent_at + self.keep_alive_interval {
@@ -447,7 +456,8 @@ impl Subscriber {
 
     fn on_tail_event(&mut self, event: TailEvent) {
         match event {
-            TailEvent::Gone => self.next = Next::End,
+            // The stream may only be out of this node's reach.
+            TailEvent::Gone => self.next = Next::Reconnect,
             TailEvent::Tail { next_offset, closed } => {
                 self.tail = WatchedTail {
                     offset: next_offset,
@@ -476,7 +486,10 @@ impl Subscriber {
             {
                 Ok(stream) if stream.incarnation == self.incarnation => is_abandoned = stream.is_abandoned,
                 // The client learns more when it reconnects.
-                _ => return,
+                _ => {
+                    self.next = Next::Reconnect;
+                    return;
+                }
             }
         }
         let control = self.control(true, true);
