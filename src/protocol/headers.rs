@@ -38,6 +38,8 @@ pub const WEIR_CONSISTENCY: &str = "weir-consistency";
 pub const STREAM_INCARNATION: &str = "stream-incarnation";
 /// An extension: the offset at which the stream must end for a write to take effect.
 pub const STREAM_EXPECTED_OFFSET: &str = "stream-expected-offset";
+/// Weir's own: where a conditional append ended, in the response to a producer's duplicate of it.
+pub const WEIR_END_OFFSET: &str = "weir-end-offset";
 /// An extension: the first offset that can be read from a trimmed stream.
 pub const STREAM_EARLIEST_OFFSET: &str = "stream-earliest-offset";
 /// An extension: where the messages of a response to `tail=N` begin.

@@ -47,6 +47,7 @@ async fn every_response_has_cors_and_security_headers() {
             "producer-seq",
             "producer-expected-seq",
             "producer-received-seq",
+            "weir-end-offset",
         ] {
             assert!(exposed.contains(&header), "{header}");
         }

@@ -3,12 +3,15 @@
 use std::path::Path;
 use std::thread;
 
-use weir_test_kit::requests::header;
+use serde_json::{Value, json};
+use weir_test_kit::requests::{header, send};
 use weir_test_kit::server::{Server, Storage, wait_until_ready};
 
 const INCARNATION: &str = "stream-incarnation";
 const EXPECTED: &str = "stream-expected-offset";
 const NEXT: &str = "stream-next-offset";
+const END: &str = "weir-end-offset";
+const PRODUCER: [(&str, &str); 3] = [("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
 
 /// Method, query and body of every kind of request. The last one deletes the stream.
 const REQUESTS: [(&str, &str, &str); 12] = [
@@ -202,4 +205,71 @@ fn expected_offset_keeps_producer_deduplication() {
     assert_eq!(produce("1", &header(&lost, NEXT), "true").status(), 200);
     assert_eq!(produce("1", &header(&lost, NEXT), "true").status(), 204);
     assert_eq!(server.text("a"), "[0,1]");
+}
+
+#[test]
+fn duplicate_says_where_its_append_ended() {
+    let home = tempfile::tempdir().unwrap();
+    let server = serve(home.path(), &[]);
+    let cases = [
+        ("application/json", r#"[1,{"a":2}]"#),
+        ("application/json", " [ 1 ,\n\t{ \"a\" : 2 } ] \r\n"),
+        ("application/json", " {\"a\": [1, 2]}\n"),
+        ("application/json", r#"["é😀", "\u00e9"]"#),
+        ("text/plain", " é😀\r\n"),
+        ("application/octet-stream", "\0[1, 2]\u{ff}"),
+    ];
+    for (number, (content_type, body)) in cases.into_iter().enumerate() {
+        let typed = ("content-type", content_type);
+        let check = |name: &str, expected: &str| {
+            let headers = [&PRODUCER[..], &[typed, (EXPECTED, expected)]].concat();
+            let first = server.send("POST", name, &headers, body);
+            assert_eq!(first.status(), 200, "{name}");
+            assert_eq!(first.headers().get(END), None, "{name}");
+            let end = header(&first, NEXT);
+            assert_eq!(header(&server.send("POST", name, &headers, body), END), end, "{name}");
+            let tail = header(&server.send("POST", name, &[typed], "7"), NEXT);
+            let duplicate = server.send("POST", name, &headers, body);
+            assert_eq!(duplicate.status(), 204, "{name}");
+            assert_eq!(header(&duplicate, END), end, "{name}");
+            assert_eq!(header(&duplicate, NEXT), tail, "{name}");
+        };
+        let [empty, filled, fork] = ["empty", "filled", "fork"].map(|kind| format!("{kind}/{number}"));
+        server.send("PUT", &empty, &[typed], "");
+        check(&empty, "-1");
+        check(&filled, &header(&server.send("PUT", &filled, &[typed], "10"), NEXT));
+        let forked = server.send("PUT", &fork, &[typed, ("stream-forked-from", &filled)], "");
+        check(&fork, &header(&forked, NEXT));
+    }
+}
+
+#[test]
+fn end_offset_needs_expected_offset_and_body() {
+    let server = Server::start(Storage::Memory);
+    server.send("PUT", "a", &[], "");
+    let closing = [&PRODUCER[..], &[("stream-closed", "true")]].concat();
+    let conditional = [&closing[..], &[(EXPECTED, "-1")]].concat();
+    let end = header(&server.send("POST", "a", &conditional, "1"), NEXT);
+    assert_eq!(header(&server.send("POST", "a", &conditional, "1"), END), end);
+    // The last body is longer than the stream, so it cannot be the one that was stored.
+    for (headers, body) in [(&closing, "1"), (&conditional, ""), (&conditional, "1000")] {
+        let duplicate = server.send("POST", "a", headers, body);
+        assert_eq!(duplicate.status(), 204, "{headers:?} {body}");
+        assert_eq!(duplicate.headers().get(END), None, "{headers:?} {body}");
+    }
+}
+
+#[test]
+fn bulk_result_has_end_offset() {
+    let server = Server::start(Storage::Memory);
+    server.send("PUT", "a", &[], "");
+    let headers = json!({"producer-id": "p", "producer-epoch": 0, "producer-seq": 0, EXPECTED: "-1"});
+    let item = json!({"stream": "a", "json": [1, "é"], "headers": headers});
+    let items = json!([item, {"stream": "a", "json": 2}, item]);
+    let response = send("POST", &format!("{}/v1/bulk", server.url), &[], &items.to_string());
+    let text = response.text().unwrap();
+    let results = Vec::from_iter(text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
+    let header_of = |item: usize, name: &str| results[item]["headers"][name].as_str().expect(&text);
+    assert_eq!(header_of(2, END), header_of(0, NEXT));
+    assert_eq!(header_of(2, NEXT), header_of(1, NEXT));
 }

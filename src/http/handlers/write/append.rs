@@ -8,7 +8,8 @@ use http::{HeaderMap, StatusCode};
 use weir_budget::Reservation;
 use weir_protocol::service::WriteOptions;
 use weir_protocol::{
-    Append, AppendError, Appended, Consistency, ContentType, Payload, ProducerHeaders, StreamName, StreamSeq, headers,
+    Append, AppendError, Appended, Consistency, ContentType, Offset, Payload, ProducerHeaders, StreamName, StreamSeq,
+    headers,
 };
 
 use super::{framing, retention, trim, writer_timeout};
@@ -107,6 +108,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
         append.payload = payload;
     }
     let closes_only = append.payload.is_empty();
+    let end = conditional_end(options.precondition.tail, &append.payload);
     // A producer bounds its own batches, and the official one never retries a 429. A refused keep-alive may cost its stream.
     let may_refuse = append.producer.is_none() && !closes_only && !append.close;
     let admitted = if may_refuse {
@@ -118,7 +120,7 @@ async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut I
     if let Some(admitted) = admitted {
         admitted.succeed();
     }
-    let mut response = respond(&appended.result, closes_only, std::mem::take(&mut parts.headers));
+    let mut response = respond(&appended.result, closes_only, end, std::mem::take(&mut parts.headers));
     response::set_incarnation(response.headers_mut(), appended.incarnation);
     Ok(response)
 }
@@ -185,8 +187,16 @@ async fn preferred_error(app: &App, name: &StreamName, headers: &HeaderMap, prob
     }
 }
 
+/// Where an append with a body ends if it is stored at its expected offset.
+fn conditional_end(expected: Option<Offset>, payload: &Payload) -> Option<Offset> {
+    if payload.is_empty() {
+        return None;
+    }
+    expected?.checked_add(payload.stored_bytes())
+}
+
 /// 204, or 200 when a producer's data is new (protocol section 5.2.1).
-fn respond(appended: &Appended, closes_only: bool, request: HeaderMap) -> Response {
+fn respond(appended: &Appended, closes_only: bool, end: Option<Offset>, request: HeaderMap) -> Response {
     let fresh = appended.producer.is_some_and(|producer| !producer.duplicate);
     let status = if fresh && !closes_only {
         StatusCode::OK
@@ -201,6 +211,14 @@ fn respond(appended: &Appended, closes_only: bool, request: HeaderMap) -> Respon
     if let Some(producer) = &appended.producer {
         response::set(headers, headers::PRODUCER_EPOCH, &producer.epoch);
         response::set(headers, headers::PRODUCER_SEQ, &producer.highest_seq);
+        // A duplicate's next offset is the tail, which may be further on. Only its producer headers identify it, so a request
+        // that differs from its first attempt could yield an offset that does not exist.
+        if let Some(end) = end
+            && producer.duplicate
+            && end <= appended.next_offset
+        {
+            response::set(headers, headers::WEIR_END_OFFSET, &end);
+        }
     }
     response
 }
