@@ -25,6 +25,15 @@ pub(crate) fn proposal_to_pb(op: &ExtendedOp, rules: RulesVersion) -> pb::Propos
             writer_timeout: Some(*seconds),
             ..proposal_to_pb(create, rules)
         },
+        ExtendedOp::StartTimeout {
+            seconds,
+            start_seconds,
+            create,
+        } => pb::Proposal {
+            writer_timeout: Some(*seconds),
+            start_timeout: Some(*start_seconds),
+            ..proposal_to_pb(create, rules)
+        },
         ExtendedOp::Snapshot(inherited, op) => pb::Proposal {
             is_snapshot: inherited.is_none(),
             inherited_snapshot: inherited.map(|offset| offset.position()),
@@ -170,10 +179,16 @@ fn create_to_pb(name: &StreamName, create: &Create, origin: Option<&ResolvedOrig
 /// [`Malformed`] if the command is invalid.
 pub(crate) fn proposal_from_pb(mut proposal: pb::Proposal) -> Result<ExtendedOp, Malformed> {
     if let Some(seconds) = proposal.writer_timeout.take() {
-        return Ok(ExtendedOp::WriterTimeout(
-            seconds,
-            Box::new(proposal_from_pb(proposal)?),
-        ));
+        let start_timeout = proposal.start_timeout;
+        let create = Box::new(proposal_from_pb(proposal)?);
+        return Ok(match start_timeout {
+            Some(start_seconds) => ExtendedOp::StartTimeout {
+                seconds,
+                start_seconds,
+                create,
+            },
+            None => ExtendedOp::WriterTimeout(seconds, create),
+        });
     }
     let op = proposal.op.ok_or(Malformed)?;
     match proposal.precondition {

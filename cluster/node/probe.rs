@@ -234,7 +234,8 @@ fn decode_proposals(command: Bytes, outcomes: Vec<Option<Outcome>>) -> io::Resul
         let id = proposal.id;
         let op = proposal_from_pb(proposal).map_err(|_| invalid())?;
         let op = match op {
-            weir_storage::ExtendedOp::WriterTimeout(_, create) => create.write().cloned(),
+            weir_storage::ExtendedOp::WriterTimeout(_, create)
+            | weir_storage::ExtendedOp::StartTimeout { create, .. } => create.write().cloned(),
             weir_storage::ExtendedOp::Snapshot(_, op) => Some(*op),
             // The other later operations change no producer's state.
             op => op.into_basic(),

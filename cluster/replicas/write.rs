@@ -19,6 +19,7 @@ pub(crate) struct Marks {
     /// The first argument of [`ExtendedOp::Snapshot`].
     pub(crate) snapshot: Option<Option<Offset>>,
     pub(crate) writer_timeout: Option<u64>,
+    pub(crate) start_timeout: Option<u64>,
 }
 
 /// What a fork takes over from a source in another group.
@@ -56,6 +57,7 @@ impl Router {
         let marks = Marks {
             snapshot: inherited.snapshot.map(Some),
             writer_timeout: options.writer_timeout,
+            start_timeout: options.start_timeout,
         };
         self.write_marked(name, op.with_window(window), marks, options.precondition, created)
     }
@@ -79,7 +81,15 @@ impl Router {
             None => (ExtendedOp::Basic(op), precondition.require_none()),
         };
         if let Some(seconds) = marks.writer_timeout {
-            op = ExtendedOp::WriterTimeout(seconds, Box::new(op));
+            let create = Box::new(op);
+            op = match marks.start_timeout {
+                Some(start_seconds) => ExtendedOp::StartTimeout {
+                    seconds,
+                    start_seconds,
+                    create,
+                },
+                None => ExtendedOp::WriterTimeout(seconds, create),
+            };
         }
         let slot = slot::of_name(name.as_str());
         async move {

@@ -111,7 +111,7 @@ impl ClusterStreams {
         let snapshot = if options.is_snapshot { Some(None) } else { None };
         let marks = write::Marks {
             snapshot,
-            writer_timeout: None,
+            ..write::Marks::default()
         };
         self.router
             .write_marked(name, op, marks, options.precondition, write::appended)
@@ -150,6 +150,9 @@ impl StreamService for ClusterStreams {
         let context = self.router.context();
         if options.retention.is_limited() {
             context.require(Feature::Retention).map_err(CreateError::from)?;
+        }
+        if options.start_timeout.is_some() {
+            context.require(Feature::StartTimeouts).map_err(CreateError::from)?;
         }
         if options.writer_timeout.is_some() {
             context.require(Feature::WriterTimeouts).map_err(CreateError::from)?;

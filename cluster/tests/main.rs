@@ -56,6 +56,8 @@ mod snapshots;
 #[cfg(test)]
 mod splits;
 #[cfg(test)]
+mod start_timeouts;
+#[cfg(test)]
 mod streams_during_wakes;
 #[cfg(test)]
 mod subscriptions;

@@ -51,6 +51,9 @@ pub struct Proposal {
     /// From cluster version 7 on: `op` creates a stream with this writer timeout, in seconds.
     #[prost(uint64, optional, tag = "17")]
     pub writer_timeout: ::core::option::Option<u64>,
+    /// From cluster version 9 on, and only with `writer_timeout`: the stream's start timeout, in seconds.
+    #[prost(uint64, optional, tag = "18")]
+    pub start_timeout: ::core::option::Option<u64>,
     #[prost(
         oneof = "proposal::Op",
         tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"

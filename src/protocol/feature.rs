@@ -4,7 +4,7 @@
 //! apply the log by other rules. The version of a released feature never changes.
 
 /// The newest cluster version that this program supports.
-pub const NEWEST_VERSION: u32 = 8;
+pub const NEWEST_VERSION: u32 = 9;
 
 /// Defines [`Feature`] from a table. A row may give the beginning of its refusal.
 macro_rules! features {
@@ -152,6 +152,10 @@ features! {
         PinnedLeaders,
         /// Writes that arrive in parts, and become visible all at once.
         Imports = "imports need",
+    }
+    9 => {
+        /// A stream can wait longer for its writer's first append than for the later ones.
+        StartTimeouts = "Weir-Start-Timeout needs",
     }
 }
 

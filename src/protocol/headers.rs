@@ -52,6 +52,8 @@ pub const STREAM_SNAPSHOT_OFFSET: &str = "stream-snapshot-offset";
 pub const WEIR_TRIM_BEFORE: &str = "weir-trim-before";
 /// Weir's own: the stream closes itself after this many seconds without an append.
 pub const WEIR_WRITER_TIMEOUT: &str = "weir-writer-timeout";
+/// Weir's own: until its first append or keep-alive, a stream with a writer timeout stays open for this many seconds.
+pub const WEIR_START_TIMEOUT: &str = "weir-start-timeout";
 /// Weir's own: makes an empty POST restart the writer timeout.
 pub const WEIR_KEEP_ALIVE: &str = "weir-keep-alive";
 /// Weir's own: splits the body of a byte stream's write into messages of these lengths.

@@ -42,6 +42,15 @@ pub enum ExtendedOp {
     Import(weir_protocol::StreamName, Box<weir_protocol::import::Part>),
     /// Discards the import with this id. See [`crate::Outcome::into_cancelled`].
     CancelImport(weir_protocol::StreamName, Box<str>),
+    /// [`Self::WriterTimeout`] for a stream whose writer may begin late.
+    StartTimeout {
+        /// The writer timeout.
+        seconds: u64,
+        /// The timeout until the first append or keep-alive, if it is the longer one.
+        start_seconds: u64,
+        /// The create.
+        create: Box<ExtendedOp>,
+    },
 }
 
 impl ExtendedOp {
@@ -60,7 +69,8 @@ impl ExtendedOp {
             | Self::Detach(_)
             | Self::Import(..)
             | Self::CancelImport(..)
-            | Self::WriterTimeout(..) => None,
+            | Self::WriterTimeout(..)
+            | Self::StartTimeout { .. } => None,
         }
     }
 
@@ -70,7 +80,7 @@ impl ExtendedOp {
     pub fn write(&self) -> Option<&Op> {
         match self {
             Self::Basic(op) | Self::If(_, op) | Self::Snapshot(_, op) => Some(op),
-            Self::WriterTimeout(_, create) => create.write(),
+            Self::WriterTimeout(_, create) | Self::StartTimeout { create, .. } => create.write(),
             Self::Bucket(_)
             | Self::Retain(..)
             | Self::Split(_)

@@ -143,10 +143,15 @@ impl<'a, R: Rows> Overlay<'a, R> {
 
     /// Stores a record, and moves its entry in the expiry index to its next deadline.
     pub(crate) fn put_with_deadline(&mut self, name: &StreamName, mut record: StreamRecord, at: Moment) {
+        self.index_deadline(name, &mut record, at);
+        self.put_stream(name, record);
+    }
+
+    /// Moves a stream's entry in the expiry index to its next deadline. The caller must store the record.
+    pub(crate) fn index_deadline(&mut self, name: &StreamName, record: &mut StreamRecord, at: Moment) {
         let deadline = record.deadline(self.rules, at);
         self.set_deadline(name, record.indexed_deadline, deadline);
         record.indexed_deadline = deadline;
-        self.put_stream(name, record);
     }
 
     /// Removes a stream: its record, its entry in the expiry index, its rows and producers.

@@ -81,6 +81,9 @@ pub(crate) struct WriterTimeout {
     /// Whether it has closed the stream.
     #[prost(bool, tag = "3")]
     pub(crate) has_fired: bool,
+    /// The start timeout, until the first append or keep-alive. Otherwise it is 0, which is not encoded.
+    #[prost(uint64, tag = "4")]
+    pub(crate) start_seconds: u64,
 }
 
 impl WriterTimeout {
@@ -89,6 +92,7 @@ impl WriterTimeout {
             seconds,
             renewed_at: at.steady.as_millis(),
             has_fired: false,
+            start_seconds: 0,
         }
     }
 }
@@ -276,7 +280,8 @@ impl StreamRecord {
     pub(crate) fn writer_deadline(&self) -> Option<Timestamp> {
         match self.writer {
             Some(writer) if !self.closed && self.state == State::Live && self.import.is_none() => {
-                Some(Timestamp::from_millis(writer.renewed_at).plus_seconds(writer.seconds))
+                let seconds = writer.seconds.max(writer.start_seconds);
+                Some(Timestamp::from_millis(writer.renewed_at).plus_seconds(seconds))
             }
             _ => None,
         }
@@ -331,14 +336,15 @@ impl StreamRecord {
         renewed
     }
 
-    /// Renews a TTL and a writer timeout. Returns whether that changed anything.
+    /// Renews a TTL and a writer timeout, and ends a start timeout. Returns whether that changed anything.
     pub(crate) fn touch_by_writer(&mut self, at: Moment) -> bool {
         let mut is_renewed = self.touch(at);
         if let Some(writer) = &mut self.writer
             && !self.closed
-            && at.steady.as_millis() > writer.renewed_at
+            && (at.steady.as_millis() > writer.renewed_at || writer.start_seconds > 0)
         {
-            writer.renewed_at = at.steady.as_millis();
+            writer.renewed_at = writer.renewed_at.max(at.steady.as_millis());
+            writer.start_seconds = 0;
             is_renewed = true;
         }
         is_renewed
@@ -646,6 +652,7 @@ mod tests {
                     seconds: message_count,
                     renewed_at: id,
                     has_fired: is_watched,
+                    start_seconds: producers.into(),
                 }),
                 import: is_watched.then(|| {
                     Box::new(PendingImport {

@@ -25,6 +25,12 @@ fn create(url: &str, seconds: &str) {
     assert_eq!(send("PUT", url, &[("weir-writer-timeout", seconds)], "a").status(), 201);
 }
 
+/// Creates a stream that closes a second after its first write, and waits for that longer than any test runs.
+fn create_waiting(url: &str, more: &[(&str, &str)]) {
+    let timeouts = [("weir-writer-timeout", "1"), ("weir-start-timeout", "3600")];
+    assert_eq!(send("PUT", url, &[&timeouts[..], more].concat(), "").status(), 201);
+}
+
 fn keep_alive(url: &str) -> u16 {
     send("POST", url, &[("weir-keep-alive", "true")], "").status().as_u16()
 }
@@ -111,6 +117,9 @@ fn timeouts_hold_through_forks_splits_outages_and_restores() {
     let names = Vec::from_iter((0..6).map(|number| format!("kept/{number}")));
     let urls = Vec::from_iter(names.iter().map(|name| stream(&cluster, 0, name)));
     urls.iter().for_each(|url| create(url, "10"));
+    let waiting = Vec::from_iter((0..12).map(|number| stream(&cluster, 2, &format!("waiting/{number}"))));
+    let (before_split, after_split) = waiting.split_at(6);
+    before_split.iter().for_each(|url| create_waiting(url, &[]));
     let keep_all = || {
         urls.iter()
             .for_each(|url| eventually("a keep-alive", || keep_alive(url) == 204))
@@ -129,6 +138,9 @@ fn timeouts_hold_through_forks_splits_outages_and_restores() {
             ("weir-writer-timeout", "1"),
         ];
         assert_eq!(send("PUT", fork, &headers, "").status(), 201);
+    }
+    for fork in after_split {
+        create_waiting(fork, &[("stream-forked-from", "/v1/stream/kept/0")]);
     }
     keep_all();
 
@@ -157,6 +169,12 @@ fn timeouts_hold_through_forks_splits_outages_and_restores() {
     }
     assert_holds(&urls[0], "ab");
     assert_holds(&forks[0], "a");
+    for url in &waiting {
+        assert_eq!(keep_alive(url), 204, "{url}");
+    }
+    for url in &waiting {
+        eventually("the stream closes after its first keep-alive", || is_abandoned(url));
+    }
     cluster.wait_until_settled();
     cluster.assert_replicas_equal();
 }

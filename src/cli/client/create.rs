@@ -54,6 +54,10 @@ pub(crate) struct LifetimeArgs {
     /// Close the stream after this long without an append, in whole seconds: 30 or 5m
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds, help_heading = "Lifetime")]
     writer_timeout: Option<u64>,
+    /// Wait this long for the first append, if that is longer than --writer-timeout: 600 or 10m
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds, requires = "writer_timeout")]
+    #[arg(help_heading = "Lifetime")]
+    start_timeout: Option<u64>,
 }
 
 impl LifetimeArgs {
@@ -68,6 +72,9 @@ impl LifetimeArgs {
         }
         if let Some(seconds) = self.writer_timeout {
             request = request.header(headers::WEIR_WRITER_TIMEOUT, seconds);
+        }
+        if let Some(seconds) = self.start_timeout {
+            request = request.header(headers::WEIR_START_TIMEOUT, seconds);
         }
         request
     }

@@ -16,7 +16,7 @@ const ALLOWED_HEADERS: &str = "accept, authorization, cache-control, content-typ
      stream-ttl, stream-expires-at, stream-seq, stream-closed, stream-forked-from, stream-fork-offset, \
      stream-fork-sub-offset, producer-id, producer-epoch, producer-seq, weir-consistency, stream-incarnation, \
      stream-expected-offset, weir-trim-before, weir-retain-bytes, weir-retain-seconds, weir-snapshot, \
-     weir-writer-timeout, weir-keep-alive, weir-message-lengths";
+     weir-writer-timeout, weir-start-timeout, weir-keep-alive, weir-message-lengths";
 
 /// Response headers that a page of another origin may read: all of the protocol's, and those that a client acts on.
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
@@ -24,7 +24,7 @@ const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
      stream-expires-at, stream-sse-data-encoding, producer-epoch, producer-seq, producer-expected-seq, \
      producer-received-seq, www-authenticate, stream-incarnation, stream-earliest-offset, weir-retain-bytes, \
      weir-retain-seconds, stream-start-offset, stream-snapshot-offset, x-request-id, weir-writer-timeout, \
-     weir-abandoned, weir-content-type, weir-end-offset",
+     weir-start-timeout, weir-abandoned, weir-content-type, weir-end-offset",
 );
 
 /// How long a browser may cache a preflight's response: a day, in seconds.

@@ -47,6 +47,7 @@ async fn every_response_has_cors_and_security_headers() {
             "producer-seq",
             "producer-expected-seq",
             "producer-received-seq",
+            "weir-start-timeout",
             "weir-end-offset",
         ] {
             assert!(exposed.contains(&header), "{header}");
@@ -80,6 +81,7 @@ async fn preflight_allows_all_protocol_headers() {
             "producer-epoch",
             "producer-seq",
             "weir-consistency",
+            "weir-start-timeout",
         ] {
             assert!(allowed.contains(&header), "{header}");
         }

@@ -12,7 +12,7 @@ use crate::overlay::Overlay;
 use crate::record::{ClosedBy, State, StreamRecord};
 use crate::retention;
 use crate::rows::Rows;
-use crate::rules::{Stop, producers, unmarked, watch};
+use crate::rules::{Stop, producers, unmarked, watch, writer_timeout};
 
 /// `record` is the stream's current record, which the caller has loaded.
 pub(crate) fn append<R: Rows>(
@@ -78,7 +78,7 @@ pub(crate) fn append<R: Rows>(
     } else {
         record.updated_at.max(at.wall)
     };
-    record.touch_by_writer(at);
+    writer_timeout::renew(overlay, name, &mut record, at);
     if append.close {
         record.closed = true;
         record.closed_by = append.producer.as_ref().map(closed_by);
@@ -146,7 +146,7 @@ fn unchanged<R: Rows>(
         closed: record.closed,
         producer,
     };
-    if record.touch_by_writer(at) {
+    if writer_timeout::renew(overlay, name, &mut record, at) {
         overlay.put_stream(name, record);
     }
     response

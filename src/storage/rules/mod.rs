@@ -167,7 +167,14 @@ fn apply<R: Rows>(overlay: &mut Overlay<'_, R>, op: ExtendedOp, at: Moment) -> R
             Outcome::Acknowledge
         }
         ExtendedOp::WriterTimeout(seconds, create) if overlay.rules().has(Feature::WriterTimeouts) => {
-            writer_timeout::apply(overlay, seconds, *create, at)?
+            writer_timeout::apply(overlay, seconds, 0, *create, at)?
+        }
+        ExtendedOp::StartTimeout {
+            seconds,
+            start_seconds,
+            create,
+        } if overlay.rules().has(Feature::StartTimeouts) => {
+            writer_timeout::apply(overlay, seconds, start_seconds, *create, at)?
         }
         ExtendedOp::Import(name, part) if overlay.rules().has(Feature::Imports) => {
             Outcome::of_import(import::import(overlay, &name, *part, at)?)
@@ -179,6 +186,7 @@ fn apply<R: Rows>(overlay: &mut Overlay<'_, R>, op: ExtendedOp, at: Moment) -> R
         | ExtendedOp::Import(..)
         | ExtendedOp::CancelImport(..)
         | ExtendedOp::WriterTimeout(..)
+        | ExtendedOp::StartTimeout { .. }
         | ExtendedOp::Attach(_)
         | ExtendedOp::Detach(_)
         | ExtendedOp::Bucket(_)

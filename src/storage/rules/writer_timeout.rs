@@ -11,10 +11,11 @@ use crate::record::{StreamRecord, WriterTimeout};
 use crate::rows::Rows;
 use crate::rules::precondition::target;
 
-/// See [`ExtendedOp::WriterTimeout`].
+/// See [`ExtendedOp::WriterTimeout`] and [`ExtendedOp::StartTimeout`]. Without a start timeout, `start_seconds` is 0.
 pub(super) fn apply<R: Rows>(
     overlay: &mut Overlay<'_, R>,
     seconds: u64,
+    start_seconds: u64,
     create: ExtendedOp,
     at: Moment,
 ) -> Result<Outcome, StorageError> {
@@ -32,10 +33,29 @@ pub(super) fn apply<R: Rows>(
     if let Some(mut record) = overlay.load(&name)?
         && before.is_none_or(|before| before.id != record.id)
     {
-        record.writer = Some(WriterTimeout::new(seconds, at));
+        record.writer = Some(WriterTimeout {
+            start_seconds,
+            ..WriterTimeout::new(seconds, at)
+        });
         overlay.put_with_deadline(&name, record, at);
     }
     Ok(outcome)
+}
+
+/// Records an append or a keep-alive. Returns whether that changed the record, which the caller then stores.
+pub(super) fn renew<R: Rows>(
+    overlay: &mut Overlay<'_, R>,
+    name: &StreamName,
+    record: &mut StreamRecord,
+    at: Moment,
+) -> bool {
+    let is_first = record.writer.is_some_and(|writer| writer.start_seconds > 0);
+    let is_renewed = record.touch_by_writer(at);
+    // The sweep corrects only entries that are too early, and the end of a start timeout can make the entry too late.
+    if is_first && is_renewed {
+        overlay.index_deadline(name, record, at);
+    }
+    is_renewed
 }
 
 /// Closes the stream if its writer has been silent until `cutoff`. Returns whether it has; the caller then stores the record.

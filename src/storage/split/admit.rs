@@ -19,7 +19,7 @@ impl Ownership {
             ExtendedOp::Import(name, _) | ExtendedOp::CancelImport(name, _) => self.owns(name.as_str()),
             ExtendedOp::Bucket(_) => self.admits_tier(),
             ExtendedOp::Install(..) => self.admits_group_command(),
-            ExtendedOp::WriterTimeout(_, create) => self.admits(create),
+            ExtendedOp::WriterTimeout(_, create) | ExtendedOp::StartTimeout { create, .. } => self.admits(create),
             ExtendedOp::Split(_) => true,
         }
     }

@@ -268,15 +268,15 @@ fn open_refuses_redb_file_of_newer_version() {
     let meta: ::redb::TableDefinition<'_, &str, &[u8]> = ::redb::TableDefinition::new("meta");
     let database = ::redb::Database::open(store.dir.path().join("store.redb")).unwrap();
     let transaction = database.begin_write().unwrap();
-    let newer = b"weir-storage 9";
+    let newer = RulesVersion::NEWEST.number() + 1;
     transaction
         .open_table(meta)
         .unwrap()
-        .insert("format", &newer[..])
+        .insert("format", format!("weir-storage {newer}").as_bytes())
         .unwrap();
     transaction.commit().unwrap();
     drop(database);
-    refused(&store);
+    refused(&store, newer);
 }
 
 #[test]
@@ -286,11 +286,11 @@ fn open_refuses_redo_log_of_newer_layout() {
     let mut head = b"weirred\x09".to_vec();
     head.extend(crc32c::crc32c(&head).to_le_bytes());
     std::fs::write(store.dir.path().join("redo.log"), head).unwrap();
-    refused(&store);
+    refused(&store, 9);
 }
 
-fn refused(store: &Store) {
+fn refused(store: &Store, version: u32) {
     let error = store.kind.open(store.dir.path()).map(drop).unwrap_err();
-    assert_eq!(error, StorageError::Newer(9));
+    assert_eq!(error, StorageError::Newer(version));
     assert!(error.to_string().contains("a newer Weir wrote this"), "{error}");
 }

@@ -1,11 +1,15 @@
 //! Streams that close themselves when their writer is gone.
 
+use weir_protocol::import::Part;
 use weir_protocol::{
     Append, AppendError, Create, CreateError, CreateStreamResult, Created, HeadError, Lifetime, TailEvent, Timestamp,
+    Unmet,
 };
 use weir_storage::{ExtendedBatch, ExtendedOp, Op, Outcome, RulesVersion};
 
-use crate::support::{AppendWords as _, CreateWords as _, Store, fork, name, offset, text, text_stream};
+use crate::support::{
+    AppendWords as _, CreateWords as _, Store, content_type, fork, message, name, offset, text, text_stream,
+};
 
 crate::suite! {
     closes_at_deadline_and_not_before,
@@ -15,23 +19,43 @@ crate::suite! {
     fork_has_only_its_own_timeout,
     expiry_comes_before_or_after,
     wall_clock_does_not_count,
+    longer_timeout_applies_until_first_write,
+    first_write_ends_start_timeout,
+    only_writers_end_start_timeout,
+    repeated_create_gives_no_start_timeout,
+    import_ends_start_timeout,
+    waiting_stream_expires,
+    earlier_rules_refuse_start_timeout,
 }
 
 const SECONDS: u64 = 10;
+const START_SECONDS: u64 = 100;
+
+fn apply_by(store: &Store, rules: RulesVersion, op: ExtendedOp) -> Outcome {
+    let mut batch = ExtendedBatch::default();
+    batch.durable = true;
+    batch.commands = vec![(store.at(), Op::Upgrade(rules).into()), (store.at(), op)];
+    store.storage().apply_extended(batch).unwrap().outcomes.pop().unwrap()
+}
+
+fn apply_create(store: &Store, op: ExtendedOp) -> Result<Created, CreateError> {
+    match apply_by(store, RulesVersion::NEWEST, op) {
+        Outcome::Create(result) => result,
+        other => panic!("{other:?}"),
+    }
+}
 
 fn create(store: &Store, stream: &str, create: Create, seconds: u64) -> Result<Created, CreateError> {
     let create = ExtendedOp::from(Op::Create(name(stream), create));
-    let mut batch = ExtendedBatch::default();
-    batch.durable = true;
-    for op in [
-        Op::Upgrade(RulesVersion::NEWEST).into(),
-        ExtendedOp::WriterTimeout(seconds, Box::new(create)),
-    ] {
-        batch.commands.push((store.at(), op));
-    }
-    match store.storage().apply_extended(batch).unwrap().outcomes.pop() {
-        Some(Outcome::Create(result)) => result,
-        other => panic!("{other:?}"),
+    apply_create(store, ExtendedOp::WriterTimeout(seconds, Box::new(create)))
+}
+
+/// A create with a writer timeout of [`SECONDS`], and this start timeout.
+fn waiting(stream: &str, create: Create, start_seconds: u64) -> ExtendedOp {
+    ExtendedOp::StartTimeout {
+        seconds: SECONDS,
+        start_seconds,
+        create: Box::new(Op::Create(name(stream), create).into()),
     }
 }
 
@@ -154,4 +178,97 @@ fn wall_clock_does_not_count(store: &mut Store) {
     store.wall_ahead = -3_600_000;
     assert_eq!(sweep_after(store, 1_000).len(), 1);
     assert_eq!(state(store, "endless"), (false, false));
+}
+
+/// Asserts that the stream is abandoned after exactly this time.
+#[track_caller]
+fn assert_abandoned_after(store: &mut Store, stream: &str, seconds: u64) {
+    sweep_after(store, seconds * 1000 - 1);
+    assert_eq!(state(store, stream), (false, false), "{stream}");
+    sweep_after(store, 1);
+    assert_eq!(state(store, stream), (true, true), "{stream}");
+}
+
+fn longer_timeout_applies_until_first_write(store: &mut Store) {
+    apply_create(store, waiting("endless", text_stream(), u64::MAX)).unwrap();
+    for (stream, create, start_seconds, seconds) in [
+        ("long", text_stream(), START_SECONDS, START_SECONDS),
+        ("short", text_stream(), 1, SECONDS),
+        ("filled", text_stream().with(message("x")), START_SECONDS, START_SECONDS),
+        ("fork", fork("endless", None, 0), START_SECONDS, START_SECONDS),
+    ] {
+        apply_create(store, waiting(stream, create, start_seconds)).unwrap();
+        store.reopen();
+        assert_abandoned_after(store, stream, seconds);
+    }
+    assert_eq!(state(store, "endless"), (false, false));
+}
+
+fn first_write_ends_start_timeout(store: &mut Store) {
+    // The write comes in the create's own millisecond, after the writer timeout, and at the last moment.
+    for wait_ms in [0, 50_000, 99_999] {
+        for (kind, append) in [("append", text("x")), ("keep-alive", keep_alive())] {
+            let stream = format!("{kind}/{wait_ms}");
+            apply_create(store, waiting(&stream, text_stream(), START_SECONDS)).unwrap();
+            assert_eq!(sweep_after(store, wait_ms), []);
+            store.append(&stream, append).unwrap();
+            store.reopen();
+            assert_abandoned_after(store, &stream, SECONDS);
+        }
+    }
+    let later = store.now.plus_seconds(START_SECONDS).into();
+    assert!(!store.storage().has_due(later).unwrap(), "the index has a stale entry");
+}
+
+fn only_writers_end_start_timeout(store: &mut Store) {
+    let lasting = || text_stream().lasting(Lifetime::Ttl(600));
+    apply_create(store, waiting("a", lasting(), START_SECONDS)).unwrap();
+    sweep_after(store, 20_000);
+    store.apply(vec![Op::Touch(name("a"))]);
+    store.append("a", text("x").by("p", 0, 5)).unwrap_err();
+    for confirmed in [
+        store.create("a", lasting()),
+        create(store, "a", lasting(), SECONDS),
+        apply_create(store, waiting("a", lasting(), 1)),
+        apply_create(store, waiting("a", lasting(), 5 * START_SECONDS)),
+    ] {
+        assert_eq!(confirmed.unwrap().status, CreateStreamResult::AlreadyExists);
+    }
+    assert_abandoned_after(store, "a", START_SECONDS - 20);
+}
+
+fn repeated_create_gives_no_start_timeout(store: &mut Store) {
+    create(store, "a", text_stream(), SECONDS).unwrap();
+    let confirmed = apply_create(store, waiting("a", text_stream(), START_SECONDS)).unwrap();
+    assert_eq!(confirmed.status, CreateStreamResult::AlreadyExists);
+    assert_abandoned_after(store, "a", SECONDS);
+}
+
+fn import_ends_start_timeout(store: &mut Store) {
+    apply_create(store, waiting("a", text_stream(), START_SECONDS)).unwrap();
+    let mut part = Part::new("id".to_owned(), offset(0), content_type("text/plain"));
+    part.incarnation = Some(store.head("a").unwrap().incarnation);
+    part.payload = message("x");
+    part.is_last = true;
+    apply_by(
+        store,
+        RulesVersion::NEWEST,
+        ExtendedOp::Import(name("a"), Box::new(part)),
+    );
+    assert_eq!(store.texts("a"), ["x"]);
+    assert_abandoned_after(store, "a", SECONDS);
+}
+
+fn waiting_stream_expires(store: &mut Store) {
+    let create = text_stream().lasting(Lifetime::Ttl(50));
+    apply_create(store, waiting("a", create, START_SECONDS)).unwrap();
+    assert_eq!(sweep_after(store, 49_999), []);
+    assert_eq!(sweep_after(store, 1), [TailEvent::Gone]);
+}
+
+fn earlier_rules_refuse_start_timeout(store: &mut Store) {
+    let op = waiting("a", text_stream(), START_SECONDS);
+    let outcome = apply_by(store, RulesVersion::new(8).unwrap(), op);
+    assert_eq!(outcome, Outcome::If(Err(Unmet::Unsupported)));
+    assert_eq!(store.head("a"), Err(HeadError::NotFound));
 }

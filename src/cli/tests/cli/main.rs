@@ -33,6 +33,7 @@ mod redaction;
 mod report;
 mod secrets;
 mod serve;
+mod start_timeout;
 mod subscription;
 mod tail;
 mod tenants;

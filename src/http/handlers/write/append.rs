@@ -66,6 +66,7 @@ fn with_producer_sequence(problem: Problem, headers: &HeaderMap) -> Problem {
 
 async fn append_to(app: &App, name: &StreamName, parts: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let fields = Fields::from(&parts.headers);
+    writer_timeout::refuse_start(fields)?;
     if let Some(before) = request::header(fields, headers::WEIR_TRIM_BEFORE)? {
         request::refuse_snapshot(fields)?;
         writer_timeout::refuse_keep_alive(fields)?;

@@ -38,7 +38,8 @@ pub(crate) async fn handle(app: &App, parts: &Parts, body: Body) -> Response {
 async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let name = request::stream_name(&parts.uri)?;
     let writer_timeout = writer_timeout::of_create((&parts.headers).into())?;
-    let created = create_at(app, &name, parts, body, writer_timeout).await;
+    let start_timeout = writer_timeout::start_of_create((&parts.headers).into())?;
+    let created = create_at(app, &name, parts, body, writer_timeout, start_timeout).await;
     let created = created.map_err(|problem| problem.about(&name))?;
     if created.result.status == CreateStreamResult::Created && name.as_str().contains("/__ds/subscriptions/") {
         tracing::warn!(
@@ -49,9 +50,12 @@ async fn create(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Respons
     }
     let mut response = respond(app, parts, &name, &created.result);
     response::set_incarnation(response.headers_mut(), created.incarnation);
-    // Tells the client that the header was not ignored, as by an earlier release.
+    // Tells the client that the headers were not ignored, as by an earlier release.
     if let Some(seconds) = writer_timeout {
         response::set(response.headers_mut(), headers::WEIR_WRITER_TIMEOUT, &seconds);
+    }
+    if let Some(seconds) = start_timeout {
+        response::set(response.headers_mut(), headers::WEIR_START_TIMEOUT, &seconds);
     }
     Ok(response)
 }
@@ -62,6 +66,7 @@ async fn create_at(
     parts: &Parts,
     body: &mut Incoming,
     writer_timeout: Option<u64>,
+    start_timeout: Option<u64>,
 ) -> Result<Written<Created>, Problem> {
     trim::refuse(&parts.headers)?;
     request::refuse_snapshot((&parts.headers).into())?;
@@ -74,6 +79,7 @@ async fn create_at(
     let mut options = WriteOptions::from(precondition);
     options.retention = retention::parse((&parts.headers).into())?;
     options.writer_timeout = writer_timeout;
+    options.start_timeout = start_timeout;
     options.has_message_lengths = parts.headers.contains_key(headers::WEIR_MESSAGE_LENGTHS);
     app.check_create(name, &request)?;
     let received = bodies::receive(app, body).await?;

@@ -15,7 +15,7 @@ use crate::response::problem::{Code, Problem};
 use crate::state::{App, bodies};
 
 /// Headers of other writes, on whose effect their sender would rely.
-const UNSUPPORTED: [&str; 9] = [
+const UNSUPPORTED: [&str; 10] = [
     "if-match",
     headers::PRODUCER_ID,
     headers::STREAM_SEQ,
@@ -25,6 +25,7 @@ const UNSUPPORTED: [&str; 9] = [
     headers::STREAM_FORK_SUB_OFFSET,
     headers::WEIR_TRIM_BEFORE,
     headers::WEIR_KEEP_ALIVE,
+    headers::WEIR_START_TIMEOUT,
 ];
 
 pub(crate) async fn handle(app: &App, parts: &Parts, body: Body) -> Response {

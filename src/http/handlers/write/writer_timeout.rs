@@ -1,4 +1,4 @@
-//! `Weir-Writer-Timeout` and `Weir-Keep-Alive`.
+//! `Weir-Writer-Timeout`, `Weir-Start-Timeout` and `Weir-Keep-Alive`.
 
 use weir_protocol::{Append, Consistency, StreamName, headers};
 
@@ -11,6 +11,25 @@ use crate::state::App;
 pub(crate) fn of_create(headers: Fields<'_>) -> Result<Option<u64>, Problem> {
     refuse_keep_alive(headers)?;
     parse_limit(headers, headers::WEIR_WRITER_TIMEOUT)
+}
+
+/// The start timeout that a create asks for.
+pub(crate) fn start_of_create(headers: Fields<'_>) -> Result<Option<u64>, Problem> {
+    let seconds = parse_limit(headers, headers::WEIR_START_TIMEOUT)?;
+    if seconds.is_some() && headers.values(headers::WEIR_WRITER_TIMEOUT).is_none() {
+        let detail = "Weir-Start-Timeout needs Weir-Writer-Timeout in the same request";
+        return Err(Problem::new(Code::InvalidHeader, detail));
+    }
+    Ok(seconds)
+}
+
+/// Refuses `Weir-Start-Timeout` on a POST, whose sender would expect the stream to wait that long.
+pub(crate) fn refuse_start(headers: Fields<'_>) -> Result<(), Problem> {
+    if headers.values(headers::WEIR_START_TIMEOUT).is_some() {
+        let detail = "only a PUT can have Weir-Start-Timeout, as it takes effect when a stream is created";
+        return Err(Problem::new(Code::InvalidHeader, detail));
+    }
+    Ok(())
 }
 
 pub(crate) fn is_keep_alive(headers: Fields<'_>) -> Result<bool, Problem> {
