@@ -32,6 +32,7 @@ import tokens
 import version6
 import version7
 import version8
+import version9
 from directories import DATA, RECORDINGS, Recording, bucket_of, held, pack, servers, unpack
 from exchanges import IDENTITY, LIST, Probe, Recorded, compare, covers, lasting, record
 from filling import Clients, fill_one, fill_three
@@ -169,15 +170,20 @@ def upgrade_and_try_features(recording: Recording, node: Node) -> int:
     # A restore makes a cluster of the newest version.
     tries_limits = recording.version == 6 and not recording.is_backup and version7.has_limits(node)
     tries_cordons = recording.version == 7 and not recording.is_backup and version8.has_cordons(node)
+    tries_start = recording.version == 8 and not recording.is_backup and version9.has_start_timeouts(node)
     if tries_limits:
         version7.check_refused(node)
     if tries_cordons:
         version8.check_refused(node)
+    if tries_start:
+        version9.check_refused(node)
     version = upgrade(node)
     if tries_limits:
         version7.check_accepted(node)
     if tries_cordons:
         version8.check_accepted(node)
+    if tries_start:
+        version9.check_accepted(node)
     return version
 
 
