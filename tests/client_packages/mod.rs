@@ -110,7 +110,14 @@ fn test_typescript(set: &str, runtime: &Path, flags: &[&str]) {
         test.env("CERTIFICATES", &certificates);
         test
     };
-    for script in ["client.mjs", "sender.mjs", "events.mjs", "ai.mjs", "replies.mjs", "parity.mjs"] {
+    for script in [
+        "client.mjs",
+        "sender.mjs",
+        "events.mjs",
+        "ai.mjs",
+        "replies.mjs",
+        "parity.mjs",
+    ] {
         run(in_project(runtime).args(flags).arg(script));
     }
     run(in_project(Path::new("node"))
