@@ -206,3 +206,20 @@ class Readers(UnhurriedCase):
 
         weir.create(name := new_name())
         self.assertEqual(asyncio.run(read(name)), [1])
+
+    def test_cancelled_wait_ends_its_read_and_a_later_one_goes_on_from_there(self):
+        async def read(name):
+            async with AsyncWeir(NODES, **UNHURRIED) as client:
+                batches = client.follow(name)
+                first = await anext(batches)
+                others = asyncio.all_tasks()
+                with self.assertRaises(TimeoutError):
+                    await asyncio.wait_for(anext(batches), 0.01)
+                [reading] = asyncio.all_tasks() - others
+                await asyncio.wait([reading], timeout=120)
+                self.assertTrue(reading.cancelled())
+                await client.append(name, [2], close=True)
+                return collect([first, *[batch async for batch in batches]])
+
+        weir.create(name := new_name(), messages=[1])
+        self.assertEqual(asyncio.run(read(name)), [1, 2])

@@ -31,6 +31,11 @@ const dataOf = (event) => JSON.parse(/^data: (.*)/m.exec(event)[1])
 const sentBy = async (response) => eventsIn(await (await response).text())
 const dataSentBy = async (response) => (await sentBy(response)).map(dataOf)
 
+async function write(name, generate, options = PATIENT, client = weir) {
+  await weir.replies.reserve(name, options)
+  return client.replies.write(name, generate)
+}
+
 /** Reads a response in the background. */
 function open(response) {
   const page = { text: "", data: () => eventsIn(page.text).map(dataOf) }
@@ -62,7 +67,7 @@ const WAYS = {
   async write(client, name, generate, errors) {
     await weir.replies.reserve(name, PATIENT)
     const sent = sentBy(await weir.replies.resume(name))
-    const state = await client.replies.write(name, generate, PATIENT).catch((error) => (errors.push(error), "failed"))
+    const state = await client.replies.write(name, generate).catch((error) => (errors.push(error), "failed"))
     return [await sent, state]
   },
 }
@@ -232,7 +237,7 @@ await describe("events", () => {
     const [name, keptAlive] = [newName(), withResolvers()]
     const { client } = freezable({ onBody: (body) => String(body).includes("weir-keep-alive") && keptAlive.resolve() })
     const generate = model(() => keptAlive.promise, () => weir.delete(name))
-    assert.equal(await client.replies.write(name, generate, { ttlSeconds: 12, writerTimeoutSeconds: 6000 }), "interrupted")
+    assert.equal(await write(name, generate, { ttlSeconds: 12, writerTimeoutSeconds: 6000 }, client), "interrupted")
   })
 
   test("a stop aborts the model's signal, and closes its generator", async () => {
@@ -247,7 +252,7 @@ await describe("events", () => {
         closed.resolve(signal.reason.name)
       }
     }
-    assert.deepEqual([await weir.replies.write(name, generate, PATIENT), await closed.promise], ["stopped", "AbortError"])
+    assert.deepEqual([await write(name, generate), await closed.promise], ["stopped", "AbortError"])
   })
 
   test("a job may wait for longer than the writer timeout, which then ends the reply of a dead worker", async () => {
@@ -274,6 +279,21 @@ await describe("events", () => {
     assert.deepEqual([await weir.replies.read(unknown), (await weir.replies.resume(unknown)).status], [undefined, 204])
   })
 
+  test("a job whose reply is gone starts no model", async () => {
+    const name = newName()
+    await weir.replies.reserve(name)
+    await weir.delete(name)
+    await assert.rejects(weir.replies.write(name, unexpected), { type: "stream-not-found", message: /not reserved/ })
+    assert.equal(await weir.head(name), undefined)
+  })
+
+  test("the fork of a reply ends with it", async () => {
+    const [source, fork] = [newName(), newName()]
+    await write(source, model(1))
+    await weir.create(fork, { fork: { source } })
+    assert.deepEqual(await dataSentBy(weir.replies.resume(fork)), [1, { state: "complete" }])
+  })
+
   test("of several attempts, only one starts its model", async () => {
     const [name, gate] = [newName(), withResolvers()]
     await weir.replies.reserve(name, PATIENT)
@@ -295,7 +315,7 @@ await describe("events", () => {
     await weir.delete(name)
     const resumed = () => dataSentBy(weir.replies.resume(name, { lastEventId: idOf(first) }))
     assert.deepEqual([await resumed(), (await weir.replies.resume(name)).status], [[{ state: "interrupted" }], 204])
-    await weir.replies.write(name, model("a", "b"))
+    await write(name, model("a", "b"))
     assert.deepEqual(await resumed(), [{ state: "interrupted" }])
   })
 
@@ -321,17 +341,16 @@ await describe("events", () => {
     const [name, plain, empty, trimmed] = range(4).map(newName)
     await assert.rejects(weir.replies.begin(name, [1]), /must be a function/)
     assert.equal(await weir.head(name), undefined)
-    await assert.rejects(weir.replies.write(name, () => "text"), /not a string/)
+    await assert.rejects(write(name, () => "text"), /not a string/)
     assert.equal((await weir.replies.resume(name, { lastEventId: "7" })).status, 400)
     await assert.rejects(weir.replies.drain({ timeoutMs: -1 }), RangeError)
-    await assert.rejects(weir.replies.reserve(name, { ttlSeconds: 60, startTimeoutSeconds: 61 }), RangeError)
     const { incarnation } = await weir.create(plain, { messages: [1, 2], closed: true })
     assert.deepEqual(await dataSentBy(weir.replies.resume(plain, { lastEventId: `${incarnation}:0`, onError() {} })), [{ state: "interrupted" }])
     await assert.rejects(weir.replies.read(plain), { type: "invalid-reply" })
     // Nothing would end the reply of a dead worker there.
     await weir.create(empty)
     await assert.rejects(weir.replies.write(empty, unexpected), { type: "stream-exists" })
-    await weir.replies.write(trimmed, model(1))
+    await write(trimmed, model(1))
     await weir.trim(trimmed, (await weir.read(trimmed, { maxBytes: 1 })).offset)
     await assert.rejects(weir.replies.read(trimmed), { reason: "trimmed" })
     assert.deepEqual(await dataSentBy(weir.replies.resume(trimmed, { onError() {} })), [{ state: "interrupted" }])

@@ -56,6 +56,11 @@ def blocking_model(*steps):
             yield step
 
 
+def reserved(name):
+    weir.replies.reserve(name, **PATIENT)
+    return name
+
+
 class SharedCases(UnhurriedCase):
     maxDiff = None
 
@@ -81,7 +86,7 @@ class SharedCases(UnhurriedCase):
                 ending = asyncio.create_task(asyncio.to_thread(self.end, name, case, drain))
                 try:
                     if way == "write":
-                        return await client.replies.write(name, generate, **options)
+                        return await client.replies.write(name, generate)
                     return await body_of(await client.replies.begin(name, generate, **options))
                 finally:
                     await ending
@@ -98,7 +103,7 @@ class SharedCases(UnhurriedCase):
 
             generate = functools.partial(blocking_model, *self.steps(case, wait))
             if way == "write":
-                return client.replies.write(name, generate, **options)
+                return client.replies.write(name, generate)
             return b"".join(client.replies.begin(name, generate, **options).body)
 
     def check_way(self, case, write, way):
@@ -107,7 +112,7 @@ class SharedCases(UnhurriedCase):
             weir.replies.reserve(name, **PATIENT)
             response = weir.replies.resume(name)
             try:
-                state = write(name, case, way, **PATIENT)
+                state = write(name, case, way)
             except (KeyError, TypeError) as error:
                 errors.append(error)
                 state = "failed"
@@ -285,6 +290,16 @@ class Workers(EventCase):
         self.assertEqual([weir.replies.write(name, self.fail) for name in names], ["stopped", "interrupted", "stopped"])
         self.assertEqual((weir.replies.read(unknown), weir.replies.resume(unknown).status), (None, 204))
 
+    def test_job_whose_reply_is_gone_starts_no_model(self):
+        weir.delete(reserved(self.name))
+        self.assert_fails("stream-not-found", lambda: weir.replies.write(self.name, self.fail))
+        self.assertIsNone(weir.head(self.name))
+
+    def test_fork_of_a_reply_ends_with_it(self):
+        weir.replies.write(reserved(self.name), lambda: [1])
+        weir.create(fork := new_name(), forked_from=self.name)
+        self.assertEqual(data_of(weir.replies.resume(fork)), [1, COMPLETE])
+
     def test_second_attempt_starts_no_model(self):
         def attempt():
             for again in [weir.replies.write, weir.replies.begin]:
@@ -307,7 +322,7 @@ class Workers(EventCase):
                 threads.append(threading.current_thread())
 
         threads = []
-        self.assertEqual(weir.replies.write(self.name, generate, **PATIENT), "stopped")
+        self.assertEqual(weir.replies.write(reserved(self.name), generate), "stopped")
         self.assertEqual(threads, [threading.current_thread()] * 2)
 
     def test_drain_in_a_signal_handler_interrupts_the_write_that_it_has_suspended(self):
@@ -321,7 +336,7 @@ def generate():
     yield 2
 print(weir.replies.write(name, generate))
 """
-        self.assertEqual(run_program(self.name, code).stdout, "interrupted\n")
+        self.assertEqual(run_program(reserved(self.name), code).stdout, "interrupted\n")
         self.assertEqual(weir.replies.read(self.name), Reply(events=[1], state="interrupted"))
 
     @with_client
@@ -334,7 +349,7 @@ print(weir.replies.write(name, generate))
         loop = asyncio.get_running_loop()
         self.thawed.clear()
         async with AsyncWeir(self.enterContext(Gateway(NODES[0], hold_claim)).url, **UNHURRIED) as client:
-            job = asyncio.create_task(client.replies.write(self.name, self.fail, **PATIENT))
+            job = asyncio.create_task(client.replies.write(reserved(self.name), self.fail))
             await asyncio.wait([job])
             self.thawed.set()
             [outbox] = client._writers._outboxes
@@ -342,17 +357,17 @@ print(weir.replies.write(name, generate))
 
     def test_reply_that_is_deleted_is_interrupted(self):
         steps = [1, lambda: weir.delete(self.name)]
-        self.assertEqual(weir.replies.write(self.name, lambda: blocking_model(*steps)), "interrupted")
+        self.assertEqual(weir.replies.write(reserved(self.name), lambda: blocking_model(*steps)), "interrupted")
 
     def test_worker_that_exits_interrupts_its_reply(self):
         with self.assertRaises(SystemExit):
-            weir.replies.write(self.name, lambda: blocking_model(1, SystemExit()), **PATIENT)
+            weir.replies.write(reserved(self.name), lambda: blocking_model(1, SystemExit()))
         self.assertEqual(weir.replies.read(self.name), Reply(events=[1], state="interrupted"))
 
     def test_cancellation_disconnect_and_the_end_of_the_loop_interrupt_a_reply(self):
         async def run(name, end):
             client = AsyncWeir(NODES, **UNHURRIED)
-            job = asyncio.create_task(client.replies.write(name, lambda: model(1, asyncio.Event()), **PATIENT))
+            job = asyncio.create_task(client.replies.write(reserved(name), lambda: model(1, asyncio.Event())))
             while not ((reply := await client.replies.read(name)) and reply.events):
                 await asyncio.sleep(0.01)
             if end == "cancel":
@@ -414,7 +429,7 @@ yielded.wait()
 
     def test_forked_process_can_use_the_replies_of_its_parent(self):
         result = run_program(
-            self.name, "replies = connect().replies\nin_child(lambda: replies.write(name, lambda: [1]))"
+            reserved(self.name), "replies = connect().replies\nin_child(lambda: replies.write(name, lambda: [1]))"
         )
         self.assertEqual((result.returncode, weir.replies.read(self.name).state), (0, "complete"))
 
@@ -440,7 +455,7 @@ yielded.wait()
         weir.delete(self.name)
         self.assertEqual(data_of(weir.replies.resume(self.name, last_event_id=id_of(first))), [INTERRUPTED])
         self.assertEqual(weir.replies.resume(self.name).status, 204)
-        weir.replies.write(self.name, lambda: ["a", "b"])
+        weir.replies.write(reserved(self.name), lambda: ["a", "b"])
         self.assertEqual(data_of(weir.replies.resume(self.name, last_event_id=id_of(first))), [INTERRUPTED])
 
     def test_application_may_choose_the_last_event(self):
@@ -456,7 +471,7 @@ yielded.wait()
         self.assertRaises(TypeError, weir.replies.begin, self.name, list, onEnd=print)
         self.assertIsNone(weir.head(self.name))
         for generate in [lambda: "text", lambda: {"a": 1}, functools.partial(model, 1)]:
-            self.assertRaises(TypeError, weir.replies.write, new_name(), generate)
+            self.assertRaises(TypeError, weir.replies.write, reserved(new_name()), generate)
         self.assertEqual(weir.replies.resume(self.name, last_event_id="7").status, 400)
         self.assertRaises(ValueError, weir.replies.drain, -1)
         weir.create(plain := new_name(), messages=[1, 2], closed=True)
@@ -465,10 +480,9 @@ yielded.wait()
             plain, last_event_id=f"{weir.head(plain).incarnation}:0", on_error=self.errors.append
         )
         self.assertEqual((data_of(response), self.errors[0].type), ([INTERRUPTED], "invalid-reply"))
-        self.assertRaises(ValueError, weir.replies.reserve, self.name, ttl_seconds=60, start_timeout_seconds=61)
         # Nothing would end the reply of a dead worker there.
         weir.create(empty := new_name())
         self.assert_fails("stream-exists", lambda: weir.replies.write(empty, self.fail))
-        weir.replies.write(trimmed := new_name(), lambda: [1])
+        weir.replies.write(trimmed := reserved(new_name()), lambda: [1])
         weir.trim(trimmed, weir.read(trimmed, max_bytes=1).offset)
         self.assert_fails("offset-trimmed", lambda: weir.replies.read(trimmed))

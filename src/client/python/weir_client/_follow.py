@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import httpx
@@ -25,6 +26,8 @@ from ._threads import call_soon
 CREATION_POLL_SECONDS = 1
 # A connection that ends sooner counts as a failure, so that reconnects never become a busy loop.
 MIN_CONNECTION_SECONDS = 1
+# After a cancelled wait, the read goes on for so long. That tells a timeout in a loop from a task that has ended.
+LINGER_SECONDS = 0.25
 
 
 class FollowOptions(ReadOptions, total=False):
@@ -42,24 +45,37 @@ class FollowOptions(ReadOptions, total=False):
 
 
 class Follower(AsyncGenerator[Batch, None]):
-    """Each batch is read in a task of its own, which outlasts a wait that ends early. A generator would end with that wait."""
+    """
+    Each batch is read in a task of its own, which outlasts a wait that ends early, so that it still notices a silent node. A
+    generator would end with that wait. If no further wait follows, the read is given up, and a later one begins another.
+    """
 
     _next: asyncio.Task[Batch | None] | None = None
+    _expiry: asyncio.TimerHandle | None = None
 
     def __init__(self, connection: Connection, name: str, options: FollowOptions) -> None:
         options = checked(options, FollowOptions)
         self._idle_seconds = options.get("idle_seconds")
         if self._idle_seconds is not None and not 0 < self._idle_seconds < math.inf:
             raise ValueError("idle_seconds must be more than 0, and finite")
-        self._batches = follow(connection, name, options)
+        self._open = partial(follow, connection, name, options)
+        self._batches = self._open()
+        # The position after the last batch that was returned.
+        self._start: ReadOptions | None = None
         offset, incarnation = options.get("offset") or "-1", options.get("incarnation") or ""
         self._idle_batch = Batch(
             messages=[], offset=offset, incarnation=incarnation, up_to_date=False, closed=False, abandoned=False
         )
 
     async def asend(self, _: None, /) -> Batch:
+        if self._expiry:
+            self._expiry.cancel()
         task = self._next = self._next or start_task(next_batch(self._batches))
-        await asyncio.wait([task], timeout=self._idle_seconds)
+        try:
+            await asyncio.wait([task], timeout=self._idle_seconds)
+        except asyncio.CancelledError:
+            self._expiry = task.get_loop().call_later(LINGER_SECONDS, self._give_up)
+            raise
         if task is not self._next:
             raise RuntimeError("the reader was closed, or another task has taken its batch")
         if not task.done():
@@ -67,8 +83,16 @@ class Follower(AsyncGenerator[Batch, None]):
         self._next = None
         if (batch := task.result()) is None:
             raise StopAsyncIteration
+        self._start = {"offset": batch.offset, "incarnation": batch.incarnation}
         self._idle_batch = replace(batch, messages=[])
         return batch
+
+    def _give_up(self) -> None:
+        if task := self._next:
+            self._next = None
+            discard(task)
+            # The event loop closes the old generator, to which nothing refers any more.
+            self._batches = self._open(start=self._start)
 
     async def athrow(self, kind: Any, error: Any = None, traceback: Any = None, /) -> Batch:
         await self.aclose()
@@ -97,11 +121,15 @@ def discard(task: asyncio.Task[Batch | None]) -> None:
 
 
 async def follow(
-    connection: Connection, name: str, options: FollowOptions, retry_for: float = math.inf
+    connection: Connection,
+    name: str,
+    options: FollowOptions,
+    retry_for: float = math.inf,
+    start: ReadOptions | None = None,
 ) -> AsyncGenerator[Batch, None]:
     """Raises `unavailable` once its connections have brought nothing for about `retry_for` seconds."""
     link = Credential(options["link"]) if options.get("link") else None
-    start: ReadOptions = options
+    start = start or options
     was_up_to_date = False
     failures = 0
     deadline = math.inf

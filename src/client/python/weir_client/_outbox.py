@@ -2,7 +2,6 @@
 
 import asyncio
 import atexit
-import contextlib
 import contextvars
 import math
 import os
@@ -33,8 +32,7 @@ READY_BYTES = 4 * BATCH_BYTES
 # After these errors, the stream has ended, or belongs to another writer.
 LOST_STREAM = MISSING | {"stream-closed", "incarnation-mismatch", "offset-mismatch", "producer-fenced"}
 LEFT_OPEN = (
-    "an exception has ended a writer, and the readers of its stream keep waiting: "
-    "pass error_message, or create the stream with writer_timeout_seconds"
+    "a writer has failed without closing its stream, whose readers keep waiting: create it with writer_timeout_seconds"
 )
 
 # Those of the application's loops, which may stop without cancelling their tasks. A `Weir` flushes its own at the exit.
@@ -222,9 +220,13 @@ class Outbox:
                 self._has_raised = not isinstance(error, GeneratorExit)
 
     async def _end_after_error(self) -> None:
-        if self._error_body is None and not self._end and not self.producer.has_writer_timeout:
-            warn_once(LEFT_OPEN)
+        if self._error_body is None and not self._end:
+            self._warn_if_left_open()
         await self.abort()
+
+    def _warn_if_left_open(self) -> None:
+        if not self.producer.has_writer_timeout:
+            warn_once(LEFT_OPEN)
 
     def end_with_loop(self) -> None:
         """The sender outlives the application's loop. A loop that ends cancels its tasks, so a task can notice that."""
@@ -423,11 +425,12 @@ class Outbox:
 
         async def close() -> None:
             producer = self.producer
-            # The first error is the one to report.
-            with contextlib.suppress(WeirError):
-                await append_body(
-                    self._sender.connection, producer.name, join(producer.format, [body]), producer.close_options()
-                )
+            last = join(producer.format, [body])
+            try:
+                await append_body(self._sender.connection, producer.name, last, producer.close_options())
+            except WeirError:
+                # The first error is the one to report.
+                self._warn_if_left_open()
 
         self._farewell = asyncio.run_coroutine_threadsafe(close(), self._sender.loop)
 

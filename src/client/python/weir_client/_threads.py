@@ -117,8 +117,9 @@ class GeventThreads(Threads):
                 sys.excepthook(*sys.exc_info())
             finally:
                 started.set()
-                ended.set()
+                # Python crashes if it exits while this thread still switches between greenlets.
                 gevent.get_hub().destroy(destroy_loop=True)
+                ended.set()
 
         import_module("gevent.monkey").get_original("_thread", "start_new_thread")(run_with_hub, ())
         started.wait()

@@ -17,9 +17,7 @@ const BATCH_SIZE = 256 * 1024
 /** `ready` waits while this much is queued. */
 const FULL_QUEUE_SIZE = 4 * BATCH_SIZE
 
-const LEFT_OPEN =
-  "a writer has ended without close or release, so the readers of its stream keep waiting. " +
-  "Pass errorMessage, or create the stream with writerTimeoutSeconds."
+const LEFT_OPEN = "a writer has ended without closing its stream, whose readers keep waiting. Create the stream with writerTimeoutSeconds."
 
 /** What a writer begins with. */
 export interface Opening {
@@ -189,8 +187,12 @@ export class Outbox {
       this.append(this.#errorMessage)
       return this.close()
     }
-    if (!this.hasWriterTimeout) warnOnce(LEFT_OPEN)
+    this.#warnIfLeftOpen()
     return this.release()
+  }
+
+  #warnIfLeftOpen(): void {
+    if (!this.hasWriterTimeout) warnOnce(LEFT_OPEN)
   }
 
   #checkOpen(): void {
@@ -287,7 +289,7 @@ export class Outbox {
     const expectedOffset = this.#sequence === 0 ? this.#expectedOffset : undefined
     const options = { contentType, incarnation, expectedOffset, close: true }
     // The first error is the one to report.
-    await append(this.#connection, this.#name, [this.#errorMessage], options).catch(() => {})
+    await append(this.#connection, this.#name, [this.#errorMessage], options).catch(() => this.#warnIfLeftOpen())
   }
 
   #stop(): void {

@@ -14,7 +14,7 @@ from .draft import Draft, DraftOptions, detached
 from .events import EVENTS, UNSTORED, EventCopier, EventReader, EventView, parse_event_id
 from .format import EndState
 from .model import Generate, Model
-from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions
+from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions
 from .relay import Relay
 from .response import Response, body_of, no_content
 from .stop import stop
@@ -64,15 +64,14 @@ class AsyncReplies:
         self,
         name: str,
         generate: Callable[[], AsyncIterable[object] | Awaitable[AsyncIterable[object]]],
-        **options: Unpack[WriteReplyOptions],
     ) -> EndState:
         """
-        Writes a reply that other processes serve, and returns how it has ended. Raises if the model or Weir fails. A second attempt
-        raises `stream-exists`, and starts no model. Cancelling the call interrupts the reply.
+        Writes a reserved reply, and returns how it has ended. Raises if the model or Weir fails. It starts no model, and raises, for
+        a second attempt (`stream-exists`) and for a reply that is gone (`stream-not-found`). Cancelling the call interrupts the reply.
         """
         check_generate(generate)
         errors: list[Exception] = []
-        draft = worker_draft(self._backend, name, options, errors.append)
+        draft = worker_draft(self._backend, name, errors.append)
         return await write(draft, generate, errors)
 
     async def resume(self, name: str | None, **options: Unpack[ResumeReplyOptions]) -> Response:
@@ -134,9 +133,8 @@ def draft_options(name: str, options: BeginReplyOptions) -> DraftOptions:
     )
 
 
-def worker_draft(backend: Backend, name: str, options: WriteReplyOptions, on_error: OnError) -> Draft:
-    options = checked(options, WriteReplyOptions)
-    return Draft(backend, EVENTS, DraftOptions(name=name, on_error=on_error, **options))
+def worker_draft(backend: Backend, name: str, on_error: OnError) -> Draft:
+    return Draft(backend, EVENTS, DraftOptions(name=name, is_reserved=True, on_error=on_error))
 
 
 async def write(draft: Draft, generate: Generate, errors: list[Exception]) -> EndState:

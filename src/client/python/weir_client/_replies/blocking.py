@@ -13,7 +13,7 @@ from .._threads import call_soon
 from .api import AsyncReplies, check_generate, worker_draft, write
 from .draft import Draft
 from .format import EndState
-from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions
+from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyOptions
 from .response import Response
 
 T = TypeVar("T")
@@ -55,14 +55,12 @@ class Replies:
     def reserve(self, name: str, **options: Unpack[ReserveReplyOptions]) -> None:
         self._run(lambda replies: replies.reserve(name, **options))
 
-    def write(
-        self, name: str, generate: Callable[[], Iterable[object]], **options: Unpack[WriteReplyOptions]
-    ) -> EndState:
+    def write(self, name: str, generate: Callable[[], Iterable[object]]) -> EndState:
         """The model runs in the calling thread."""
         check_generate(generate)
         runner, replies = self._of_process()
         errors: list[Exception] = []
-        draft = worker_draft(replies._backend, name, options, errors.append)
+        draft = worker_draft(replies._backend, name, errors.append)
         feed = Feed(self, runner, generate)
         tasks: list[asyncio.Task[EndState]] = []
 

@@ -14,7 +14,7 @@ from .._errors import MISSING, RestartError, WeirError
 from .._outbox import Outbox
 from .._streams import BEGINNING, Batch, CreateOptions, delete, put, read
 from .._tasks import start_task
-from .._writer import AsyncWriter
+from .._writer import AsyncWriter, WriterOptions
 from .backend import Backend
 
 TTL_SECONDS = 86_400
@@ -43,6 +43,8 @@ class ClaimOptions:
     writer_timeout_seconds: int | None = None
     # Whether the page reads from memory, so that the stream can wait for larger batches.
     instant: bool = False
+    # A worker creates no stream, as its reply may have been stopped or deleted, and have expired, while its job was waiting.
+    is_reserved: bool = False
 
     def create_options(self) -> CreateOptions:
         timeout = self.writer_timeout_seconds
@@ -58,13 +60,7 @@ Opener = Callable[[Backend, ClaimOptions], Awaitable[AsyncWriter]]
 async def reserve(backend: Backend, options: ClaimOptions, start_timeout_seconds: int | None) -> None:
     """Creates the stream without a claim. It may be repeated, and may come after a stop."""
     create = options.create_options()
-    if start_timeout_seconds is None:
-        start_timeout_seconds = min(START_TIMEOUT_SECONDS, create["ttl_seconds"])
-    if start_timeout_seconds > create["ttl_seconds"]:
-        raise ValueError(
-            "start_timeout_seconds must not exceed ttl_seconds, or a reply that is stopped could begin again"
-        )
-    create["start_timeout_seconds"] = start_timeout_seconds
+    create["start_timeout_seconds"] = START_TIMEOUT_SECONDS if start_timeout_seconds is None else start_timeout_seconds
     cause = None
     try:
         response = await put(backend.connection, options.name, create)
@@ -87,6 +83,9 @@ async def claim(
         writer = await (opener or open_writer)(backend, options)
         await append_claim(writer._outbox, first)
     except WeirError as cause:
+        if options.is_reserved and cause.type in MISSING:
+            message = f"{options.name} was not reserved, or has expired or been deleted"
+            raise WeirError(message, "stream-not-found", httpx.Response(httpx.codes.NOT_FOUND)) from cause
         if cause.type not in ("offset-mismatch", "stream-closed", "stream-exists"):
             raise
         stream = await empty_stream(backend.connection, options.name) if cause.type == "stream-closed" else None
@@ -111,9 +110,10 @@ async def append_claim(outbox: Outbox, first: object) -> None:
 async def open_writer(backend: Backend, options: ClaimOptions) -> AsyncWriter:
     connection = backend.connection
     interval = connection.store_interval if options.instant else connection.send_interval
-    return await backend.writers.open(
-        options.name, {"create": options.create_options(), "expected_offset": "-1"}, interval
-    )
+    writer_options: WriterOptions = {"expected_offset": "-1"}
+    if not options.is_reserved:
+        writer_options["create"] = options.create_options()
+    return await backend.writers.open(options.name, writer_options, interval)
 
 
 async def empty_stream(connection: Connection, name: str) -> Batch | None:

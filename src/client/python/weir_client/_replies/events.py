@@ -104,6 +104,9 @@ class EventView:
         self._incarnation = incarnation.encode()
         self._end_event = end_event
 
+    def has_ended(self) -> bool:
+        return self._reader.state != "streaming"
+
     def is_final(self, message: object) -> bool:
         return mark_of(message) in STORED_STATES
 

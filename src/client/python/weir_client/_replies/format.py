@@ -32,6 +32,9 @@ class View(Protocol):
     def is_final(self, message: Any, /) -> bool:
         """Whether a message tells how the reply has ended, unless others follow it."""
 
+    def has_ended(self) -> bool:
+        """Whether it has all of the reply. A fork of a reply has its end without being closed."""
+
     def events(self, batch: Batch, /) -> bytes: ...
 
     def closing(self, error: BaseException | None, /) -> bytes:

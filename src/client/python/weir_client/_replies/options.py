@@ -14,14 +14,14 @@ class Reply:
     state: ReplyState
 
 
-class WriteReplyOptions(TypedDict, total=False):
+class ReplyLifetime(TypedDict, total=False):
     ttl_seconds: int
     """The stream is deleted after this long without a reader. A day by default."""
     writer_timeout_seconds: int
     """The reply counts as interrupted this long after its writer is gone. 20 by default."""
 
 
-class ReserveReplyOptions(WriteReplyOptions, total=False):
+class ReserveReplyOptions(ReplyLifetime, total=False):
     start_timeout_seconds: int
     """The reply counts as interrupted if no worker has begun it after this long. An hour by default."""
 
@@ -33,7 +33,7 @@ class PageEventOptions(TypedDict, total=False):
     """Gets the errors that occur after the response has begun, such as the model's. By default they are logged."""
 
 
-class BeginReplyOptions(WriteReplyOptions, PageEventOptions, total=False):
+class BeginReplyOptions(ReplyLifetime, PageEventOptions, total=False):
     instant: bool
     """By default, the page gets each event at once, before it is stored. With `False`, it gets only what is stored."""
     on_end: Callable[[Reply], object] | None

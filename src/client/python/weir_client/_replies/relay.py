@@ -179,6 +179,8 @@ class Relay:
                 fresh = messages[min(known, len(messages) - ends_reply) :]
                 known = max(known - len(messages), 0)
                 self._send(self._view.events(replace(batch, messages=fresh)))
+                if self._view.has_ended():
+                    return
                 await self.ready()
 
     def _send(self, events: bytes) -> None:

@@ -27,6 +27,9 @@ class ChunkView:
         # A page leaves at an error, which may end a serverless function before it has saved the reply.
         self._from_error: list[Chunk] = []
 
+    def has_ended(self) -> bool:
+        return self._reply.state != "streaming"
+
     def is_final(self, chunk: Chunk) -> bool:
         return chunk["type"] in ("finish", "error")
 

@@ -18,6 +18,10 @@ export class ChunkView implements View<UIMessageChunk> {
     this.#reply = new ReplyChunks(rebuild)
   }
 
+  get hasEnded(): boolean {
+    return this.#reply.state !== "streaming"
+  }
+
   isFinal({ type }: UIMessageChunk): boolean {
     return type === "finish" || type === "error"
   }

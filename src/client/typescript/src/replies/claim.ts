@@ -6,7 +6,7 @@ import { settlesWithin } from "../time.ts"
 import type { Weir } from "../weir.ts"
 import { put, type CreateOptions } from "../write.ts"
 import { WRITER_TIMEOUT_SECONDS } from "../writers.ts"
-import type { ReserveReplyOptions, WriteReplyOptions } from "./options.ts"
+import type { ReserveReplyOptions, ReplyLifetime } from "./options.ts"
 
 const TTL_SECONDS = 86_400
 const START_TIMEOUT_SECONDS = 3600
@@ -25,23 +25,24 @@ const MAX_HEDGED = 8
 /** For each client, the names whose create is repeated at another node. */
 const hedgedNames = new WeakMap<Weir, Set<string>>()
 
-export interface ClaimOptions extends WriteReplyOptions {
+export interface ClaimOptions extends ReplyLifetime {
   name: string
   /** Whether the page reads from memory, so that the stream can wait for larger batches. */
   instant?: boolean
+  /** A worker creates no stream, as its reply may have been stopped or deleted, and have expired, while its job was waiting. */
+  isReserved?: boolean
 }
 
 /** How a reply ends without its model. */
 export type EarlyEnd = "stopped" | "interrupted"
 
-function createOptions({ ttlSeconds = TTL_SECONDS, writerTimeoutSeconds = WRITER_TIMEOUT_SECONDS }: WriteReplyOptions): CreateOptions {
+function createOptions({ ttlSeconds = TTL_SECONDS, writerTimeoutSeconds = WRITER_TIMEOUT_SECONDS }: ReplyLifetime): CreateOptions {
   return { ttlSeconds, writerTimeoutSeconds }
 }
 
 /** Creates the stream without a claim. It may be repeated, and may come after a stop. */
 export async function reserve(weir: Weir, name: string, options: ReserveReplyOptions): Promise<void> {
-  const { ttlSeconds = TTL_SECONDS, startTimeoutSeconds = Math.min(START_TIMEOUT_SECONDS, ttlSeconds), signal } = options
-  if (startTimeoutSeconds > ttlSeconds) throw new RangeError("startTimeoutSeconds must not exceed ttlSeconds, or a reply that is stopped could begin again")
+  const { startTimeoutSeconds = START_TIMEOUT_SECONDS, signal } = options
   let cause: unknown
   try {
     const { status } = await put(weir.connection, name, { ...createOptions(options), startTimeoutSeconds, signal })
@@ -67,6 +68,9 @@ export async function claim(weir: Weir, first: unknown, options: ClaimOptions, o
     await outbox.flush()
     return outbox
   } catch (cause) {
+    if (options.isReserved && isMissing(cause)) {
+      throw new WeirError("stream-not-found", `${name} was not reserved, or has expired or been deleted`, { status: 404, cause })
+    }
     if (!hasType(cause, "offset-mismatch", "stream-closed", "stream-exists")) throw cause
     const stream = cause.type === "stream-closed" ? await emptyStream(weir, name) : undefined
     if (!stream) throw takenError(name, cause)
@@ -76,7 +80,7 @@ export async function claim(weir: Weir, first: unknown, options: ClaimOptions, o
 
 function openOutbox(weir: Weir, options: ClaimOptions, signal?: AbortSignal): Promise<Outbox> {
   const { sendIntervalMs, storeIntervalMs } = weir.connection
-  const create = { ...createOptions(options), signal }
+  const create = options.isReserved ? undefined : { ...createOptions(options), signal }
   return weir.writers.openOutbox(options.name, { create, expectedOffset: "-1" }, options.instant ? storeIntervalMs : sendIntervalMs)
 }
 

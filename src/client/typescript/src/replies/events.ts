@@ -86,6 +86,10 @@ export class EventView implements View<unknown> {
     this.#options = options
   }
 
+  get hasEnded(): boolean {
+    return this.#reader.state !== "streaming"
+  }
+
   isFinal(message: unknown): boolean {
     return STORED_STATES.includes(markOf(message))
   }

@@ -23,6 +23,8 @@ export interface View<Message> {
   opening: string
   /** Whether a message tells how the reply has ended, unless others follow it. */
   isFinal(message: Message): boolean
+  /** Whether it has all of the reply. A fork of a reply has its end without being closed. */
+  readonly hasEnded: boolean
   events(batch: ReplyBatch<Message>): string
   /** The end of the response. With an error, the rest of the reply cannot be read. */
   closing(error?: unknown): string

@@ -5,7 +5,7 @@ import { reserve } from "./claim.ts"
 import { Draft } from "./draft.ts"
 import { EventReader, EVENTS, EventView, messageOf, parseEventId, UNSTORED } from "./events.ts"
 import { reporter, type EndState, type ReplyBatch } from "./format.ts"
-import type { BeginReplyOptions, Generate, Reply, ReserveReplyOptions, ResumeReplyOptions, WriteReplyOptions } from "./options.ts"
+import type { BeginReplyOptions, Generate, Reply, ReserveReplyOptions, ResumeReplyOptions } from "./options.ts"
 import { noContent, Relay } from "./relay.ts"
 import { stop } from "./stop.ts"
 import { findReply, followReply, readStored } from "./stored.ts"
@@ -42,14 +42,13 @@ export class Replies {
   }
 
   /**
-   * Writes a reply that other processes serve, and returns how it has ended. Rejects if the model or Weir fails. A second attempt
-   * rejects with `stream-exists`, and starts no model.
+   * Writes a reserved reply, and returns how it has ended. Rejects if the model or Weir fails. It starts no model, and rejects, for a
+   * second attempt (`stream-exists`) and for a reply that is gone (`stream-not-found`).
    */
-  async write(name: string, generate: Generate, options: WriteReplyOptions = {}): Promise<EndState> {
+  async write(name: string, generate: Generate): Promise<EndState> {
     checkGenerate(generate)
-    const { ttlSeconds, writerTimeoutSeconds } = options
     const errors: unknown[] = []
-    const draft = await Draft.begin(this.#weir, EVENTS, { name, ttlSeconds, writerTimeoutSeconds, onError: (error) => errors.push(error) })
+    const draft = await Draft.begin(this.#weir, EVENTS, { name, isReserved: true, onError: (error) => errors.push(error) })
     const state = await draft.run(() => abortable(copy(generate, draft), draft.signal))
     if (errors.length > 0) throw errors[0]
     return state

@@ -12,14 +12,14 @@ export interface Reply<Event = unknown> {
   state: ReplyState
 }
 
-export interface WriteReplyOptions {
+export interface ReplyLifetime {
   /** The stream is deleted after this long without a reader. A day by default. */
   ttlSeconds?: number
   /** The reply counts as interrupted this long after its writer is gone. 20 s by default. */
   writerTimeoutSeconds?: number
 }
 
-export interface ReserveReplyOptions extends WriteReplyOptions {
+export interface ReserveReplyOptions extends ReplyLifetime {
   /** The reply counts as interrupted if no worker has begun it after this long. An hour by default. */
   startTimeoutSeconds?: number
   signal?: AbortSignal
@@ -32,7 +32,7 @@ export interface PageEventOptions {
   onError?: (error: unknown) => void
 }
 
-export interface BeginReplyOptions<Event = unknown> extends WriteReplyOptions, PageEventOptions {
+export interface BeginReplyOptions<Event = unknown> extends ReplyLifetime, PageEventOptions {
   /** By default, the page gets each event at once, before it is stored. With `false`, it gets only what is stored. */
   instant?: boolean
   /** Gets the reply as it was stored, once it has ended. */

@@ -120,6 +120,7 @@ export class Relay<Message> {
       const fresh = messages.slice(Math.min(known, messages.length - Number(endsReply)))
       known = Math.max(known - messages.length, 0)
       this.#send(view.events({ messages: fresh, closed, abandoned }))
+      if (view.hasEnded) return
       await this.ready()
     }
   }
