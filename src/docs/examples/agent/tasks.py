@@ -16,14 +16,14 @@ queue = SqliteHuey(filename=str(Path(__file__).with_name("queue.db")), results=F
 @queue.task(retries=3, retry_delay=5)
 def answer(session: str, turn: str) -> None:
     turns = load_turns(session)
-    # An ended reply's stream may have expired, and could then no longer refuse this attempt.
+    # The agent answers the last turn, so a late attempt at an earlier one has nothing to do.
     if turns[-1].id != turn or turns[-1].state:
         return
     try:
         weir.replies.write(reply_name(session, turn), lambda: run_agent(turns))
     except WeirError as error:
-        if error.type != "stream-exists":
+        if error.type not in ("stream-exists", "stream-not-found"):
             raise
-        logger.warning("Another attempt has begun the reply of turn %s.", turn)
+        logger.warning("Another attempt has begun the reply of turn %s, or the reply has expired.", turn)
     finally:
         save_ended_reply(session)

@@ -3,6 +3,7 @@
 import os
 import ssl
 from collections.abc import Iterator
+from functools import partial
 from uuid import UUID, uuid4
 
 from ag_ui.core import BaseEvent, RunAgentInput, RunFinishedEvent, RunStartedEvent, TextMessageChunkEvent
@@ -54,12 +55,11 @@ def run_agent(run: RunAgentInput) -> Iterator[BaseEvent]:
     yield RunStartedEvent(thread_id=run.thread_id, run_id=run.run_id)
     for event in run_model(str(run.messages[-1].content)):
         yield TextMessageChunkEvent(message_id=message_id, delta=event["text"])
-    yield RunFinishedEvent(thread_id=run.thread_id, run_id=run.run_id)
 
 
-def end_event(state: str) -> object:
+def last_event(run: RunAgentInput, state: str) -> object:
     if state == "complete":
-        return None
+        return RunFinishedEvent(thread_id=run.thread_id, run_id=run.run_id)
     return {"type": "RUN_ERROR", "code": state, "message": f"The reply has ended as {state}."}
 
 
@@ -67,6 +67,7 @@ def end_event(state: str) -> object:
 def ag_ui() -> Response:
     run = RunAgentInput.model_validate(request.json)
     name = f"replies/{UUID(run.run_id)}"
+    end_event = partial(last_event, run)
     try:
         response = weir.replies.begin(name, lambda: run_agent(run), end_event=end_event)
     except WeirError as error:
