@@ -276,7 +276,7 @@ await describe("events", () => {
     await weir.replies.reserve(unknown)
     assert.deepEqual(await Promise.all([stopped, overdue, unknown].map((name) => weir.replies.write(name, unexpected))), ["stopped", "interrupted", "stopped"])
     assert.deepEqual(await dataSentBy(weir.replies.begin(unknown, unexpected)), [{ state: "stopped" }])
-    assert.deepEqual([await weir.replies.read(unknown), (await weir.replies.resume(unknown)).status], [undefined, 204])
+    assert.deepEqual([await weir.replies.read(unknown), await dataSentBy(weir.replies.resume(unknown))], [undefined, [{ state: "stopped" }]])
   })
 
   test("a job whose reply is gone starts no model", async () => {
@@ -314,7 +314,8 @@ await describe("events", () => {
     const [first] = await sentBy(weir.replies.begin(name, model(1)))
     await weir.delete(name)
     const resumed = () => dataSentBy(weir.replies.resume(name, { lastEventId: idOf(first) }))
-    assert.deepEqual([await resumed(), (await weir.replies.resume(name)).status], [[{ state: "interrupted" }], 204])
+    for (const data of [resumed(), dataSentBy(weir.replies.resume(name))]) assert.deepEqual(await data, [{ state: "interrupted" }])
+    assert.equal((await weir.replies.resume(null)).status, 204)
     await write(name, model("a", "b"))
     assert.deepEqual(await resumed(), [{ state: "interrupted" }])
   })

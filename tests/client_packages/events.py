@@ -288,7 +288,8 @@ class Workers(EventCase):
         weir.replies.reserve(unknown)
         self.assertEqual([data_of(page) for page in pages], [[{"state": "stopped"}], [INTERRUPTED]])
         self.assertEqual([weir.replies.write(name, self.fail) for name in names], ["stopped", "interrupted", "stopped"])
-        self.assertEqual((weir.replies.read(unknown), weir.replies.resume(unknown).status), (None, 204))
+        self.assertIsNone(weir.replies.read(unknown))
+        self.assertEqual(data_of(weir.replies.resume(unknown)), [{"state": "stopped"}])
 
     def test_job_whose_reply_is_gone_starts_no_model(self):
         weir.delete(reserved(self.name))
@@ -427,6 +428,20 @@ yielded.wait()
             self.assertEqual((result.returncode, result.stderr), (0, ""))
             self.assertEqual(weir.replies.read(name), Reply(events=[1], state="interrupted"))
 
+    def test_client_from_before_a_fork_and_the_patches_of_gevent_serves_concurrent_replies(self):
+        code = """
+weir = connect()
+if os.fork():
+    sys.exit(os.wait()[1] != 0)
+import gevent.monkey
+gevent.monkey.patch_all(ssl=False)
+def ask(number):
+    return b"".join(weir.replies.begin(f"{name}/{number}", lambda: range(20)).body)
+pages = gevent.joinall([gevent.spawn(ask, number) for number in range(8)], timeout=100)
+print(sum(b"complete" in page.get() for page in pages), flush=True)
+"""
+        self.assertEqual(run_program(self.name, code).stdout, "8\n")
+
     def test_forked_process_can_use_the_replies_of_its_parent(self):
         result = run_program(
             reserved(self.name), "replies = connect().replies\nin_child(lambda: replies.write(name, lambda: [1]))"
@@ -454,7 +469,8 @@ yielded.wait()
         first, _ = sent_by(self.begin(weir, 1))
         weir.delete(self.name)
         self.assertEqual(data_of(weir.replies.resume(self.name, last_event_id=id_of(first))), [INTERRUPTED])
-        self.assertEqual(weir.replies.resume(self.name).status, 204)
+        self.assertEqual(data_of(weir.replies.resume(self.name)), [INTERRUPTED])
+        self.assertEqual(weir.replies.resume(None).status, 204)
         weir.replies.write(reserved(self.name), lambda: ["a", "b"])
         self.assertEqual(data_of(weir.replies.resume(self.name, last_event_id=id_of(first))), [INTERRUPTED])
 

@@ -327,9 +327,9 @@ class Outbox:
     def _log_loss(self) -> None:
         """For when no call is left that could raise."""
         if self._process == os.getpid() and self._has_work() and not self._has_raised and not self._has_logged:
-            self._has_logged = True
             reason = self.failure or "flush or close it first"
             log.error("the writer of %s has unsent messages: %s", self.producer.name, reason)
+            self._has_logged = True
 
     # The sender's side.
 
@@ -456,8 +456,9 @@ class Outbox:
         # The entries stay, as they show that something is lost.
         for entry in self._queue.copy():
             entry.body = b""
+        # A waiter may exit the process as soon as it is woken.
+        if self._is_dropped:
+            self._log_loss()
         for on_failure in self._watchers:
             on_failure()
         self._wake_waiters()
-        if self._is_dropped:
-            self._log_loss()

@@ -115,21 +115,20 @@ class Weir:
 
     def __init__(self, nodes: str | Sequence[str], **options: Unpack[ConnectionOptions]) -> None:
         self._connect: Callable[[], AsyncWeir] = lambda: AsyncWeir(nodes, **options)
-        self._runner = self._start_runner()
-        self._replacing = threading.Lock()
-
-    def _start_runner(self) -> ClientRunner:
-        runner = ClientRunner(self._connect())
-        weakref.finalize(self, runner.stop_soon).atexit = False
-        return runner
+        # By process id. A forked process has its parent's connections, but not its threads.
+        self._runners: dict[int, ClientRunner] = {}
+        self._own_runner()
 
     def _own_runner(self) -> ClientRunner:
-        # A forked process has its parent's connections, but not its threads.
-        if self._runner.process != os.getpid():
-            with self._replacing:
-                if self._runner.process != os.getpid():
-                    self._runner = self._start_runner()
-        return self._runner
+        """It takes no lock, as one from before gevent's patches would block all greenlets."""
+        process = os.getpid()
+        if process not in self._runners:
+            runner = ClientRunner(self._connect())
+            weakref.finalize(self, runner.stop_soon).atexit = False
+            # Another thread may have been faster.
+            if self._runners.setdefault(process, runner) is not runner:
+                runner.stop_soon()
+        return self._runners[process]
 
     def _run(self, work: Callable[[AsyncWeir], Awaitable[T]]) -> T:
         runner = self._own_runner()
@@ -209,7 +208,8 @@ class Weir:
         return self._run(lambda weir: weir.verify_webhook(body, headers, subscription=subscription, root=root))
 
     def disconnect(self) -> None:
-        self._runner.disconnect()
+        if runner := self._runners.get(os.getpid()):
+            runner.disconnect()
 
     def __enter__(self) -> Self:
         return self

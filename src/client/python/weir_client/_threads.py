@@ -136,18 +136,28 @@ class GeventThreads(Threads):
 
 
 class HubEvent(threading.Event):
-    """Wakes greenlets through their own hub, which is gevent's scheduler of one thread."""
+    """
+    Wakes greenlets through their own hub, which is gevent's scheduler of one thread. Its base class is gevent's only if the program
+    was patched before this module's import, which `gunicorn --preload` does not do.
+    """
 
     def __init__(self) -> None:
         super().__init__()
         self._hub = import_module("gevent").get_hub()
+        self._event = import_module("gevent.event").Event()
+
+    def is_set(self) -> bool:
+        return bool(self._event.is_set())
 
     def set(self) -> None:
-        self._hub.loop.run_callback_threadsafe(super().set)
+        self._hub.loop.run_callback_threadsafe(self._event.set)
+
+    def clear(self) -> None:
+        self._event.clear()
 
     def wait(self, timeout: float | None = None) -> bool:
         # A hub without any timer takes the wait for a deadlock.
-        return super().wait(FOREVER_SECONDS if timeout is None else timeout)
+        return bool(self._event.wait(FOREVER_SECONDS if timeout is None else timeout))
 
 
 class HubLoop(asyncio.SelectorEventLoop):

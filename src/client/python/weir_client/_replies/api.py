@@ -6,7 +6,7 @@ from functools import partial
 from typing import Unpack, cast
 
 from .._connection import checked
-from .._streams import Batch
+from .._streams import Batch, head
 from .._tasks import start_task
 from .backend import Backend, OnError
 from .claim import ClaimOptions, reserve
@@ -18,7 +18,7 @@ from .options import BeginReplyOptions, Reply, ReserveReplyOptions, ResumeReplyO
 from .relay import Relay
 from .response import Response, body_of, no_content
 from .stop import stop
-from .stored import find_reply, follow_reply, read_stored
+from .stored import follow_reply, read_stored
 
 BAD_EVENT_ID = b"Last-Event-ID is not the id of an event of a reply.\n"
 
@@ -75,7 +75,7 @@ class AsyncReplies:
         return await write(draft, generate, errors)
 
     async def resume(self, name: str | None, **options: Unpack[ResumeReplyOptions]) -> Response:
-        """Returns the events after `last_event_id` as server-sent events. The status is 204 if the page has seen the end, or there is no reply."""
+        """Returns the events after `last_event_id` as server-sent events. The status is 204 if the page has seen the end, or there is no name."""
         options = checked(options, ResumeReplyOptions)
         last_event_id = options.get("last_event_id")
         last = parse_event_id(last_event_id) if last_event_id else None
@@ -83,16 +83,17 @@ class AsyncReplies:
             return Response(status=400, headers={"content-type": "text/plain"}, body=body_of(BAD_EVENT_ID))
         if last and last.number is None:
             return no_content()
-        connection = self._backend.connection
-        stream = await find_reply(connection, name)
-        known = last or stream
-        if not known:
+        if not name and not last:
             return no_content()
+        connection = self._backend.connection
+        stream = await head(connection, name) if name else None
+        known = last or stream
+        incarnation = known.incarnation if known else UNSTORED
         seen = last.number if last and last.number else 0
-        view = EventView(name or "", known.incarnation, options.get("end_event"), seen)
+        view = EventView(name or "", incarnation, options.get("end_event"), seen)
         # If the page's reply is gone or another has taken its place, the page gets only an end.
-        is_there = stream and stream.incarnation == known.incarnation
-        follow = partial(follow_reply, connection, name, known.incarnation) if name and is_there else None
+        is_there = stream and stream.incarnation == incarnation
+        follow = partial(follow_reply, connection, name, incarnation) if name and is_there else None
         page = Relay(view, self._backend.resumable, options.get("on_error"), follow=follow)
         page.read_stored()
         return await page.response()

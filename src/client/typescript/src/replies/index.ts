@@ -8,7 +8,7 @@ import { reporter, type EndState, type ReplyBatch } from "./format.ts"
 import type { BeginReplyOptions, Generate, Reply, ReserveReplyOptions, ResumeReplyOptions } from "./options.ts"
 import { noContent, Relay } from "./relay.ts"
 import { stop } from "./stop.ts"
-import { findReply, followReply, readStored } from "./stored.ts"
+import { followReply, readStored } from "./stored.ts"
 
 /** An interrupted reply has so long to store its end and to run `onEnd`. Weir may be down, and then the writer timeout ends it. */
 const GRACE_MS = 3000
@@ -54,15 +54,15 @@ export class Replies {
     return state
   }
 
-  /** Returns the events after `lastEventId` as server-sent events. The status is 204 if the page has seen the end, or there is no reply. */
+  /** Returns the events after `lastEventId` as server-sent events. The status is 204 if the page has seen the end, or there is no name. */
   async resume(name: string | null | undefined, options: ResumeReplyOptions = {}): Promise<Response> {
     const { lastEventId } = options
     const last = lastEventId ? parseEventId(lastEventId) : undefined
     if (lastEventId && !last) return new Response("Last-Event-ID is not the id of an event of a reply.\n", { status: 400 })
     if (last && last.number === undefined) return noContent()
-    const stream = await findReply(this.#weir, name, options.signal)
-    const incarnation = last?.incarnation ?? stream?.incarnation
-    if (incarnation === undefined) return noContent()
+    if (!name && !last) return noContent()
+    const stream = name ? await this.#weir.head(name, { signal: options.signal }) : undefined
+    const incarnation = last?.incarnation ?? stream?.incarnation ?? UNSTORED
     const view = new EventView(name ?? "", incarnation, options, last?.number)
     // If the page's reply is gone or another has taken its place, the page gets only an end.
     const isThere = name && stream?.incarnation === incarnation
