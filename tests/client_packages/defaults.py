@@ -194,32 +194,19 @@ class Readers(UnhurriedCase):
                     break
             wait_until(lambda: events == ["request", "left"], "the disconnect")
 
-    def test_wait_that_times_out_does_not_end_the_reader(self):
-        async def read(name):
+    def test_cancelled_wait_ends_the_read_and_does_not_pass_for_the_end_of_the_stream(self):
+        async def read(name, **options):
             async with AsyncWeir(NODES, **UNHURRIED) as client:
-                batches = client.follow(name)
+                others = asyncio.all_tasks()
+                batches = client.follow(name, **options)
                 await anext(batches)
                 with self.assertRaises(TimeoutError):
                     await asyncio.wait_for(anext(batches), 0.01)
-                await client.append(name, [1], close=True)
-                return collect([batch async for batch in batches])
+                reads = [task for task in asyncio.all_tasks() - others if "next_batch" in repr(task)]
+                self.assertEqual(reads, [])
+                with self.assertRaisesRegex(RuntimeError, "idle_seconds"):
+                    await anext(batches)
 
         weir.create(name := new_name())
-        self.assertEqual(asyncio.run(read(name)), [1])
-
-    def test_cancelled_wait_ends_its_read_and_a_later_one_goes_on_from_there(self):
-        async def read(name):
-            async with AsyncWeir(NODES, **UNHURRIED) as client:
-                batches = client.follow(name)
-                first = await anext(batches)
-                others = asyncio.all_tasks()
-                with self.assertRaises(TimeoutError):
-                    await asyncio.wait_for(anext(batches), 0.01)
-                [reading] = asyncio.all_tasks() - others
-                await asyncio.wait([reading], timeout=120)
-                self.assertTrue(reading.cancelled())
-                await client.append(name, [2], close=True)
-                return collect([first, *[batch async for batch in batches]])
-
-        weir.create(name := new_name(), messages=[1])
-        self.assertEqual(asyncio.run(read(name)), [1, 2])
+        asyncio.run(read(name))
+        asyncio.run(read(name, idle_seconds=600))

@@ -9,7 +9,6 @@ import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 import httpx
@@ -21,13 +20,10 @@ from ._messages import decode, format_of
 from ._repeat import MAX_BACKOFF_SECONDS, backoff, retry_after
 from ._streams import Batch, ReadOptions, check_start, read_call
 from ._tasks import start_task
-from ._threads import call_soon
 
 CREATION_POLL_SECONDS = 1
 # A connection that ends sooner counts as a failure, so that reconnects never become a busy loop.
 MIN_CONNECTION_SECONDS = 1
-# After a cancelled wait, the read goes on for so long. That tells a timeout in a loop from a task that has ended.
-LINGER_SECONDS = 0.25
 
 
 class FollowOptions(ReadOptions, total=False):
@@ -45,91 +41,67 @@ class FollowOptions(ReadOptions, total=False):
 
 
 class Follower(AsyncGenerator[Batch, None]):
-    """
-    Each batch is read in a task of its own, which outlasts a wait that ends early, so that it still notices a silent node. A
-    generator would end with that wait. If no further wait follows, the read is given up, and a later one begins another.
-    """
-
-    _next: asyncio.Task[Batch | None] | None = None
-    _expiry: asyncio.TimerHandle | None = None
+    """A cancelled wait ends a generator, which would then look as if its stream had ended."""
 
     def __init__(self, connection: Connection, name: str, options: FollowOptions) -> None:
         options = checked(options, FollowOptions)
-        self._idle_seconds = options.get("idle_seconds")
-        if self._idle_seconds is not None and not 0 < self._idle_seconds < math.inf:
-            raise ValueError("idle_seconds must be more than 0, and finite")
-        self._open = partial(follow, connection, name, options)
-        self._batches = self._open()
-        # The position after the last batch that was returned.
-        self._start: ReadOptions | None = None
-        offset, incarnation = options.get("offset") or "-1", options.get("incarnation") or ""
-        self._idle_batch = Batch(
-            messages=[], offset=offset, incarnation=incarnation, up_to_date=False, closed=False, abandoned=False
-        )
+        self._was_cancelled = False
+        self._batches = follow(connection, name, options)
+        if "idle_seconds" in options:
+            self._batches = with_idle_batches(self._batches, options)
 
     async def asend(self, _: None, /) -> Batch:
-        if self._expiry:
-            self._expiry.cancel()
-        task = self._next = self._next or start_task(next_batch(self._batches))
+        if self._was_cancelled:
+            raise RuntimeError("a cancelled wait has ended this reader: pass idle_seconds to wait for a limited time")
         try:
-            await asyncio.wait([task], timeout=self._idle_seconds)
+            return await anext(self._batches)
         except asyncio.CancelledError:
-            self._expiry = task.get_loop().call_later(LINGER_SECONDS, self._give_up)
+            self._was_cancelled = True
             raise
-        if task is not self._next:
-            raise RuntimeError("the reader was closed, or another task has taken its batch")
-        if not task.done():
-            return replace(self._idle_batch, messages=[])
-        self._next = None
-        if (batch := task.result()) is None:
-            raise StopAsyncIteration
-        self._start = {"offset": batch.offset, "incarnation": batch.incarnation}
-        self._idle_batch = replace(batch, messages=[])
-        return batch
 
-    def _give_up(self) -> None:
-        if task := self._next:
-            self._next = None
-            discard(task)
-            # The event loop closes the old generator, to which nothing refers any more.
-            self._batches = self._open(start=self._start)
-
-    async def athrow(self, kind: Any, error: Any = None, traceback: Any = None, /) -> Batch:
-        await self.aclose()
-        raise kind if error is None else error
+    async def athrow(self, *exception: Any) -> Batch:
+        return await self._batches.athrow(*exception)
 
     async def aclose(self) -> None:
-        if task := self._next:
-            self._next = None
-            discard(task)
-            await asyncio.wait([task])
         await self._batches.aclose()
 
-    def __del__(self) -> None:
-        if task := self._next:
-            call_soon(task.get_loop(), lambda: discard(task))
+
+async def with_idle_batches(
+    batches: AsyncGenerator[Batch, None], options: FollowOptions
+) -> AsyncGenerator[Batch, None]:
+    """The read goes on in a task between the empty batches, so that it still notices a silent node."""
+    if not 0 < options["idle_seconds"] < math.inf:
+        raise ValueError("idle_seconds must be more than 0, and finite")
+    offset, incarnation = options.get("offset") or "-1", options.get("incarnation") or ""
+    last = Batch(messages=[], offset=offset, incarnation=incarnation, up_to_date=False, closed=False, abandoned=False)
+    reading = start_task(next_batch(batches))
+    try:
+        while True:
+            await asyncio.wait([reading], timeout=options["idle_seconds"])
+            if not reading.done():
+                yield replace(last, messages=[])
+            elif batch := reading.result():
+                last = batch
+                yield batch
+                reading = start_task(next_batch(batches))
+            else:
+                return
+    finally:
+        reading.cancel()
+        await asyncio.gather(reading, return_exceptions=True)
+        await batches.aclose()
 
 
 async def next_batch(batches: AsyncGenerator[Batch, None]) -> Batch | None:
     return await anext(batches, None)
 
 
-def discard(task: asyncio.Task[Batch | None]) -> None:
-    task.cancel()
-    # Nobody wants its error, which asyncio would log.
-    task.add_done_callback(lambda _: task.cancelled() or task.exception())
-
-
 async def follow(
-    connection: Connection,
-    name: str,
-    options: FollowOptions,
-    retry_for: float = math.inf,
-    start: ReadOptions | None = None,
+    connection: Connection, name: str, options: FollowOptions, retry_for: float = math.inf
 ) -> AsyncGenerator[Batch, None]:
     """Raises `unavailable` once its connections have brought nothing for about `retry_for` seconds."""
     link = Credential(options["link"]) if options.get("link") else None
-    start = start or options
+    start: ReadOptions = options
     was_up_to_date = False
     failures = 0
     deadline = math.inf
