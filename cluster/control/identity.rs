@@ -11,7 +11,7 @@ use weir_meta::{ClusterId, ExtendedCommand, HistoryCommand, NodeId, NodeUuid, Re
 use weir_proto::control::JoinReply;
 use weir_proto::meta::Auth;
 
-use crate::disk::{JOURNAL_DIR, damage, is_damage, read, seal, unseal, write_atomically};
+use crate::disk::{JOURNAL_DIR, damage, has_segments, is_damage, read, seal, unseal, write_atomically};
 
 pub(crate) const IDENTITY_FILE: &str = "identity.json";
 
@@ -113,7 +113,7 @@ impl Identity {
         match Self::read(disk, dir) {
             Ok(identity) => Ok(identity),
             // With a new identity, the node would register as a new one, and could not open the journal that is here.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && dir.join(JOURNAL_DIR).exists() => {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && has_segments(disk, &dir.join(JOURNAL_DIR)) => {
                 let missing = "it is missing, although there is a journal: restore it, or empty the data directory and let this \
                      node join as a new node";
                 Err(failed(damage(missing)))
@@ -147,6 +147,19 @@ mod tests {
         let newer = unseal::<Identity>(br#"{"format":2,"crc32c":1,"something":"new"}"#).unwrap_err();
         assert!(newer.to_string().contains("a newer Weir wrote it"), "{newer}");
         assert!(!is_damage(&newer));
+    }
+
+    #[test]
+    fn only_a_journal_with_segments_needs_its_identity() {
+        let dir = tempfile::tempdir().unwrap();
+        let journal = dir.path().join(JOURNAL_DIR);
+        std::fs::create_dir_all(journal.join("lost+found")).unwrap();
+        Identity::load(&weir_journal::RealDisk, dir.path()).unwrap();
+
+        std::fs::remove_file(dir.path().join(IDENTITY_FILE)).unwrap();
+        std::fs::write(journal.join("1.seg"), "").unwrap();
+        let refused = Identity::load(&weir_journal::RealDisk, dir.path()).unwrap_err();
+        assert!(is_damage(&refused.source), "{refused}");
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Distinguishes damaged files from other reasons why a node does not open.
 
 use std::io;
+use std::path::Path;
 
 use thiserror::Error;
 use weir_consensus::raft::ReplicatedState;
-use weir_journal::{Journal, ReplicaKey};
+use weir_journal::{Disk, Journal, ReplicaKey};
 
 /// Where a data directory has the journal, and the meta group's state.
 pub(crate) const JOURNAL_DIR: &str = "journal";
@@ -22,6 +23,15 @@ pub(crate) fn damage(what: impl Into<String>) -> io::Error {
 /// Whether the error comes from [`damage`].
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|source| source.is::<Damaged>())
+}
+
+/// Whether a folder has a journal. An operator may have prepared an empty one, as a link or a mount point.
+pub(crate) fn has_segments(disk: &dyn Disk, path: &Path) -> bool {
+    match disk.list(path) {
+        Ok(names) => names.iter().any(|name| name.ends_with(".seg")),
+        // Opening the journal reports any other error.
+        Err(error) => error.kind() != io::ErrorKind::NotFound,
+    }
 }
 
 /// Whether the journal has lost entries that a replica's state includes.

@@ -12,7 +12,7 @@ mod memory;
 mod small_file;
 mod space;
 
-pub(crate) use damage::{JOURNAL_DIR, META_DIR, damage, is_damage, is_log_lost};
+pub(crate) use damage::{JOURNAL_DIR, META_DIR, damage, has_segments, is_damage, is_log_lost};
 pub(crate) use memory::MemoryDisk;
 pub(crate) use small_file::{read, seal, unseal, write_atomically};
 pub(crate) use space::{DiskSpace, ReserveAwareDisk, Room};

@@ -1,7 +1,5 @@
 //! Opens the node's journal.
 
-use std::io;
-use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -16,7 +14,7 @@ use super::memory::MemoryBudget;
 use super::options::OpenError;
 use crate::background::Supervisor;
 use crate::control::Member;
-use crate::disk::{DiskSpace, JOURNAL_DIR, MemoryDisk, ReserveAwareDisk};
+use crate::disk::{DiskSpace, JOURNAL_DIR, MemoryDisk, ReserveAwareDisk, has_segments};
 
 /// With more segments, the journal moves live entries forward. One segment fewer is its smallest budget: 512 MiB.
 const MAX_SEGMENTS: usize = 9;
@@ -99,14 +97,6 @@ async fn size_segments(journal: Weak<Journal>, space: Arc<DiskSpace>) {
         }
         drop(journal);
         rest(SIZING_INTERVAL).await;
-    }
-}
-
-fn has_segments(disk: &dyn Disk, path: &Path) -> bool {
-    match disk.list(path) {
-        Ok(names) => names.iter().any(|name| name.ends_with(".seg")),
-        // Opening the journal reports any other error.
-        Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
 }
 
