@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use weir_meta::{GroupId, LeadershipCommand, MetaError, NodeId};
+use weir_meta::{GroupId, LeadershipCommand, MetaError, NodeId, NodeState};
 use weir_protocol::Feature;
 
 use super::status::NodeStatus;
@@ -71,6 +71,7 @@ impl Admin {
     /// [`AdminError`]; also if no other node could lead.
     pub async fn cordon(&self, node: u64) -> Result<u64, AdminError> {
         self.require(Feature::Cordons)?;
+        self.refuse_replaced(node)?;
         let result = self.run_leadership(LeadershipCommand::Cordon(NodeId(node))).await;
         result.map_err(|error| match error {
             CommandError::Refused(MetaError::LastReplica(_)) => AdminError::Impossible(format!(
@@ -86,7 +87,21 @@ impl Admin {
     /// [`AdminError`].
     pub async fn uncordon(&self, node: u64) -> Result<u64, AdminError> {
         self.require(Feature::Cordons)?;
+        self.refuse_replaced(node)?;
         Ok(self.run_leadership(LeadershipCommand::Uncordon(NodeId(node))).await?)
+    }
+
+    /// The operator means the machine, on which a command for its old id would have no effect.
+    fn refuse_replaced(&self, node: u64) -> Result<(), AdminError> {
+        let state = self.state();
+        let lost = state.node(NodeId(node));
+        let lost = lost.filter(|info| matches!(info.state, NodeState::Lost { .. }));
+        match lost.and_then(|info| state.node_at(&info.addresses.peer)) {
+            Some(NodeId(successor)) => Err(AdminError::Impossible(format!(
+                "node {node} was replaced by node {successor}, which has its address: name node {successor} instead"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Records a transfer, if the cluster version and the meta group allow it.

@@ -1,4 +1,4 @@
-//! Cordons and transfers at the edges: an older cluster version, a restart, a failed transfer, and no meta leader.
+//! Cordons and transfers at the edges: an older cluster version, a restart, a lost disk, a failed transfer, and no meta leader.
 
 use weir_cluster::Node;
 use weir_cluster::meta::NodeId;
@@ -58,6 +58,30 @@ async fn pin_outlasts_failed_transfer_and_cordon_outlasts_restart() {
         third.admin().states().borrow().is_cordoned(NodeId(stopped)) && !third.admin().node_health().may_lead
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_id_of_replaced_node_is_refused() {
+    let (mut places, mut nodes) = three().await;
+    let third = nodes.pop().unwrap();
+    let old = id(&third);
+    let admin = nodes[0].admin();
+    admin.cordon(old).await.unwrap();
+    third.close().await.unwrap();
+    places[2].wipe();
+    let join = vec![places[0].address.clone(), places[1].address.clone()];
+    let replaced = places[2].open(|options| options.join = join).await.unwrap();
+    let new = NodeId(id(&replaced));
+    eventually_async("the new node has inherited the cordon", || async {
+        admin.states().borrow().is_cordoned(new)
+    })
+    .await;
+
+    // Once the old node is removed, the meta group refuses it for that.
+    for result in [admin.uncordon(old).await, admin.cordon(old).await] {
+        assert!(result.is_err(), "{result:?}");
+    }
+    assert!(admin.states().borrow().is_cordoned(new));
 }
 
 #[tokio::test(flavor = "multi_thread")]
