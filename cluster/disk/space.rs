@@ -6,7 +6,9 @@
 //! ([`ReserveAwareDisk`]).
 //!
 //! Other programs may fill the disk all the same. The node then deletes a file that holds no data, so that the stores can
-//! write out what was acknowledged, even during a start. If that is not enough, a store waits for space.
+//! write out what was acknowledged, even during a start. If that is not enough, a store's writes wait in memory.
+//!
+//! A file system may report free space although a quota is used up. So the disk counts as full while any store's writes wait.
 
 use std::fs::{self, File};
 use std::io;
@@ -18,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
-use weir_consensus::blocking::on_its_own_thread;
+use weir_consensus::blocking::blocking;
 use weir_consensus::raft::rest;
 use weir_journal::{Disk, DiskFile};
 
@@ -52,7 +54,8 @@ const SCARCE_BYTES: u64 = 4 << 30;
 /// With more free space than [`SCARCE_BYTES`], the reserve file is not created before the memtables hold this much.
 const BUSY_MEMTABLE_BYTES: u64 = 1 << 20;
 
-type Counter = OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>;
+/// A measurement of the stores, which are opened later.
+type Gauge<T> = OnceLock<Box<dyn Fn() -> T + Send + Sync>>;
 
 /// The disk of a node's data directory.
 #[derive(Default)]
@@ -66,9 +69,11 @@ pub(crate) struct DiskSpace {
     /// Whether there was room at the last check, and when that was.
     last_check: Mutex<Option<(Instant, bool)>>,
     /// Returns how much the stores' memtables hold.
-    memtable_bytes: Counter,
+    memtable_bytes: Gauge<u64>,
     /// Returns how much of their logs the replicas have yet to apply.
-    unapplied_bytes: Counter,
+    unapplied_bytes: Gauge<u64>,
+    /// Returns whether the disk has refused a store's writes.
+    has_refused: Gauge<bool>,
     /// Held while a store is being shrunk, which needs extra space for a moment.
     pub(crate) shrinking: tokio::sync::Mutex<()>,
 }
@@ -98,12 +103,7 @@ impl DiskSpace {
             // A crash right after its creation leaves the file empty, and a sparse copy leaves it without blocks.
             has_reserve: AtomicBool::new(fs::metadata(dir.join(RESERVE_FILE)).is_ok_and(|file| is_allocated(&file))),
             dir: Some(dir.to_owned()),
-            is_scarce: AtomicBool::default(),
-            cannot_preallocate: AtomicBool::default(),
-            last_check: Mutex::default(),
-            memtable_bytes: OnceLock::new(),
-            unapplied_bytes: OnceLock::new(),
-            shrinking: tokio::sync::Mutex::default(),
+            ..Self::default()
         }
     }
 
@@ -116,6 +116,11 @@ impl DiskSpace {
     /// As [`Self::count_memtables`], for the entries that wait to be applied.
     pub(crate) fn count_unapplied(&self, unapplied_bytes: impl Fn() -> u64 + Send + Sync + 'static) {
         let _ = self.unapplied_bytes.set(Box::new(unapplied_bytes));
+    }
+
+    /// As [`Self::count_memtables`], for whether the disk has refused a store's writes.
+    pub(crate) fn watch_refusals(&self, has_refused: impl Fn() -> bool + Send + Sync + 'static) {
+        let _ = self.has_refused.set(Box::new(has_refused));
     }
 
     /// A file on this disk that has no name, so that a crash leaves nothing behind.
@@ -200,6 +205,9 @@ impl DiskSpace {
     pub(crate) fn room(&self) -> Option<Room> {
         let disk = statvfs(self.dir.as_ref()?).ok()?;
         let total_bytes = disk.f_blocks.saturating_mul(disk.f_frsize);
+        if self.has_refused.get().is_some_and(|has_refused| has_refused()) {
+            return Room::reported(total_bytes.max(1), 0);
+        }
         Room::reported(total_bytes, disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
@@ -245,21 +253,10 @@ impl DiskSpace {
         while self.dir.is_some() {
             let is_ample = self.room().is_some_and(|room| room.free_bytes >= AMPLE_BYTES);
             if !is_ample {
-                Arc::clone(&self).update_on_a_thread().await;
+                let space = Arc::clone(&self);
+                let _ = blocking(move || space.update_reserve_file()).await;
             }
             rest(RESERVE_CHECK_INTERVAL).await;
-        }
-    }
-
-    /// If no thread can be had, the next round tries again.
-    async fn update_on_a_thread(self: Arc<Self>) {
-        // Stores that wait for the reserve's space may occupy all threads of the runtime's pool.
-        let may_be_awaited = !self.has_room_for(0);
-        let update = move || self.update_reserve_file();
-        if !may_be_awaited {
-            let _ = tokio::task::spawn_blocking(update).await;
-        } else if let Ok(updated) = on_its_own_thread("weir-reserve", update) {
-            let _ = updated.await;
         }
     }
 }

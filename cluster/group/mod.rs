@@ -257,7 +257,8 @@ impl LocalReplica {
 
     /// Whether the store has free pages that it has not returned to the disk.
     fn can_reuse_space(&self) -> bool {
-        self.machine.with_replica_store(|store| store.reusable_bytes()) >= MIN_REUSABLE_BYTES
+        self.machine
+            .with_replica_store(|store| !store.lacks_space() && store.reusable_bytes() >= MIN_REUSABLE_BYTES)
     }
 
     /// Whether the replica has caught up since it was opened. See the field.

@@ -464,7 +464,7 @@ fn encode_with_sessions(replicated: &Replicated) -> Bytes {
 /// A backend without memtables makes the whole checkpoint in the first step.
 fn begin_checkpoint(store: &dyn Storage, applied: Bytes) -> Result<weir_storage::PendingCheckpoint, StorageError> {
     if let Some(store) = store.replica() {
-        return store.begin_checkpoint(applied);
+        return store.try_checkpoint(applied);
     }
     store.apply(Batch {
         commands: Vec::new(),
@@ -546,8 +546,8 @@ impl ReplicatedState for StreamsState {
         self.store().replica().is_none_or(ReplicaStore::is_in_place)
     }
 
-    fn waits_for_space(&self) -> bool {
-        matches!(&self.kind, StoreKind::Redb(options, _) if options.waits_for_space)
+    fn checkpoints_in_background(&self) -> bool {
+        matches!(self.kind, StoreKind::Redb(..))
     }
 
     fn may_block(&self) -> bool {

@@ -371,6 +371,9 @@ impl Opening {
         let weak_manager = Arc::downgrade(&manager);
         self.space
             .count_unapplied(move || weak_manager.upgrade().map_or(0, |manager| manager.unapplied_bytes()));
+        let weak_manager = Arc::downgrade(&manager);
+        self.space
+            .watch_refusals(move || weak_manager.upgrade().is_some_and(|manager| manager.lacks_space()));
         let flush = flush_memtables(Arc::clone(&manager), Arc::clone(&self.flush_requested));
         self.until_stopped().spawn_critical("flush", flush);
         let streams = Arc::new(ClusterStreams::new(Router::new(routing, Arc::clone(&manager))));

@@ -217,6 +217,12 @@ impl ReplicaManager {
         locals.map(|local| local.replica.unapplied_bytes()).sum()
     }
 
+    /// Whether the writes of a store wait for disk space.
+    pub(crate) fn lacks_space(&self) -> bool {
+        let mut locals = self.groups().into_iter().filter_map(|group| group.local());
+        locals.any(|local| local.machine.with_replica_store(|store| store.lacks_space()))
+    }
+
     /// By group: the last entry that this node's replica knows to be committed.
     pub(crate) fn committed(&self) -> BTreeMap<u64, LogId> {
         let committed = |group: Arc<Group>| {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::replica::{Replica, WriteError};
-use super::state_machine::Checkpoint;
+use super::state_machine::{Checkpoint, is_full};
 use super::types::TypeConfig;
 use crate::blocking::{blocking, blocking_write};
 
@@ -54,13 +54,17 @@ impl Replica {
         let begun = result.map_err(|error: io::Error| stopped(error.to_string()))?;
         if let Some((checkpoint, pending)) = begun {
             // More entries are applied meanwhile.
-            let done = if self.machine().waits_for_space() {
+            let done = if self.machine().checkpoints_in_background() {
                 blocking_write(pending).await
             } else {
                 blocking(pending).await
             };
-            done.flatten().map_err(|error| stopped(error.to_string()))?;
-            self.checkpoints().push(checkpoint);
+            match done.flatten() {
+                Ok(()) => self.checkpoints().push(checkpoint),
+                // The log still has what the store lacks.
+                Err(error) if is_full(&error) => {}
+                Err(error) => return Err(stopped(error.to_string())),
+            }
         }
         let Some(upto) = self.purgeable() else {
             return Ok(());

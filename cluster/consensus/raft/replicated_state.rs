@@ -77,8 +77,8 @@ pub trait ReplicatedState: Send + Sync + 'static {
         false
     }
 
-    /// Whether a pending checkpoint may wait for as long as the disk is full.
-    fn waits_for_space(&self) -> bool {
+    /// Whether a pending checkpoint has yet to write to the disk.
+    fn checkpoints_in_background(&self) -> bool {
         false
     }
 

@@ -46,11 +46,9 @@ pub(super) struct StateMachine {
     machine: Arc<dyn ReplicatedState>,
     log: LogStore,
     position: Position,
-    /// Index of the last checkpoint started.
-    checkpoint_index: u64,
     /// Position of the last checkpoint that is complete.
     durable: Arc<Mutex<Position>>,
-    /// Payload bytes applied since that checkpoint.
+    /// Payload bytes applied since the last checkpoint began.
     bytes_since_checkpoint: u64,
     /// State of the opening phase.
     opening: Opening,
@@ -139,7 +137,6 @@ impl StateMachine {
             comparisons: Arc::default(),
             machine,
             log,
-            checkpoint_index: position.index(),
             durable: Arc::new(Mutex::new(position.clone())),
             opening: Opening {
                 stored: position.clone(),
@@ -192,6 +189,10 @@ impl StateMachine {
     /// Index of the last entry applied.
     pub(super) fn index(&self) -> u64 {
         self.position.index()
+    }
+
+    fn is_checkpointed(&self) -> bool {
+        self.position.index() == self.durable.lock().index()
     }
 
     /// Adds an entry to a chunk, and advances `self.position` past it.
@@ -266,7 +267,7 @@ impl StateMachine {
         &mut self,
         min_bytes: u64,
     ) -> io::Result<Option<(Checkpoint, PendingCheckpoint)>> {
-        if self.position.index() == self.checkpoint_index || self.bytes_since_checkpoint < min_bytes {
+        if self.is_checkpointed() || self.bytes_since_checkpoint < min_bytes {
             return Ok(None);
         }
         self.log.barrier().await?;
@@ -277,10 +278,9 @@ impl StateMachine {
             Err(error) if is_full(&error) => return Ok(None),
             result => result?,
         };
-        self.checkpoint_index = self.position.index();
         let bytes = std::mem::take(&mut self.bytes_since_checkpoint);
         let checkpoint = Checkpoint {
-            index: self.checkpoint_index,
+            index: self.position.index(),
             bytes,
         };
         let durable = Arc::clone(&self.durable);
@@ -301,7 +301,7 @@ impl StateMachine {
     ///
     /// Never waits for disk space: entries are applied only after this returns.
     async fn snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
-        let is_checkpointed = self.position.index() == self.checkpoint_index;
+        let is_checkpointed = self.is_checkpointed();
         if !is_checkpointed {
             self.log.barrier().await?;
         }
@@ -323,7 +323,7 @@ impl StateMachine {
             }
             result => result?,
         };
-        // `checkpoint_index` stays: the log is purged only behind checkpoints that `begin_checkpoint` has reported.
+        // `durable` stays: the log is purged only behind checkpoints that `begin_checkpoint` has reported.
         outgoing(&position, source)
     }
 }
@@ -408,7 +408,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let new_position = position.clone();
         let installed = blocking(move || machine.install(staged, new_position)).await;
         installed??;
-        self.checkpoint_index = position.index();
         *self.durable.lock() = position.clone();
         self.position = position;
         Ok(())

@@ -94,7 +94,7 @@ impl RedbStorage {
         erasure.phase = match std::mem::take(&mut erasure.phase) {
             Phase::Counting => return self.with_view(|view| erasure.count(view, self.store.drop_generation.get())),
             Phase::Due | Phase::Logs(_) => {
-                if self.store.space.free_bytes()? < ReplicaStore::copy_bytes(self)? {
+                if self.store.space()?.free_bytes < ReplicaStore::copy_bytes(self)? {
                     return Err(StorageError::Full);
                 }
                 self.store.write(|_| {
@@ -118,7 +118,7 @@ impl RedbStorage {
         if let Some(damage) = self.damage() {
             return Err(StorageError::Damaged(damage.to_string()));
         }
-        if self.store.space.headroom()? != Headroom::Plenty {
+        if self.store.space()?.headroom() != Headroom::Plenty {
             return Err(StorageError::Full);
         }
         if open.control.read(|| maintain::has_dead_rows(&open.database))? {
@@ -149,7 +149,7 @@ impl RedbStorage {
         if !file.mirror.ptr_eq(&Arc::downgrade(&copying.mirror)) {
             return Err(interrupted());
         }
-        if self.store.space.headroom()? != Headroom::Plenty {
+        if self.store.space()?.headroom() != Headroom::Plenty {
             return Err(StorageError::Full);
         }
         let from = open.begin_read()?;

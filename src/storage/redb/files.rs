@@ -292,6 +292,9 @@ mod tests {
         }
 
         fn set_len(&self, len: u64) -> io::Result<()> {
+            if self.0.0.lock().unwrap().is_full {
+                return Err(io::ErrorKind::QuotaExceeded.into());
+            }
             self.change(|content| content.now.resize(usize::try_from(len).unwrap(), 0))
         }
 
@@ -409,11 +412,11 @@ mod tests {
         assert!(start(&store, |store| assert_intact(store, 2 << 20))(TIMEOUT));
         assert!(files.0.lock().unwrap().refused_writes > 0);
 
-        // This extends the file.
+        // This stays in the memtable until the checkpoint, which extends the file.
         append_bytes(&store, 10 << 20);
         assert!(start(&store, |store| assert_eq!(
             store.replica().unwrap().flush(),
-            Ok(true)
+            Ok(false)
         ))(TIMEOUT));
         let checkpoint_ends = start(&store, |store| store.checkpoint().unwrap());
         assert!(!checkpoint_ends(Duration::from_millis(500)));
@@ -426,6 +429,46 @@ mod tests {
         drop(store);
         files.restart(Left::Nothing);
         assert_intact(&RedbStorage::open_in(&options, Arc::new(files)).unwrap(), 12 << 20);
+    }
+
+    #[test]
+    fn deferred_checkpoint_blocks_nothing_and_stays_atomic() {
+        let options = RedbOptions {
+            path: PathBuf::from("/streams.redb"),
+            cache_bytes: 1 << 20,
+            waits_for_space: true,
+        };
+        for operations in 0.. {
+            let files = Failing::default();
+            files.restart(Left::Nothing);
+            let store = RedbStorage::open_in(&options, Arc::new(files.clone())).unwrap();
+            let replica = store.replica().unwrap();
+            create(&store);
+            store.checkpoint().unwrap();
+            append_bytes(&store, 2 << 20);
+            files.0.lock().unwrap().is_full = true;
+            let pending = replica.try_checkpoint("deferred".into()).unwrap();
+            assert_eq!(pending(), Err(crate::StorageError::Full));
+            assert!(replica.lacks_space() && !store.may_block());
+            append_bytes(&store, 1 << 20);
+            assert_intact(&store, 3 << 20);
+
+            // The power fails while the deferred writes reach the disk.
+            files.0.lock().unwrap().is_full = false;
+            files.0.lock().unwrap().left = operations * 3;
+            let _ = store.maintain();
+            let is_written = !replica.lacks_space();
+            files.0.lock().unwrap().left = 0;
+            drop(store);
+            files.restart(if is_written { Left::Nothing } else { Left::Everything });
+            let store = RedbStorage::open_in(&options, Arc::new(files)).unwrap();
+            let has_checkpoint = store.applied().unwrap() == Some("deferred".into());
+            assert_intact(&store, if has_checkpoint { 2 << 20 } else { 0 });
+            if is_written {
+                assert!(has_checkpoint && operations > 0);
+                break;
+            }
+        }
     }
 
     #[test]

@@ -70,7 +70,6 @@ pub(crate) use self::internals::PageCursor;
 use self::internals::cached_read::CachedView;
 use self::internals::containment::contain;
 use self::internals::{backend, scrub};
-use self::space::Space;
 use self::store::{Snapshot, Store};
 use self::tables::{ENTRIES, FORMAT_KEY, META, decode_format, encode_format};
 use crate::command::{Applied, Batch};
@@ -133,17 +132,13 @@ impl RedbStorage {
         }
         // A crash may have interrupted a copy.
         shrink::remove_unfinished_copies(options, &*files)?;
-        let control = backend::Control::for_file(&*files, &options.path)?;
+        let control = backend::Control::for_file(&*files, &options.path, options.waits_for_space)?;
         let database = backend::open(&builder, files.open(&options.path)?, &control)?;
         control
             .cache_bytes
             .store(options.cache_bytes, std::sync::atomic::Ordering::Relaxed);
         let rules = prepare(&database)?;
-        if options.waits_for_space {
-            control.wait_for_space();
-        }
-        let space = Space::new(&options.path, Arc::clone(&files));
-        let store = Store::new(database, rules, space, control);
+        let store = Store::new(database, rules, &options.path, Arc::clone(&files), control);
         if let Some(ownership) = view::View::begin(&store.open())?.meta(tables::OWNERSHIP_KEY)? {
             store.set_ownership(Arc::new(crate::entry::decode(&ownership.into())?));
         }
@@ -228,7 +223,7 @@ impl RedbStorage {
         if is_in_place && self.files.exists(&self.options.path)? {
             return Ok(None);
         }
-        // A copy replaces the file under this lock. A checkpoint holds it for as long as the disk is full.
+        // A copy replaces the file under this lock.
         let _file = self.store.lock_file()?;
         let control = &self.store.open().control;
         let is_at = control.is_at(&self.options.path);
@@ -346,6 +341,7 @@ impl Storage for RedbStorage {
                 let end = if is_checkpoint { End::Checkpoint } else { End::Durable };
                 self.store.freeze(end)?;
                 self.store.write_immutable()?;
+                self.store.wait_for_deferred()?;
                 writer.is_dirty = false;
             }
             Ok(applied)
@@ -399,6 +395,7 @@ impl Storage for RedbStorage {
         self.store.write(|writer| {
             self.store.freeze(End::Checkpoint)?;
             self.store.write_immutable()?;
+            self.store.wait_for_deferred()?;
             writer.is_dirty = false;
             Ok(())
         })
@@ -409,9 +406,13 @@ impl Storage for RedbStorage {
     }
 
     fn maintain(&self) -> Result<bool, StorageError> {
+        match self.store.write_deferred() {
+            Err(StorageError::Full) => return Ok(false),
+            result => result?,
+        }
         let mut file = self.store.lock_file()?;
         self.housekeeping(|| {
-            let headroom = self.store.space.headroom()?;
+            let headroom = self.store.space()?.headroom();
             let (more, freed_bytes) =
                 maintain::maintain(&self.store.open().database, &mut file, headroom).map_err(latched)?;
             self.store.record_freed(freed_bytes);

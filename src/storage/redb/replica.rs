@@ -130,6 +130,15 @@ impl ReplicaStore for RedbStorage {
     }
 
     fn begin_checkpoint(&self, applied: Bytes) -> Result<PendingCheckpoint, StorageError> {
+        let pending = self.try_checkpoint(applied)?;
+        let store = Arc::clone(&self.store);
+        Ok(Box::new(move || match pending() {
+            Err(StorageError::Full) => store.wait_for_deferred(),
+            result => result,
+        }))
+    }
+
+    fn try_checkpoint(&self, applied: Bytes) -> Result<PendingCheckpoint, StorageError> {
         self.store.write(|writer| {
             let mutations = Mutations {
                 applied: Some(applied),
@@ -140,7 +149,10 @@ impl ReplicaStore for RedbStorage {
             self.store.freeze(End::Checkpoint)
         })?;
         let store = Arc::clone(&self.store);
-        Ok(Box::new(move || store.latch(|| store.write_immutable())))
+        Ok(Box::new(move || {
+            store.latch(|| store.write_immutable())?;
+            store.write_deferred()
+        }))
     }
 
     fn share_budget(&self, budget: Arc<MemtableBudget>) {
@@ -157,6 +169,10 @@ impl ReplicaStore for RedbStorage {
 
     fn has_room(&self, payload_bytes: u64) -> Result<bool, StorageError> {
         self.store.has_room(payload_bytes)
+    }
+
+    fn lacks_space(&self) -> bool {
+        self.store.open().control.has_deferred()
     }
 
     fn reusable_bytes(&self) -> u64 {

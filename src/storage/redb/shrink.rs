@@ -66,7 +66,7 @@ impl Store {
         if file.is_dirty {
             return Ok(false);
         }
-        let has_room = || Ok::<_, StorageError>(self.space.free_bytes()? >= RESERVED_BYTES);
+        let has_room = || Ok::<_, StorageError>(self.space()?.free_bytes >= RESERVED_BYTES);
         let copy = copy_path(options);
         let copied = write_copy(&open, options, &copy, files, has_room);
         if !matches!(copied, Ok(true)) {
@@ -96,15 +96,12 @@ impl Store {
         copy: &Path,
     ) -> Result<(), StorageError> {
         let old = self.open();
-        let control = backend::Control::for_file(files, copy)?;
+        let control = backend::Control::for_file(files, copy, options.waits_for_space)?;
         let mut builder = Database::builder();
         let cache_bytes = options.cache_bytes.min(self.cache_limit.load(Ordering::Relaxed));
         builder.set_cache_size(cache_bytes);
         control.cache_bytes.store(cache_bytes, Ordering::Relaxed);
         let database = backend::open(&builder, files.open(copy)?, &control)?;
-        if options.waits_for_space {
-            control.wait_for_space();
-        }
         control.set_live_bytes(control.disk_bytes()?)?;
         files.replace(copy, &options.path)?;
         self.switch_to(OpenFile { database, control });
@@ -129,7 +126,7 @@ impl Store {
             let copy_bytes = copy_bytes(live_bytes);
             let gain_bytes = disk_bytes.saturating_sub(copy_bytes);
             Ok::<_, StorageError>(
-                gain_bytes >= MIN_GAIN_BYTES && self.space.free_bytes()? >= copy_bytes + RESERVED_BYTES,
+                gain_bytes >= MIN_GAIN_BYTES && self.space()?.free_bytes >= copy_bytes + RESERVED_BYTES,
             )
         };
         let freed_bytes = self.freed_bytes();

@@ -4,10 +4,8 @@
 //! that might not fit before redb sees it.
 
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 
-use super::files::StoreFiles;
 use crate::error::StorageError;
 use crate::rows::Mutations;
 
@@ -31,61 +29,35 @@ pub(super) enum Headroom {
 }
 
 /// The free space on the disk that has the store's file.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Space {
-    dir: PathBuf,
-    files: Arc<dyn StoreFiles>,
+    pub(super) free_bytes: u64,
 }
 
 impl Space {
-    pub(super) fn new(file: &Path, files: Arc<dyn StoreFiles>) -> Self {
-        let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty());
-        Self {
-            dir: dir.unwrap_or(Path::new(".")).to_owned(),
-            files,
-        }
-    }
-
     /// Whether a batch fits, beside `unsynced_bytes` of payload that may not have reached the disk yet. A batch without
     /// payload always passes, as it might be the one that frees space.
-    ///
-    /// # Errors
-    /// [`StorageError::Full`]; [`StorageError::Io`] when the free space is unknown.
-    pub(super) fn check(&self, mutations: &Mutations, unsynced_bytes: u64) -> Result<(), StorageError> {
+    pub(super) fn check(self, mutations: &Mutations, unsynced_bytes: u64) -> Result<(), StorageError> {
         let rows = mutations.rows.iter().flat_map(|(_, rows)| rows);
         let bytes: u64 = rows.map(|row| row.payload.len() as u64).sum();
-        if bytes > 0 && self.files.free_bytes(&self.dir)? < MARGIN_BYTES + (unsynced_bytes + bytes) * BYTES_PER_BYTE {
+        if bytes > 0 && self.free_bytes < MARGIN_BYTES + (unsynced_bytes + bytes) * BYTES_PER_BYTE {
             return Err(StorageError::Full);
         }
         Ok(())
     }
 
     /// Whether this much unsynced payload fits, with a margin for others that write to the same disk.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`] when the free space is unknown.
-    pub(super) fn has_room(&self, unsynced_bytes: u64) -> Result<bool, StorageError> {
-        Ok(self.files.free_bytes(&self.dir)? >= 2 * MARGIN_BYTES + unsynced_bytes * BYTES_PER_BYTE)
-    }
-
-    /// The free space on the disk.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`] when the free space is unknown.
-    pub(super) fn free_bytes(&self) -> Result<u64, StorageError> {
-        Ok(self.files.free_bytes(&self.dir)?)
+    pub(super) fn has_room(self, unsynced_bytes: u64) -> bool {
+        self.free_bytes >= 2 * MARGIN_BYTES + unsynced_bytes * BYTES_PER_BYTE
     }
 
     /// Which housekeeping fits.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`] when the free space is unknown.
-    pub(super) fn headroom(&self) -> Result<Headroom, StorageError> {
-        Ok(match self.files.free_bytes(&self.dir)? {
+    pub(super) fn headroom(self) -> Headroom {
+        match self.free_bytes {
             COMPACTION_BYTES.. => Headroom::Plenty,
             bytes if bytes >= MARGIN_BYTES / 2 => Headroom::Little,
             _ => Headroom::None,
-        })
+        }
     }
 }
 

@@ -6,14 +6,17 @@
 //! Lock order: `writer`, `file`, `layers`. Readers wait only for `layers`, which is never held for longer than it takes to
 //! merge a batch or to take a view.
 
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard, Weak};
+use std::time::Duration;
 
 use ::redb::{Database, ReadTransaction, ReadableDatabase as _};
 
 use super::commit::{self, End};
 use super::compaction_candidates::CompactionCandidates;
 use super::erase::Mirror;
+use super::files::StoreFiles;
 use super::internals::backend::Control;
 use super::internals::cached_read::{CachedReads, CachedView};
 use super::memtable::Memtable;
@@ -41,6 +44,9 @@ const SMALL_BATCH_PAYLOAD_BYTES: u64 = 256 << 10;
 /// but no space. The limit is more than what is applied between two checkpoints. A shared budget may lower it.
 const MAX_MEMTABLE_BYTES_WITHOUT_SPACE: u64 = 256 << 20;
 
+/// Pause between two attempts of a write that waits for space.
+const SPACE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Everything applied: the active memtable over the immutable one over the file.
 pub(super) type Snapshot<V = Arc<View>> = MergedView<MergedView<V>>;
 
@@ -61,7 +67,9 @@ impl OpenFile {
 pub(super) struct Store {
     /// Replaced when the store is copied (`shrink`).
     open: RwLock<Arc<OpenFile>>,
-    pub(super) space: Space,
+    /// The file's directory.
+    dir: PathBuf,
+    files: Arc<dyn StoreFiles>,
     /// Held while a batch is applied or a checkpoint begins.
     writer: Mutex<Writer>,
     /// Held exclusively while the file is written.
@@ -149,10 +157,18 @@ struct ImmutableMemtable {
 }
 
 impl Store {
-    pub(super) fn new(database: Database, rules: RulesVersion, space: Space, control: Arc<Control>) -> Self {
+    pub(super) fn new(
+        database: Database,
+        rules: RulesVersion,
+        path: &Path,
+        files: Arc<dyn StoreFiles>,
+        control: Arc<Control>,
+    ) -> Self {
+        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
         Self {
             open: RwLock::new(Arc::new(OpenFile { database, control })),
-            space,
+            dir: dir.unwrap_or(Path::new(".")).to_owned(),
+            files,
             writer: Mutex::new(Writer {
                 is_dirty: false,
                 rules,
@@ -289,6 +305,31 @@ impl Store {
         result
     }
 
+    /// The free space. There is none while writes wait for it, whatever the file system reports: it may not show a quota.
+    pub(super) fn space(&self) -> Result<Space, StorageError> {
+        let free_bytes = if self.open().control.has_deferred() {
+            0
+        } else {
+            self.files.free_bytes(&self.dir)?
+        };
+        Ok(Space { free_bytes })
+    }
+
+    /// Tries the writes that wait for space again. Fails with [`StorageError::Full`] if some remain.
+    pub(super) fn write_deferred(&self) -> Result<(), StorageError> {
+        self.latch(|| self.open().control.write_deferred())
+    }
+
+    /// Blocks until no write waits for space.
+    pub(super) fn wait_for_deferred(&self) -> Result<(), StorageError> {
+        loop {
+            match self.write_deferred() {
+                Err(StorageError::Full) => std::thread::sleep(SPACE_RETRY_INTERVAL),
+                result => return result,
+            }
+        }
+    }
+
     /// Payload that may not have reached the disk.
     fn unsynced_bytes(&self) -> u64 {
         let layers = self.layers();
@@ -312,7 +353,7 @@ impl Store {
         if self.open().control.waits() && fits_in_memory() {
             return Ok(true);
         }
-        self.space.has_room(self.unsynced_bytes() + payload_bytes)
+        Ok(self.space()?.has_room(self.unsynced_bytes() + payload_bytes))
     }
 
     /// Refuses a checkpoint that might not fit on the disk. A checkpoint may come later, but after one that found no space
@@ -321,7 +362,8 @@ impl Store {
     /// # Errors
     /// [`StorageError::Full`] when the checkpoint must wait; [`StorageError::Io`] when the free space is unknown.
     pub(super) fn check_room(&self) -> Result<(), StorageError> {
-        match self.space.headroom()? {
+        self.write_deferred()?;
+        match self.space()?.headroom() {
             Headroom::Plenty | Headroom::Little => Ok(()),
             Headroom::None => Err(StorageError::Full),
         }
@@ -333,7 +375,7 @@ impl Store {
     /// [`StorageError::Full`], and errors of the file.
     pub(super) fn insert(&self, writer: &mut Writer, mutations: Mutations) -> Result<(), StorageError> {
         if !self.open().control.waits() {
-            self.space.check(&mutations, self.unsynced_bytes())?;
+            self.space()?.check(&mutations, self.unsynced_bytes())?;
         }
         writer.is_dirty = true;
         if mutations.may_drop() {
@@ -355,8 +397,8 @@ impl Store {
                 layers.active.bytes() >= MAX_MEMTABLE_BYTES || layers.active.removed_forks() >= MAX_REMOVED_FORKS;
             is_full || (writer.is_over_budget && may_wait)
         };
-        // A flush that waits for space would block all batches, and with them all reads.
-        if must_flush && (!self.open().control.waits() || self.space.has_room(self.unsynced_bytes())?) {
+        // Without space, a flush would only move the memtable into memory that no budget counts.
+        if must_flush && (!self.open().control.waits() || self.space()?.has_room(self.unsynced_bytes())) {
             self.flush()?;
         }
         Ok(())
@@ -379,7 +421,7 @@ impl Store {
 
     /// See [`crate::replica::ReplicaStore::flush`].
     pub(super) fn flush_in_background(&self) -> Result<bool, StorageError> {
-        if self.file.try_read().is_err() || !self.space.has_room(self.unsynced_bytes())? {
+        if self.file.try_read().is_err() || !self.space()?.has_room(self.unsynced_bytes()) {
             return Ok(false);
         }
         self.write(|_| self.freeze(End::Lazy))?;

@@ -2,8 +2,7 @@
 //!
 //! - Dropping a store undoes what was not durable. On close, redb would make it durable, but it may be ahead of the owner's
 //!   log, and lack what the owner writes only with checkpoints.
-//! - If the owner chooses so, a commit on a full disk waits for space (`deferred`). After a failed write, redb refuses all
-//!   others until the file is opened again.
+//! - If the owner chooses so, writes that find no space wait in memory (`deferred`).
 //! - Each page is verified when it is read (`pages`).
 //! - Free pages can become holes (`reclaim`).
 //! - Large transactions are synced in pieces, so that the owner's log never queues behind all of one.
@@ -11,16 +10,14 @@
 use std::io;
 use std::ops::{Bound, Range};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::thread;
-use std::time::Duration;
 
 use ::redb::{BackendError, Builder, Database, StorageBackend};
 
 use super::cached_read;
 use super::containment::{contain, reject};
-use super::deferred::Deferred;
+use super::deferred::DeferringFile;
 use super::page_format::{HEADER_BYTES, Header, PAGE_BYTES};
 use super::page_set::PageSet;
 use super::pages::{DamagedPage, PageCursor, Pages, ScrubbedPages};
@@ -31,9 +28,6 @@ use crate::error::StorageError;
 use crate::redb::fault;
 use crate::redb::files::{SparseFile, StoreFiles};
 
-/// Pause between two attempts of a write that waits for space.
-const SPACE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
-
 /// The file is synced whenever this much was written to it.
 const BYTES_PER_SYNC: u64 = 2 << 20;
 
@@ -42,12 +36,10 @@ const BYTES_PER_SYNC: u64 = 2 << 20;
 pub(in crate::redb) struct Control {
     /// The size of redb's cache.
     pub(in crate::redb) cache_bytes: AtomicUsize,
-    is_abandoned: AtomicBool,
-    waits_for_space: AtomicBool,
+    waits_for_space: bool,
     file_bytes: AtomicU64,
     written_bytes: AtomicU64,
-    file: OnceLock<Arc<dyn StorageBackend>>,
-    deferred: Deferred,
+    file: OnceLock<Arc<DeferringFile>>,
     pub(super) pages: Pages,
     damage: Mutex<Option<Damage>>,
     /// Opened with the store, as the path may name another file later.
@@ -60,16 +52,21 @@ pub(in crate::redb) struct Control {
 
 impl Control {
     /// The state for the existing file at `path`.
-    pub(in crate::redb) fn for_file(files: &dyn StoreFiles, path: &Path) -> io::Result<Arc<Self>> {
+    pub(in crate::redb) fn for_file(
+        files: &dyn StoreFiles,
+        path: &Path,
+        waits_for_space: bool,
+    ) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
+            waits_for_space,
             sparse: files.open_sparse(path)?,
             ..Self::default()
         }))
     }
 
-    /// The file itself, without redb's cache and the deferred writes.
+    /// The file itself, without redb's cache.
     pub(in crate::redb) fn file(&self) -> Result<&dyn StorageBackend, StorageError> {
-        let file = self.file.get().map(|file| &**file);
+        let file = self.file.get().map(|file| &**file as &dyn StorageBackend);
         file.ok_or_else(|| StorageError::Io("the file is not open".to_owned()))
     }
 
@@ -122,12 +119,14 @@ impl Control {
 
     /// Fails all later writes and syncs.
     pub(in crate::redb) fn abandon(&self) {
-        self.is_abandoned.store(true, Ordering::Release);
+        if let Some(file) = self.file.get() {
+            file.abandon();
+        }
     }
 
     /// Whether a write waits for space on a full disk.
     pub(in crate::redb) fn waits(&self) -> bool {
-        self.waits_for_space.load(Ordering::Acquire)
+        self.waits_for_space
     }
 
     /// The length of the file.
@@ -170,14 +169,20 @@ impl Control {
 
     /// See [`Pages::scrub`].
     pub(super) fn scrub_pages(&self, cursor: &mut PageCursor, max_bytes: u64) -> Result<ScrubbedPages, StorageError> {
-        let file = self.file()?;
-        let read = |offset, out: &mut [u8]| self.deferred.read(file, offset, out);
-        Ok(self.pages.scrub(file, &read, cursor, max_bytes)?)
+        Ok(self.pages.scrub(self.file()?, cursor, max_bytes)?)
     }
 
-    /// From now on a write that finds no space waits for it.
-    pub(in crate::redb) fn wait_for_space(&self) {
-        self.waits_for_space.store(true, Ordering::Release);
+    /// Whether writes have found no space, and wait in memory.
+    pub(in crate::redb) fn has_deferred(&self) -> bool {
+        self.file.get().is_some_and(|file| file.has_deferred())
+    }
+
+    /// Tries those writes again. Fails with [`StorageError::Full`] if some remain.
+    pub(in crate::redb) fn write_deferred(&self) -> Result<(), StorageError> {
+        if let Some(file) = self.file.get() {
+            file.write_deferred()?;
+        }
+        Ok(())
     }
 }
 
@@ -187,7 +192,9 @@ pub(in crate::redb) fn open(
     file: Box<dyn StorageBackend>,
     control: &Arc<Control>,
 ) -> Result<Database, StorageError> {
-    let file = control.file.get_or_init(|| file.into());
+    let file = control
+        .file
+        .get_or_init(|| Arc::new(DeferringFile::new(file, control.waits_for_space)));
     control.file_bytes.store(file.len()?, Ordering::Relaxed);
     let committed = read_header(&**file)?.filter(|header| header.is_two_phase);
     let needs_recovery = committed.is_none() && control.file_bytes() > 0;
@@ -197,8 +204,7 @@ pub(in crate::redb) fn open(
     let backend = Backend {
         file: Arc::clone(file),
         control: Arc::clone(control),
-        unsynced_bytes: Mutex::default(),
-        is_committing: AtomicBool::new(false),
+        unsynced_bytes: AtomicU64::default(),
     };
     let database = builder.create_with_backend(backend).map_err(fault)?;
     if needs_recovery && let Some(header) = read_header(&**file)? {
@@ -221,60 +227,9 @@ pub(super) fn read_header(file: &dyn StorageBackend) -> io::Result<Option<Header
 
 #[derive(Debug)]
 struct Backend {
-    file: Arc<dyn StorageBackend>,
+    file: Arc<DeferringFile>,
     control: Arc<Control>,
-    /// Locked during a sync. The system reports a failure only once, so a concurrent sync could miss it.
-    unsynced_bytes: Mutex<u64>,
-    /// Whether the header was written since redb's last sync.
-    is_committing: AtomicBool,
-}
-
-impl Backend {
-    fn unsynced_bytes(&self) -> MutexGuard<'_, u64> {
-        self.unsynced_bytes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Never retried: after a failed sync, pages in the page cache may look clean without being on disk. redb ignores the
-    /// errors of some writes, so the failure is recorded here.
-    fn sync(&self, unsynced_bytes: &mut u64) -> io::Result<()> {
-        self.check_usable()?;
-        *unsynced_bytes = 0;
-        self.file.sync_data().inspect_err(|_| self.control.abandon())
-    }
-
-    fn check_usable(&self) -> io::Result<()> {
-        if self.control.is_abandoned.load(Ordering::Acquire) {
-            return Err(io::Error::other(
-                "the store was closed, or a sync failed, before this write was durable",
-            ));
-        }
-        Ok(())
-    }
-
-    fn should_wait(&self, error: &io::Error) -> bool {
-        is_out_of_space(error) && self.control.waits()
-    }
-
-    fn retry_while_full(&self, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
-        let mut has_warned = false;
-        loop {
-            self.check_usable()?;
-            match write() {
-                Err(error) if self.should_wait(&error) => {
-                    if !has_warned {
-                        tracing::warn!(%error, "a store is waiting for disk space");
-                        has_warned = true;
-                    }
-                    thread::sleep(SPACE_RETRY_INTERVAL);
-                }
-                result => return result,
-            }
-        }
-    }
-}
-
-fn is_out_of_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    unsynced_bytes: AtomicU64,
 }
 
 /// Whether the error is that of a bad sector or a truncated file.
@@ -289,7 +244,7 @@ impl StorageBackend for Backend {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         cached_read::abort_attempt();
-        let verified = match self.control.deferred.read(&*self.file, offset, out) {
+        let verified = match self.file.read(offset, out) {
             Ok(()) => self.control.pages.verify(&*self.file, offset, out),
             Err(error) if is_unreadable(&error) => Err(DamagedPage::at(offset)),
             Err(error) => return Err(error),
@@ -302,17 +257,14 @@ impl StorageBackend for Backend {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.control.pages.forget(&(len..u64::MAX));
-        self.retry_while_full(|| self.file.set_len(len))?;
+        self.file.set_len(len)?;
         self.control.file_bytes.store(len, Ordering::Relaxed);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // redb also syncs when it extends the file. That is for the length alone, and no read begins meanwhile.
-        if self.is_committing.swap(false, Ordering::AcqRel) {
-            self.retry_while_full(|| self.control.deferred.drain(&*self.file))?;
-        }
-        self.sync(&mut self.unsynced_bytes())
+        self.unsynced_bytes.store(0, Ordering::Relaxed);
+        self.file.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
@@ -320,52 +272,42 @@ impl StorageBackend for Backend {
         let pages = offset / PAGE_BYTES..(offset + bytes).div_ceil(PAGE_BYTES);
         self.control.marked().remove(pages);
         self.control.pages.forget(&(offset..offset + bytes));
-        self.is_committing.fetch_or(offset == 0, Ordering::AcqRel);
-        self.check_usable()?;
-        let mut written = self.control.deferred.drain(&*self.file);
-        if written.is_ok() {
-            written = self.file.write(offset, data);
-        }
-        match written {
-            Err(error) if self.should_wait(&error) => self.control.deferred.push(offset, data),
-            result => result?,
-        }
+        self.file.write(offset, data)?;
         self.control.pages.record(offset, data);
         self.control.written_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let mut unsynced_bytes = self.unsynced_bytes();
-        *unsynced_bytes += bytes;
-        if *unsynced_bytes >= BYTES_PER_SYNC {
-            self.sync(&mut unsynced_bytes)?;
+        let unsynced_bytes = self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if unsynced_bytes >= BYTES_PER_SYNC {
+            self.sync_data()?;
         }
         Ok(())
     }
 
     fn close(&self) -> io::Result<()> {
-        self.file.close()
+        self.file.inner.close()
     }
 
     fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.try_lock_range(start, end)
+        self.file.inner.try_lock_range(start, end)
     }
 
     fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.try_lock_shared_range(start, end)
+        self.file.inner.try_lock_shared_range(start, end)
     }
 
     fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.lock_range(start, end)
+        self.file.inner.lock_range(start, end)
     }
 
     fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.lock_shared_range(start, end)
+        self.file.inner.lock_shared_range(start, end)
     }
 
     fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.unlock_range(start, end)
+        self.file.inner.unlock_range(start, end)
     }
 
     fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.query_lock_range(start, end)
+        self.file.inner.query_lock_range(start, end)
     }
 }
 

@@ -1,59 +1,188 @@
-//! Writes that found no space on the disk, and wait in memory.
+//! A file whose changes wait in memory while the disk has no space for them.
 //!
-//! redb writes pages while it holds locks that readers need, and readers write out cached pages themselves. So a write must
-//! not wait for space. The commit that makes it durable does, as it holds no such lock during its sync.
+//! After a failed write, redb refuses all others until the file is opened again. And it writes while it holds locks that reads
+//! and batches need. So a write may neither fail nor wait. It is deferred, and so are all changes behind it, including syncs.
+//! They reach the disk in their order, so a crash leaves a file that redb has been through.
+//!
+//! A commit is therefore durable only once [`DeferringFile::write_deferred`] has succeeded after it.
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use ::redb::StorageBackend;
 
-/// Offsets and data, oldest first. Later writes may overlap earlier ones.
-type Writes = VecDeque<(u64, Box<[u8]>)>;
+#[derive(Debug)]
+enum Change {
+    Write { offset: u64, data: Box<[u8]> },
+    SetLen(u64),
+    Sync,
+}
 
-/// The deferred writes of one file. They are at most what its store applies between two checkpoints.
-#[derive(Debug, Default)]
-pub(super) struct Deferred(RwLock<Writes>);
+/// Reads see the file as if all changes had reached it.
+#[derive(Debug)]
+pub(super) struct DeferringFile {
+    pub(super) inner: Box<dyn StorageBackend>,
+    /// Otherwise a change that finds no space fails.
+    may_defer: bool,
+    /// Oldest first. The store writes no further memtable while there are any.
+    deferred: RwLock<VecDeque<Change>>,
+    /// Readable while a hung write holds that lock.
+    has_deferred: AtomicBool,
+    /// Held during a sync. The system reports a failure only once, so a concurrent sync could miss it.
+    syncing: Mutex<()>,
+    is_abandoned: AtomicBool,
+}
 
-impl Deferred {
-    fn writes(&self) -> RwLockReadGuard<'_, Writes> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+impl DeferringFile {
+    pub(super) fn new(inner: Box<dyn StorageBackend>, may_defer: bool) -> Self {
+        Self {
+            inner,
+            may_defer,
+            deferred: RwLock::default(),
+            has_deferred: AtomicBool::default(),
+            syncing: Mutex::default(),
+            is_abandoned: AtomicBool::default(),
+        }
     }
 
-    fn writes_mut(&self) -> RwLockWriteGuard<'_, Writes> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    fn deferred(&self) -> RwLockReadGuard<'_, VecDeque<Change>> {
+        self.deferred.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn push(&self, offset: u64, data: &[u8]) {
-        self.writes_mut().push_back((offset, data.into()));
+    fn deferred_mut(&self) -> RwLockWriteGuard<'_, VecDeque<Change>> {
+        self.deferred.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the file as if all writes had reached it.
-    pub(super) fn read(&self, file: &dyn StorageBackend, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        // Locked first, so that no write moves to the file in between.
-        let writes = self.writes();
-        file.read(offset, out)?;
-        for (at, data) in writes.iter() {
-            let start = offset.max(*at);
-            let end = (offset + out.len() as u64).min(at + data.len() as u64);
-            if start < end {
-                let within = |base: u64| (start - base) as usize..(end - base) as usize;
-                out[within(offset)].copy_from_slice(&data[within(*at)]);
+    fn syncing(&self) -> MutexGuard<'_, ()> {
+        self.syncing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        self.has_deferred.load(Ordering::Acquire)
+    }
+
+    /// Fails all later changes.
+    pub(super) fn abandon(&self) {
+        self.is_abandoned.store(true, Ordering::Release);
+    }
+
+    fn check_usable(&self) -> io::Result<()> {
+        if self.is_abandoned.load(Ordering::Acquire) {
+            return Err(io::Error::other(
+                "the store was closed, or a sync failed, before this write was durable",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Moves the deferred changes to the disk. One that fails stays deferred, as do all later ones.
+    pub(super) fn write_deferred(&self) -> io::Result<()> {
+        while self.has_deferred() {
+            let syncing = self.syncing();
+            self.check_usable()?;
+            let mut deferred = self.deferred_mut();
+            match deferred.front() {
+                Some(Change::Write { offset, data }) => self.inner.write(*offset, data)?,
+                Some(Change::SetLen(len)) => self.inner.set_len(*len)?,
+                Some(Change::Sync) => {
+                    // Reads need not wait for a sync.
+                    drop(deferred);
+                    self.sync(&syncing)?;
+                    deferred = self.deferred_mut();
+                }
+                None => {}
+            }
+            deferred.pop_front();
+            self.has_deferred.store(!deferred.is_empty(), Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Never repeated, whatever the error: after a failed sync, pages in the page cache may look clean without being on disk.
+    /// redb ignores the errors of some writes, so the failure is recorded here.
+    fn sync(&self, _syncing: &MutexGuard<'_, ()>) -> io::Result<()> {
+        self.check_usable()?;
+        self.inner.sync_data().map_err(|error| {
+            self.abandon();
+            io::Error::other(error)
+        })
+    }
+
+    fn make_or_defer(&self, make: impl FnOnce() -> io::Result<()>, change: impl FnOnce() -> Change) -> io::Result<()> {
+        self.check_usable()?;
+        if !self.has_deferred() {
+            match make() {
+                Err(error) if self.may_defer && is_out_of_space(&error) => {
+                    tracing::warn!(%error, "a store is waiting for disk space");
+                }
+                result => return result,
+            }
+        }
+        let mut deferred = self.deferred_mut();
+        deferred.push_back(change());
+        self.has_deferred.store(true, Ordering::Release);
+        Ok(())
+    }
+}
+
+fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+impl StorageBackend for DeferringFile {
+    fn len(&self) -> io::Result<u64> {
+        for change in self.deferred().iter().rev() {
+            if let Change::SetLen(len) = change {
+                return Ok(*len);
+            }
+        }
+        self.inner.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        // Locked first, so that no change moves to the disk in between.
+        let deferred = self.deferred();
+        if deferred.is_empty() {
+            return self.inner.read(offset, out);
+        }
+        let end = offset + out.len() as u64;
+        let index_of = |position: u64| (position.clamp(offset, end) - offset) as usize;
+        let (stored, beyond) = out.split_at_mut(index_of(self.inner.len()?));
+        if !stored.is_empty() {
+            self.inner.read(offset, stored)?;
+        }
+        beyond.fill(0);
+        for change in deferred.iter() {
+            match change {
+                Change::Write { offset: at, data } => {
+                    let overlap = &mut out[index_of(*at)..index_of(at + data.len() as u64)];
+                    if !overlap.is_empty() {
+                        let skipped = offset.saturating_sub(*at) as usize;
+                        overlap.copy_from_slice(&data[skipped..][..overlap.len()]);
+                    }
+                }
+                Change::SetLen(len) => out[index_of(*len)..].fill(0),
+                Change::Sync => {}
             }
         }
         Ok(())
     }
 
-    /// Moves the writes to the file, in order. A failed write stays queued, as do all later ones.
-    pub(super) fn drain(&self, file: &dyn StorageBackend) -> io::Result<()> {
-        while !self.writes().is_empty() {
-            let mut writes = self.writes_mut();
-            if let Some((offset, data)) = writes.front() {
-                file.write(*offset, data)?;
-                writes.pop_front();
-            }
-        }
-        Ok(())
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.make_or_defer(|| self.inner.set_len(len), || Change::SetLen(len))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.make_or_defer(|| self.sync(&self.syncing()), || Change::Sync)
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let change = || Change::Write {
+            offset,
+            data: data.into(),
+        };
+        self.make_or_defer(|| self.inner.write(offset, data), change)
     }
 }

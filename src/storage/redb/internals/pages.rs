@@ -27,9 +27,6 @@ use crate::redb::tables::{decode_row, row_start, row_stream};
 /// How many pages one step of a scrub considers.
 const PAGES_PER_STEP: usize = 1024;
 
-/// Fills a buffer with the bytes at an offset.
-type ReadFile<'a> = &'a dyn Fn(u64, &mut [u8]) -> io::Result<()>;
-
 /// A page that differs from what was written, or cannot be read.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("the page at byte {offset} of the file")]
@@ -253,11 +250,10 @@ impl Pages {
     /// Verifies about `max_bytes` of pages in the file itself, bypassing redb's cache. Needs no transaction.
     ///
     /// # Errors
-    /// Errors of `read` that do not indicate a damaged page.
+    /// Errors of reads that do not indicate a damaged page.
     pub(super) fn scrub(
         &self,
         file: &dyn StorageBackend,
-        read: ReadFile<'_>,
         cursor: &mut PageCursor,
         max_bytes: u64,
     ) -> io::Result<ScrubbedPages> {
@@ -279,7 +275,7 @@ impl Pages {
             let expected = *expected;
             drop(state);
             cursor.has_read = true;
-            if let Some(page) = self.scrub_page(file, read, offset, expected)? {
+            if let Some(page) = self.scrub_page(file, offset, expected)? {
                 step.damaged.push(page);
             }
             step.bytes += expected.bytes();
@@ -293,12 +289,11 @@ impl Pages {
     fn scrub_page(
         &self,
         file: &dyn StorageBackend,
-        read: ReadFile<'_>,
         offset: u64,
         expected: Expected,
     ) -> io::Result<Option<DamagedPage>> {
         let mut page = vec![0; expected.bytes() as usize];
-        let result = read(offset, &mut page);
+        let result = file.read(offset, &mut page);
         // The page may have been freed and reused during the read.
         if self.state().expected.get(&offset) != Some(&expected) {
             return Ok(None);

@@ -56,6 +56,10 @@ impl Store {
     /// See [`crate::replica::ReplicaStore::reclaim`].
     pub(in crate::redb) fn reclaim(&self, now: Instant, pressure: DiskPressure) -> Result<Reclaimed, StorageError> {
         let open = self.open();
+        // Pages that are free by now may belong to the last commit on the disk.
+        if open.control.has_deferred() {
+            return Ok(Reclaimed::Done);
+        }
         let mut progress = open.control.progress.lock().map_err(|_| StorageError::panicked())?;
         let has_elapsed = |since: Instant, wait| pressure == DiskPressure::High || now.duration_since(since) >= wait;
         if progress.marked_at.is_some_and(|at| has_elapsed(at, GRACE)) {
@@ -74,7 +78,7 @@ impl Store {
         }
         progress.measured_at = Some(now);
         // A durable commit would include a dirty one, which only the owner's checkpoint may make durable.
-        let may_commit = !file.is_dirty && self.space.headroom()? != Headroom::None;
+        let may_commit = !file.is_dirty && self.space()?.headroom() != Headroom::None;
         let is_idle = progress.checkpoints == file.checkpoints;
         progress.checkpoints = file.checkpoints;
         let has_pending_frees = measure(&open)?.is_none_or(|allocator| allocator.has_pending_frees);
