@@ -112,7 +112,7 @@ impl Admin {
     pub(super) fn has_broken_node(&self) -> bool {
         self.reports().into_iter().any(|(node, (_, report))| {
             let has = |cause: Cause| report.cause.as_deref() == Some(cause.name());
-            let is_failing = Cause::SICKNESSES.into_iter().any(has) || has(Cause::Stopping);
+            let is_failing = Cause::SICKNESSES.into_iter().any(has) || has(Cause::StorageHung) || has(Cause::Stopping);
             is_failing || hung_sync(&report).is_some() || NodeHealth::new(node, report).is_out_of_contact()
         })
     }
@@ -122,11 +122,17 @@ fn warning(node: u64, trouble: &str, report: &pb::HealthReport) -> Option<String
     if !trouble.is_empty() {
         return Some(format!("node {node} is {}: {trouble}", report.status));
     }
-    let seconds = hung_sync(report)?.as_secs();
-    Some(format!("a sync on the disk of node {node} has taken {seconds} s"))
+    if let Some(sync) = hung_sync(report) {
+        return Some(format!(
+            "a sync on the disk of node {node} has taken {} s",
+            sync.as_secs()
+        ));
+    }
+    let is_hung = report.cause() == Cause::StorageHung.name();
+    is_hung.then(|| format!("node {node} is {}: {}", report.status, report.detail()))
 }
 
-/// A node that no majority can replace keeps its status, so this goes by the measurement.
+/// A node that no majority can replace keeps its status at first, so this goes by the measurement.
 fn hung_sync(report: &pb::HealthReport) -> Option<Duration> {
     let sync = Delays::from_pb(report.progress.as_ref()?.delays.as_ref()?).sync;
     (sync >= STALLED_SYNC).then_some(sync)

@@ -26,6 +26,9 @@ const SLOW_ROUND_TRIP: Duration = Duration::from_millis(300);
 const STALLED_APPLY: Duration = Duration::from_secs(4);
 const SLOW_COMMIT: Duration = Duration::from_secs(2);
 
+/// Storage that has done nothing for this long counts without a comparison, as requests time out by then.
+const HUNG_STORAGE: Duration = Duration::from_secs(10);
+
 /// Longer than an election, or than a handover after a link has broken.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 
@@ -35,6 +38,7 @@ pub(super) fn judge(facts: &Facts) -> Verdict {
     judge_replicas(facts, &mut findings);
     if !weir_mutant::is(Mutant::IgnoreProgress) {
         judge_progress(facts, &mut findings);
+        judge_hang(facts, &mut findings);
     }
     let broken = Vec::from_iter(facts.peers.iter().filter(|peer| is_link_broken(facts, peer)));
     judge_links(facts, &broken, &mut findings);
@@ -166,6 +170,18 @@ fn judge_progress(facts: &Facts, findings: &mut Findings) {
     if is_slow(Stage::Commit, own.commit, SLOW_COMMIT) {
         let detail = format!("its writes take over {} s to reach a majority", own.commit.as_secs());
         findings.still_ready(Cause::CommitsSlow, detail);
+    }
+}
+
+fn judge_hang(facts: &Facts, findings: &mut Findings) {
+    let own = &facts.delays;
+    if own.apply >= HUNG_STORAGE {
+        let detail = format!("one of its stores has applied nothing for {} s", own.apply.as_secs());
+        findings.not_ready(Cause::StorageHung, detail);
+    } else if own.sync >= HUNG_STORAGE {
+        // Reads need no sync.
+        let detail = format!("it cannot write: a sync has taken {} s", own.sync.as_secs());
+        findings.still_ready(Cause::StorageHung, detail);
     }
 }
 

@@ -15,6 +15,7 @@
 //!
 //! Invariants:
 //! - A node is slow only if a majority is much faster. So no delay makes a sole node sick, or all nodes at once.
+//!   Storage that hangs is reported all the same, but moves no leadership.
 //! - A verdict never stops a replica from voting or following, and safety never depends on one.
 
 mod delays;

@@ -156,6 +156,18 @@ fn slow_node_stays_without_a_faster_majority() {
 }
 
 #[test]
+fn hung_storage_needs_no_comparison() {
+    let hung_store: Slowness = |delays| delays.apply = ms(10_000);
+    let hung_journal: Slowness = |delays| delays.sync = ms(10_000);
+    for (nodes, hung) in [(1, &[1][..]), (2, &[1]), (3, &[1, 2, 3])] {
+        assert_verdict(healthy(nodes).slow(hung, hung_store), "storage-hung leads");
+        assert_verdict(healthy(nodes).slow(hung, hung_journal), "storage-hung leads serves");
+    }
+    assert_verdict(healthy(3).slow(&[1], hung_store), "apply-stalled");
+    assert_verdict(healthy(3).slow(&[1], hung_journal), "disk-stalled");
+}
+
+#[test]
 fn small_or_explained_delays_do_not_count() {
     assert_verdict(healthy(3).slow(&[1], |delays| delays.sync = ms(200)), HEALTHY);
     let slow_disks = || healthy(3).slow(&[2, 3], |delays| delays.sync = ms(1000));

@@ -113,6 +113,8 @@ pub(crate) enum Cause {
     DiskSlow,
     NetworkSlow,
     ApplyStalled,
+    /// Its storage hangs, and no majority is faster.
+    StorageHung,
     CommitsSlow,
     Diverged,
     Rebuilding,
@@ -155,6 +157,8 @@ impl Cause {
             Self::DiskSlow => ("disk-slow", Status::Impaired, Fitness::Impaired),
             Self::NetworkSlow => ("network-slow", Status::Impaired, Fitness::Impaired),
             Self::ApplyStalled => ("apply-stalled", Status::Impaired, Fitness::Impaired),
+            // Moving leadership would not help.
+            Self::StorageHung => ("storage-hung", Status::Impaired, Fitness::Fit),
             Self::CommitsSlow => ("commits-slow", Status::Impaired, Fitness::Impaired),
             Self::Diverged => ("diverged", Status::Impaired, Fitness::Fit),
             Self::Rebuilding => ("rebuilding", Status::Impaired, Fitness::Fit),

@@ -19,6 +19,8 @@ mod durations;
 #[cfg(test)]
 mod ending;
 #[cfg(test)]
+mod failing_store;
+#[cfg(test)]
 mod forks;
 #[cfg(test)]
 mod forming;
