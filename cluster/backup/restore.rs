@@ -12,7 +12,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use weir_bucket::Folder;
-use weir_consensus::raft::SnapshotMark;
 use weir_journal::{Disk as _, RealDisk};
 use weir_meta::{
     Address, AddressError, Addresses, Bootstrap, ClusterId, ExtendedCommand, GroupId, MetaCommand, MetaState, NewNode,
@@ -35,6 +34,7 @@ use super::tier_copy::{self, TierCopy};
 use super::verify::verify_objects;
 use super::{BackupError, failed as file_error};
 use crate::control::{Identity, Member};
+use crate::disk::SnapshotMark;
 use crate::replicas::{GROUPS_DIR, first_position, replica_dir, store_file};
 
 /// The cache size of each store while it is written.

@@ -9,8 +9,8 @@ use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use tokio::sync::watch;
 use weir_consensus::raft::{
-    ApplyResult, LogEntry, PendingCheckpoint, Position, Replica, ReplicatedState, SnapshotMark, SnapshotSink,
-    SnapshotSource, Staged, StateHash,
+    ApplyResult, LogEntry, PendingCheckpoint, Position, Replica, ReplicatedState, SnapshotSink, SnapshotSource, Staged,
+    StateHash,
 };
 use weir_consensus::version::Versions;
 use weir_journal::{Disk, is_lost_name};
@@ -18,7 +18,7 @@ use weir_meta::{Bootstrap, ExtendedCommand, MetaCommand, MetaState, StateError};
 use weir_proto::{control as pb, raft};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::disk::{damage, read, write_atomically};
+use crate::disk::{SnapshotMark, damage, read, write_atomically};
 
 /// Layout of the file: checksum of the rest, length of the position, position, state.
 const HEAD_BYTES: usize = 8;

@@ -5,14 +5,17 @@
 //! | `space` | admission control on a nearly full disk |
 //! | `damage` | which errors mean damaged files |
 //! | `small_file` | files that are replaced as a whole, with a checksum |
+//! | `snapshot_mark` | a marker file for a state that came from a snapshot |
 //! | `memory` | the journal's disk on a node that keeps everything in memory |
 
 mod damage;
 mod memory;
 mod small_file;
+mod snapshot_mark;
 mod space;
 
 pub(crate) use damage::{JOURNAL_DIR, META_DIR, damage, has_segments, is_damage, is_log_lost};
 pub(crate) use memory::MemoryDisk;
 pub(crate) use small_file::{read, seal, unseal, write_atomically};
+pub(crate) use snapshot_mark::SnapshotMark;
 pub(crate) use space::{DiskSpace, ReserveAwareDisk, Room};

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prost::Message as _;
 use weir_consensus::raft::{
-    ApplyResult, LogEntry, PendingCheckpoint, PendingHash, Position, ReplicatedState, SnapshotMark, SnapshotSink,
-    SnapshotSource, Staged, StateHash,
+    ApplyResult, LogEntry, PendingCheckpoint, PendingHash, Position, ReplicatedState, SnapshotSink, SnapshotSource,
+    Staged, StateHash,
 };
 use weir_consensus::version::Versions;
 use weir_journal::Leader;
@@ -33,6 +33,7 @@ use super::trace::{Commits, Spans};
 use super::watch::Watchers;
 use crate::background::Trigger;
 use crate::codec::{Malformed, proposal_from_pb};
+use crate::disk::SnapshotMark;
 use crate::time::ClusterTime;
 
 /// Estimates the number of proposals in an entry: one per `USUAL_PROPOSAL_BYTES`, and at most `USUAL_PROPOSALS`.

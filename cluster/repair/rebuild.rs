@@ -13,7 +13,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use weir_consensus::blocking::blocking;
-use weir_consensus::raft::{SNAPSHOT_BYTES_PER_SECOND, SnapshotMark};
+use weir_consensus::raft::SNAPSHOT_BYTES_PER_SECOND;
 use weir_journal::ReplicaKey;
 use weir_proto::control::{CopyChunk, copy_request::Request};
 use weir_proto::raft::Applied;
@@ -23,6 +23,7 @@ use super::scrub::STEP_BYTES;
 use super::source::Source;
 use super::space::{FullStore, Placement, SPARED_BYTES, place};
 use super::{RepairError, Repairs};
+use crate::disk::SnapshotMark;
 use crate::group::{Group, HealthIssue, Offline, rebuild_file};
 use crate::limits::LEADER_PAUSE;
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use weir_consensus::raft::SnapshotMark;
 use weir_proto::raft as pb;
 use weir_storage::StoreFiles;
 
 use super::store_file;
+use crate::disk::SnapshotMark;
 
 /// The path of the store while it is being built.
 pub(crate) fn building_file(replica: &Path) -> PathBuf {

@@ -24,7 +24,6 @@
 //! | `snapshot` | taking snapshots, and receiving them in chunks |
 //! | `snapshot_sender` | sending one, with several chunks in flight |
 //! | `gate` | cuts a replica off from callers and from the network before its shutdown |
-//! | `mark` | a marker file for a state that came from a snapshot |
 //! | `encode` | encoding of messages and records |
 //! | `types` | openraft's types with Weir's parameters |
 //! | `runtime` | openraft's runtime: tokio, with aligned ticks |
@@ -45,7 +44,6 @@ mod large_entries;
 mod leader_id;
 mod log_damage;
 mod log_store;
-mod mark;
 mod members;
 mod network;
 mod pipeline;
@@ -69,7 +67,6 @@ mod types;
 
 pub use encode::command_of;
 pub use history::{Guards, has_diverged, last_committed, last_entry};
-pub use mark::SnapshotMark;
 pub use members::ExpectedMembership;
 pub use recover::RECOVERY_LEADER;
 pub use replica::{

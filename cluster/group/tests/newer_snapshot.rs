@@ -5,11 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use tempfile::TempDir;
-use weir_consensus::raft::{ReplicatedState as _, SnapshotMark};
+use weir_consensus::raft::ReplicatedState as _;
 use weir_consensus::version::Versions;
 use weir_proto::raft as pb;
 use weir_storage::{Batch, Command, Moment, Op, RealFiles, RedbOptions, RedbStorage, RulesVersion, Storage as _};
 
+use crate::disk::SnapshotMark;
 use crate::group::{StoreKind, StreamsState};
 
 fn options(dir: &TempDir, name: &str) -> RedbOptions {

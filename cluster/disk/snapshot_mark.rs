@@ -9,11 +9,11 @@ use std::path::PathBuf;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::blocking::has_threads;
+use weir_consensus::blocking::has_threads;
 
 /// The marker, an empty file.
 #[derive(Debug)]
-pub struct SnapshotMark {
+pub(crate) struct SnapshotMark {
     /// `None` where the marker is not used.
     path: Option<PathBuf>,
     state: Mutex<State>,
@@ -31,7 +31,7 @@ impl SnapshotMark {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn at(path: PathBuf) -> io::Result<Self> {
+    pub(crate) fn at(path: PathBuf) -> io::Result<Self> {
         let path = has_threads().then_some(path);
         let is_set = match &path {
             Some(path) => path.try_exists()?,
@@ -48,12 +48,12 @@ impl SnapshotMark {
     }
 
     /// Whether the file exists.
-    pub fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.state().is_set
     }
 
     /// How often the marker was set. Pass it to [`SnapshotMark::clear`], so that a newer marker stays.
-    pub fn times_set(&self) -> u64 {
+    pub(crate) fn times_set(&self) -> u64 {
         self.state().times_set
     }
 
@@ -61,7 +61,7 @@ impl SnapshotMark {
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub fn set(&self) -> io::Result<()> {
+    pub(crate) fn set(&self) -> io::Result<()> {
         let mut state = self.state();
         if let Some(path) = &self.path {
             File::create(path)?.sync_all()?;
@@ -78,7 +78,7 @@ impl SnapshotMark {
     ///
     /// # Errors
     /// When the file cannot be removed.
-    pub fn clear(&self, times_set: u64) -> io::Result<()> {
+    pub(crate) fn clear(&self, times_set: u64) -> io::Result<()> {
         let mut state = self.state();
         if let Some(path) = &self.path
             && state.is_set
