@@ -48,6 +48,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use thiserror::Error;
 use tokio::sync::watch;
+use weir_consensus::blocking::blocking;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::ReplicatedState;
 use weir_meta::{MetaCommand, MetaOutcome, MetaState, NodeId};
@@ -322,7 +323,7 @@ impl Admin {
             )
         };
         let guard = Arc::clone(&self.hashing).lock_owned().await;
-        let task = tokio::task::spawn_blocking(move || {
+        let task = blocking(move || {
             // The task runs to completion even if the caller is cancelled, so it must own the guard.
             let _guard = guard;
             machine.state_hash()

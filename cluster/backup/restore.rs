@@ -23,7 +23,8 @@ use weir_storage::catalog::Assembled;
 use weir_storage::split::{self, Ownership, SlotSet, Step};
 use weir_storage::tier::{ObjectId, Update};
 use weir_storage::{
-    Batch, Command, ExtendedBatch, ExtendedOp, Moment, Op, RedbOptions, RedbStorage, Storage as _, StorageError,
+    Batch, Command, ExtendedBatch, ExtendedOp, Moment, Op, RealFiles, RedbOptions, RedbStorage, Storage as _,
+    StorageError,
 };
 
 use super::forks::Forks;
@@ -365,7 +366,7 @@ impl Store {
         left_out: impl Iterator<Item = &'a StreamName>,
     ) -> Result<(), BackupError> {
         // The store is ahead of a log that has only the group's first entry. That entry is never sent to other replicas.
-        let mark = SnapshotMark::at(self.path.with_extension("snapshot"));
+        let mark = SnapshotMark::of_store(Arc::new(RealFiles), &self.path);
         let marked = mark.and_then(|mark| mark.set());
         marked.map_err(|source| file_error(&self.path, source))?;
         self.run(|streams| {

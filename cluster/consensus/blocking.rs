@@ -1,33 +1,58 @@
 //! Runs blocking calls on separate threads, so that they do not block the runtime.
+//!
+//! A node's platform may bring an [`Executor`] in place of threads. It belongs to the node's runtime, as timers do, and callers cannot
+//! tell which one runs their calls.
 
-use std::any::Any;
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::future::Future;
 use std::io;
+use std::rc::Rc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use futures_util::future::{Either, ready};
 use prost::Message;
+use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::task::JoinHandle;
 
 /// The most calls of [`blocking_write`] at a time. Each may hold up a few other calls for the same store.
 const MAX_WRITES: usize = 16;
 
 static WRITE_TURNS: Semaphore = Semaphore::const_new(MAX_WRITES);
 
+/// A call that may block.
+pub type Call = Box<dyn FnOnce() + Send>;
+
+/// Runs each call once, now or later.
+pub type Executor = Rc<dyn Fn(Call)>;
+
 thread_local! {
-    static INLINE: Cell<bool> = const { Cell::new(false) };
+    /// Several runtimes can share a thread.
+    static EXECUTORS: RefCell<Vec<(runtime::Id, Executor)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Makes this thread run all further blocking calls itself. For simulations, which use only one thread.
-pub fn stay_on_this_thread() {
-    INLINE.set(true);
+/// Gives the further blocking calls of the current runtime, which must have a single thread, to `executor`.
+pub fn set_executor(executor: Executor) {
+    EXECUTORS.with_borrow_mut(|executors| executors.push((Handle::current().id(), executor)));
 }
 
-/// Whether blocking calls run on separate threads.
-pub fn has_threads() -> bool {
-    !INLINE.get()
+fn executor() -> Option<Executor> {
+    EXECUTORS.with_borrow(|executors| {
+        let (_, executor) = executors.iter().rfind(|(id, _)| *id == Handle::current().id())?;
+        Some(Rc::clone(executor))
+    })
+}
+
+/// Separates a call from its result. tokio's code for a task is large, and would otherwise be compiled once per caller.
+fn prepare<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> (Call, impl Future<Output = io::Result<T>>) {
+    let (done, result) = oneshot::channel();
+    let call = Box::new(move || {
+        let _ = done.send(run());
+    });
+    let result = async move {
+        result
+            .await
+            .map_err(|_| io::Error::other("a blocking call panicked, or was cancelled"))
+    };
+    (call, result)
 }
 
 /// Up to this many bytes, work runs inline, because passing it to another thread takes as long.
@@ -72,20 +97,19 @@ pub async fn encoded<M: Message + Clone + 'static>(head: &'static [u8], message:
 /// # Errors
 /// When the call panics.
 pub fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = io::Result<T>> {
-    if INLINE.get() {
-        return Either::Left(ready(Ok(run())));
-    }
-    let task = spawn_erased(Box::new(move || Box::new(run())));
-    Either::Right(async move {
-        let output = task.await.map_err(io::Error::other)?;
-        match output.downcast::<T>() {
-            Ok(output) => Ok(*output),
-            Err(_) => Err(io::Error::from(io::ErrorKind::InvalidData)),
-        }
-    })
+    let (call, result) = prepare(run);
+    start(call);
+    result
 }
 
-/// Like [`blocking`], for a write that waits for as long as the disk is full. Only a few of them run at a time, so that any number
+fn start(call: Call) {
+    match executor() {
+        Some(executor) => executor(call),
+        None => drop(tokio::task::spawn_blocking(call)),
+    }
+}
+
+/// Like [`blocking`], for a long write, which may also hang with its disk. Only a few of them run at a time, so that any number
 /// of stores leave threads for reads. The call is made even if the future is dropped.
 ///
 /// # Errors
@@ -93,19 +117,11 @@ pub fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> 
 pub fn blocking_write<T: Send + 'static>(
     run: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> {
-    if INLINE.get() {
-        return Either::Left(blocking(run));
-    }
     let task = tokio::spawn(async move {
         let _turn = WRITE_TURNS.acquire().await;
         blocking(run).await
     });
-    Either::Right(async move { task.await.map_err(io::Error::other)? })
-}
-
-/// tokio's code for a task is large, and would otherwise be compiled once per caller.
-fn spawn_erased(run: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> JoinHandle<Box<dyn Any + Send>> {
-    tokio::task::spawn_blocking(run)
+    async move { task.await.map_err(io::Error::other)? }
 }
 
 /// Like [`blocking`], but on a new thread. For long calls that must not occupy a thread of the runtime's pool.
@@ -116,17 +132,12 @@ pub fn on_its_own_thread<T: Send + 'static>(
     name: &str,
     run: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<impl Future<Output = io::Result<T>>> {
-    if INLINE.get() {
-        return Ok(Either::Left(ready(Ok(run()))));
+    let (call, result) = prepare(run);
+    match executor() {
+        Some(executor) => executor(call),
+        None => drop(std::thread::Builder::new().name(name.to_owned()).spawn(call)?),
     }
-    let (done, wait) = oneshot::channel();
-    let thread = std::thread::Builder::new().name(name.to_owned());
-    thread.spawn(move || {
-        let _ = done.send(run());
-    })?;
-    Ok(Either::Right(async move {
-        wait.await.map_err(|_| io::Error::other("the thread panicked"))
-    }))
+    Ok(result)
 }
 
 #[cfg(test)]

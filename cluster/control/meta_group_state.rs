@@ -16,6 +16,7 @@ use weir_consensus::version::Versions;
 use weir_journal::{Disk, is_lost_name};
 use weir_meta::{Bootstrap, ExtendedCommand, MetaCommand, MetaState, StateError};
 use weir_proto::{control as pb, raft};
+use weir_storage::StoreFiles;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::disk::{SnapshotMark, damage, read, write_atomically};
@@ -39,6 +40,8 @@ pub(crate) struct MetaGroupState {
 /// A file on a disk.
 pub(crate) struct StateFile {
     pub(crate) disk: Arc<dyn Disk>,
+    /// The same disk, for the file's [`SnapshotMark`].
+    pub(crate) files: Arc<dyn StoreFiles>,
     pub(crate) dir: PathBuf,
     pub(crate) file: String,
 }
@@ -67,6 +70,7 @@ impl MetaGroupState {
         Ok(Self {
             mark: match &state_file {
                 Some(state_file) => Some(SnapshotMark::at(
+                    Arc::clone(&state_file.files),
                     state_file.dir.join(format!("{}.snapshot", state_file.file)),
                 )?),
                 None => None,
@@ -365,6 +369,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let state_file = || StateFile {
             disk: Arc::new(RealDisk),
+            files: Arc::new(weir_storage::RealFiles),
             dir: dir.path().to_owned(),
             file: "1.state".to_owned(),
         };

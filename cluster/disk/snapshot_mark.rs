@@ -3,19 +3,18 @@
 //! Such a state is ahead of its own log until the log catches up. In any other case, a state ahead of its log means
 //! that the log was lost. The marker is set before the snapshot replaces the state, and cleared by the next checkpoint.
 
-use std::fs::{self, File};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
-
-use weir_consensus::blocking::has_threads;
+use weir_storage::StoreFiles;
 
 /// The marker, an empty file.
 #[derive(Debug)]
 pub(crate) struct SnapshotMark {
-    /// `None` where the marker is not used.
-    path: Option<PathBuf>,
+    files: Arc<dyn StoreFiles>,
+    path: PathBuf,
     state: Mutex<State>,
 }
 
@@ -26,18 +25,16 @@ struct State {
 }
 
 impl SnapshotMark {
-    /// Opens the marker at `path`. Simulations do not use the operating system's files, so there a state always counts
-    /// as one from a snapshot.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
-    pub(crate) fn at(path: PathBuf) -> io::Result<Self> {
-        let path = has_threads().then_some(path);
-        let is_set = match &path {
-            Some(path) => path.try_exists()?,
-            None => true,
-        };
+    /// Opens the marker of the store at this path.
+    pub(crate) fn of_store(files: Arc<dyn StoreFiles>, store: &Path) -> io::Result<Self> {
+        Self::at(files, store.with_extension("snapshot"))
+    }
+
+    /// Opens the marker at `path`.
+    pub(crate) fn at(files: Arc<dyn StoreFiles>, path: PathBuf) -> io::Result<Self> {
+        let is_set = files.exists(&path)?;
         Ok(Self {
+            files,
             path,
             state: Mutex::new(State { is_set, times_set: 0 }),
         })
@@ -63,12 +60,11 @@ impl SnapshotMark {
     /// When the file cannot be written.
     pub(crate) fn set(&self) -> io::Result<()> {
         let mut state = self.state();
-        if let Some(path) = &self.path {
-            File::create(path)?.sync_all()?;
-            if let Some(dir) = path.parent() {
-                File::open(dir)?.sync_all()?;
-            }
-        }
+        // Opening would not sync the name of a marker that a killed process has left.
+        let temporary = self.path.with_added_extension("new");
+        drop(self.files.open(&temporary)?);
+        self.files.sync(&temporary)?;
+        self.files.replace(&temporary, &self.path)?;
         state.is_set = true;
         state.times_set += 1;
         Ok(())
@@ -80,11 +76,8 @@ impl SnapshotMark {
     /// When the file cannot be removed.
     pub(crate) fn clear(&self, times_set: u64) -> io::Result<()> {
         let mut state = self.state();
-        if let Some(path) = &self.path
-            && state.is_set
-            && state.times_set == times_set
-        {
-            match fs::remove_file(path) {
+        if state.is_set && state.times_set == times_set {
+            match self.files.remove(&self.path) {
                 Err(error) if !weir_journal::is_lost_name(&error) => return Err(error),
                 _ => state.is_set = false,
             }

@@ -10,19 +10,17 @@
 //!
 //! A file system may report free space although a quota is used up. So the disk counts as full while any store's writes wait.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use weir_consensus::blocking::blocking;
 use weir_consensus::raft::rest;
-use weir_journal::{Disk, DiskFile};
+use weir_journal::{Disk, DiskFile, Metadata};
 
 /// The fraction of the disk that is reserved for writes accepted earlier, within bounds.
 const RESERVED_PART: u64 = 16;
@@ -61,7 +59,7 @@ type Gauge<T> = OnceLock<Box<dyn Fn() -> T + Send + Sync>>;
 #[derive(Default)]
 pub(crate) struct DiskSpace {
     /// `None` on a node that keeps everything in memory.
-    dir: Option<PathBuf>,
+    dir: Option<(Arc<dyn Disk>, PathBuf)>,
     has_reserve: AtomicBool,
     is_scarce: AtomicBool,
     /// Set if the file system cannot preallocate space.
@@ -98,11 +96,14 @@ impl Room {
 }
 
 impl DiskSpace {
-    pub(crate) fn of(dir: &Path) -> Self {
+    pub(crate) fn of(disk: Arc<dyn Disk>, dir: &Path) -> Self {
         Self {
             // A crash right after its creation leaves the file empty, and a sparse copy leaves it without blocks.
-            has_reserve: AtomicBool::new(fs::metadata(dir.join(RESERVE_FILE)).is_ok_and(|file| is_allocated(&file))),
-            dir: Some(dir.to_owned()),
+            has_reserve: AtomicBool::new(
+                disk.metadata(&dir.join(RESERVE_FILE))
+                    .is_ok_and(|file| is_allocated(&file)),
+            ),
+            dir: Some((disk, dir.to_owned())),
             ..Self::default()
         }
     }
@@ -125,7 +126,8 @@ impl DiskSpace {
 
     /// A file on this disk that has no name, so that a crash leaves nothing behind.
     pub(crate) fn temporary_file(&self) -> io::Result<File> {
-        tempfile::tempfile_in(self.dir.as_ref().ok_or(io::ErrorKind::Unsupported)?)
+        let (_, dir) = self.dir.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        tempfile::tempfile_in(dir)
     }
 
     /// Free bytes on the disk, if the file system reports them.
@@ -203,18 +205,18 @@ impl DiskSpace {
 
     /// `None` if the file system does not report free space.
     pub(crate) fn room(&self) -> Option<Room> {
-        let disk = statvfs(self.dir.as_ref()?).ok()?;
-        let total_bytes = disk.f_blocks.saturating_mul(disk.f_frsize);
+        let (disk, dir) = self.dir.as_ref()?;
+        let capacity = disk.capacity(dir).unwrap_or_default();
         if self.has_refused.get().is_some_and(|has_refused| has_refused()) {
-            return Room::reported(total_bytes.max(1), 0);
+            return Room::reported(capacity.total_bytes.max(1), 0);
         }
-        Room::reported(total_bytes, disk.f_bavail.saturating_mul(disk.f_frsize))
+        Room::reported(capacity.total_bytes, capacity.free_bytes)
     }
 
     /// Deletes the reserve file if the disk is nearly full, and creates it while the disk may fill but has the space.
     /// Blocks.
     fn update_reserve_file(&self) {
-        let (Some(dir), Some(room)) = (&self.dir, self.room()) else {
+        let (Some((disk, dir)), Some(room)) = (&self.dir, self.room()) else {
             return;
         };
         let path = dir.join(RESERVE_FILE);
@@ -226,7 +228,7 @@ impl DiskSpace {
                     "the disk is nearly full: releasing the node's reserved space"
                 );
                 // An operator may have deleted it already.
-                let _ = fs::remove_file(path);
+                let _ = disk.remove(&path);
                 self.has_reserve.store(false, Ordering::Relaxed);
             }
             return;
@@ -238,11 +240,11 @@ impl DiskSpace {
         if !may_fill || self.cannot_preallocate.load(Ordering::Relaxed) {
             return;
         }
-        match preallocate(&path, bytes) {
+        match disk.reserve(&path, bytes) {
             Ok(()) => self.has_reserve.store(true, Ordering::Relaxed),
             Err(error) => {
                 tracing::debug!(%error, "this file system cannot reserve space");
-                let _ = fs::remove_file(path);
+                let _ = disk.remove(&path);
                 self.cannot_preallocate.store(true, Ordering::Relaxed);
             }
         }
@@ -261,14 +263,8 @@ impl DiskSpace {
     }
 }
 
-fn is_allocated(file: &fs::Metadata) -> bool {
-    const BLOCK_BYTES: u64 = 512;
-    file.len() > 0 && file.blocks() * BLOCK_BYTES >= file.len()
-}
-
-fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
-    let file = File::create(path)?;
-    Ok(fallocate(&file, FallocateFlags::empty(), 0, bytes)?)
+fn is_allocated(file: &Metadata) -> bool {
+    file.bytes > 0 && file.allocated_bytes >= file.bytes
 }
 
 /// The journal's disk. It refuses to create files in the reserved space.
@@ -318,6 +314,8 @@ impl Disk for ReserveAwareDisk {
 
 #[cfg(test)]
 mod tests {
+    use weir_journal::RealDisk;
+
     use super::*;
 
     #[test]
@@ -330,8 +328,8 @@ mod tests {
     fn sparse_copy_of_reserve_file_is_no_reserve() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(RESERVE_FILE);
-        let has_reserve = || DiskSpace::of(dir.path()).has_reserve.into_inner();
-        preallocate(&path, 1 << 20).unwrap();
+        let has_reserve = || DiskSpace::of(Arc::new(RealDisk), dir.path()).has_reserve.into_inner();
+        RealDisk.reserve(&path, 1 << 20).unwrap();
         assert!(has_reserve());
         File::create(&path).unwrap().set_len(1 << 20).unwrap();
         assert!(!has_reserve());

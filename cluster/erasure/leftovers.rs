@@ -1,5 +1,6 @@
 //! What may still have deleted data after a pass. A requested erasure fails if there is any.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -51,8 +52,10 @@ impl Eraser {
 
     /// They are kept until the node that has replaced a damaged one is rebuilt.
     async fn old_files(&self) -> Option<String> {
-        let data_dir = self.repairs.files()?.dir.clone();
-        let dir = blocking(move || OldFiles::remaining(&data_dir)).await.ok()??;
+        let files = Arc::clone(self.repairs.files()?);
+        let dir = blocking(move || OldFiles::remaining(&files.disk, &files.dir))
+            .await
+            .ok()??;
         Some(format!("{} still has the files of a damaged node", dir.display()))
     }
 

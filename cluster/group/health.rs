@@ -4,7 +4,6 @@ use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use weir_consensus::blocking::has_threads;
 use weir_consensus::raft::ReplicatedState as _;
 use weir_storage::{Damage, ScrubCursor};
 
@@ -77,9 +76,9 @@ impl Group {
     }
 
     /// Whether a damaged replica is taken offline, and does not stop the node: other replicas could rebuild it, or a recovery
-    /// could go on without it. Simulations run no repairs: damage there is a bug.
+    /// could go on without it.
     pub(crate) fn may_go_offline(&self) -> bool {
-        has_threads() && (!self.other_replicas().is_empty() || self.context.standing.is_idle())
+        !self.other_replicas().is_empty() || self.context.standing.is_idle()
     }
 
     /// Whether a failure of `local` is left to the repair, and need not stop the node.

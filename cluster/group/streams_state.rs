@@ -147,7 +147,7 @@ impl StreamsState {
         let (mark, staging) = match &kind {
             StoreKind::Fixed => (None, None),
             StoreKind::Redb(options, files) => {
-                let mark = SnapshotMark::at(options.path.with_extension("snapshot"))?;
+                let mark = SnapshotMark::of_store(Arc::clone(files), &options.path)?;
                 (Some(Arc::new(mark)), Some(Staging::open(&options.path, files)?))
             }
         };

@@ -1,4 +1,4 @@
-//! The journal's view of the file system: a small trait, so that tests can simulate a power loss, and the real
+//! A node's view of the file system: a small trait, so that tests can simulate a power loss, and the real
 //! implementation.
 
 use std::{
@@ -10,6 +10,7 @@ use std::{
 
 #[cfg(target_os = "linux")]
 use crate::error::is_too_many_open_files;
+use crate::metadata::{Capacity, Metadata};
 
 /// Operations on directories. Created, renamed and removed names are durable once [`Disk::sync_dir`] returns.
 pub trait Disk: Send + Sync + 'static {
@@ -21,7 +22,7 @@ pub trait Disk: Send + Sync + 'static {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens a file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
-    /// Renames a file within its directory.
+    /// Renames a file or a directory. The journal only renames files within their directory.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
@@ -32,9 +33,27 @@ pub trait Disk: Send + Sync + 'static {
         let _ = bytes;
         true
     }
-    /// Removes a directory that contains only files.
+    /// Removes a directory with its content. The default works if that is only files.
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
         self.list(dir)?.iter().try_for_each(|name| self.remove(&dir.join(name)))
+    }
+    /// Describes a file or a directory. By default, the operating system's.
+    fn metadata(&self, path: &Path) -> io::Result<Metadata> {
+        Metadata::of(path)
+    }
+    /// The space on a directory's file system. By default, the operating system's.
+    fn capacity(&self, dir: &Path) -> io::Result<Capacity> {
+        Capacity::of(dir)
+    }
+    /// Creates a file that has no data, and only keeps this much space allocated. By default, the operating system does.
+    fn reserve(&self, path: &Path, bytes: u64) -> io::Result<()> {
+        let file = fs::File::create(path)?;
+        Ok(rustix::fs::fallocate(
+            &file,
+            rustix::fs::FallocateFlags::empty(),
+            0,
+            bytes,
+        )?)
     }
 }
 

@@ -19,7 +19,7 @@
 //! | `index`, `cache` | the locations of entries on disk; the budget of cached entries |
 //! | `queue`, `context` | the writer's queue; state that all threads share |
 //! | `format/`, `segment` | bytes on disk, file names |
-//! | `disk`, `pages` | the file system behind a trait; frames as whole pages, for direct I/O |
+//! | `disk`, `metadata`, `pages` | the file system behind a trait; frames as whole pages, for direct I/O |
 //! | `limits`, `types`, `error` | settings, values, errors |
 //! | `tests/` | crash tests on a simulated disk that loses power, and tests on a real one |
 //!
@@ -46,6 +46,7 @@ mod index;
 mod inline_commit;
 mod journal;
 mod limits;
+mod metadata;
 mod pages;
 mod prepare;
 mod queue;
@@ -65,6 +66,7 @@ pub use erase::Erasing;
 pub use error::{Damage, Failure, OpenError, ReadError, SubmitError, is_lost_name};
 pub use journal::{Journal, Recovered, Stepper};
 pub use limits::{Identity, MAX_SEGMENT_BYTES, MAX_VOTE_BYTES, MIN_SEGMENT_BYTES, Options, WRITE_TIME_BOUNDS_US};
+pub use metadata::{Capacity, Metadata};
 pub use prepare::Prepared;
 pub use recover::{Cut, owner};
 pub use scrub::{ScrubCursor, Scrubbed};

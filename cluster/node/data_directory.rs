@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use weir_consensus::blocking::{has_threads, on_its_own_thread};
+use weir_consensus::blocking::on_its_own_thread;
 use weir_consensus::peer::{Network, Peers};
 use weir_consensus::version::Compatibility;
 use weir_journal::Disk;
 use weir_meta::MetaState;
 
 use super::options::{NodeOptions, OpenError, RestoreHook};
-use crate::control::{Identity, Member, MetaGroupState, NodeDescription, StateFile, bootstrap, check_restored};
-use crate::disk::{DiskSpace, META_DIR};
+use crate::control::{Identity, Member, MetaGroupState, NodeDescription, bootstrap, check_restored};
+use crate::disk::{DiskSpace, META_DIR, read};
 use crate::history::Files;
 use crate::replicas::StorageKind;
 
@@ -83,10 +83,10 @@ impl DataDirectory {
     }
 
     pub(super) fn space(&self) -> DiskSpace {
-        if self.in_memory || !has_threads() {
+        if self.in_memory {
             DiskSpace::default()
         } else {
-            DiskSpace::of(&self.dir)
+            DiskSpace::of(Arc::clone(&self.disk), &self.dir)
         }
     }
 
@@ -155,7 +155,7 @@ pub(super) fn stored_state(disk: &Arc<dyn Disk>, dir: &Path) -> Option<Arc<MetaS
     let dir = dir.join(META_DIR);
     let names = disk.list(&dir).ok()?;
     let file = names.into_iter().find(|name| name.ends_with(".state"))?;
-    let disk = Arc::clone(disk);
-    let machine = MetaGroupState::open(Some(StateFile { disk, dir, file })).ok()?;
-    Some(Arc::clone(&machine.states().borrow()))
+    let bytes = read(&**disk, &dir.join(file)).ok()?;
+    let (_, state) = MetaGroupState::decode(&bytes).ok()?;
+    Some(Arc::new(state))
 }

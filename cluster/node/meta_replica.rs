@@ -27,7 +27,8 @@ pub(super) async fn open_machine(
     let file = meta_file(member);
     let path = dir.join(&file);
     let disk = Arc::clone(&data_dir.disk);
-    let state_file = (!data_dir.in_memory).then_some(StateFile { disk, dir, file });
+    let files = Arc::clone(&stores.files);
+    let state_file = (!data_dir.in_memory).then_some(StateFile { disk, files, dir, file });
     let versions = stores.versions;
     let machine = blocking(move || MetaGroupState::open(state_file)?.with_versions(versions)).await;
     let machine = machine.map_err(OpenError::Thread)?;

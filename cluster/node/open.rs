@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore, watch as signal};
 use weir_budget::{Kind, Pool};
-use weir_consensus::blocking::{blocking, has_threads, stay_on_this_thread};
+use weir_consensus::blocking::blocking;
 use weir_consensus::raft::{RaftSettings, Rounds};
 use weir_journal::Journal;
 use weir_meta::MetaState;
@@ -68,8 +68,9 @@ impl Node {
     }
 
     async fn open_or_rejoin(setup: NodeSetup, forces_new_cluster: bool) -> Result<Self, OpenError> {
-        // Damage in a simulation is a bug, and only redb is replicated.
-        if setup.options.storage != StorageKind::Redb || matches!(setup.options.platform.threads, Threads::None(_)) {
+        setup.options.platform.threads.enter();
+        // Only redb is replicated.
+        if setup.options.storage != StorageKind::Redb {
             let opened = Self::attempt(setup, forces_new_cluster, false).await;
             return opened.map_err(Failure::into_error);
         }
@@ -180,9 +181,6 @@ impl Opening {
             return Err(OpenError::NotReplicated);
         }
         let threads = options.platform.threads.clone();
-        if matches!(threads, Threads::None(_)) {
-            stay_on_this_thread();
-        }
         let mut data_dir = DataDirectory::open(&options)?;
         let description = NodeDescription {
             discover,
@@ -339,7 +337,7 @@ impl Opening {
             self.memory.tier_cache_bytes(),
             RepairOptions::default().scrub_interval,
         );
-        let (rounds, group_commit) = Rounds::new();
+        let (rounds, group_commit) = Rounds::new(self.threads.unseen_delay());
         self.supervisor.spawn_critical("group-commit", group_commit);
         let context = NodeContext {
             recent: Default::default(),
@@ -503,18 +501,15 @@ impl Opening {
             (marker, Arc::clone(standing), states),
             ForceMarker::keep_noted,
         );
-        // Rejoining works on the operating system's files, which simulations do not have.
-        if has_threads() {
-            let rejoiner = Rejoiner {
-                discovery: Arc::clone(&recovered.discovery),
-                manager: Arc::clone(&services.manager),
-                own: self.description.node.clone(),
-                disk: Arc::clone(&self.data_dir.disk),
-                dir: self.data_dir.dir.clone(),
-                restart: restart.clone(),
-            };
-            supervisor.spawn("rejoin", rejoiner, Rejoiner::run);
-        }
+        let rejoiner = Rejoiner {
+            discovery: Arc::clone(&recovered.discovery),
+            manager: Arc::clone(&services.manager),
+            own: self.description.node.clone(),
+            disk: Arc::clone(&self.data_dir.disk),
+            dir: self.data_dir.dir.clone(),
+            restart: restart.clone(),
+        };
+        supervisor.spawn("rejoin", rejoiner, Rejoiner::run);
     }
 
     /// Starts the background tasks.

@@ -1,7 +1,10 @@
 //! A node's access to its machine: disk, network, threads. Simulations replace it.
 
+use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
+use weir_consensus::blocking::set_executor;
 use weir_consensus::peer::Network;
 use weir_journal::{Disk, Journal, Options, RealDisk, Stepper};
 use weir_storage::{RealFiles, StoreFiles};
@@ -9,7 +12,7 @@ use weir_storage::{RealFiles, StoreFiles};
 /// The platform of a node. The default is the operating system.
 #[derive(Clone)]
 pub struct Platform {
-    /// The disk for the journal, the identity and the meta group's state.
+    /// The disk for the journal, and for all other files but the stores.
     pub disk: Arc<dyn Disk>,
     /// The disk for the streams, in the form that redb uses.
     pub files: Arc<dyn StoreFiles>,
@@ -35,15 +38,43 @@ impl Default for Platform {
 pub enum Threads {
     /// On threads of their own.
     Many,
-    /// On the calling thread. The journal has no threads either: the simulation runs it step by step.
+    /// On the runtime's only thread. The journal has no threads either: the simulation runs it step by step.
     None(Arc<dyn StepJournal>),
 }
 
-/// Takes over a journal without threads.
+impl Threads {
+    /// Applies to the blocking calls of the current runtime from now on.
+    pub(super) fn enter(&self) {
+        if let Self::None(steps) = self {
+            let steps = Arc::clone(steps);
+            set_executor(Rc::new(move |call| steps.run_blocking(call)));
+        }
+    }
+
+    /// See [`StepJournal::scheduling_delay`].
+    pub(super) fn unseen_delay(&self) -> Duration {
+        match self {
+            Self::Many => Duration::ZERO,
+            Self::None(steps) => steps.scheduling_delay(),
+        }
+    }
+}
+
+/// Does the work of a node's threads: it runs the journal, and the blocking calls.
 pub trait StepJournal: Send + Sync + 'static {
     /// Adapts the journal's options.
     fn options(&self, options: Options) -> Options;
 
     /// Takes over the journal. It makes progress only when `stepper` is called.
     fn take(&self, journal: &Arc<Journal>, stepper: Stepper);
+
+    /// Runs a blocking call, now or later, on the runtime's thread.
+    fn run_blocking(&self, call: Box<dyn FnOnce() + Send>) {
+        call();
+    }
+
+    /// How long a task that is ready would wait for a processor. The node cannot measure that where work takes no time.
+    fn scheduling_delay(&self) -> Duration {
+        Duration::ZERO
+    }
 }

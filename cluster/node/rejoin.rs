@@ -70,7 +70,7 @@ impl Intent {
     /// The intent of a start that was interrupted.
     pub(super) fn load(options: &NodeOptions) -> Result<Option<Self>, OpenError> {
         let path = options.data_dir.join(INTENT_FILE);
-        if !path.exists() {
+        if options.platform.disk.metadata(&path).is_err() {
             return Ok(None);
         }
         let intent = read(&*options.platform.disk, &path).and_then(|bytes| unseal(&bytes));
@@ -189,7 +189,7 @@ pub(super) async fn rejoin(setup: NodeSetup, mut intent: Intent, is_forced: bool
     endpoint.set_cluster(intent.cluster);
     endpoint.open(options.peer_listener, &stopped, &Supervisor::default());
 
-    let old_files = OldFiles::of(&data_dir.dir, intent.uuid);
+    let old_files = OldFiles::of(&data_dir.disk, &data_dir.dir, intent.uuid);
     let intent_path = data_dir.dir.join(INTENT_FILE);
     if !intent.is_recorded {
         if weir_mutant::is(Mutant::RejoinWithoutMajority) {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch as signal;
-use weir_consensus::blocking::has_threads;
 use weir_consensus::peer::{Addresses, Peers};
 use weir_consensus::raft::{Replica, rest};
 use weir_consensus::version::Compatibility;
@@ -122,12 +121,9 @@ impl Tasks {
         supervisor.spawn("fitness", sampler, Sampler::run);
         let survey = (Arc::clone(&self.survey), Arc::clone(&self.machine));
         supervisor.spawn("survey", survey, |(survey, machine)| control::survey(survey, machine));
-        // Repairs work on the operating system's files, which simulations do not have.
-        if has_threads() {
-            self.repairs.spawn(supervisor);
-            self.eraser
-                .spawn(supervisor, Arc::clone(&self.subscriptions), Arc::clone(&self.meta));
-        }
+        self.repairs.spawn(supervisor);
+        self.eraser
+            .spawn(supervisor, Arc::clone(&self.subscriptions), Arc::clone(&self.meta));
         let router = &self.streams.router;
         let expiry = Duty::every(HOUSEKEEPING_INTERVAL, "expiry");
         router.spawn_for_leaders(supervisor, expiry, |group| Some(group.expire_streams()));

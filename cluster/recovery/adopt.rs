@@ -125,7 +125,7 @@ impl Recoverer {
         self.standing().hold();
         let installed = async {
             if let Some(data_dir) = self.manager.options().dir.parent() {
-                OldFiles::keep_all(data_dir)?;
+                OldFiles::keep_all(&self.manager.options().disk, data_dir)?;
             }
             self.meta.replace_state(Staged(Box::new(encoded)), &position).await
         };

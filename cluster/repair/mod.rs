@@ -38,10 +38,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thiserror::Error;
 use weir_consensus::raft::Replica;
+use weir_journal::Disk;
 use weir_meta::plan::assuming_lost;
 use weir_meta::{MetaState, NodeId};
 use weir_proto::control::{self as pb, replica_problem::Kind};
-use weir_storage::StorageError;
+use weir_storage::{StorageError, StoreFiles};
 
 use crate::background::{Requests, Supervisor};
 use crate::control::{MetaGroupState, ReplicaHealth, StillNeeded, Survey, check_majorities};
@@ -199,6 +200,14 @@ impl Repairs {
 
     pub(crate) fn state(&self) -> Arc<MetaState> {
         Arc::clone(&self.meta.states().borrow())
+    }
+
+    fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.manager.options().disk)
+    }
+
+    fn store_files(&self) -> Arc<dyn StoreFiles> {
+        Arc::clone(&self.manager.options().files)
     }
 
     fn store_path(&self, group: u64, replica: u64) -> PathBuf {

@@ -4,9 +4,7 @@
 //! the meta state again, and the journal retires a damaged segment. Their damage is reported as that of group 0.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -165,8 +163,8 @@ impl Repairs {
         loop {
             rest(ROUND_PAUSE * 2).await;
             let small_files = [Some(files.dir.join(IDENTITY_FILE)), self.meta.path()];
-            let version = |file: fs::Metadata| (file.ino(), file.ctime(), file.ctime_nsec());
-            let versions = blocking(move || small_files.map(|path| fs::metadata(path?).map(version).ok()));
+            let disk = self.disk();
+            let versions = blocking(move || small_files.map(|path| disk.metadata(&path?).ok()));
             let versions = versions.await.ok();
             let identity = versions.map(|[identity, _]| identity);
             // The whole directory may be another node's now. Skip a round, so that the server can detect that.

@@ -1,14 +1,17 @@
 //! The files of a damaged node that has returned as a new one. They stay until the rebuild is verified, if there is room.
+//!
+//! Only the operating system has links and mount points, so the code for those calls it directly.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 use weir_consensus::blocking::blocking;
-use weir_journal::{Disk as _, RealDisk};
+use weir_journal::Disk;
 use weir_meta::{NodeState, NodeUuid};
 use weir_proto::control::replica_problem::Kind;
 
@@ -26,51 +29,53 @@ const JOURNAL_BYTES: u64 = 192 << 20;
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
 /// The files of one former node.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct OldFiles {
+    disk: Arc<dyn Disk>,
     data_dir: PathBuf,
     uuid: NodeUuid,
     path: PathBuf,
 }
 
 impl OldFiles {
-    pub(crate) fn of(data_dir: &Path, uuid: NodeUuid) -> Self {
+    pub(crate) fn of(disk: &Arc<dyn Disk>, data_dir: &Path, uuid: NodeUuid) -> Self {
         Self {
+            disk: Arc::clone(disk),
             data_dir: data_dir.to_owned(),
             uuid,
             path: data_dir.join(DIR).join(uuid.to_string()),
         }
     }
 
-    fn all(data_dir: &Path) -> Vec<Self> {
-        let entries = fs::read_dir(data_dir.join(DIR)).into_iter().flatten().flatten();
-        let uuids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        uuids.map(|uuid| Self::of(data_dir, uuid)).collect()
+    fn all(disk: &Arc<dyn Disk>, data_dir: &Path) -> Vec<Self> {
+        let names = disk.list(&data_dir.join(DIR)).unwrap_or_default();
+        let uuids = names.iter().filter_map(|name| name.parse().ok());
+        uuids.map(|uuid| Self::of(disk, data_dir, uuid)).collect()
     }
 
     /// The directory of all former nodes' files, if there are any.
-    pub(crate) fn remaining(data_dir: &Path) -> Option<PathBuf> {
+    pub(crate) fn remaining(disk: &Arc<dyn Disk>, data_dir: &Path) -> Option<PathBuf> {
         let dir = data_dir.join(DIR);
-        fs::read_dir(&dir).ok()?.next().map(|_| dir)
+        disk.list(&dir).ok()?.first().map(|_| dir)
     }
 
     /// Keeps the files of all former nodes. A recovery removes those nodes without a rebuild, so the files may be the last copy
     /// of a group.
-    pub(crate) fn keep_all(data_dir: &Path) -> io::Result<()> {
-        Self::all(data_dir).iter().try_for_each(Self::keep)
+    pub(crate) fn keep_all(disk: &Arc<dyn Disk>, data_dir: &Path) -> io::Result<()> {
+        Self::all(disk, data_dir).iter().try_for_each(Self::keep)
     }
 
     /// Marks the files, so that only an operator deletes them.
     pub(crate) fn keep(&self) -> io::Result<()> {
-        mark_as_kept(&RealDisk, &self.path)
+        mark_as_kept(&*self.disk, &self.path)
     }
 
     /// The node may have kept a replica's files before it was damaged.
     fn is_kept(&self) -> bool {
         let groups = self.path.join(GROUPS_DIR);
-        let mut replicas = RealDisk.list(&groups).unwrap_or_default().into_iter();
-        is_marked_as_kept(&RealDisk, &self.path)
-            || replicas.any(|name| is_marked_as_kept(&RealDisk, &groups.join(name)))
+        let mut replicas = self.disk.list(&groups).unwrap_or_default().into_iter();
+        is_marked_as_kept(&*self.disk, &self.path)
+            || replicas.any(|name| is_marked_as_kept(&*self.disk, &groups.join(name)))
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -79,17 +84,17 @@ impl OldFiles {
 
     /// Moves the node's files out of the way, durably. Can be repeated after a crash.
     pub(crate) fn set_aside(&self) -> io::Result<()> {
-        fs::create_dir_all(&self.path)?;
+        self.disk.create_dir(&self.path)?;
         for name in [GROUPS_DIR, META_DIR, JOURNAL_DIR, IDENTITY_FILE] {
             let from = self.data_dir.join(name);
             let to = self.path.join(name);
-            if from.symlink_metadata().is_err() || to.symlink_metadata().is_ok() {
+            if self.disk.metadata(&from).is_err() || self.disk.metadata(&to).is_ok() {
                 continue;
             }
             if self.is_elsewhere(&from) {
                 symlink(self.set_aside_within(&from)?, to)?;
             } else {
-                fs::rename(from, to)?;
+                self.disk.rename(&from, &to)?;
             }
         }
         // The status finds only the mark of the whole directory.
@@ -98,27 +103,28 @@ impl OldFiles {
         }
         let dirs = [&self.path, &self.data_dir.join(DIR), &self.data_dir];
         for dir in dirs {
-            File::open(dir)?.sync_all()?;
+            self.disk.sync_dir(dir)?;
         }
         Ok(())
     }
 
     /// Whether a directory is a link or a mount point. The new node's files must go there as well.
     fn is_elsewhere(&self, dir: &Path) -> bool {
-        let device = |path: &Path| fs::metadata(path).map(|metadata| metadata.dev()).ok();
-        dir.is_dir() && (dir.is_symlink() || device(dir) != device(&self.data_dir))
+        let own_device = self.disk.metadata(&self.data_dir).map(|data_dir| data_dir.device).ok();
+        let dir = self.disk.metadata(dir).unwrap_or_default();
+        dir.is_dir && (dir.is_link || Some(dir.device) != own_device)
     }
 
     /// Moves the node's files in `dir` into a subdirectory of `dir`, and returns that. Unrelated files stay in place.
     fn set_aside_within(&self, dir: &Path) -> io::Result<PathBuf> {
         let aside = fs::canonicalize(dir)?.join(self.name_elsewhere());
-        fs::create_dir_all(&aside)?;
-        let names = RealDisk.list(dir)?;
-        for name in names.into_iter().filter(|name| belongs_to_node(dir, name)) {
-            fs::rename(dir.join(&name), aside.join(&name))?;
+        self.disk.create_dir(&aside)?;
+        let names = self.disk.list(dir)?;
+        for name in names.into_iter().filter(|name| belongs_to_node(&*self.disk, dir, name)) {
+            self.disk.rename(&dir.join(&name), &aside.join(&name))?;
         }
-        File::open(&aside)?.sync_all()?;
-        File::open(dir)?.sync_all()?;
+        self.disk.sync_dir(&aside)?;
+        self.disk.sync_dir(dir)?;
         Ok(aside)
     }
 
@@ -130,20 +136,24 @@ impl OldFiles {
     fn delete_elsewhere(&self) -> io::Result<()> {
         let node_files_in = |name: &str| {
             let dir = self.path.join(name);
-            let mut names = RealDisk.list(&dir).unwrap_or_default();
-            names.retain(|name| belongs_to_node(&dir, name));
+            let mut names = self.disk.list(&dir).unwrap_or_default();
+            names.retain(|name| belongs_to_node(&*self.disk, &dir, name));
             names.into_iter().map(move |name| dir.join(name))
         };
         let stores = node_files_in(GROUPS_DIR).map(|replica| store_file(&replica));
-        for file in stores.chain(node_files_in(JOURNAL_DIR)).filter(|file| file.is_file()) {
-            RealDisk.remove(&file)?;
+        for file in stores
+            .chain(node_files_in(JOURNAL_DIR))
+            .filter(|file| is_file(&*self.disk, file))
+        {
+            self.disk.remove(&file)?;
         }
         for name in [GROUPS_DIR, META_DIR, JOURNAL_DIR] {
-            if let Ok(target) = fs::read_link(self.path.join(name))
+            let path = self.path.join(name);
+            if self.disk.metadata(&path).is_ok_and(|dir| dir.is_link && dir.is_dir)
+                && let Ok(target) = fs::read_link(path)
                 && target.ends_with(self.name_elsewhere())
-                && target.exists()
             {
-                fs::remove_dir_all(target)?;
+                self.disk.remove_dir(&target)?;
             }
         }
         Ok(())
@@ -152,7 +162,7 @@ impl OldFiles {
     /// Deletes the files unless the disk has room for a rebuild beside them. Returns whether they are kept. The caller must have
     /// just confirmed that the cluster can do without them.
     pub(crate) fn keep_if_room(&self, space: &DiskSpace) -> io::Result<bool> {
-        let is_kept = space.has_room_for(allocated_bytes(&self.path.join(GROUPS_DIR)) + JOURNAL_BYTES);
+        let is_kept = space.has_room_for(allocated_bytes(&*self.disk, &self.path.join(GROUPS_DIR)) + JOURNAL_BYTES);
         if !is_kept {
             self.delete(NO_ROOM)?;
         }
@@ -164,9 +174,11 @@ impl OldFiles {
             return Ok(());
         }
         self.delete_elsewhere()?;
-        fs::remove_dir_all(&self.path)?;
-        // Fails if the files of another former node are left.
-        let _ = fs::remove_dir(self.data_dir.join(DIR));
+        self.disk.remove_dir(&self.path)?;
+        let parent = self.data_dir.join(DIR);
+        if self.disk.list(&parent).is_ok_and(|names| names.is_empty()) {
+            let _ = self.disk.remove_dir(&parent);
+        }
         tracing::info!(path = %self.path.display(), reason, "deleted the damaged node's files");
         Ok(())
     }
@@ -175,11 +187,11 @@ impl OldFiles {
 const NO_ROOM: &str = "the disk has no room for the files, and every group has a healthy majority";
 
 /// Whether the node created this entry of one of its directories.
-fn belongs_to_node(dir: &Path, name: &str) -> bool {
+fn belongs_to_node(disk: &dyn Disk, dir: &Path, name: &str) -> bool {
     let is_number = |text: &str| text.parse::<u64>().is_ok();
     match (name.split_once('-'), name.split_once('.')) {
         (Some((group, replica)), None) => {
-            is_number(group) && is_number(replica) && store_file(&dir.join(name)).is_file()
+            is_number(group) && is_number(replica) && is_file(disk, &store_file(&dir.join(name)))
         }
         (None, Some((stem, suffix))) if is_number(stem) => {
             ["seg", "spare"].contains(&suffix) || suffix.starts_with("state")
@@ -188,11 +200,20 @@ fn belongs_to_node(dir: &Path, name: &str) -> bool {
     }
 }
 
-fn allocated_bytes(path: &Path) -> u64 {
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let sizes = entries.map(|entry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => allocated_bytes(&entry.path()),
-        Ok(metadata) => metadata.blocks() * 512,
+fn is_file(disk: &dyn Disk, path: &Path) -> bool {
+    disk.metadata(path).is_ok_and(|file| file.is_file)
+}
+
+fn allocated_bytes(disk: &dyn Disk, dir: &Path) -> u64 {
+    let paths = disk
+        .list(dir)
+        .unwrap_or_default()
+        .into_iter()
+        .map(|name| dir.join(name));
+    let sizes = paths.map(|path| match disk.metadata(&path) {
+        Ok(metadata) if metadata.is_link => 0,
+        Ok(metadata) if metadata.is_dir => allocated_bytes(disk, &path),
+        Ok(metadata) => metadata.allocated_bytes,
         Err(_) => 0,
     });
     sizes.sum()
@@ -202,7 +223,8 @@ impl Repairs {
     /// Deletes the files of former nodes once that is safe. Returns when none are left.
     pub(super) async fn delete_old_files(&self, data_dir: &Path) {
         let data_dir = data_dir.to_owned();
-        let all = blocking(move || OldFiles::all(&data_dir)).await;
+        let disk = self.disk();
+        let all = blocking(move || OldFiles::all(&disk, &data_dir)).await;
         let deletions = all.unwrap_or_default().into_iter().map(|files| async move {
             let reason = tokio::select! {
                 () = self.until_kept(&files) => return,
@@ -274,7 +296,13 @@ impl Repairs {
 
 #[cfg(test)]
 mod tests {
+    use weir_journal::RealDisk;
+
     use super::*;
+
+    fn real_disk() -> Arc<dyn Disk> {
+        Arc::new(RealDisk)
+    }
 
     /// The node's files are set aside on the disk that the link leads to.
     #[test]
@@ -296,7 +324,11 @@ mod tests {
         for (name, target) in links {
             symlink(disk.path().join(target), data_dir.path().join(name)).unwrap();
         }
-        let files = OldFiles::of(data_dir.path(), uuid::Uuid::new_v4().to_string().parse().unwrap());
+        let files = OldFiles::of(
+            &real_disk(),
+            data_dir.path(),
+            uuid::Uuid::new_v4().to_string().parse().unwrap(),
+        );
         files.set_aside().unwrap();
         files.set_aside().unwrap();
         assert!(own.iter().all(|file| !disk.path().join(file).exists()));
@@ -305,7 +337,7 @@ mod tests {
         files.delete("of a test").unwrap();
         let left = links.map(|(name, _)| RealDisk.list(&data_dir.path().join(name)).unwrap());
         assert_eq!(left, [vec!["2026-12"], vec!["notes.txt"], vec![]]);
-        assert_eq!(OldFiles::remaining(data_dir.path()), None);
+        assert_eq!(OldFiles::remaining(&real_disk(), data_dir.path()), None);
     }
 
     #[test]
@@ -314,7 +346,11 @@ mod tests {
         let replica = data_dir.path().join("groups/1-4");
         fs::create_dir_all(&replica).unwrap();
         mark_as_kept(&RealDisk, &replica).unwrap();
-        let files = OldFiles::of(data_dir.path(), uuid::Uuid::new_v4().to_string().parse().unwrap());
+        let files = OldFiles::of(
+            &real_disk(),
+            data_dir.path(),
+            uuid::Uuid::new_v4().to_string().parse().unwrap(),
+        );
         files.set_aside().unwrap();
         assert!(is_marked_as_kept(&RealDisk, files.path()));
         files.delete("of a test").unwrap();

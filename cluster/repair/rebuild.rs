@@ -3,8 +3,6 @@
 //! The replica keeps running during the copy if it can, and is closed only for the rename. Any applied state is committed, so
 //! the source need not lead, and the group needs no quorum.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +15,7 @@ use weir_consensus::raft::SNAPSHOT_BYTES_PER_SECOND;
 use weir_journal::ReplicaKey;
 use weir_proto::control::{CopyChunk, copy_request::Request};
 use weir_proto::raft::Applied;
-use weir_storage::{RedbOptions, RedbStorage, ScrubCursor, Storage as _, StorageError};
+use weir_storage::{RedbOptions, RedbStorage, ScrubCursor, Storage as _, StorageError, StoreFiles};
 
 use super::scrub::STEP_BYTES;
 use super::source::Source;
@@ -53,7 +51,8 @@ impl Repairs {
             Some(Placement::Instead) if may_discard => {
                 self.close(group, replica, issue).await?;
                 let store = store.clone();
-                blocking(move || fs::remove_file(store)).await??;
+                let files = self.store_files();
+                blocking(move || files.remove(&store)).await??;
             }
             _ => return Err(RepairError::NoSpace),
         }
@@ -71,7 +70,7 @@ impl Repairs {
         };
         let steps = async {
             self.download(source, &copy).await?;
-            let applied = verify(copy.clone()).await?;
+            let applied = verify(copy.clone(), self.store_files()).await?;
             self.check_log_reaches(group.id(), replica, applied)?;
             self.close(group, replica, issue).await?;
             self.check_log_reaches(group.id(), replica, applied)?;
@@ -79,7 +78,8 @@ impl Repairs {
         };
         let rebuilt = steps.await;
         if rebuilt.is_err() {
-            let _ = blocking(move || fs::remove_file(copy.path)).await;
+            let files = self.store_files();
+            let _ = blocking(move || files.remove(&copy.path)).await;
         }
         rebuilt
     }
@@ -98,9 +98,10 @@ impl Repairs {
             None
         };
         let path = path.to_owned();
+        let disk = self.disk();
         let measure = blocking(move || -> Result<Option<FullStore>, RepairError> {
             let Some(store) = full_store else { return Ok(None) };
-            let file_bytes = fs::metadata(path)?.blocks() * 512;
+            let file_bytes = disk.metadata(&path)?.allocated_bytes;
             let copy_bytes = store.require_replica()?.copy_bytes()?;
             Ok(Some(FullStore { file_bytes, copy_bytes }))
         });
@@ -113,7 +114,8 @@ impl Repairs {
 
     async fn download(&self, source: &Source<'_>, copy: &RedbOptions) -> Result<(), RepairError> {
         let options = copy.clone();
-        let mut import = blocking(move || RedbStorage::import(&options)).await??;
+        let files = self.store_files();
+        let mut import = blocking(move || RedbStorage::import_in(&options, files)).await??;
         let session = uuid::Uuid::new_v4().as_u64_pair().0;
         let mut next = Some(Bytes::new());
         while let Some(cursor) = next {
@@ -184,10 +186,10 @@ impl Repairs {
         if group.offline().is_none_or(|offline| offline.replica != replica) {
             return Err(REMOVED);
         }
-        let files = Arc::clone(&self.manager.options().files);
+        let files = self.store_files();
         let store = store.to_owned();
         let replace = blocking(move || {
-            SnapshotMark::at(store.with_extension("snapshot"))?.set()?;
+            SnapshotMark::of_store(Arc::clone(&files), &store)?.set()?;
             files.replace(&rebuild_file(&store), &store)
         });
         replace.await??;
@@ -201,8 +203,8 @@ impl Repairs {
 }
 
 /// Reads a copy back. Returns the index of the last entry that it includes.
-async fn verify(copy: RedbOptions) -> Result<u64, RepairError> {
-    let mut store = blocking(move || RedbStorage::open(&copy)).await??;
+async fn verify(copy: RedbOptions, files: Arc<dyn StoreFiles>) -> Result<u64, RepairError> {
+    let mut store = blocking(move || RedbStorage::open_in(&copy, files)).await??;
     let mut cursor = ScrubCursor::default();
     // In steps, so that a shutdown does not wait for the whole file.
     while !cursor.is_done() {

@@ -1,7 +1,6 @@
 //! Verifies this node's stores, one at a time, and compares each with the other replicas. A store records the damage that is
 //! found, and `supervise` reacts to it.
 
-use std::fs;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -154,8 +153,9 @@ impl Repairs {
         let Some(stamp) = self.stamp_file(group) else {
             return false;
         };
+        let disk = self.disk();
         // A stamp from the future has no age, so a wrong clock cannot postpone scrubs.
-        let read_age = blocking(move || fs::metadata(stamp).ok()?.modified().ok()?.elapsed().ok());
+        let read_age = blocking(move || disk.metadata(&stamp).ok()?.modified?.elapsed().ok());
         let Ok(age) = read_age.await else { return false };
         age.is_none_or(|age| age >= interval)
     }
@@ -163,7 +163,8 @@ impl Repairs {
     /// Makes the store due, so that its damage is found again soon after a restart.
     pub(super) async fn remove_stamp(&self, group: &Group) {
         if let Some(stamp) = self.stamp_file(group) {
-            let _ = blocking(move || fs::remove_file(stamp)).await;
+            let disk = self.disk();
+            let _ = blocking(move || disk.remove(&stamp)).await;
         }
     }
 
@@ -176,8 +177,9 @@ impl Repairs {
         if let Err(error) = &scrubbed {
             tracing::warn!(group = group.id(), %error, "scrub failed");
         } else if let Some(stamp) = self.stamp_file(group) {
+            let disk = self.disk();
             // Without a stamp the store is only scrubbed sooner.
-            let _ = blocking(move || fs::File::create(stamp)).await;
+            let _ = blocking(move || disk.create(&stamp)).await;
         }
         scrubbed.is_ok()
     }

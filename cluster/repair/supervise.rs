@@ -145,12 +145,13 @@ impl Repairs {
 
     async fn repair(&self, group: &Arc<Group>, replica: u64, issue: HealthIssue) -> Result<(), RepairError> {
         let is_displaced = group.local().is_some_and(|local| !local.machine.is_in_place());
-        let disk = Arc::clone(&self.manager.options().disk);
+        let disk = self.disk();
         let dir = self.manager.replica_dir(group.id(), replica);
         let prepared = blocking(move || {
             // If a symlink has replaced the open store, its target belongs to the operator, and must not be deleted.
             let store = store_file(&dir);
-            if is_displaced && let Ok(target) = fs::read_link(&store) {
+            if is_displaced && disk.metadata(&store).is_ok_and(|file| file.is_link) {
+                let target = fs::read_link(&store)?;
                 tracing::warn!(
                     file = %target.display(),
                     "removing a symbolic link that replaced an open store; the link's target is kept"

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use weir_proto::raft as pb;
 use weir_storage::StoreFiles;
@@ -22,11 +23,11 @@ pub(crate) fn built_file(replica: &Path) -> PathBuf {
 
 /// Moves a built store into place, unless the replica has been opened before. Without a built store, the replica starts empty
 /// and without members, and so waits for a snapshot.
-pub(super) fn adopt(replica: &Path, files: &dyn StoreFiles) -> io::Result<()> {
+pub(super) fn adopt(replica: &Path, files: &Arc<dyn StoreFiles>) -> io::Result<()> {
     let built = built_file(replica);
     let store = store_file(replica);
     if files.exists(&built)? && !files.exists(&store)? {
-        SnapshotMark::at(store.with_extension("snapshot"))?.set()?;
+        SnapshotMark::of_store(Arc::clone(files), &store)?.set()?;
         files.replace(&built, &store)?;
     }
     for leftover in [built, building_file(replica)] {

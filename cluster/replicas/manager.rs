@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use parking_lot::RwLock;
 use thiserror::Error;
 use tokio::sync::oneshot;
-use weir_consensus::blocking::{has_threads, on_its_own_thread};
+use weir_consensus::blocking::on_its_own_thread;
 use weir_consensus::raft::{
     ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, has_diverged, last_committed,
 };
@@ -592,10 +592,10 @@ fn open_machine(
             let redb = RedbOptions {
                 path: store_file(dir),
                 cache_bytes,
-                waits_for_space: has_threads(),
+                waits_for_space: true,
             };
             let files = Arc::clone(&options.files);
-            super::child::adopt(dir, &*files).map_err(|error| store_error(error.into()))?;
+            super::child::adopt(dir, &files).map_err(|error| store_error(error.into()))?;
             let store = RedbStorage::open_in(&redb, Arc::clone(&files)).map_err(store_error)?;
             (Arc::new(store), StoreKind::Redb(redb, files))
         }

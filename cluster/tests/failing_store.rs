@@ -12,7 +12,7 @@ use weir_protocol::{AppendError, Consistency, Fault};
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 
-use crate::support::{Place, append, append_text, create, name, read_all};
+use crate::support::{Place, append, append_text, create_text, name, read_all};
 
 #[derive(Debug, Clone, Default)]
 struct Files {
@@ -82,6 +82,10 @@ async fn open(place: &mut Place, files: &Files) -> Node {
         options.platform.files = Arc::new(files.clone());
     });
     opened.await.unwrap()
+}
+
+async fn create(node: &Node, stream: &str) {
+    node.streams().create(&name(stream), create_text()).await.unwrap();
 }
 
 async fn until_cause(node: &Node, cause: Option<&str>) {

@@ -20,16 +20,12 @@ use tokio::time::{Instant, timeout};
 use super::gate::Gate;
 use super::replica::{Replica, WeirRaft};
 use super::types::{Command, LeaderId, TypeConfig};
-use crate::blocking::has_threads;
 
 /// The limit on waiting, as a multiple of the scheduling delay.
 const DELAYS_PER_ROUND: u32 = 200;
 
 /// With a shorter scheduling delay, a node has CPU time to spare.
 const BUSY_DELAY: Duration = Duration::from_micros(25);
-
-/// The limit in simulations. tokio has no shorter timer.
-const SIMULATED_WAIT: Duration = Duration::from_millis(1);
 
 /// How long a round waits for its usual size: one part in so many of the limit on waiting, but at least [`LINGER`] of it.
 const LINGER_PARTS: u32 = 6;
@@ -94,11 +90,12 @@ pub(super) struct Ticket {
 }
 
 impl Rounds {
-    /// Also returns the task that the caller must run. It ends when the rounds are dropped.
-    pub fn new() -> (Self, impl Future<Output = ()> + Send) {
+    /// Also returns the task that the caller must run. It ends when the rounds are dropped. `unseen_delay` is a scheduling delay
+    /// that the clock does not show.
+    pub fn new(unseen_delay: Duration) -> (Self, impl Future<Output = ()> + Send) {
         let (queue, queued) = mpsc::unbounded_channel();
         let is_dense = Arc::default();
-        let task = run(queued, Arc::clone(&is_dense));
+        let task = run(queued, Arc::clone(&is_dense), unseen_delay);
         let rounds = Self {
             queue,
             in_flight: Arc::default(),
@@ -136,7 +133,7 @@ impl Rounds {
     }
 }
 
-async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBool>) {
+async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBool>, unseen_delay: Duration) {
     let mut scheduling_delay = Duration::ZERO;
     // `usual_commands` is a moving average of one round plus what was queued meanwhile: all writers that are active.
     let mut usual_commands = 0.0;
@@ -158,7 +155,11 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
         let is_large = round
             .iter()
             .any(|queued| queued.proposal.command.0.len() >= LARGE_COMMAND_BYTES);
-        let limit = if is_large { None } else { wait_limit(scheduling_delay) };
+        let limit = if is_large {
+            None
+        } else {
+            wait_limit(scheduling_delay + unseen_delay)
+        };
         // Without followers, a round costs less than the wait for a fuller one.
         let should_linger = round.len() > 1 && round.iter().any(|queued| queued.has_followers);
         linger = match limit {
@@ -198,10 +199,6 @@ async fn fill<T>(round: &mut Vec<T>, queue: &mut mpsc::UnboundedReceiver<T>, wan
 
 /// How long the next round may wait for the current one.
 fn wait_limit(scheduling_delay: Duration) -> Option<Duration> {
-    // Simulated tasks take no time, and waiting must be simulated, too.
-    if !has_threads() {
-        return Some(SIMULATED_WAIT);
-    }
     let max_wait = (scheduling_delay * DELAYS_PER_STARVED_ROUND).clamp(MAX_WAIT, MAX_STARVED_WAIT);
     (scheduling_delay >= BUSY_DELAY).then(|| max_wait.min(scheduling_delay * DELAYS_PER_ROUND))
 }

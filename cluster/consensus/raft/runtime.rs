@@ -18,7 +18,6 @@ use openraft::{AsyncRuntime, OptionalSend};
 use tokio::time::Instant as TokioInstant;
 
 use super::gate::Gate;
-use crate::blocking::has_threads;
 
 /// Interval of the node's ticks, in milliseconds; 0 until it is set. All replicas of a process have the same settings.
 static TICK_INTERVAL_MS: AtomicU64 = AtomicU64::new(0);
@@ -109,8 +108,7 @@ impl AsyncRuntime for Runtime {
 
     /// openraft calls this to gather notifications from the log.
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        // In a simulation, time advances only while every task waits.
-        if time_until(deadline) < SHORTEST_WAIT && has_threads() {
+        if time_until(deadline) < SHORTEST_WAIT {
             return Either::Right(ready(()));
         }
         Either::Left(TokioRuntime::sleep_until(deadline))

@@ -21,7 +21,7 @@ use super::replicated_state::{
     ApplyResult, LogEntry, PendingCheckpoint, Position, ReplicatedState, SnapshotSource, Staged,
 };
 use super::types::{Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::blocking::{blocking, has_threads};
+use crate::blocking::blocking;
 
 /// Entries are applied in chunks, limited by payload bytes and by number.
 const MAX_CHUNK_BYTES: usize = MAX_READ_BYTES as usize;
@@ -152,8 +152,7 @@ impl StateMachine {
         let Some(applied) = encode::maybe_log_id(self.position.log_id.as_ref())? else {
             return Ok(());
         };
-        // In a simulation every state counts as copied, and a log that does not fit must stay visible as a bug.
-        if has_threads() && self.machine.came_by_snapshot() {
+        if self.machine.came_by_snapshot() {
             self.log.fit_to_copied_state(applied).await?;
         }
         self.log.purge_if_damaged(applied).await

@@ -49,7 +49,7 @@ fn open_reads_snapshot_mark() {
     let dir = tempfile::tempdir().unwrap();
     let open = || machine_at(options(&dir, "streams.redb"), 5);
     assert!(!open().came_by_snapshot());
-    let mark = SnapshotMark::at(dir.path().join("streams.snapshot")).unwrap();
+    let mark = SnapshotMark::at(Arc::new(RealFiles), dir.path().join("streams.snapshot")).unwrap();
     mark.set().unwrap();
     assert!(open().came_by_snapshot());
 }

@@ -115,7 +115,7 @@ pub(crate) fn journal_options() -> Options {
 
 /// The context of node 1.
 pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContext {
-    let (rounds, group_commit) = Rounds::new();
+    let (rounds, group_commit) = Rounds::new(std::time::Duration::ZERO);
     tokio::spawn(group_commit);
     NodeContext {
         health: Arc::default(),

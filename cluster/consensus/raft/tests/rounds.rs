@@ -12,7 +12,7 @@ use crate::peer::Status;
 use crate::raft::{Replica, Rounds, WriteError};
 
 fn start_rounds() -> Rounds {
-    let (rounds, task) = Rounds::new();
+    let (rounds, task) = Rounds::new(std::time::Duration::ZERO);
     tokio::spawn(task);
     rounds
 }
