@@ -91,7 +91,7 @@ groups:
       - alert: WeirNodeSick
         expr: |
           sum by (namespace, job, instance, cause) (count_over_time(weir_node_status{
-            cause=~"disk-slow|cpu-starved|network-slow|apply-stalled|commits-slow|link-broken|port-blocked|leader-unreachable"
+            cause=~"disk-slow|cpu-starved|network-slow|apply-stalled|storage-hung|commits-slow|link-broken|port-blocked|leader-unreachable"
           }[5m]))
             / on (namespace, job, instance) group_left sum by (namespace, job, instance) (count_over_time(weir_node_status[5m]))
             > 0.3

@@ -130,6 +130,7 @@ const ADVICE_BY_CAUSE: Record<string, string> = {
   "disk-stalled": DISK_ADVICE,
   "disk-slow": DISK_ADVICE,
   "apply-stalled": DISK_ADVICE,
+  "storage-hung": DISK_ADVICE,
   "disk-full": "Enlarge the disk, or trim or delete streams.",
   "cpu-starved": "Check its CPU limit, swapping, and what else runs on its machine.",
   "network-slow": LINK_ADVICE,
