@@ -10,10 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use parking_lot::{Mutex, MutexGuard};
 use rustix::io::Errno;
-use weir_journal::{Disk, DiskFile};
+use weir_journal::{Capacity, Disk, DiskFile, Metadata};
 
 use crate::rng::Rng;
 
@@ -50,6 +51,11 @@ struct Inode {
     current: Vec<u8>,
     durable: Vec<u8>,
     dirty: BTreeSet<usize>,
+    /// Space that it takes without having data.
+    reserved_bytes: u64,
+    created: Option<SystemTime>,
+    /// Counts its writes.
+    version: i128,
 }
 
 #[derive(Clone)]
@@ -57,6 +63,7 @@ enum NameChange {
     Link(PathBuf, usize),
     Rename(PathBuf, PathBuf, usize),
     Unlink(PathBuf),
+    RenameDir(PathBuf, PathBuf),
 }
 
 type Names = BTreeMap<PathBuf, usize>;
@@ -82,6 +89,8 @@ struct State {
     lies: bool,
     /// Maximum size of all files together, in bytes.
     capacity: u64,
+    /// As `capacity`, but the disk does not report it.
+    quota: u64,
     has_direct_io: bool,
     /// Whether the machine can also stop in a read.
     stops_in_reads: bool,
@@ -123,7 +132,9 @@ fn stopped() -> io::Error {
 impl NameChange {
     fn dir(&self) -> Option<&Path> {
         match self {
-            Self::Link(path, _) | Self::Rename(_, path, _) | Self::Unlink(path) => path.parent(),
+            Self::Link(path, _) | Self::Rename(_, path, _) | Self::Unlink(path) | Self::RenameDir(_, path) => {
+                path.parent()
+            }
         }
     }
 
@@ -140,6 +151,16 @@ impl NameChange {
             }
             Self::Unlink(path) => {
                 names.remove(path);
+            }
+            Self::RenameDir(from, to) => {
+                let renamed = |path: PathBuf| {
+                    path.strip_prefix(from)
+                        .map_or_else(|_| path.clone(), |rest| to.join(rest))
+                };
+                *names = std::mem::take(names)
+                    .into_iter()
+                    .map(|(path, inode)| (renamed(path), inode))
+                    .collect();
             }
         }
     }
@@ -165,6 +186,7 @@ impl SimDisk {
             sync_fuse: None,
             lies: false,
             capacity: u64::MAX,
+            quota: u64::MAX,
             has_direct_io: true,
             stops_in_reads: false,
             is_stale: false,
@@ -222,6 +244,42 @@ impl SimDisk {
     /// Limits the size of all files together.
     pub fn set_capacity(&self, bytes: u64) {
         self.lock().capacity = bytes;
+    }
+
+    /// Limits it as a quota does, which [`SimDisk::free`] does not show.
+    pub fn set_quota(&self, bytes: u64) {
+        self.lock().quota = bytes;
+    }
+
+    /// The files in a directory, and in those below it.
+    #[must_use]
+    pub fn files_in(&self, dir: &Path) -> Vec<PathBuf> {
+        self.lock()
+            .names
+            .keys()
+            .filter(|path| path.starts_with(dir))
+            .cloned()
+            .collect()
+    }
+
+    /// Changes a byte in this percentage of a file's sectors, behind the back of any process. Unused sectors stay empty.
+    pub fn rot(&self, path: &Path, percent: u64) {
+        let state = &mut *self.lock();
+        let Some(inode) = state.names.get(path).and_then(|inode| state.inodes.get_mut(inode)) else {
+            return;
+        };
+        for (number, sector) in inode.current.chunks_mut(SECTOR).enumerate() {
+            let Some(last_used) = sector.iter().rposition(|byte| *byte != 0) else {
+                continue;
+            };
+            if state.rng.chance(percent) {
+                let at = state.rng.below(last_used as u64 + 1) as usize;
+                sector[at] ^= 0x10;
+                if let Some(byte) = inode.durable.get_mut(number * SECTOR + at) {
+                    *byte ^= 0x10;
+                }
+            }
+        }
     }
 
     /// Size of all files together.
@@ -352,13 +410,24 @@ impl SimDisk {
         }
         let inode = state.next_inode;
         state.next_inode += 1;
-        state.inodes.insert(inode, Inode::default());
+        let created = Some(SystemTime::now());
+        state.inodes.insert(
+            inode,
+            Inode {
+                created,
+                ..Inode::default()
+            },
+        );
         state.change(NameChange::Link(path.to_owned(), inode))?;
         Ok(self.handle(state, inode))
     }
 }
 
 impl Inode {
+    fn bytes(&self) -> u64 {
+        self.current.len() as u64 + self.reserved_bytes
+    }
+
     /// Keeps each unsynced sector with a probability of `keep` per cent. Returns how many are lost.
     fn lose_power(&mut self, rng: &mut Rng, keep: u64) -> u64 {
         let mut after = std::mem::take(&mut self.durable);
@@ -398,10 +467,35 @@ impl Inode {
 }
 
 impl State {
+    fn limit(&self) -> u64 {
+        self.capacity.min(self.quota)
+    }
+
+    fn check_room(&mut self, bytes: u64) -> io::Result<()> {
+        if self.used() + bytes > self.limit() {
+            self.counters.refused += 1;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Ok(())
+    }
+
+    fn is_dir(&self, path: &Path) -> bool {
+        self.names.keys().any(|name| name != path && name.starts_with(path))
+    }
+
+    fn rename_dir(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        // Changes name whole paths, so those within the directory could not be applied after this one.
+        let is_within = |change: &mut NameChange| change.dir().is_some_and(|dir| dir.starts_with(from));
+        for change in self.changes.extract_if(.., is_within) {
+            change.apply(&mut self.durable_names);
+        }
+        self.change(NameChange::RenameDir(from.to_owned(), to.to_owned()))
+    }
+
     fn used(&self) -> u64 {
         // A file without a name frees its space at once, even if a power loss may restore the name.
         let named: BTreeSet<usize> = self.names.values().copied().collect();
-        named.iter().map(|inode| self.inodes[inode].current.len() as u64).sum()
+        named.iter().map(|inode| self.inodes[inode].bytes()).sum()
     }
 
     /// Counts a change. Returns true if the machine stops in it.
@@ -478,6 +572,9 @@ impl Disk for SimDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.lock();
+        if state.is_dir(from) {
+            return state.rename_dir(from, to);
+        }
         let inode = state.inode(from)?;
         state.change(NameChange::Rename(from.to_owned(), to.to_owned(), inode))
     }
@@ -486,6 +583,43 @@ impl Disk for SimDisk {
         let mut state = self.lock();
         state.inode(path)?;
         state.change(NameChange::Unlink(path.to_owned()))
+    }
+
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        self.files_in(dir).iter().try_for_each(|path| self.remove(path))
+    }
+
+    fn metadata(&self, path: &Path) -> io::Result<Metadata> {
+        let state = self.lock();
+        let mut metadata = Metadata::default();
+        metadata.is_dir = state.is_dir(path);
+        if !metadata.is_dir {
+            let number = state.inode(path)?;
+            let inode = &state.inodes[&number];
+            metadata.is_file = true;
+            metadata.bytes = inode.bytes();
+            metadata.allocated_bytes = inode.bytes();
+            metadata.inode = number as u64;
+            metadata.version = inode.version;
+            // Nodes ask only for the time of empty files.
+            metadata.modified = inode.created;
+        }
+        Ok(metadata)
+    }
+
+    fn capacity(&self, _dir: &Path) -> io::Result<Capacity> {
+        let mut capacity = Capacity::default();
+        capacity.total_bytes = self.lock().capacity;
+        capacity.free_bytes = self.free();
+        Ok(capacity)
+    }
+
+    fn reserve(&self, path: &Path, bytes: u64) -> io::Result<()> {
+        let state = &mut *self.lock();
+        let file = self.make(state, path)?;
+        state.check_room(bytes)?;
+        state.inodes.entry(file.inode).or_default().reserved_bytes = bytes;
+        Ok(())
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -513,6 +647,21 @@ impl SimFile {
         }
     }
 
+    /// Writes to a sparse file, in which a range of zeros has no space yet.
+    ///
+    /// # Errors
+    /// When the machine has stopped or the disk is full.
+    pub fn write_sparse(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let mut state = self.state()?;
+        let inode = state.inodes.get(&self.inode).ok_or_else(stopped)?;
+        let mut old = inode.current.iter().skip(offset as usize).take(bytes.len());
+        if old.all(|byte| *byte == 0) {
+            state.check_room(bytes.len() as u64)?;
+        }
+        drop(state);
+        self.write_at(bytes, offset)
+    }
+
     /// Truncates the file, or extends it with zeros.
     ///
     /// # Errors
@@ -520,7 +669,7 @@ impl SimFile {
     pub fn set_size(&self, bytes: u64) -> io::Result<()> {
         let state = &mut *self.state()?;
         let stops = state.tick()?;
-        let (used, capacity) = (state.used(), state.capacity);
+        let (used, capacity) = (state.used(), state.limit());
         let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
         let size = inode.current.len() as u64;
         if bytes > size && used + (bytes - size) > capacity {
@@ -563,6 +712,10 @@ impl DiskFile for SimFile {
         Ok(())
     }
 
+    fn is_at(&self, path: &Path) -> bool {
+        self.disk.lock().names.get(path) == Some(&self.inode)
+    }
+
     fn forget_cached(&self) {
         if let Ok(mut state) = self.state() {
             state.is_stale = false;
@@ -572,7 +725,7 @@ impl DiskFile for SimFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let state = &mut *self.state()?;
         let stops = state.tick()?;
-        let (used, capacity) = (state.used(), state.capacity);
+        let (used, capacity) = (state.used(), state.limit());
         let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
         let start = usize::try_from(offset).map_err(|_| io::ErrorKind::FileTooLarge)?;
         let mut end = start + bytes.len();
@@ -592,6 +745,7 @@ impl DiskFile for SimFile {
             inode.current.resize(end, 0);
         }
         if end > start {
+            inode.version += 1;
             inode.current[start..end].copy_from_slice(&bytes[..end - start]);
             inode.dirty.extend(start / SECTOR..=(end - 1) / SECTOR);
         }

@@ -1,7 +1,8 @@
-//! No alarm without a fault. The simulation damages no disk, so no node may report damage or repair a replica, and none
+//! No alarm without a fault. No node may report damage or repair a replica unless its own disk had a fault, and none
 //! may report a lost object unless the bucket has lied. None may report another history before a disaster. Until the first fault, no node may log an error.
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use weir_jepsen::check::{reports_interruption, reports_other_history};
@@ -9,17 +10,36 @@ use weir_jepsen::history::Alarm;
 
 use crate::fault::Fault;
 use crate::invariant::{Checked, violated};
+use crate::network::node_name;
 use crate::node::Machine;
 
 const INVARIANT: &str = "no alarm without a fault";
 
+/// How nodes react to faults of their disks: a name for the report, and words in their logs.
+const REACTIONS: [(&str, &str); 5] = [
+    ("waited-for-space", "a store is waiting for disk space"),
+    ("released-reserve", "releasing the node's reserved space"),
+    ("rebuilt-store", "rebuilding a replica's store"),
+    ("repaired", "replica is repaired"),
+    ("rejoined", "has rejoined as a new node"),
+];
+
 thread_local! {
     /// The alarms that were logged since the last check.
     static LOGGED: RefCell<Vec<(Alarm, String)>> = RefCell::default();
+static REACTED: RefCell<BTreeMap<String, u64>> = RefCell::default();
+}
+
+/// How often nodes have reacted in each way, which shows what a seed has covered.
+pub(crate) fn take_reactions() -> BTreeMap<String, u64> {
+    REACTED.take()
 }
 
 /// Records a line that `host` has logged, if it is an alarm. It begins with its level.
 pub(crate) fn note_line(host: &str, line: &str) {
+    if let Some((name, _)) = REACTIONS.iter().find(|(_, words)| line.contains(words)) {
+        REACTED.with_borrow_mut(|reacted| *reacted.entry((*name).to_owned()).or_default() += 1);
+    }
     if let Some(alarm) = Alarm::of(&format!("00:00Z {line}")) {
         LOGGED.with_borrow_mut(|logged| logged.push((alarm, format!("{host} {line}"))));
     }
@@ -32,6 +52,12 @@ pub(crate) struct Alarms {
     may_lose_objects: bool,
     may_be_removed: bool,
     may_be_interrupted: bool,
+    /// The nodes whose files were damaged.
+    damaged: BTreeSet<usize>,
+    /// The nodes whose disks were full. A follower catches up by a rebuild then.
+    filled: BTreeSet<usize>,
+    /// The nodes that went back in time.
+    rejoining: BTreeSet<usize>,
     /// The reports of another history, if there may be any.
     reports: Option<Vec<String>>,
 }
@@ -50,6 +76,11 @@ impl Alarms {
     /// Allows reports of another history from now on.
     pub(crate) fn expect_other_history(&mut self) {
         self.reports.get_or_insert_default();
+    }
+
+    /// Allows a node to give up its files and rejoin from now on.
+    pub(crate) fn expect_rejoin(&mut self, node: usize) {
+        self.rejoining.insert(node);
     }
 
     /// Allows nodes to wait for the outcome of a recovery from now on.
@@ -75,6 +106,11 @@ impl Alarms {
     pub(crate) fn note_fault(&mut self, fault: &Fault) {
         // Operators do these in a healthy cluster.
         self.may_log_errors |= !matches!(fault, Fault::Restart(_) | Fault::Transfer(..));
+        match fault {
+            Fault::Damage { node, .. } => self.damaged.extend([node]),
+            Fault::Full(node, _) | Fault::Quota(node) => self.filled.extend([node]),
+            _ => {}
+        }
     }
 
     pub(crate) fn check(&mut self, machines: &[Rc<Machine>]) -> Checked {
@@ -87,6 +123,9 @@ impl Alarms {
             _ if reports_interruption(line) => !self.may_be_interrupted,
             _ if reports_other_history(line) => self.reports.is_none(),
             Alarm::Error => !self.may_log_errors,
+            _ if is_from(&self.damaged, line) => false,
+            _ if is_from(&self.rejoining, line) && line.contains("weir_cluster::node::rejoin") => false,
+            Alarm::Repair if is_from(&self.filled, line) => false,
             Alarm::Repair | Alarm::Damage => !(self.may_lose_objects && line.contains("weir_cluster::tier")),
         };
         if let Some((_, line)) = logged.into_iter().find(is_false) {
@@ -96,18 +135,27 @@ impl Alarms {
             let Some(report) = machine.node.borrow().as_ref().map(|node| node.admin().repair_report()) else {
                 continue;
             };
+            let is_damaged = self.damaged.contains(&machine.number);
+            let may_repair = is_damaged || self.filled.contains(&machine.number);
             let has_false_problem = report.problems.iter().any(|problem| match problem.kind {
                 "disk-full" | "lagging" => false,
                 "diverged" | "rolled-back" | "superseded" => self.reports.is_none(),
                 "interrupted" => !self.may_be_interrupted,
+                "damaged" => !is_damaged,
                 _ => true,
             });
-            if has_false_problem || report.repaired > 0 {
+            if has_false_problem || (report.repaired > 0 && !may_repair) {
                 return Err(violated(INVARIANT, format!("n{}: {report:?}", machine.number)));
             }
         }
         Ok(())
     }
+}
+
+/// Whether one of these nodes has logged the line.
+fn is_from(nodes: &BTreeSet<usize>, line: &str) -> bool {
+    let host = line.split(' ').next().unwrap_or_default();
+    nodes.iter().any(|node| node_name(*node) == host)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The faults.
 
+use crate::damage::Damage;
 use crate::network::node_name;
 use crate::plan::signed;
 use crate::rng::Rng;
@@ -38,6 +39,17 @@ pub enum Fault {
     SyncFails(usize, u64),
     /// Limits the free space of a node's disk, in bytes.
     Full(usize, u64),
+    /// Refuses a node further space, while its disk reports plenty.
+    Quota(usize),
+    /// Damages a file.
+    Damage {
+        /// Its node.
+        node: usize,
+        /// Which file, and how.
+        damage: Damage,
+        /// Whether the process is killed first, so that the next start finds the damage.
+        is_killed: bool,
+    },
     /// Slows down a node's syncs, to at most this duration in milliseconds.
     SlowDisk(usize, u64),
     /// Sets a node's clock ahead by this, in milliseconds.
@@ -73,6 +85,8 @@ impl Fault {
             Self::Latency(_) => "latency",
             Self::SyncFails(..) => "sync-fails",
             Self::Full(..) => "full-disk",
+            Self::Quota(_) => "quota",
+            Self::Damage { damage, .. } => damage.name(),
             Self::SlowDisk(..) => "slow-disk",
             Self::Clock(..) => "clock",
             Self::Transfer(..) => "transfer",
@@ -93,6 +107,8 @@ impl Fault {
             | Self::Unreachable(node)
             | Self::SyncFails(node, _)
             | Self::Full(node, _)
+            | Self::Quota(node)
+            | Self::Damage { node, .. }
             | Self::SlowDisk(node, _)
             | Self::Clock(node, _)
             | Self::Transfer(_, node)
@@ -123,7 +139,15 @@ impl Fault {
             7 => Self::Unreachable(node),
             8 => Self::Latency(latency_ms * rng.between(2, 20)),
             9 => Self::SyncFails(node, rng.below(40)),
-            10 => Self::Full(node, *rng.pick(&[0, 20_000, 200_000])),
+            10 => rng
+                .pick(&[
+                    Self::Quota(node),
+                    Self::Quota(node),
+                    Self::Full(node, 0),
+                    Self::Full(node, 20_000),
+                    Self::Full(node, 200_000),
+                ])
+                .clone(),
             11 => Self::SlowDisk(node, rng.between(20, 800)),
             _ if rng.chance(50) => Self::Clock(node, signed(rng, *rng.clone().pick(&[300, 5_000, 7_200_000]))),
             _ => Self::Transfer(rng.between(1, 3), node),

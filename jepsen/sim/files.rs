@@ -1,11 +1,12 @@
 //! redb's files on a node's simulated disk.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use redb::StorageBackend;
 use weir_journal::{Disk as _, DiskFile as _};
-use weir_storage::StoreFiles;
+use weir_storage::{SparseFile, StoreFiles};
 
 use crate::disk::{SimDisk, SimFile};
 
@@ -25,6 +26,11 @@ impl StoreFiles for SimFiles {
             self.0.sync_dir(dir)?;
         }
         Ok(Box::new(Backend(file)))
+    }
+
+    fn open_sparse(&self, path: &Path) -> io::Result<Option<Box<dyn SparseFile>>> {
+        self.0.metadata(path)?;
+        Ok(Some(Box::new(Backend(self.0.open_or_create(path)?))))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -70,6 +76,23 @@ impl StorageBackend for Backend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_at(data, offset)
+        self.0.write_sparse(data, offset)
+    }
+}
+
+impl SparseFile for Backend {
+    fn disk_bytes(&self) -> io::Result<u64> {
+        self.0.size()
+    }
+
+    fn punch_hole(&self, bytes: Range<u64>) -> io::Result<()> {
+        match bytes.end.min(self.0.size()?).checked_sub(bytes.start) {
+            Some(length) => self.0.write_at(&vec![0; length as usize], bytes.start),
+            None => Ok(()),
+        }
+    }
+
+    fn is_at(&self, path: &Path) -> bool {
+        self.0.is_at(path)
     }
 }

@@ -1,4 +1,4 @@
-//! Runs a node's journal step by step, because the simulation has no threads.
+//! Runs a node's journal and its blocking calls step by step, because the simulation has no threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use weir_cluster::StepJournal;
-use weir_journal::{Journal, Options, Prepared, Step, Stepper};
+use weir_journal::{Identity, Journal, Options, Prepared, Step, Stepper};
 
 use crate::invariant::Durable;
 use crate::node::Machine;
@@ -17,6 +17,9 @@ const TIDY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Polling interval for an idle journal.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The percentage of blocking calls that wait for the disk. The others only let the tasks that are ready run first.
+const SLOW_CALLS: u64 = 10;
 
 /// The journal settings, which depend on the seed.
 #[derive(Debug, Clone)]
@@ -29,6 +32,8 @@ pub struct JournalPlan {
     pub max_segments: usize,
     /// Maximum duration of a sync, in milliseconds.
     pub sync_ms: u64,
+    /// How long a task that is ready seems to wait for a processor. A busy node proposes in rounds.
+    pub scheduling_delay: Duration,
 }
 
 /// Runs the journals of one node's processes, one after the other.
@@ -37,6 +42,8 @@ pub struct Steps {
     plan: JournalPlan,
     rng: Mutex<Rng>,
     journal: Mutex<Weak<Journal>>,
+    /// The owner of the last journal.
+    owner: Mutex<Option<Identity>>,
     durable: Arc<Durable>,
     /// Maximum duration of a sync, in milliseconds.
     sync_ms: Arc<AtomicU64>,
@@ -55,6 +62,7 @@ impl Steps {
             plan,
             rng: Mutex::new(rng),
             journal: Mutex::default(),
+            owner: Mutex::default(),
             durable,
         }
     }
@@ -84,6 +92,10 @@ impl Steps {
 
 impl StepJournal for Steps {
     fn options(&self, mut options: Options) -> Options {
+        // A node that has rejoined as a new one owes nothing.
+        if self.owner.lock().replace(options.identity) != Some(options.identity) {
+            self.durable.lose(self.node);
+        }
         options.segment_bytes = self.plan.segment_bytes;
         options.cache_bytes = self.plan.cache_bytes;
         options.max_segments = self.plan.max_segments;
@@ -96,6 +108,23 @@ impl StepJournal for Steps {
         self.durable.recovered(self.node, journal);
         let rng = Rng::new(self.rng.lock().draw());
         tokio::spawn(run(stepper, rng, Arc::clone(&self.sync_ms), Arc::clone(&self.stall)));
+    }
+
+    fn run_blocking(&self, call: Box<dyn FnOnce() + Send>) {
+        let mut rng = self.rng.lock();
+        let is_slow = rng.chance(SLOW_CALLS);
+        let delay = Duration::from_millis(rng.below(self.sync_ms.load(Ordering::Relaxed) + 1));
+        drop(rng);
+        tokio::spawn(async move {
+            if is_slow {
+                tokio::time::sleep(delay).await;
+            }
+            call();
+        });
+    }
+
+    fn scheduling_delay(&self) -> Duration {
+        self.plan.scheduling_delay
     }
 }
 

@@ -11,6 +11,7 @@
 //! | `tier`, `bucket` | Faults in each step of the cold tier's work, and its invariants; a bucket that fails |
 //! | `split` | An operator who splits groups, and faults in each step of that |
 //! | `disaster/` | Seeds in which a cluster goes back in time or exists twice: their clients and checks |
+//! | `damage` | Seeds in which a node's files are damaged |
 //! | `sick` | Seeds in which a node is sick but not dead |
 //! | `world` | The simulation step by step: faults, restarts, phases |
 //! | `cost` | What the nodes of a large cluster send each other |
@@ -26,7 +27,7 @@
 //! | `narrow` | Links with a limited rate |
 //! | `webhook` | Webhooks from the nodes to the clients' host |
 //! | `encryption` | Encrypted connections between nodes |
-//! | `journal` | Runs a journal without threads, step by step |
+//! | `journal` | Runs a journal and blocking calls without threads, step by step |
 //! | `clock`, `panics`, `trace` | Time, panics, and a record of everything |
 //! | `tests/` | Runs seeds by the `sim` program |
 //!
@@ -42,6 +43,7 @@ mod alarms;
 pub mod bucket;
 pub mod clock;
 pub mod cost;
+pub mod damage;
 pub mod disaster;
 pub mod encryption;
 pub mod fault;

@@ -13,7 +13,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::sync::Notify;
 use turmoil::net::TcpListener;
 use weir_cluster::{
-    Network, Node, NodeOptions, NodeSetup, Platform, Probe, StorageKind, Threads, TierOptions, Versions,
+    Network, Node, NodeOptions, NodeSetup, Platform, Probe, RepairOptions, StorageKind, Threads, TierOptions, Versions,
 };
 use weir_http::{FrontEnd, Settings, ShutdownSignal};
 use weir_journal::Journal;
@@ -27,6 +27,9 @@ use crate::journal::Steps;
 use crate::network::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, SimNetwork, Traced, listen_for_peers, node_name};
 use crate::webhook::Poster;
 use crate::{admin, encryption, split, trace};
+
+/// Every node's data directory, on its own disk.
+pub(crate) const DATA_DIR: &str = "/data";
 
 /// Settings that all nodes of a cluster share.
 #[derive(Debug, Clone)]
@@ -45,6 +48,10 @@ pub struct ClusterPlan {
     pub long_poll: Duration,
     /// Whether nodes encrypt what they send each other.
     pub encrypted: bool,
+    /// The size of a disk, unless a fault fills it.
+    pub disk_bytes: u64,
+    /// When nodes scrub and erase.
+    pub repairs: RepairOptions,
 }
 
 /// A node's hardware, and its process while there is one.
@@ -131,7 +138,7 @@ fn options(
     let nodes = (1..=plan.nodes).map(|node| format!("{}:{PEER_PORT}", node_name(node)));
     NodeOptions {
         storage: StorageKind::Redb,
-        data_dir: PathBuf::from("/data"),
+        data_dir: PathBuf::from(DATA_DIR),
         cache_bytes: 4 << 20,
         clock: Arc::new(machine.clock.clone()),
         peer_listener,
@@ -190,6 +197,7 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
         node.close().await?;
         return Ok("asked to".to_owned());
     }
+    node.configure_repairs(plan.repairs);
     *machine.node.borrow_mut() = Some(Arc::clone(&node));
     let settings = Settings {
         long_poll_timeout: plan.long_poll,

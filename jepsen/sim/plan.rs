@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use weir_cluster::RepairOptions;
 use weir_jepsen::check;
 use weir_jepsen::history::{Limits, Run};
 use weir_jepsen::sick::Sickness;
 use weir_jepsen::workload::Workload;
 
 use crate::clock::BEGIN_MS;
+use crate::damage;
 use crate::encryption;
 use crate::fault::{Fault, Timed};
 use crate::journal::JournalPlan;
@@ -59,6 +61,10 @@ pub struct Plan {
 /// Percentage of seeds without any fault. A failure there is not caused by a fault.
 const QUIET_SEEDS: u64 = 4;
 
+/// A node keeps a reserve on a small disk. A large one fills up without warning.
+const SMALL_DISK_BYTES: u64 = 1 << 30;
+const LARGE_DISK_BYTES: u64 = 64 << 30;
+
 impl Plan {
     /// Draws the plan of a seed.
     #[must_use]
@@ -71,6 +77,7 @@ impl Plan {
             _ => 3,
         };
         let heartbeat = rng.between(100, 300);
+        let machine_rng = &mut Rng::of(seed, "machine");
         let cluster = ClusterPlan {
             nodes,
             groups: rng.between(1, 3),
@@ -79,12 +86,15 @@ impl Plan {
             keep_log_bytes: *rng.pick(&[2 << 10, 16 << 10, 256 << 10, 64 << 20]),
             long_poll: Duration::from_millis(rng.between(500, 3000)),
             encrypted: seed >= encryption::FIRST_SEED,
+            disk_bytes: *machine_rng.pick(&[SMALL_DISK_BYTES, LARGE_DISK_BYTES]),
+            repairs: repairs(machine_rng),
         };
         let journal = JournalPlan {
             segment_bytes: *rng.pick(&[96 << 10, 192 << 10, 1 << 20]),
             cache_bytes: *rng.pick(&[0, 4 << 10, 64 << 10, 16 << 20]),
             max_segments: 2 + rng.below(4) as usize,
             sync_ms: *rng.pick(&[0, 2, 10]),
+            scheduling_delay: Duration::from_micros(*machine_rng.pick(&[0, 30, 1000])),
         };
         let slowest = *rng.pick(&[2, 10, 40]);
         let skew = *rng.pick(&[0, 0, 500, 60_000]);
@@ -124,6 +134,9 @@ impl Plan {
         }
         if variant.sick.is_some() {
             sick::change(&mut self);
+        }
+        if variant.damage {
+            damage::change(&mut self);
         }
         if variant.splits {
             // Splits begin only once the upgrade has ended.
@@ -266,6 +279,18 @@ fn workloads(rng: &mut Rng, nodes: u64) -> Vec<(Workload, u32)> {
         .flatten()
         .map(|kind| (kind, clients(rng, nodes)))
         .collect()
+}
+
+/// In some seeds, scrubs and erasures are due every few seconds.
+fn repairs(rng: &mut Rng) -> RepairOptions {
+    let mut options = RepairOptions::default();
+    if rng.chance(30) {
+        options.scrub_interval = Duration::from_secs(5);
+    }
+    if rng.chance(20) {
+        options.erase_within = Duration::from_secs(10);
+    }
+    options
 }
 
 fn clients(rng: &mut Rng, nodes: u64) -> u32 {

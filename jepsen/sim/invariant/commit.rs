@@ -103,7 +103,8 @@ impl Committed {
         if before == Some(applied.index) {
             return Ok((0, Vec::new()));
         }
-        if before.is_some_and(|before| before > applied.index) {
+        // A rebuild may install an earlier state, which the log then brings up to date.
+        if before.is_some_and(|before| before > applied.index) && replica.repairs() == 0 {
             let seen = format!("{} went back from {before:?} to {applied:?}", replica.name());
             return Err(violated("applied entries stay applied", seen));
         }

@@ -181,6 +181,7 @@ impl States {
             Err(_) if replica.machine.disk.has_stopped() || replica.machine.disk.has_failed() => return Ok(false),
             // Or the disk is full. This is allowed until the faults are over.
             Err(error) if error.kind() == ErrorKind::StorageFull && !self.all => return Ok(false),
+            Err(_) if replica.is_damaged() && !self.all => return Ok(false),
             Err(error) => return Err(violated("states can be read", format!("{}: {error}", replica.name()))),
         };
         match self.hashes.get(&(group, index)) {

@@ -86,6 +86,9 @@ pub struct Variant {
     /// Split groups all the time, with faults in each step
     #[arg(long)]
     pub splits: bool,
+    /// Damage the files of one node, which must repair them or rejoin
+    #[arg(long, conflicts_with_all = ["disaster", "sick"])]
+    pub damage: bool,
     /// Let the cluster go back in time or exist twice, with clients and checks of its own
     #[arg(long, value_enum, conflicts_with = "workload")]
     pub disaster: Option<Disaster>,
@@ -104,7 +107,8 @@ impl Variant {
         let splits = self.splits.then(|| "--splits".to_owned());
         let disaster = self.disaster.map(|disaster| format!("--disaster={}", disaster.name()));
         let sick = self.sick.map(|sick| format!("--sick={}", sick.name()));
-        let arguments = [workload, planted, tier, splits, disaster, sick];
+        let damage = self.damage.then(|| "--damage".to_owned());
+        let arguments = [workload, planted, tier, splits, damage, disaster, sick];
         arguments.into_iter().flatten().collect()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use weir_cluster::Versions;
 use weir_jepsen::history::{self, Stage};
 
-use super::{CAPACITY, Process, STEP_MS, World};
+use super::{Process, STEP_MS, World};
 use crate::fault::Fault;
 use crate::invariant::Violation;
 use crate::node::Order;
@@ -18,6 +18,7 @@ pub(super) enum End {
     Cut(u64),
     Latency,
     Capacity(usize),
+    Quota(usize),
     SlowDisk(usize),
     SyncFails(usize),
 }
@@ -123,6 +124,22 @@ impl World {
                 disk.set_capacity(disk.used() + bytes);
                 Some(End::Capacity(*node))
             }
+            Fault::Quota(node) => {
+                let disk = &self.machines[node - 1].disk;
+                disk.set_quota(disk.used());
+                Some(End::Quota(*node))
+            }
+            Fault::Damage {
+                node,
+                damage,
+                is_killed,
+            } => {
+                if *is_killed {
+                    self.end(node - 1, false);
+                }
+                damage.strike(&self.machines[node - 1].disk, &mut self.rng);
+                None
+            }
             Fault::SlowDisk(node, sync_ms) => {
                 self.machines[node - 1].steps.set_sync_ms(Some(*sync_ms));
                 Some(End::SlowDisk(*node))
@@ -168,7 +185,8 @@ impl World {
             End::Latency => self
                 .sim
                 .set_max_message_latency(Duration::from_millis(self.plan.latency_ms.1)),
-            End::Capacity(node) => self.machines[node - 1].disk.set_capacity(CAPACITY),
+            End::Capacity(node) => self.machines[node - 1].disk.set_capacity(self.plan.cluster.disk_bytes),
+            End::Quota(node) => self.machines[node - 1].disk.set_quota(u64::MAX),
             End::SlowDisk(node) => self.machines[node - 1].steps.set_sync_ms(None),
             End::SyncFails(node) => self.machines[node - 1].disk.set_sync_fuse(None),
         }

@@ -20,6 +20,7 @@ use self::disaster::Site;
 use self::faults::End;
 use crate::alarms::Alarms;
 use crate::clock::SimClock;
+use crate::damage::SCRUB_INTERVAL;
 use crate::disk::SimDisk;
 use crate::fault::Fault;
 use crate::invariant::{Counts, Invariants, Violation};
@@ -52,9 +53,6 @@ const END_LIMIT_MS: u64 = 60_000;
 
 /// Pause between convergence and the final reads.
 const SETTLE_MS: u64 = 500;
-
-/// Capacity of a disk in bytes, unless a fault fills it.
-const CAPACITY: u64 = 1 << 30;
 
 /// The result of a simulation.
 #[derive(Debug, Clone, Default)]
@@ -215,6 +213,7 @@ impl World {
             let splits = self.groups() - self.plan.cluster.groups;
             self.begun.insert("splits".to_owned(), splits);
         }
+        self.begun.append(&mut crate::alarms::take_reactions());
         Outcome {
             violation,
             counts: self.invariants.counts(),
@@ -254,6 +253,7 @@ impl World {
         trace::line("healed");
         self.script.recorder.mark(Mark::Healed);
         self.script.set_phase(Phase::Heal);
+        self.end_damage()?;
         self.until("all nodes take writes again", HEAL_LIMIT_MS, |world| {
             world.script.phase() == Phase::Glow && world.is_led()
         })?;
@@ -282,6 +282,17 @@ impl World {
         self.invariants.check_states(&self.machines)?;
         self.record_states();
         Ok(())
+    }
+
+    /// Waits until scrubs have found all damage, and no replica is left to repair or to replace.
+    fn end_damage(&mut self) -> Result<(), Violation> {
+        if !self.plan.variant.damage {
+            return Ok(());
+        }
+        let nodes = Vec::from_iter(1..=self.machines.len());
+        self.await_settled(&nodes)?;
+        self.pass(2 * SCRUB_INTERVAL.as_millis() as u64)?;
+        self.await_settled(&nodes)
     }
 
     /// Restarts all nodes, as new leaders look for orphans. Then nothing that is dead may stay in the bucket.
@@ -411,8 +422,8 @@ impl World {
     /// Whether the injected faults justify this end of a process.
     fn is_allowed(&self, at: usize, reason: &str) -> bool {
         let counters = self.machines[at].disk.counters();
-        // In production a store waits for space on its own thread. Here it cannot wait, and fails.
-        let had_no_space = counters.refused > 0 && reason.contains("no space is left");
+        // Only a start may fail for lack of space. A running node waits.
+        let had_no_space = counters.refused > 0 && reason.starts_with("it does not open") && reason.contains("space");
         // The node got the old program back while the cluster version rose.
         let is_too_old = self.machines[at].program.get() != Versions::KNOWN && reason.contains("a newer Weir");
         let is_expected = reason == "asked to" || self.alarms.is_removal(reason);
@@ -552,7 +563,7 @@ pub(crate) fn machine(
 ) -> Machine {
     let disk =
         SimDisk::new(number as u64, Rng::of(plan.seed, "disk").draw() ^ number as u64).traced(crate::trace::hash);
-    disk.set_capacity(CAPACITY);
+    disk.set_capacity(plan.cluster.disk_bytes);
     // The machines of a copy follow those of its original.
     let at = (number - 1) % plan.cluster.nodes;
     let clock = SimClock::default();

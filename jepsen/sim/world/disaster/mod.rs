@@ -208,7 +208,7 @@ impl World {
     }
 
     /// Waits until the status says that nothing is left to do.
-    fn await_settled(&mut self, nodes: &[usize]) -> Checked {
+    pub(super) fn await_settled(&mut self, nodes: &[usize]) -> Checked {
         let end_ms = self.now_ms + SETTLE_LIMIT_MS;
         loop {
             let job = self.command(nodes[0], async |admin| admin.status().await);

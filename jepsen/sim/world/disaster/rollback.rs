@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weir_journal::LogId;
 
-use super::super::{HEAL_LIMIT_MS, World};
+use super::super::{END_LIMIT_MS, HEAL_LIMIT_MS, World};
 use super::recover::Task;
 use crate::disk::Snapshot;
 use crate::invariant::{Checked, violated};
@@ -44,12 +44,9 @@ impl World {
         self.await_report(WENT_BACK, "a node that went back is noticed")?;
         self.work(0, 1500)?;
         if self.rng.chance(50) {
-            // In place of rejoining, which works on the operating system's files.
-            self.stop(node, false);
-            self.machines[node - 1].disk.wipe();
-            self.start(node);
-            self.count("replaced-node", 1);
-            return Ok(());
+            return self.until("a node that went back rejoins", END_LIMIT_MS, |world| {
+                world.serves(node)
+            });
         }
         self.recover(&Task {
             survivors: nodes,
@@ -142,6 +139,7 @@ impl World {
         trace::line(&format!("the volume of n{node} goes back"));
         self.alarms.expect_errors();
         self.alarms.expect_other_history();
+        self.alarms.expect_rejoin(node);
         self.alarms.expect_lost_objects();
         self.checked_nodes = 0;
         self.stop(node, false);
