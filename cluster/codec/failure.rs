@@ -98,7 +98,7 @@ pub(crate) fn fault_from_pb(failure: &pb::Failure) -> Result<Fault, Malformed> {
 }
 
 /// The settings that a mismatch can name. The text is part of the response, so it must be one of these.
-const MISMATCHES: [&str; 7] = [
+const MISMATCHES: [&str; 8] = [
     "content type",
     "lifetime",
     "closed state",
@@ -106,6 +106,7 @@ const MISMATCHES: [&str; 7] = [
     "retention",
     "writer timeout",
     "unfinished import",
+    "sequence numbers",
 ];
 
 impl Failure for CreateError {
@@ -298,6 +299,7 @@ mod tests {
             "fork origin",
             "writer timeout",
             "unfinished import",
+            "sequence numbers",
             "another",
         ] {
             let first = CreateError::ConfigMismatch(what).to_pb();

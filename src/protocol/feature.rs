@@ -156,6 +156,8 @@ features! {
     9 => {
         /// A stream can wait longer for its writer's first append than for the later ones.
         StartTimeouts = "Weir-Start-Timeout needs",
+        /// An import into an existing stream holds off writers only while it goes on, and never bypasses their sequence numbers.
+        SafeCompletions,
     }
 }
 

@@ -23,6 +23,10 @@ pub const BEING_IMPORTED: &str =
 /// An import is discarded this long after its last part. That outlasts a failover, and leaves time to repeat a killed command.
 pub(crate) const IMPORT_IDLE_SECONDS: u64 = 300;
 
+/// A writer waits this long after the last part of an import that cannot be discarded. That outlasts an election. It can be short
+/// because no part is lost.
+pub(crate) const IMPORT_WRITER_WAIT_SECONDS: u64 = 15;
+
 /// Error text for a create whose name belongs to a stream that may not have expired: a clock may be wrong.
 pub const UNSETTLED_END: &str =
     "whether the stream of this name has expired is not certain yet: the clock may be wrong";

@@ -65,7 +65,7 @@ pub(crate) struct PendingImport {
     /// Where the last part begins that was marked as a snapshot.
     #[prost(uint64, optional, tag = "4")]
     pub(crate) snapshot: Option<u64>,
-    /// When it is given up, in milliseconds of the steady clock. `None` if that has turned out to be impossible.
+    /// When it is given up, in milliseconds of the steady clock. `None` if version 8 of the rules could not discard it.
     #[prost(uint64, optional, tag = "5")]
     pub(crate) discard_at: Option<u64>,
 }

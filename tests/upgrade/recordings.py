@@ -212,6 +212,8 @@ def visit(name: str, recording: Recording, weir: Path, examiner: Examiner) -> No
             if recording.has_logins and port:
                 take = stack.enter_context(subscriptions.receiving(port))
                 examiner.take("webhook", take())
+            if recording.has_imports:
+                version8.renew(nodes[0])
             examiner.ask("writes", nodes)
             examiner.ask("stored still", nodes)
             if recording.nodes > 1:

@@ -133,6 +133,11 @@ def _streams() -> Iterator[Probe]:
     yield read(TRIMMED.name, 0), None
 
 
+def renew(node: Node) -> None:
+    """Repeats a part before `writes`. From version 9 on, a writer ends this import if it has stalled for 15 seconds."""
+    send(node.client, EXTENDED.part(0).request)
+
+
 def writes() -> Iterator[Probe]:
     """Writes that the imports hold off, the imports' ends, and writes after them."""
     yield put(HIDDEN.name, TEXT).request, None

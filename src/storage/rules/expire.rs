@@ -1,4 +1,4 @@
-//! Removes expired streams (protocol section 5.1), closes those whose writer is gone, and discards idle imports.
+//! Removes expired streams (protocol section 5.1), closes those whose writer is gone, and ends idle imports.
 
 use weir_mutant::Mutant;
 use weir_protocol::{Feature, TailEvent, Timestamp};
@@ -61,7 +61,7 @@ pub(crate) fn expire<R: Rows>(
             remove(overlay, &name, record)?;
             continue;
         }
-        import::discard_if_idle(overlay, &name, &mut record, cutoff, at)?;
+        import::end_if_idle(overlay, &name, &mut record, cutoff, at)?;
         let is_abandoned = writer_timeout::close_if_due(overlay, &name, &mut record, cutoff);
         if is_abandoned || !record.is_expired(latest_cutoff) {
             overlay.put_with_deadline(&name, record, at);

@@ -2,16 +2,19 @@
 //!
 //! The parts are the stream's own rows, so snapshots, splits, backups, quotas and the cold tier need not know about imports.
 //! Stored bytes never change, however. So parts can be discarded only together with their incarnation, which is possible if
-//! that had no messages before. Any other import holds off writers until it is finished.
+//! that had no messages before. Any other import that is given up ends with the parts that it has.
+
+use std::sync::Arc;
 
 use weir_mutant::Mutant;
-use weir_protocol::import::{Imported, Part};
+use weir_protocol::import::{HAS_SEQUENCE_NUMBERS, Imported, Part};
 use weir_protocol::{
-    CreateError, Fault, Offset, Retention, StreamName, TailEvent, Unmet, Window, WriteError, WriteResult, Written,
+    CreateError, Fault, Feature, Offset, Retention, StreamName, TailEvent, Unmet, Window, WriteError, WriteResult,
+    Written,
 };
 
 use crate::error::StorageError;
-use crate::limits::{IMPORT_IDLE_SECONDS, UNSETTLED_END};
+use crate::limits::{IMPORT_IDLE_SECONDS, IMPORT_WRITER_WAIT_SECONDS, UNSETTLED_END};
 use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::{PendingImport, State, StreamRecord, WriterTimeout};
@@ -149,6 +152,10 @@ fn begin_in_existing(
     if record.closed {
         return refuse(CreateError::ConfigMismatch("closed state"));
     }
+    // A stream that the same command closes takes no resend.
+    if overlay.rules().has(Feature::SafeCompletions) && !part.close && has_sequence_numbers(overlay, &record)? {
+        return refuse(HAS_SEQUENCE_NUMBERS);
+    }
     if reset(overlay, name, &mut record, part.start, at)? {
         Ok(record)
     } else if record.import.is_some() {
@@ -156,6 +163,15 @@ fn begin_in_existing(
     } else {
         unmet(Unmet::Tail(record.tail))
     }
+}
+
+fn has_sequence_numbers(overlay: &Overlay<'_, impl Rows>, record: &StreamRecord) -> Result<bool, StorageError> {
+    Ok(record.last_stream_seq.is_some() || !overlay.producers(record.id, "", 1)?.is_empty())
+}
+
+/// Whether a new incarnation can take the stream's place without any loss.
+fn is_replaceable(overlay: &Overlay<'_, impl Rows>, record: &StreamRecord) -> Result<bool, StorageError> {
+    Ok(record.message_count == 0 && record.fork.is_none() && !overlay.has_forks(record.id)?)
 }
 
 /// Gives a new record its limits, and the state of a stream that is trimmed up to `start`.
@@ -189,7 +205,7 @@ fn reset(
         end_import(record, at);
         return Ok(true);
     }
-    if record.message_count > 0 || record.fork.is_some() || overlay.has_forks(record.id)? {
+    if !is_replaceable(overlay, record)? {
         return Ok(false);
     }
     let mut empty = StreamRecord::new(overlay.allocate_id()?, record.content_type.clone(), record.lifetime, at);
@@ -283,9 +299,9 @@ pub(super) fn cancel(
     Ok(Ok(()))
 }
 
-/// Discards a visible stream's import if no part has come until `cutoff`, and if that is possible. The caller stores the record.
+/// Ends a visible stream's import if no part has come until `cutoff`. The caller stores the record.
 /// A stream that only its import has created needs no such step: it counts as expired.
-pub(super) fn discard_if_idle(
+pub(super) fn end_if_idle(
     overlay: &mut Overlay<'_, impl Rows>,
     name: &StreamName,
     record: &mut StreamRecord,
@@ -298,7 +314,38 @@ pub(super) fn discard_if_idle(
     let idle = import.discard_at.take_if(|time| *time <= cutoff.steady.as_millis());
     if idle.is_some() && record.is_visible(at) {
         let start = record.visible_tail();
-        reset(overlay, name, record, start, at)?;
+        let is_discarded = reset(overlay, name, record, start, at)?;
+        if !is_discarded && overlay.rules().has(Feature::SafeCompletions) {
+            publish(overlay, name, record, false, at)?;
+        }
     }
     Ok(())
+}
+
+/// Loads the record for an append or a trim. It first ends a stalled import that cannot be discarded. No sweep finds one that
+/// version 8 of the rules has given up.
+pub(super) fn load_for_writer(
+    overlay: &mut Overlay<'_, impl Rows>,
+    name: &StreamName,
+    at: Moment,
+) -> Result<Option<Arc<StreamRecord>>, StorageError> {
+    let stored = overlay.load_shared(name)?;
+    if let Some(record) = stored.as_deref()
+        && record.import.as_ref().is_some_and(|import| is_stalled(import, at))
+        && record.is_visible(at)
+        && overlay.rules().has(Feature::SafeCompletions)
+        && !is_replaceable(overlay, record)?
+    {
+        let mut record = record.clone();
+        publish(overlay, name, &mut record, false, at)?;
+        overlay.put_with_deadline(name, record, at);
+        return overlay.load_shared(name);
+    }
+    Ok(stored)
+}
+
+fn is_stalled(import: &PendingImport, at: Moment) -> bool {
+    // Only its deadline tells when the last part came.
+    let latest = at.steady.plus_seconds(IMPORT_IDLE_SECONDS - IMPORT_WRITER_WAIT_SECONDS);
+    import.discard_at.is_none_or(|time| time <= latest.as_millis())
 }

@@ -231,7 +231,7 @@ fn step<R: Rows>(overlay: &mut Overlay<'_, R>, command: Command) -> Result<Outco
             Outcome::Create(to_outcome(result)?)
         }
         Op::Append(name, append) => {
-            let record = overlay.load_shared(&name)?;
+            let record = import::load_for_writer(overlay, &name, at)?;
             let result = append::append(overlay, &name, record.as_deref(), append, at);
             Outcome::Append(to_outcome(result)?)
         }

@@ -7,7 +7,7 @@ use crate::moment::Moment;
 use crate::overlay::Overlay;
 use crate::record::StreamRecord;
 use crate::rows::Rows;
-use crate::rules::{Stop, append, step, to_outcome};
+use crate::rules::{Stop, append, import, step, to_outcome};
 
 pub(crate) fn apply_if<R: Rows>(
     overlay: &mut Overlay<'_, R>,
@@ -23,7 +23,10 @@ pub(crate) fn apply_if<R: Rows>(
             return Ok(Written::unidentified(Box::new(outcome)));
         }
     };
-    let stored = overlay.load_shared(&name)?;
+    let stored = match *op {
+        Op::Append(..) | Op::Trim(..) => import::load_for_writer(overlay, &name, at)?,
+        _ => overlay.load_shared(&name)?,
+    };
     let record = stored.as_deref().filter(|record| record.is_visible(at));
     let is_create = matches!(*op, Op::Create(..) | Op::Fork(..) | Op::Windowed(..));
     match record {

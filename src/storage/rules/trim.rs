@@ -8,7 +8,7 @@ use crate::overlay::Overlay;
 use crate::record::State;
 use crate::retention::pins;
 use crate::rows::Rows;
-use crate::rules::Stop;
+use crate::rules::{Stop, import};
 
 pub(crate) fn trim<R: Rows>(
     overlay: &mut Overlay<'_, R>,
@@ -16,7 +16,8 @@ pub(crate) fn trim<R: Rows>(
     before: Offset,
     at: Moment,
 ) -> Result<Offset, Stop<TrimError>> {
-    let record = overlay.load(name)?.filter(|record| !record.is_expired(at));
+    let stored = import::load_for_writer(overlay, name, at)?;
+    let record = stored.as_deref().filter(|record| !record.is_expired(at)).cloned();
     let mut record = record.ok_or(Stop::Refused(TrimError::NotFound))?;
     if record.state == State::Deleted {
         return Err(Stop::Refused(TrimError::Gone));

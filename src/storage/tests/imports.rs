@@ -1,14 +1,15 @@
 //! Writes that arrive in parts, and become visible all at once.
 
-use weir_protocol::import::{Imported, Part};
+use weir_protocol::import::{HAS_SEQUENCE_NUMBERS, Imported, Part};
 use weir_protocol::{
-    AppendError, CreateError, Fault, HeadError, Lifetime, ListRequest, ReadError, ReadFrom, TailEvent, Unmet,
-    WriteError,
+    AppendError, CreateError, Fault, HeadError, Lifetime, ListRequest, Precondition, ReadError, ReadFrom, TailEvent,
+    Unmet, WriteError,
 };
 use weir_storage::{Applied, BEING_IMPORTED, ExtendedBatch, ExtendedOp, Op, Outcome, RulesVersion, retention};
 
 use crate::support::{
-    ALL, CreateWords as _, Store, at, content_type, fork, json_stream, message, name, offset, text, text_stream, texts,
+    ALL, AppendWords as _, CreateWords as _, Store, at, content_type, fork, json_stream, message, name, offset, text,
+    text_stream, texts,
 };
 
 crate::suite! {
@@ -20,6 +21,10 @@ crate::suite! {
     empty_stream_moves_to_start,
     discard_restores_what_was_there,
     completion_of_messages_outlasts_discard,
+    stalled_completion_yields_to_writers,
+    idle_completion_ends_with_its_parts,
+    completion_left_by_version_8_ends_after_upgrade,
+    completion_never_bypasses_sequence_numbers,
     other_import_supersedes,
     timeouts_and_limits_wait_for_last_part,
     waiting_writer_renews_ttl,
@@ -274,8 +279,8 @@ fn completion_of_messages_outlasts_discard(store: &mut Store) {
         import(store, into_current(store, last(part(6, 6, "x")))),
         Err(refusal.into())
     );
-    sweep_after(store, 1000);
     assert_eq!(store.append("a", text("x")), Err(BUSY.into()));
+    sweep_after(store, 299);
     import(store, last(part(3, 6, "six"))).unwrap();
     assert_eq!(store.texts("a"), ["one", "two", "six"]);
 
@@ -284,6 +289,69 @@ fn completion_of_messages_outlasts_discard(store: &mut Store) {
     store.delete("a").unwrap();
     import(store, last(part(9, 12, "end"))).unwrap_err();
     assert_eq!(store.head("a"), Err(HeadError::Gone));
+}
+
+fn stalled_completion_yields_to_writers(store: &mut Store) {
+    store.created("a", text_stream());
+    store.append("a", text("one")).unwrap();
+    for next in [part(3, 3, "two"), part(3, 6, "six")] {
+        import(store, into_current(store, next)).unwrap();
+        sweep_after(store, 14);
+        assert_eq!(store.append("a", text("x")), Err(BUSY.into()));
+    }
+    store.pass_seconds(1);
+    let at_old_tail = Precondition {
+        incarnation: None,
+        tail: Some(offset(3)),
+    };
+    let applied = store.apply(vec![Op::If(at_old_tail, Box::new(Op::Append(name("a"), text("x"))))]);
+    assert_eq!(applied.outcomes, [Outcome::If(Err(Unmet::Tail(offset(9))))]);
+    store.append("a", text("x")).unwrap();
+    import(store, last(part(3, 9, "end"))).unwrap_err();
+    store.reopen();
+    assert_eq!(store.texts("a"), ["one", "two", "six", "x"]);
+
+    import(store, into_current(store, part(10, 10, "ten"))).unwrap();
+    store.pass_seconds(15);
+    store.apply(vec![Op::Trim(name("a"), offset(9))]);
+    assert_eq!(store.texts("a"), ["x", "ten"]);
+}
+
+fn idle_completion_ends_with_its_parts(store: &mut Store) {
+    store.created("a", text_stream());
+    import(store, into_current(store, part(0, 0, "one"))).unwrap();
+    // From now on, the import cannot be discarded.
+    store.created("b", fork("a", None, 0));
+    sweep_after(store, 300);
+    assert_eq!(store.texts("a"), ["one"]);
+    import(store, into_current(store, last(part(3, 3, "two")))).unwrap();
+    assert_eq!(store.texts("a"), ["one", "two"]);
+}
+
+fn completion_left_by_version_8_ends_after_upgrade(store: &mut Store) {
+    store.created("a", text_stream());
+    store.append("a", text("one").by("shop", 0, 0)).unwrap();
+    let op = ExtendedOp::Import(name("a"), Box::new(into_current(store, part(3, 3, "two"))));
+    apply_by(store, RulesVersion::new(8).unwrap(), op);
+    sweep_after(store, 1000);
+    assert_eq!(store.append("a", text("x")), Err(BUSY.into()));
+    store.apply(vec![Op::Upgrade(RulesVersion::NEWEST)]);
+    store.append("a", text("x")).unwrap();
+    assert_eq!(store.texts("a"), ["one", "two", "x"]);
+}
+
+fn completion_never_bypasses_sequence_numbers(store: &mut Store) {
+    for first in [text("one").by("shop", 0, 0), text("one").seq("1")] {
+        store.created("a", text_stream());
+        store.append("a", first).unwrap();
+        let mut rest = into_current(store, last(part(3, 3, "two")));
+        assert_eq!(import(store, rest.clone()), Err(HAS_SEQUENCE_NUMBERS.into()));
+        rest.close = true;
+        import(store, rest).unwrap();
+        store.append("a", text("two").by("shop", 0, 1)).unwrap_err();
+        assert_eq!(store.texts("a"), ["one", "two"]);
+        store.delete("a").unwrap();
+    }
 }
 
 fn other_import_supersedes(store: &mut Store) {

@@ -89,6 +89,18 @@ impl Stream {
         self.record.history.own_retention()
     }
 
+    /// The limits in effect: its own, or those of its policy.
+    #[must_use]
+    pub fn retention(&self) -> Retention {
+        self.record.history.window().retention
+    }
+
+    /// Whether a writer has used producer headers or `Stream-Seq`. Producers from before version 4 of the rules do not count.
+    #[must_use]
+    pub fn has_sequence_numbers(&self) -> bool {
+        self.record.producers > 0 || self.record.last_stream_seq.is_some()
+    }
+
     /// Its writer timeout in seconds.
     #[must_use]
     pub fn writer_timeout(&self) -> Option<u64> {
