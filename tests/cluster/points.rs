@@ -768,11 +768,15 @@ fn series_of_two_clusters_never_yields_the_wrong_one() {
     }
     // The names of backups in quick succession run ahead of the clock.
     add_point(original, series);
-    add_point(original, series);
+    // So far, this looks like a start without the volumes.
+    for args in [&["backup", series, "--point"][..], &["verify", series]] {
+        let said = command(original, 0, args).unwrap();
+        assert!(said.contains("a restore passes over"), "{said}");
+    }
     for _ in 0..2 {
+        add_full_copy(copy, series);
         let refusal = command(original, 0, &["verify", series]).unwrap_err();
         assert!(refusal.contains("two clusters"), "{refusal}");
-        add_full_copy(copy, series);
     }
     for (cluster, text) in [(original, "original"), (copy, "copy")] {
         command(

@@ -10,7 +10,7 @@ use weir_bucket::Folder;
 use super::inventory::Inventory;
 use super::prune::superseded_cluster;
 use super::retention::{self, Keep, NeedsKeep, Run};
-use super::select::{foreign_folder, last_foreign};
+use super::select::{describe_interlude, foreign_folder, is_interlude, last_foreign};
 use super::write::Pruned;
 use crate::backup::BackupError;
 use crate::backup::latest::CLOCK_TOLERANCE;
@@ -127,18 +127,38 @@ impl SeriesJob {
         let mut pruned = inventory.prune(chain.name(), Run::Point(keep))?;
         let before_empty = match listing.member(chain.name()) {
             Some(member) if chain.began_empty() && is_first => last_foreign(listing, &inventory, member),
-            Some(member) if chain.began_empty() => foreign_folder(listing, member),
+            Some(member) if chain.began_empty() => foreign_folder(listing, &inventory, member),
             _ => None,
         };
         if is_first && before_empty.is_none() {
             let notes = describe_other_clusters(&inventory, chain, keep);
             pruned.warnings.extend(notes);
         }
+        if before_empty.is_none() {
+            pruned.warnings.extend(restore_warning(&inventory, chain));
+        }
         Ok(AfterPoint {
             pruned,
             before_empty_cluster: before_empty.map(|member| listing.path.join(&member.name)),
         })
     }
+}
+
+/// Says if another cluster's backups are in the way of a restore, or will be. The operator must learn that before an emergency.
+fn restore_warning(inventory: &Inventory, chain: &Chain) -> Option<String> {
+    let listing = &inventory.listing;
+    let foreign = listing.finished().rfind(|member| !member.is_of(chain.cluster()))?;
+    if let Err(refusal) = inventory.latest_name() {
+        return Some(format!("a restore cannot choose a backup from {refusal}"));
+    }
+    is_interlude(listing, inventory, foreign, None).then(|| {
+        format!(
+            "{}. Bring back any streams that you need from it, and then remove the folders and hidden files whose \
+             names end in -{}. Otherwise a restore cannot choose once the earlier backups have expired",
+            describe_interlude(foreign),
+            foreign.cluster().unwrap_or_default()
+        )
+    })
 }
 
 /// Says of each other cluster whether its backups are still needed.
@@ -151,7 +171,10 @@ fn describe_other_clusters(inventory: &Inventory, chain: &Chain, keep: Keep) -> 
     let mut described = BTreeSet::new();
     let mut notes = Vec::new();
     for member in listing.finished().rev() {
-        if member.is_of(chain.cluster()) || !described.insert(member.cluster()) {
+        if member.is_of(chain.cluster())
+            || !described.insert(member.cluster())
+            || is_interlude(listing, inventory, member, None)
+        {
             continue;
         }
         let advice = match superseded {

@@ -486,3 +486,26 @@ fn timeline_follows_restore_and_leaves_out_other_histories() {
         [(&first, 1), (&first, 2), (&second, 1), (&second, 2), (&second, 3)]
     );
 }
+
+#[test]
+fn select_passes_over_empty_cluster_once_original_has_gone_on() {
+    let chain = Kind::Chain(Retention { copies: 7, time: HOUR });
+    let selected = |world: &World, at| {
+        let listing = world.listing();
+        let choice = select(&listing, world, at, None).ok()?.choice.unwrap();
+        Some(choice.member.name.clone())
+    };
+    for (cluster, is_passed_over) in [(EMPTY, true), (RESTORED, false)] {
+        let mut world = World::default();
+        let first = world.add(ORIGINAL, chain);
+        let other = world.add(cluster, chain);
+        let meanwhile = world.now() - HOUR;
+        world.add_point(&first, 3);
+        assert_eq!(selected(&world, None), is_passed_over.then_some(first));
+        assert_eq!(selected(&world, Some(meanwhile)).is_none(), is_passed_over);
+        let second = world.add(ORIGINAL, chain);
+        assert_eq!(selected(&world, None), is_passed_over.then_some(second));
+        world.add_point(&other, 3);
+        assert_eq!(selected(&world, None), None);
+    }
+}

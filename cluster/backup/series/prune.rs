@@ -147,7 +147,7 @@ pub(super) fn superseded_cluster<'a>(
     policy: Policy<'_>,
     now: SystemTime,
 ) -> Option<&'a str> {
-    let previous = foreign_folder(listing, newest)?.cluster()?;
+    let previous = foreign_folder(listing, details, newest)?.cluster()?;
     let last_point = choices(newest, details, None).ok()?.into_iter().next()?;
     if details.summary(&last_point)?.began_empty? {
         return None;

@@ -1,5 +1,6 @@
 //! Decides which backup to restore, and which chain to continue.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::SystemTime;
 
@@ -42,6 +43,10 @@ pub(super) fn select<'a>(
         let mut own_choices = choices(member, details, at)?.into_iter();
         let Some(last) = own_choices.next() else { continue };
         if !is_preferred(member) {
+            if is_interlude(listing, details, member, at) {
+                warnings.push(describe_interlude(member));
+                continue;
+            }
             refuse_concurrent_cluster(listing, details, member, at)?;
             refuse_unrelated(listing, details, &last)?;
         }
@@ -94,6 +99,36 @@ pub(super) fn time_of(choice: &Choice<'_>, details: &impl Details) -> Option<Sys
     }
 }
 
+/// Whether a member's cluster began empty, and an earlier cluster has gone on after its last backup. That is what a start without
+/// the volumes leaves. What cannot be read counts as no.
+pub(super) fn is_interlude(listing: &Listing, details: &impl Details, member: &Member, at: Option<SystemTime>) -> bool {
+    let last_time = |cluster: Option<&str>| {
+        let mut own = listing.finished().rev().filter(|other| other.cluster() == cluster);
+        let last = own.find_map(|other| {
+            choices(other, details, at)
+                .map(|all| all.into_iter().next())
+                .transpose()
+        })?;
+        time_of(&last.ok()?, details)
+    };
+    let earlier = listing
+        .finished()
+        .take_while(|other| other.cluster() != member.cluster());
+    let earlier = BTreeSet::from_iter(earlier.map(Member::cluster));
+    let Some(resumed_until) = earlier.into_iter().filter_map(last_time).max() else {
+        return false;
+    };
+    last_time(member.cluster()).is_some_and(|end| end < resumed_until)
+        && began_empty(listing, details, &Choice::whole(member)).unwrap_or(false)
+}
+
+pub(super) fn describe_interlude(member: &Member) -> String {
+    format!(
+        "a restore passes over {}: its cluster began empty, and an earlier cluster has gone on since",
+        member.name
+    )
+}
+
 /// Fails if another cluster has added points since the first backup of `selected`'s, as a copy's original does.
 fn refuse_concurrent_cluster(
     listing: &Listing,
@@ -106,7 +141,7 @@ fn refuse_concurrent_cluster(
     let first = earlier.iter().find(is_own).unwrap_or(selected);
     for rival in earlier.iter().rev().filter(|member| member.is_chain && !is_own(member)) {
         let last_point = choices(rival, details, at)?.into_iter().find_map(|choice| choice.point);
-        if last_point.map(|point| point.completed_at) > first.begun_at() {
+        if last_point.map(|point| point.completed_at) > first.begun_at() && !is_interlude(listing, details, rival, at) {
             let problem = format!(
                 "two clusters have written to it at the same time. Give one of its folders, such as {} or {}",
                 rival.name, selected.name
@@ -160,14 +195,16 @@ pub(super) fn refusal(listing: &Listing, problem: &str) -> BackupError {
     failed(&listing.path, io::Error::new(io::ErrorKind::InvalidInput, problem))
 }
 
-/// The last finished backup of another cluster before `member`.
+/// The last finished backup of another cluster before `member`, other than an interlude.
 pub(super) fn last_foreign<'a>(listing: &'a Listing, details: &impl Details, member: &Member) -> Option<&'a Member> {
-    foreign_folder(listing, member).or_else(|| foreign_top_level(listing, details, member))
+    foreign_folder(listing, details, member).or_else(|| foreign_top_level(listing, details, member))
 }
 
-pub(super) fn foreign_folder<'a>(listing: &'a Listing, member: &Member) -> Option<&'a Member> {
+pub(super) fn foreign_folder<'a>(listing: &'a Listing, details: &impl Details, member: &Member) -> Option<&'a Member> {
     let mut earlier = listing.before(member).iter();
-    earlier.rfind(|other| other.is_finished() && other.cluster() != member.cluster())
+    earlier.rfind(|other| {
+        other.is_finished() && other.cluster() != member.cluster() && !is_interlude(listing, details, other, None)
+    })
 }
 
 fn foreign_top_level<'a>(listing: &'a Listing, details: &impl Details, member: &Member) -> Option<&'a Member> {
@@ -185,7 +222,7 @@ fn selection_warnings(listing: &Listing, details: &impl Details, selected: &Memb
             "{name} has a later date, but was made earlier: a clock was wrong"
         ));
     }
-    if let Some(Member { name, .. }) = foreign_folder(listing, selected) {
+    if let Some(Member { name, .. }) = foreign_folder(listing, details, selected) {
         warnings.push(format!(
             "the series also has backups of another cluster, the last of which is {name}"
         ));
