@@ -52,6 +52,15 @@ impl BackedUpStream {
     pub fn is_complete(&self) -> bool {
         self.segments.is_some()
     }
+
+    /// Leaves out the bytes from a message boundary on, for downloads and their messages.
+    pub(super) fn truncate(&mut self, end: u64) {
+        let Some(segments) = &mut self.segments else { return };
+        segments.retain(|segment| segment.positions.start < end);
+        if let Some(last) = segments.last_mut() {
+            last.positions.end = last.positions.end.min(end);
+        }
+    }
 }
 
 /// The part of a stream that the stream itself or one of its sources stores.

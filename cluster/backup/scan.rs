@@ -1,12 +1,14 @@
-//! Follows streams through consecutive backups, and finds the last one that has each of them.
+//! Follows streams through consecutive backups, and finds the last one that has each of them, and those that have what was
+//! trimmed meanwhile.
 //!
 //! A point costs its file and its differences. Packs are listed, and their indexes read, once for each chain.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::SystemTime;
 
 use weir_bucket::Folder;
-use weir_protocol::{StreamName, Timestamp};
+use weir_protocol::{Retention, StreamName, Timestamp};
 use weir_storage::Moment;
 use weir_storage::catalog::{Record, Stream};
 
@@ -30,10 +32,88 @@ pub struct LastSeen {
     /// Whether its lifetime or its policy would have removed it by the next backup, or by now if there is none. A renewal
     /// in between is unknown.
     pub may_have_expired: bool,
+    /// The limits of its policy, if only that would have removed it.
+    pub due_by_policy: Option<Retention>,
+    /// Whether a later backup has the same stream, with messages that cannot be joined to these.
+    pub is_cut_off: bool,
+    /// The stream in earlier backups, oldest first, each with only the bytes that the next has lost to trims.
+    trimmed: Vec<LastSeen>,
+}
+
+impl LastSeen {
+    /// The stream in each backup that has some of its bytes, in their order. See [`Scan::untrimmed_streams`].
+    pub fn parts(&self) -> impl Iterator<Item = &Self> {
+        self.trimmed.iter().chain([self])
+    }
+
+    /// The first of its parts.
+    #[must_use]
+    pub fn first(&self) -> &Self {
+        self.trimmed.first().unwrap_or(self)
+    }
+
+    /// The positions of all its parts.
+    #[must_use]
+    pub fn positions(&self) -> Range<u64> {
+        self.first().backed_up.stream.readable().start..self.backed_up.stream.readable().end
+    }
+
+    /// A stream has no holes, and its own size limit would drop what is joined beyond it.
+    fn can_follow(&self, earlier: &Self) -> bool {
+        let joined_bytes = self.positions().end - earlier.positions().start;
+        let limit = self.backed_up.stream.own_retention().bytes;
+        earlier.positions().end >= self.positions().start && limit.is_none_or(|limit| joined_bytes <= limit)
+    }
+}
+
+/// A stream in as few backups as have all its bytes, oldest first. Each begins at a later position than the one before.
+#[derive(Clone, Default)]
+struct Versions(Vec<LastSeen>);
+
+impl Versions {
+    fn push(&mut self, next: LastSeen) {
+        let start = next.positions().start;
+        while let Some((last, earlier)) = self.0.split_last() {
+            let has_more = last.positions().start < start.min(last.positions().end) && last.backed_up.is_complete();
+            let is_covered = earlier.last().is_some_and(|before| before.positions().end >= start);
+            if has_more && !is_covered {
+                break;
+            }
+            self.0.pop();
+        }
+        self.0.push(next);
+    }
+
+    /// Joins them where that is possible.
+    fn join(self) -> Vec<LastSeen> {
+        let mut joined: Vec<LastSeen> = Vec::new();
+        for mut earlier in self.0.into_iter().rev() {
+            if let Some(later) = joined.last_mut() {
+                if later.can_follow(&earlier) {
+                    earlier.backed_up.truncate(later.positions().start);
+                    later.trimmed.insert(0, earlier);
+                    continue;
+                }
+                earlier.is_cut_off = true;
+                earlier.may_have_expired = later.may_have_expired;
+                earlier.due_by_policy = later.due_by_policy;
+            }
+            joined.push(earlier);
+        }
+        joined
+    }
 }
 
 /// By name and time of creation, which a split, a recovery and a restore all keep.
-type Streams = BTreeMap<(StreamName, Timestamp), LastSeen>;
+type Streams = BTreeMap<(StreamName, Timestamp), Versions>;
+
+fn extend(streams: &mut Streams, more: Vec<LastSeen>) {
+    for seen in more {
+        let stream = &seen.backed_up.stream;
+        let key = (stream.name().clone(), stream.incarnation().created_at);
+        streams.entry(key).or_default().push(seen);
+    }
+}
 
 /// A backup that was added.
 struct Added {
@@ -51,7 +131,7 @@ pub struct Scan<'a> {
     /// Of the point before the last, if both are in one chain. A source and its fork may be deleted while a point is between
     /// their groups.
     earlier: Records,
-    /// The streams that have left a group.
+    /// The streams that have left a group, or were trimmed.
     ended: Streams,
     read_bytes: u64,
 }
@@ -106,7 +186,7 @@ impl<'a> Scan<'a> {
         };
         self.read_bytes += next.records.read_bytes;
         let ended = self.missing_in(&next.records, next.begun_at)?;
-        self.ended.extend(ended);
+        extend(&mut self.ended, ended);
         self.earlier = match self.last.replace(next) {
             Some(last) if last.extractor == extractor => last.records,
             _ => Records::default(),
@@ -119,16 +199,29 @@ impl<'a> Scan<'a> {
     /// # Errors
     /// [`BackupError`].
     pub fn streams(&self) -> Result<Vec<LastSeen>, BackupError> {
+        self.collect(|mut versions| Vec::from_iter(versions.0.pop()))
+    }
+
+    /// Likewise, but with the messages that were trimmed since the first backup. Those that cannot be joined to their stream come
+    /// before it, as streams that are [cut off](LastSeen::is_cut_off). No restore or recovery may lie between the backups.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn untrimmed_streams(&self) -> Result<Vec<LastSeen>, BackupError> {
+        self.collect(Versions::join)
+    }
+
+    fn collect(&self, choose: fn(Versions) -> Vec<LastSeen>) -> Result<Vec<LastSeen>, BackupError> {
         let mut streams = self.ended.clone();
-        streams.extend(self.missing_in(&Records::default(), SystemTime::now())?);
-        let mut streams = Vec::from_iter(streams.into_values());
+        extend(&mut streams, self.missing_in(&Records::default(), SystemTime::now())?);
+        let mut streams = Vec::from_iter(streams.into_values().flat_map(choose));
         streams.sort_by_cached_key(|seen| (seen.backed_up.stream.name().clone(), seen.backup));
         Ok(streams)
     }
 
-    /// The streams of the last backup that are not in their groups in `next`, which is from the time `next_at`.
-    fn missing_in(&self, next: &Records, next_at: SystemTime) -> Result<Streams, BackupError> {
-        let mut missing = Streams::new();
+    /// The streams of the last backup that are trimmed or not in their groups in `next`, which is from the time `next_at`.
+    fn missing_in(&self, next: &Records, next_at: SystemTime) -> Result<Vec<LastSeen>, BackupError> {
+        let mut missing = Vec::new();
         let Some(last) = &self.last else { return Ok(missing) };
         let extractor = &self.extractors[last.extractor];
         let elapsed = next_at.duration_since(last.begun_at).unwrap_or_default();
@@ -141,26 +234,29 @@ impl<'a> Scan<'a> {
             later.steady = later.steady.max(then.steady.plus_seconds(elapsed.as_secs()));
             for (old, new) in group.changes(next_group) {
                 let stream = extractor.decode(old)?;
-                if !stream.is_visible(then) || is_same_stream(extractor, &stream, new, then)? {
+                if !stream.is_visible(then) || is_kept_whole(extractor, &stream, new, then)? {
                     continue;
                 }
-                let key = (stream.name().clone(), stream.incarnation().created_at);
                 let seen = LastSeen {
                     may_have_expired: !stream.is_visible(later) || stream.is_due_for_deletion(later),
+                    due_by_policy: (stream.is_visible(later) && stream.is_due_for_deletion(later))
+                        .then(|| stream.retention()),
+                    is_cut_off: false,
+                    trimmed: Vec::new(),
                     backed_up: extractor.describe(index as u64 + 1, stream, &[&last.records, &self.earlier])?,
                     backup: last.number,
                     begun_at: last.begun_at,
                     is_of_survivors: extractor.is_of_survivors,
                     extractor: last.extractor,
                 };
-                missing.insert(key, seen);
+                missing.push(seen);
             }
         }
         Ok(missing)
     }
 }
 
-fn is_same_stream(
+fn is_kept_whole(
     extractor: &Extractor,
     stream: &Stream,
     record: Option<&Record>,
@@ -168,5 +264,6 @@ fn is_same_stream(
 ) -> Result<bool, BackupError> {
     let Some(record) = record else { return Ok(false) };
     let other = extractor.decode(record)?;
-    Ok(other.is_visible(now) && other.incarnation() == stream.incarnation())
+    let is_same = other.is_visible(now) && other.incarnation() == stream.incarnation();
+    Ok(is_same && other.readable().start == stream.readable().start)
 }

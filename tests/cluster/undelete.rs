@@ -1,6 +1,7 @@
 //! `restore-streams` over several points, and beside what applications and earlier releases have left.
 
 use std::fs;
+use std::ops::Range;
 
 use serde_json::{Value, json};
 use weir_test_kit::cluster::Cluster;
@@ -18,6 +19,13 @@ fn follow(said: &str) -> Result<String, String> {
     let advice = Printed::find(said, "weir cluster restore-streams");
     assert!(advice.args().contains(&"--admin-url"), "{said}");
     advice.run("")
+}
+
+fn policy(cluster: &Cluster, args: &[&str]) {
+    let mut policy = program();
+    policy.arg("policy").args(args).arg("--yes");
+    let output = policy.env("WEIR_ADMIN_URL", &cluster.admin_urls()[0]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 fn results(report: &Value) -> Vec<String> {
@@ -40,18 +48,10 @@ fn deleted_streams_return_as_their_last_points_had_them() {
             &[&["restore-streams", series, "--prefix", "a b/"], args].concat(),
         )
     };
-    let mut policy = program();
-    policy.args([
-        "policy",
-        "set",
-        "a b/aging",
-        "--retain-age",
-        "2s",
-        "--delete-when-empty",
-        "--yes",
-    ]);
-    let output = policy.env("WEIR_ADMIN_URL", &cluster.admin_urls()[0]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    policy(
+        &cluster,
+        &["set", "a b/aging", "--retain-age", "2s", "--delete-when-empty"],
+    );
     let before_first = now();
     for name in ["early", "late", "emptied", "reused", "twice", "continued", "kept"] {
         create(&url(name), "one ");
@@ -87,7 +87,6 @@ fn deleted_streams_return_as_their_last_points_had_them() {
     add_point(&cluster, series);
     append(&url("late"), "two");
     append(&url("kept"), "two");
-    trim(&url("kept"), 4);
     add_full_copy(&cluster, series);
     ["late", "twice", "continued"]
         .iter()
@@ -126,14 +125,26 @@ fn deleted_streams_return_as_their_last_points_had_them() {
 
     // A repetition changes nothing, although the application and the points have gone on.
     append(&url("late"), " three");
-    trim(&url("late"), 4);
     add_point(&cluster, series);
     let repeated = follow(&said).unwrap();
     assert!(repeated.contains("created 0 streams"), "{repeated}");
+    trim(&url("late"), 4);
+    let repeated = follow(&said).unwrap();
     assert!(
-        repeated.contains("a b/late: its first 4 B have been trimmed"),
+        repeated.contains("as it is trimmed, and lacks the first 4 B"),
         "{repeated}"
     );
+    assert_holds(&stream(&cluster, 0, "diverged/a b/late"), "one two three");
+
+    // Once the policy is corrected, its delete counts as a mistake.
+    assert_eq!(head_status(&url("aging")), 404);
+    policy(
+        &cluster,
+        &["set", "a b/aging", "--retain-age", "2d", "--delete-when-empty"],
+    );
+    let corrected = follow(&said).unwrap();
+    assert!(corrected.contains("retention limits apply to 1 stream"), "{corrected}");
+    assert_holds(&url("aging"), "gone");
 
     fs::write(location(&second), "damaged").unwrap();
     let said = restore(&["--deleted-since", &before_first, "--diverged-to", "diverged/"]).unwrap_err();
@@ -290,4 +301,146 @@ fn undo_across_a_restore_or_a_recovery_is_refused() {
     add_point(&cluster, series);
     let said = command(&cluster, 0, &["restore-streams", series, "log", "--at", &now()]).unwrap();
     assert!(said.contains("only in backups from before that recovery"), "{said}");
+}
+
+#[test]
+fn trimmed_messages_return_or_are_reported() {
+    let cluster = Cluster::start(&["--groups", "2"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let url = |name: &str| stream(&cluster, 0, name);
+    let restore = |args: &[&str]| command(&cluster, 0, &[&["restore-streams", series], args].concat());
+    for name in ["source", "a/joined", "a/live", "a/gap", "a/just-now"] {
+        create(&url(name), "one ");
+    }
+    fork(&url("a/fork"), "source", 4, 0);
+    let sized = client().put(url("sized")).header("content-type", "text/plain");
+    let sized = sized.header("weir-retain-bytes", 10).body("one ");
+    assert_eq!(sized.send().unwrap().status(), 201);
+    let joined = ["a/fork", "a/joined", "a/live", "sized"];
+    joined.iter().for_each(|name| append(&url(name), "two "));
+    add_point(&cluster, series);
+    let since = now();
+    for name in joined {
+        append(&url(name), "six ");
+        trim(&url(name), 4);
+    }
+    ["lost", "end"].iter().for_each(|text| append(&url("a/gap"), text));
+    trim(&url("a/gap"), 8);
+    add_full_copy(&cluster, series);
+    joined.iter().for_each(|name| trim(&url(name), 12));
+    add_point(&cluster, series);
+    trim(&url("a/just-now"), 4);
+    ["a/fork", "a/joined", "a/gap", "sized"]
+        .iter()
+        .for_each(|name| delete(&url(name)));
+
+    let sized = restore(&["sized", "--deleted-since", &since]).unwrap_err();
+    assert!(sized.contains("8 B of an earlier point cannot be joined"), "{sized}");
+    assert_holds(&url("sized"), "two six ");
+    let late = restore(&["a/joined", "--at", &now(), "--dry-run"]).unwrap();
+    assert!(late.contains("an earlier point may have the trimmed"), "{late}");
+    let undo = ["--prefix", "a/", "--deleted-since", &since];
+    let plan = json_of(Err(
+        restore(&[&undo[..], &["--dry-run", "--json"]].concat()).unwrap_err()
+    ));
+    assert_eq!(
+        results(&plan),
+        [
+            "a/fork created",
+            "a/gap different",
+            "a/gap created",
+            "a/joined created",
+            "a/just-now different",
+            "a/live different"
+        ]
+    );
+    assert_eq!(plan["streams"][2]["trimmed_bytes"], 8);
+    let said = restore(&undo).unwrap_err();
+    let aside = follow(&said).unwrap();
+    restore(&["a/live", "--deleted-since", &since, "--to", "copy"]).unwrap();
+    for name in ["a/fork", "a/joined", "diverged/a/live", "copy"] {
+        assert_holds(&url(name), "one two six ");
+    }
+    assert_holds(&url("a/gap"), "end");
+    let (_, rest) = aside.split_once("a/gap goes to ").unwrap();
+    assert_holds(&url(rest.split(',').next().unwrap()), "one ");
+    assert_holds(&url("diverged/a/just-now"), "one ");
+    let repeated = follow(&said).unwrap();
+    assert!(repeated.contains("created 0 streams"), "{repeated}");
+}
+
+#[test]
+fn limit_that_will_trim_the_result_fails_the_command() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let url = |name: &str| stream(&cluster, 0, name);
+    create(&url("log"), "one ");
+    append(&url("log"), "two ");
+    add_point(&cluster, series);
+    let at = now();
+    policy(&cluster, &["set", "small/*", "--retain-bytes", "4"]);
+    policy(&cluster, &["set", "small/enough", "--retain-bytes", "5"]);
+    policy(&cluster, &["set", "brief", "--retain-age", "1h"]);
+    let own = client().put(url("own")).header("content-type", "text/plain");
+    assert_eq!(own.header("weir-retain-bytes", 4).send().unwrap().status(), 201);
+    // The second run finds `brief` unchanged.
+    for (to, is_trimmed) in [
+        ("small/a", true),
+        ("small/enough", false),
+        ("brief", true),
+        ("brief", true),
+        ("own", true),
+    ] {
+        for mode in [&["--dry-run"][..], &[]] {
+            let args = ["restore-streams", series, "log", "--at", &at, "--to", to, "--json"];
+            let said = command(&cluster, 0, &[&args[..], mode].concat());
+            assert_eq!(said.is_err(), is_trimmed, "{said:?}");
+            assert_eq!(
+                json_of(said)["streams"][0]["will_be_trimmed"].is_string(),
+                is_trimmed,
+                "{to}"
+            );
+        }
+    }
+}
+
+#[test]
+fn stream_whose_producer_may_resend_returns_under_another_name() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let url = |name: &str| stream(&cluster, 0, name);
+    let send = |name: &str, numbers: Range<u64>| {
+        for number in numbers {
+            let request = client().post(url(name)).header("content-type", "text/plain");
+            let request = request.header("producer-id", "shop").header("producer-epoch", 0);
+            let request = request.header("producer-seq", number).body(number.to_string());
+            assert_eq!(request.send().unwrap().status(), 200);
+        }
+    };
+    for name in ["empty", "begun"] {
+        create(&url(name), "");
+        send(name, 0..3);
+    }
+    // Only the server knows of this one's producer.
+    create(&url("plain"), "012");
+    add_point(&cluster, series);
+    let since = now();
+    let resent = [("empty", 0), ("begun", 1), ("plain", 1)];
+    for (name, count) in resent {
+        delete(&url(name));
+        create(&url(name), "");
+        send(name, 0..count);
+    }
+    let undo = ["restore-streams", series, "--prefix", "", "--deleted-since", &since];
+    let said = command(&cluster, 0, &undo).unwrap_err();
+    assert!(said.contains("3 different") && said.contains("Producer-Id"), "{said}");
+    follow(&said).unwrap();
+    for (name, count) in resent {
+        send(name, count..3);
+        assert_holds(&url(name), "012");
+        assert_holds(&url(&format!("diverged/{name}")), "012");
+    }
 }

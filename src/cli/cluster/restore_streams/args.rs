@@ -35,7 +35,7 @@ pub(in super::super) struct RestoreStreamsArgs {
     #[arg(long, group = "streams", value_name = "FILE")]
     names_from: Option<PathBuf>,
     /// Bring back the streams that were deleted since this time, such as 2026-12-24T14:05:00Z, each from the last point
-    /// that contains it
+    /// that contains it, and the messages that were trimmed since then
     #[arg(long, value_name = "TIME", value_parser = Time::parse, conflicts_with = "at")]
     pub(super) deleted_since: Option<Time>,
     /// Use the last point that was complete by this time. A series requires --at or --deleted-since with a
@@ -45,8 +45,8 @@ pub(in super::super) struct RestoreStreamsArgs {
     /// Restore a single stream under this name; with --prefix, replace the prefix with this text
     #[arg(long, value_name = "NAME", value_parser = stream_prefix, conflicts_with = "names_from")]
     to: Option<Prefix>,
-    /// If an existing stream has diverged from the backup, restore the backup's version with this prefix before its
-    /// name, such as diverged/
+    /// If an existing stream is trimmed or has diverged from the backup, restore the backup's version with this prefix
+    /// before its name, such as diverged/
     #[arg(long, value_name = "PREFIX", value_parser = stream_prefix)]
     diverged_to: Option<Prefix>,
     /// Only show what would be created, and what differs

@@ -1,4 +1,4 @@
-//! Chooses the streams: those of one point, or those that were deleted since a time.
+//! Chooses the streams: those of one point, or those that were deleted or trimmed since a time.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use super::decide::is_deleted_since;
 use super::jobs;
 use super::mark::{is_mark, mark_name};
 use super::target::{Found, Target, affects_all, created_at};
-use crate::client::{ClientError, print_stderr};
+use crate::client::{ClientError, earliest, print_stderr};
 use crate::format::count;
 use crate::progress::Progress;
 
@@ -90,7 +90,7 @@ fn is_fixed(time: Time, backup: &LatestBackup) -> bool {
 
 impl Choice {
     fn new(scan: &Scan<'_>, backup: LatestBackup, flag: String, times: Vec<SystemTime>) -> Result<Self, ClientError> {
-        let mut streams = scan.streams()?;
+        let mut streams = scan.untrimmed_streams()?;
         let marks = Vec::from_iter(streams.extract_if(.., |seen| is_mark(name_of(seen).as_str())));
         Ok(Self {
             backup,
@@ -172,7 +172,11 @@ impl Choice {
         gaps.extend(timeline.unreadable);
         let times = add_all(scan, &timeline.backups, &mut gaps)?;
         let mut choice = Self::new(scan, first, flag, times)?;
-        let streams = deleted(target, &choice.streams, since, |_| true).await?;
+        let mut streams = Vec::new();
+        for (mut seen, loss) in losses(target, &choice.streams, since, |_| true).await? {
+            seen.may_have_expired &= loss == Loss::Deleted && !is_policy_corrected(target, &seen);
+            streams.push(seen);
+        }
         let is_left =
             |name: &&StreamName| target.mark_of(name).is_some() && !streams.iter().any(|seen| name_of(seen) == *name);
         choice.marked = choice.streams.iter().map(name_of).filter(is_left).cloned().collect();
@@ -222,12 +226,13 @@ impl Choice {
         };
         let chosen = BTreeMap::from_iter(self.streams.iter().map(|seen| (name_of(seen), state(seen))));
         let has_more = |seen: &LastSeen| match chosen.get(name_of(seen)) {
-            _ if seen.may_have_expired => false,
+            _ if seen.may_have_expired && !is_policy_corrected(target, seen) => false,
             Some(chosen) => *chosen != state(seen) && !seen.backed_up.stream.readable().is_empty(),
             None => !is_mark(name_of(seen).as_str()),
         };
-        let deleted = deleted(target, &scan.streams()?, self.times[0], has_more).await?;
-        later.streams = deleted.iter().map(name_of).cloned().collect();
+        let mut lost = losses(target, &scan.streams()?, self.times[0], has_more).await?;
+        lost.retain(|(_, loss)| *loss == Loss::Deleted);
+        later.streams = lost.iter().map(|(seen, _)| name_of(seen).clone()).collect();
         Ok(later)
     }
 }
@@ -262,29 +267,51 @@ fn add_all(
     Ok(times)
 }
 
-/// Those of the wanted streams that were deleted since a time, in the same order.
-async fn deleted(
+/// Whether a policy was due to delete the stream, and the present one would not be. That delete was a mistake, not an expiry.
+fn is_policy_corrected(target: &Target<'_>, seen: &LastSeen) -> bool {
+    let Some(limits) = seen.due_by_policy else { return false };
+    let present = target.policy_of(name_of(seen));
+    target.policies.is_ok() && !present.is_some_and(|policy| policy.still_deletes(limits))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    Deleted,
+    Trimmed,
+}
+
+/// Those of the wanted streams that were deleted or trimmed since a time, in the same order.
+async fn losses(
     target: &Target<'_>,
     streams: &[LastSeen],
     since: SystemTime,
     is_wanted: impl Fn(&LastSeen) -> bool,
-) -> Result<Vec<LastSeen>, ClientError> {
-    let deleted = RefCell::new(BTreeSet::new());
+) -> Result<Vec<(LastSeen, Loss)>, ClientError> {
+    let lost = RefCell::new(BTreeMap::new());
     let look = async |index: usize| {
         let seen = &streams[index];
-        let current = match target.find(name_of(seen)).await {
-            Ok(Found::Stream(head)) => created_at(&head),
+        let (current, start) = match target.find(name_of(seen)).await {
+            Ok(Found::Stream(head)) => (created_at(&head), earliest(&head).position()),
             Err(error) if affects_all(&error) => return Err(error),
             // The stream's transfer reports an error.
-            Ok(Found::Nothing | Found::Held) | Err(_) => None,
+            Ok(Found::Nothing | Found::Held) | Err(_) => (None, 0),
         };
-        let successor = streams.get(index + 1).filter(|next| name_of(next) == name_of(seen));
-        if is_deleted_since(timestamp(since), creation_of(seen), successor.map(creation_of), current) {
-            deleted.borrow_mut().insert(index);
-        }
+        let own = creation_of(seen);
+        let same_name = streams[index..]
+            .iter()
+            .take_while(|next| name_of(next) == name_of(seen));
+        let successor = same_name.map(creation_of).find(|next| *next != own);
+        let loss = if is_deleted_since(timestamp(since), own, successor, current) {
+            Loss::Deleted
+        } else if current == Some(own) && seen.positions().start < start.min(seen.positions().end) {
+            Loss::Trimmed
+        } else {
+            return Ok(());
+        };
+        lost.borrow_mut().insert(index, (seen.clone(), loss));
         Ok(())
     };
     let wanted = (0..streams.len()).filter(|index| is_wanted(&streams[*index]));
     jobs::each(target, wanted, "looked for", look).await?;
-    Ok(deleted.take().into_iter().map(|index| streams[index].clone()).collect())
+    Ok(lost.take().into_values().collect())
 }

@@ -25,11 +25,15 @@ impl<'a> Messages<'a> {
     pub(super) fn new(spools: &'a [Spool], source: &'a LastSeen, from: u64) -> Result<Self, ClientError> {
         let stream = &source.backed_up.stream;
         let mut messages = Self {
-            rest: Box::new(spools[source.extractor].messages(&source.backed_up)),
+            rest: Box::new(
+                source
+                    .parts()
+                    .flat_map(|part| spools[part.extractor].messages(&part.backed_up)),
+            ),
             current: Bytes::new(),
             is_json: stream.content_type().is_json(),
         };
-        let mut bytes = from - stream.readable().start;
+        let mut bytes = from - source.positions().start;
         while bytes > 0 && messages.refill()? {
             let count = bytes.min(messages.current.len() as u64);
             messages.current.advance(count as usize);
@@ -45,6 +49,12 @@ impl<'a> Messages<'a> {
             self.current = self.rest.next().transpose().map_err(failed)?.unwrap_or_default();
         }
         Ok(!self.current.is_empty())
+    }
+
+    /// The stored size of the next message, or 0 at the end.
+    pub(super) fn peek_bytes(&mut self) -> Result<u64, ClientError> {
+        self.refill()?;
+        Ok(self.current.len() as u64)
     }
 
     /// The next message, as a client writes it.
@@ -124,8 +134,8 @@ fn is_retryable(error: &ClientError) -> bool {
 
 /// Whether a stream of the backups has all of another one of its name, as after that was brought back.
 pub(super) fn continues(spools: &[Spool], longer: &LastSeen, shorter: &LastSeen) -> Result<bool, ClientError> {
-    let long = longer.backed_up.stream.readable();
-    let short = shorter.backed_up.stream.readable();
+    let long = longer.positions();
+    let short = shorter.positions();
     if short.is_empty() {
         return Ok(true);
     }

@@ -16,13 +16,11 @@ pub(super) enum Outcome {
     Unchanged,
     /// It went on from what the backup has.
     Grown(String),
-    /// As far as both have bytes, it went on from what the backup has. But it was trimmed since.
-    GrownAndTrimmed(String),
     /// Its lifetime has run out.
     Expired(String),
     /// It is the backup's stream without its first messages.
     Trimmed(String),
-    /// Something else has its name.
+    /// Something else has its name, or a beginning that cannot be completed safely.
     Diverged(String),
     Failed(String, Exit),
 }
@@ -34,7 +32,7 @@ impl Outcome {
         match self {
             Self::Created | Self::Completed => "created",
             Self::Unchanged => "unchanged",
-            Self::Grown(_) | Self::GrownAndTrimmed(_) => "grown",
+            Self::Grown(_) => "grown",
             Self::Expired(_) => "expired",
             Self::Trimmed(_) | Self::Diverged(_) => "different",
             Self::Failed(..) => "failed",
@@ -45,7 +43,6 @@ impl Outcome {
         match self {
             Self::Created | Self::Completed | Self::Unchanged => None,
             Self::Grown(reason)
-            | Self::GrownAndTrimmed(reason)
             | Self::Expired(reason)
             | Self::Trimmed(reason)
             | Self::Diverged(reason)
@@ -99,8 +96,8 @@ pub(super) struct Facts {
     pub(super) has_same_bytes: bool,
     /// Whether an earlier release has begun to bring it back.
     pub(super) is_marked: bool,
-    /// Whether only deletes are undone, so that a trim is no loss.
-    pub(super) accepts_trims: bool,
+    /// Whether the writers of this name number their appends, and so may rely on the server to drop a resend.
+    pub(super) has_sequence_numbers: bool,
     /// For each [`Step::Compare`] so far, the position in the cluster of the first difference.
     pub(super) differences: Vec<Option<u64>>,
 }
@@ -118,6 +115,17 @@ fn diverged(reason: impl Into<String>) -> Step {
     Step::Done { outcome, shift: 0 }
 }
 
+/// The added messages have no sequence numbers. The server refuses them once the existing stream has some, but only the backup
+/// tells of a writer that has yet to resend its first message.
+fn complete(facts: &Facts, from: u64, shift: u64) -> Step {
+    let adds_messages = from < facts.wanted.readable.end;
+    let closes_before_any_write = facts.wanted.is_closed && facts.existing.readable.is_empty();
+    if facts.has_sequence_numbers && adds_messages && !closes_before_any_write && !facts.is_marked {
+        return diverged("it lacks messages that its writers may resend, and completing it would store those twice");
+    }
+    Step::Complete { from, shift }
+}
+
 pub(super) fn decide(facts: &Facts) -> Step {
     let wanted = &facts.wanted.readable;
     let existing = &facts.existing.readable;
@@ -129,10 +137,7 @@ pub(super) fn decide(facts: &Facts) -> Step {
     }
     if existing.end == 0 && !wanted.is_empty() && !facts.existing.is_closed {
         let shift = if facts.is_marked { wanted.start } else { 0 };
-        return Step::Complete {
-            from: wanted.start,
-            shift,
-        };
+        return complete(facts, wanted.start, shift);
     }
     // Messages may repeat, so that both shifts match. The likelier one comes first.
     let shifts: &[u64] = if facts.is_original || wanted.start == 0 {
@@ -176,15 +181,13 @@ fn compare_ends(facts: &Facts, shift: u64) -> Step {
         Outcome::Diverged(format!("it is closed, and lacks the last {}", size(wanted.end - end)))
     } else if end > wanted.end && facts.wanted.is_closed {
         Outcome::Diverged("it continues past the offset at which the backup's stream is closed".to_owned())
-    } else if trimmed_bytes > 0 && !facts.accepts_trims {
+    } else if trimmed_bytes > 0 {
         Outcome::Trimmed(format!("it is trimmed, and lacks the first {}", size(trimmed_bytes)))
     } else if end < wanted.end && shift > 0 && !facts.is_marked {
         // An application's new stream may begin alike. Completing it would give readers' saved offsets other messages.
         Outcome::Diverged("it has the backup's first messages, but at other offsets".to_owned())
     } else if end < wanted.end || lacks_close {
-        return Step::Complete { from: end, shift };
-    } else if trimmed_bytes > 0 {
-        Outcome::GrownAndTrimmed(format!("its first {} have been trimmed", size(trimmed_bytes)))
+        return complete(facts, end, shift);
     } else if end > wanted.end {
         Outcome::Grown(format!("it has {} more", size(end - wanted.end)))
     } else if facts.existing.is_closed != facts.wanted.is_closed {
@@ -215,7 +218,7 @@ mod tests {
             is_original: flags.contains("original"),
             has_same_bytes: flags.contains("same"),
             is_marked: flags.contains("marked"),
-            accepts_trims: flags.contains("undo"),
+            has_sequence_numbers: flags.contains("numbered"),
             differences: Vec::new(),
         };
         loop {
@@ -251,6 +254,14 @@ mod tests {
             ("abc", "$", "", "Diverged 0"),
             ("abc", "ab$", "", "Diverged 0"),
             ("abc$", "abcd", "", "Diverged 0"),
+            // Its writers may resend.
+            ("abc", "", "numbered", "Diverged 0"),
+            ("abc", "ab", "numbered", "Diverged 0"),
+            ("abc$", "ab", "numbered", "Diverged 0"),
+            ("abc$", "", "numbered", "From0 0"),
+            ("abc$", "abc", "numbered", "From3 0"),
+            ("abc", "abc", "numbered", "Unchanged 0"),
+            ("abc", "ab", "numbered marked", "From2 0"),
             // The backup's stream is trimmed.
             ("..cde", "", "", "From2 0"),
             ("..cde", "..", "", "From2 0"),
@@ -262,7 +273,7 @@ mod tests {
             // An earlier release has brought it back, or begun to.
             ("..cde", "cde", "", "Unchanged 2"),
             ("..aaa", "aaa", "", "Unchanged 2"),
-            ("..cde", "..ef", "undo", "GrownAndTrimmed 2"),
+            ("..cde", "..ef", "", "Trimmed 2"),
             ("..cde", "cd", "marked", "From4 2"),
             ("..cde", "cd", "", "Diverged 2"),
             ("..cde", "", "marked", "From2 2"),
@@ -270,10 +281,9 @@ mod tests {
             // The cluster's stream is trimmed.
             ("abc", "....e", "original same", "Trimmed 0"),
             ("abc", ".bcd", "", "Trimmed 0"),
-            ("abc", ".bcd", "undo", "GrownAndTrimmed 0"),
-            ("abc", ".b", "undo", "From2 0"),
-            ("abc", "....e", "undo", "Diverged 0"),
-            ("abc", "..", "undo", "Diverged 0"),
+            ("abc", ".b", "", "Trimmed 0"),
+            ("abc", "....e", "", "Diverged 0"),
+            ("abc", "..", "", "Diverged 0"),
         ] {
             assert_eq!(
                 decision(wanted, existing, flags),

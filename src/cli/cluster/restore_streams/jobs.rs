@@ -50,7 +50,7 @@ pub(super) async fn until_signal<T>(target: &Target<'_>, work: impl Future<Outpu
     };
     print_stderr(
         "weir: stopping; run the same command to continue. A second Ctrl-C exits at once, and leaves \
-         unfinished streams that refuse writers",
+         unfinished streams that refuse writers for up to 5 minutes",
     );
     signals.end_at_once_on_the_next();
     target.is_stopping.set(true);

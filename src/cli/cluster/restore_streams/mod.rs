@@ -3,9 +3,10 @@
 //! | file | contents |
 //! |---|---|
 //! | `args` | the arguments, and the commands that are advised in their place |
-//! | `choose` | the streams of one point, or those that were deleted since a time |
+//! | `choose` | the streams of one point, or those that were deleted or trimmed since a time |
 //! | `target` | the cluster that gets them |
 //! | `decide` | what happens to a stream, as pure functions |
+//! | `retention` | the limits that apply to a restored stream |
 //! | `transfer` | finds the facts about one stream, and carries out the decision |
 //! | `compare` | reads downloaded messages, and compares them |
 //! | `write` | creates or completes one stream atomically |
@@ -22,6 +23,7 @@ mod decide;
 mod jobs;
 mod mark;
 mod report;
+mod retention;
 mod target;
 mod transfer;
 mod write;
@@ -77,6 +79,7 @@ pub(super) async fn restore_streams(client: &Client, args: &RestoreStreamsArgs, 
         transfers: &transfers,
         later: &later,
         recovered_at: target.recovered_at,
+        policies_error: target.policies.as_ref().err(),
         not_found: names.difference(&choice.known).collect(),
     };
     if choice.known.is_empty() && names.len() <= 1 {
@@ -120,13 +123,12 @@ async fn prepare(
     let mut downloaded = 0;
     let mut spools = Vec::new();
     for (index, extractor) in scan.extractors().iter().enumerate() {
-        let own = needed().filter(|transfer| transfer.source.extractor == index);
-        spools.push(
-            extractor.download(own.map(|transfer| &transfer.source.backed_up), |bytes| {
-                downloaded += bytes;
-                progress.show(format!("downloaded {} of {total}", size(downloaded)));
-            })?,
-        );
+        let parts = needed().flat_map(|transfer| transfer.source.parts());
+        let own = parts.filter(|part| part.extractor == index);
+        spools.push(extractor.download(own.map(|part| &part.backed_up), |bytes| {
+            downloaded += bytes;
+            progress.show(format!("downloaded {} of {total}", size(downloaded)));
+        })?);
     }
     for transfer in std::mem::take(transfers) {
         merge(transfers, transfer, &spools)?;
@@ -141,7 +143,7 @@ fn merge<'a>(transfers: &mut Vec<Transfer<'a>>, mut next: Transfer<'a>, spools: 
         if !have_same_name(earlier, &next) {
             break;
         }
-        if earlier.outcome.is_some() || next.outcome.is_some() {
+        if !earlier.wants_name() || !next.wants_name() {
             continue;
         }
         if continues(spools, next.source, earlier.source)? {

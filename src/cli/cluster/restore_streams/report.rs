@@ -26,6 +26,8 @@ pub(super) struct Report<'a> {
     pub(super) later: &'a Later,
     /// The time of the cluster's last recovery.
     pub(super) recovered_at: Option<SystemTime>,
+    /// Why the cluster's policies are unknown.
+    pub(super) policies_error: Option<&'a ClientError>,
     /// The given names that no point has.
     pub(super) not_found: Vec<&'a String>,
 }
@@ -95,6 +97,11 @@ impl Report<'_> {
         show(self.choice.times[transfer.source.backup])
     }
 
+    /// The point that has the stream's first messages.
+    fn first_point_of(&self, transfer: &Transfer<'_>) -> String {
+        show(self.choice.times[transfer.source.first().backup])
+    }
+
     fn json(&self) -> Value {
         let describe = |(transfer, outcome): (&Transfer<'_>, &Outcome)| {
             json!({
@@ -102,6 +109,9 @@ impl Report<'_> {
                 "reason": outcome.reason(), "bytes": transfer.bytes(), "offset_shift": transfer.shift,
                 "completed": *outcome == Outcome::Completed, "diverged": transfer.divergence,
                 "other_limits": transfer.other_limits,
+                "trimmed_bytes": transfer.source.positions().start, "first_at": self.first_point_of(transfer),
+                "retain_bytes": transfer.retention.bytes, "retain_seconds": transfer.retention.seconds,
+                "will_be_trimmed": transfer.threat,
                 "at": self.point_of(transfer), "data_until": data_until(transfer).map(show),
             })
         };
@@ -132,15 +142,18 @@ impl Report<'_> {
         let source = &transfer.source.backed_up.stream;
         let reason = outcome.reason().unwrap_or_default();
         Some(match (outcome, &transfer.divergence) {
-            _ if outcome.exit().is_some() => format!("{name}: {reason}"),
-            (Outcome::Expired(_), _) if !matches!(source.lifetime(), Lifetime::ExpiresAt(_)) => {
+            (Outcome::Trimmed(_), _) => {
                 format!(
-                    "{name}: {reason}; use --at {} to bring it back anyway",
-                    self.point_of(transfer)
+                    "{name}: {reason}; --at {} has the first of these bytes",
+                    self.first_point_of(transfer)
                 )
             }
-            (Outcome::GrownAndTrimmed(_), _) => {
-                format!("{name}: {reason}; use --to to restore the trimmed messages under another name")
+            _ if outcome.exit().is_some() => format!("{name}: {reason}"),
+            (Outcome::Expired(_), _) if !matches!(source.lifetime(), Lifetime::ExpiresAt(_)) => {
+                let mut points = vec![self.first_point_of(transfer), self.point_of(transfer)];
+                points.dedup();
+                let points = points.join(" (before a trim) or --at ");
+                format!("{name}: {reason}; use --at {points} to bring it back anyway")
             }
             _ if !outcome.is_written() && transfer.shift == 0 => return None,
             (_, Some(divergence)) => format!("{} goes to {name}, as {divergence}", source.name()),
@@ -168,10 +181,29 @@ impl Report<'_> {
                 of_kind.filter_map(|(transfer, outcome)| self.note(transfer, outcome)),
             ));
         }
+        lines.extend(truncated(self.threats()));
         lines.extend(truncated(
             self.not_found.iter().map(|name| format!("{name}: not in the backup")),
         ));
         lines
+    }
+
+    fn threats(&self) -> impl Iterator<Item = String> {
+        self.decided()
+            .filter_map(|(transfer, _)| Some(format!("{}: {}", transfer.name, transfer.threat.as_ref()?)))
+    }
+
+    /// Counts the written streams of some kind, and names one.
+    fn written_such_as(&self, is_counted: impl Fn(&Transfer<'_>) -> bool) -> Option<String> {
+        let mut counted = self
+            .decided()
+            .filter(|(transfer, outcome)| outcome.is_written() && is_counted(transfer));
+        let (example, _) = counted.next()?;
+        Some(format!(
+            "{}, such as {}",
+            count(1 + counted.count() as u64, "stream"),
+            name_of(example.source)
+        ))
     }
 
     fn totals(&self) -> String {
@@ -205,6 +237,16 @@ impl Report<'_> {
         let mut lines = vec![format!("{}; from {origin}", self.totals())];
         lines.extend(self.reach());
         lines.extend(self.possibly_deleted_earlier());
+        if let Some(streams) = self.written_such_as(|transfer| transfer.source.positions().start > 0) {
+            lines.push(format!(
+                "{streams}, had been trimmed before; an earlier point may have the trimmed messages"
+            ));
+        }
+        if let Some(streams) = self.written_such_as(|transfer| transfer.retention.is_limited()) {
+            lines.push(format!(
+                "retention limits apply to {streams}; the age of restored messages counts from now"
+            ));
+        }
         if self.args.dry_run {
             lines.push(format!(
                 "to use the same point in a later run, give {}",
@@ -258,14 +300,9 @@ impl Report<'_> {
     /// Points show only between which two of them a stream was deleted. An earlier delete may have been intended.
     fn possibly_deleted_earlier(&self) -> Option<String> {
         let since = self.args.deleted_since?.time;
-        let mut uncertain = self
-            .decided()
-            .filter(|(transfer, outcome)| outcome.is_written() && self.choice.times[transfer.source.backup] <= since);
-        let (example, _) = uncertain.next()?;
+        let streams = self.written_such_as(|transfer| self.choice.times[transfer.source.backup] <= since)?;
         Some(format!(
-            "{}, such as {}, may have been deleted just before {}, as the points do not show the exact time",
-            count(1 + uncertain.count() as u64, "stream"),
-            name_of(example.source),
+            "{streams}, may have been deleted just before {}, as the points do not show the exact time",
             show(since)
         ))
     }
@@ -342,26 +379,35 @@ impl Report<'_> {
                 Exit::NotFound,
             ));
         }
-        None
+        self.retention_failure()
+    }
+
+    fn retention_failure(&self) -> Option<(String, Exit)> {
+        if let Some(error) = self.policies_error
+            && !self.transfers.is_empty()
+        {
+            let summary = format!("it is unknown whether a policy trims the restored streams: {error}");
+            return Some((summary, error.exit()));
+        }
+        let threatened = self.threats().count() as u64;
+        let summary = format!(
+            "{} will be trimmed again. If a policy sets the limit, correct it and repeat the command, or use --to \
+             with a name that it does not cover",
+            count(threatened, "stream")
+        );
+        (threatened > 0).then_some((summary, Exit::Conflict))
     }
 
     fn advice(&self) -> String {
-        let flag = &self.choice.flag;
-        let mut advice = String::new();
-        if self.total(|outcome| matches!(outcome, Outcome::Trimmed(_))) > 0 {
-            advice.push_str(&format!(
-                ". To restore a trimmed stream under another name, use --to and {flag}"
-            ));
+        if self.total(|outcome| matches!(outcome, Outcome::Trimmed(_) | Outcome::Diverged(_))) == 0 {
+            return String::new();
         }
-        let has_diverged = self.total(|outcome| matches!(outcome, Outcome::Diverged(_))) > 0;
-        if has_diverged && self.args.diverged_to().is_some() {
-            advice.push_str(". Their names below --diverged-to are taken too, so choose another prefix for them");
-        } else if has_diverged {
-            let command = self.args.command_with(&format!("{flag} --diverged-to diverged/"));
-            advice.push_str(&format!(
-                ". To restore the diverged streams under other names, run: {command}"
-            ));
+        if self.args.diverged_to().is_some() {
+            return ". Their names below --diverged-to are taken too, so choose another prefix for them".to_owned();
         }
-        advice
+        let command = self
+            .args
+            .command_with(&format!("{} --diverged-to diverged/", self.choice.flag));
+        format!(". To restore the trimmed or diverged streams under other names, run: {command}")
     }
 }

@@ -14,10 +14,14 @@ use weir_server::config;
 use super::super::api::{self, Status};
 use super::super::{point, tier_repair};
 use super::mark::{self, mark_name};
+use super::retention::{Policies, Policy};
 use crate::client::{Client, ClientError, FullResponse, send_with_retries, stream_names};
 
 /// How long a request is retried while the cluster is unavailable.
 pub(super) const RETRY_TIME: Duration = Duration::from_secs(30);
+
+/// Outlasts an election, but does not hold up the other groups' streams for long.
+const POLICIES_RETRY_TIME: Duration = Duration::from_secs(5);
 
 /// How often a deleted source is looked at while its deleted forks release it.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(200);
@@ -48,6 +52,8 @@ pub(super) struct Target<'a> {
     /// The streams of which its cold tier has lost data. `None` if it cannot tell.
     lost_streams: Option<BTreeSet<String>>,
     pub(super) recovered_at: Option<SystemTime>,
+    /// Reading them needs all groups. Without them, the streams of the other groups still come back.
+    pub(super) policies: Result<Policies, ClientError>,
     marks: Vec<StreamName>,
     /// All deleted sources share one wait, as they are released at the same time.
     waiting_since: OnceCell<Instant>,
@@ -64,12 +70,18 @@ impl<'a> Target<'a> {
             Some(_) => tier_repair::recorded_losses(client).await.ok(),
             None => Some(BTreeSet::new()),
         };
+        let response = send_with_retries(client, POLICIES_RETRY_TIME, || {
+            client.admin(Method::GET, "/v1/policies")
+        })
+        .await;
+        let policies = response.and_then(|response| api::parse_response(client, &response.body));
         Ok(Self {
             client,
             has_importer: Feature::Imports.is_in(status.cluster_version.unwrap_or(1)),
             cluster: status.cluster,
             max_body_bytes: max_body_bytes.unwrap_or(usize::MAX),
             is_stopping: Cell::new(false),
+            policies: policies.map(|(_, policies)| policies),
             lost_streams,
             recovered_at: status
                 .recovery
@@ -87,6 +99,10 @@ impl<'a> Target<'a> {
     pub(super) fn continues(&self, backup: &LatestBackup) -> bool {
         let begun_at = humantime::parse_rfc3339(&backup.manifest.begun_at).ok();
         backup.manifest.cluster == self.cluster && self.recovered_at < begun_at
+    }
+
+    pub(super) fn policy_of(&self, name: &StreamName) -> Option<&Policy> {
+        self.policies.as_ref().ok()?.of(name)
     }
 
     pub(super) async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {

@@ -4,16 +4,18 @@ use std::time::SystemTime;
 
 use reqwest::StatusCode;
 use weir_cluster::points::{LastSeen, Spool};
-use weir_protocol::{ContentType, Lifetime, StreamName};
+use weir_protocol::{ContentType, Lifetime, Retention, StreamName};
 use weir_server::exit::Exit;
 
 use super::RestoreStreamsArgs;
 use super::choose::timestamp;
 use super::compare::Messages;
 use super::decide::{Facts, Outcome, Shape, Step, decide};
+use super::retention::{Policy, retention_of, threat};
 use super::target::{Found, Target, affects_all, created_at};
 use super::write::{Write, other_limits};
 use crate::client::{ClientError, FullResponse, ImportError, earliest};
+use crate::format::size;
 
 /// How often a stream is looked at again after it has changed, as after a lost response or beside another run.
 const MAX_ATTEMPTS: usize = 20;
@@ -26,7 +28,7 @@ pub(super) struct Transfer<'a> {
     args: &'a RestoreStreamsArgs,
     pub(super) source: &'a LastSeen,
     pub(super) name: StreamName,
-    /// Whether an earlier deleted stream of the same name gets that name.
+    /// Whether another stream of the backups gets its name.
     pub(super) is_displaced: bool,
     /// `None` while it is undecided.
     pub(super) outcome: Option<Outcome>,
@@ -36,6 +38,10 @@ pub(super) struct Transfer<'a> {
     pub(super) shift: u64,
     /// See [`other_limits`].
     pub(super) other_limits: Vec<String>,
+    /// The limits that apply to the restored messages.
+    pub(super) retention: Retention,
+    /// See [`threat`].
+    pub(super) threat: Option<String>,
     /// Saves a second look after the download.
     is_missing: bool,
     /// The outcome of a write whose response may have been lost.
@@ -54,11 +60,13 @@ impl<'a> Transfer<'a> {
             args,
             source,
             name: args.target(stream.name())?,
-            is_displaced: false,
+            is_displaced: source.is_cut_off,
             outcome: None,
             divergence: None,
             shift: 0,
             other_limits: Vec::new(),
+            retention: Retention::default(),
+            threat: None,
             is_missing: false,
             attempted: None,
         };
@@ -69,8 +77,13 @@ impl<'a> Transfer<'a> {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        let readable = self.source.backed_up.stream.readable();
+        let readable = self.source.positions();
         readable.end - readable.start
+    }
+
+    /// Whether it competes with other deleted streams of its name.
+    pub(super) fn wants_name(&self) -> bool {
+        self.outcome.is_none() && !self.source.is_cut_off
     }
 
     fn expired(&self) -> Option<Outcome> {
@@ -106,7 +119,7 @@ impl<'a> Transfer<'a> {
 
     async fn settle(&mut self, spools: Spools<'_>) -> Result<Option<Outcome>, ClientError> {
         let mut outcome = self.retry(spools).await?;
-        if let Some(Outcome::Diverged(reason)) = &outcome
+        if let Some(Outcome::Diverged(reason) | Outcome::Trimmed(reason)) = &outcome
             && let Some(prefix) = self.args.diverged_to()
             && self.divergence.is_none()
         {
@@ -114,10 +127,31 @@ impl<'a> Transfer<'a> {
             self.divergence = Some(reason.clone());
             outcome = self.retry(spools).await?;
         }
-        if !self.args.dry_run && outcome.as_ref().is_some_and(|outcome| outcome.exit().is_none()) {
+        if outcome.as_ref().is_none_or(|outcome| outcome.exit().is_some()) {
+            return Ok(outcome);
+        }
+        if self.retention.is_limited() && self.bytes() > 0 {
+            let first_bytes = match spools {
+                Some(spools) => Messages::new(spools, self.source, self.source.positions().start)?.peek_bytes()?,
+                None if self.retention.bytes.is_some_and(|limit| self.bytes() >= limit) => return Ok(None),
+                None => 0,
+            };
+            let backed_up = self.source.first().backed_up.stream.retention();
+            self.threat = threat(self.retention, backed_up, self.bytes() - first_bytes);
+        }
+        if !self.args.dry_run {
             self.target.unmark(&self.name).await?;
         }
         Ok(outcome)
+    }
+
+    /// The limits that the stream gets if it is created.
+    fn new_retention(&self) -> Retention {
+        let own = self.source.backed_up.stream.own_retention();
+        if own.is_limited() {
+            return own;
+        }
+        self.target.policy_of(&self.name).map_or(own, Policy::retention)
     }
 
     fn use_diverged_name(&mut self, prefix: &str) -> Result<(), ClientError> {
@@ -126,9 +160,13 @@ impl<'a> Transfer<'a> {
             let created_at = self.source.backed_up.stream.incarnation().created_at;
             name.push_str(&format!("-{}", created_at.as_millis()));
         }
+        if self.source.is_cut_off {
+            name.push_str(&format!("-{}", self.source.positions().start));
+        }
         self.name = StreamName::new(&name)
             .map_err(|error| ClientError::Argument(format!("--diverged-to gives the name {name:?}: {error}")))?;
         self.attempted = None;
+        self.other_limits.clear();
         Ok(())
     }
 
@@ -144,26 +182,27 @@ impl<'a> Transfer<'a> {
                 Ok(outcome) => return Ok(outcome),
                 Err(ImportError::Raced) => {}
                 Err(ImportError::Failed(error)) => match error.status() {
+                    // A conflict that a second look at the stream does not explain is a refusal to complete it.
+                    Some(StatusCode::CONFLICT) if last_error.status() == error.status() => {
+                        return Ok(Some(Outcome::Diverged(format!("it cannot be completed: {error}"))));
+                    }
                     Some(StatusCode::CONFLICT | StatusCode::GONE | StatusCode::NOT_FOUND) => last_error = error,
                     _ => return Err(error),
                 },
             }
-        }
-        // Any other conflict shows in the stream itself, at the next attempt.
-        if last_error.status() == Some(StatusCode::CONFLICT) {
-            return Err(ClientError::Incomplete {
-                summary: format!(
-                    "{last_error}. The stream refuses writers until you repeat the interrupted command with \
-                     the same backup"
-                ),
-                exit: Exit::Conflict,
-            });
         }
         Err(last_error)
     }
 
     async fn attempt(&mut self, spools: Spools<'_>) -> Result<Option<Outcome>, ImportError> {
         self.shift = 0;
+        self.retention = Retention::default();
+        if self.source.is_cut_off && self.is_displaced {
+            let bytes = size(self.bytes());
+            let reason =
+                format!("it was trimmed, and {bytes} of an earlier point cannot be joined to its later messages");
+            return Ok(Some(Outcome::Trimmed(reason)));
+        }
         let found = if std::mem::take(&mut self.is_missing) {
             Found::Nothing
         } else {
@@ -174,8 +213,8 @@ impl<'a> Transfer<'a> {
             Found::Nothing if self.expired().is_some() => Ok(self.expired()),
             Found::Nothing => {
                 self.is_missing = spools.is_none();
-                self.write(None, self.source.backed_up.stream.readable().start, spools)
-                    .await
+                self.retention = self.new_retention();
+                self.write(None, self.source.positions().start, spools).await
             }
             Found::Held => match self.target.wait_for_release(&self.name).await? {
                 Some(forks) => Ok(Some(Outcome::Diverged(format!(
@@ -204,11 +243,16 @@ impl<'a> Transfer<'a> {
                 }
                 Step::Complete { from, shift } => {
                     self.shift = shift;
+                    self.retention = retention_of(head);
                     self.other_limits = other_limits(head, &self.source.backed_up.stream);
                     return self.write(Some(head), from, spools).await;
                 }
                 Step::Done { outcome, shift } => {
                     self.shift = shift;
+                    // An earlier run may have restored it, and a repetition must not hide its limits.
+                    if outcome == Outcome::Unchanged && !facts.is_original {
+                        self.retention = retention_of(head);
+                    }
                     return Ok(Some(outcome));
                 }
             }
@@ -227,7 +271,7 @@ impl<'a> Transfer<'a> {
         let is_same_incarnation = is_original && incarnation.as_deref() == head.incarnation();
         Ok(Facts {
             wanted: Shape {
-                readable: stream.readable(),
+                readable: self.source.positions(),
                 is_closed: stream.is_closed(),
             },
             existing: Shape {
@@ -238,7 +282,7 @@ impl<'a> Transfer<'a> {
             is_original,
             has_same_bytes: is_same_incarnation && !self.target.may_have_lost_data(stream),
             is_marked: self.target.mark_of(&self.name).is_some(),
-            accepts_trims: self.args.deleted_since.is_some(),
+            has_sequence_numbers: self.name == *stream.name() && stream.has_sequence_numbers(),
             differences: Vec::new(),
         })
     }

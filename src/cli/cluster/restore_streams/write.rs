@@ -58,7 +58,7 @@ impl Write<'_> {
         let result = self.send_parts(&mut import, messages).await;
         if matches!(result, Err(ImportError::Failed(_))) && !import.cancel().await && self.is_irrevocable() {
             print_stderr(format_args!(
-                "weir: {} may be left unfinished. It then refuses writers until the same command finishes it, or it is deleted",
+                "weir: {} may have got only some of its missing messages. Repeat the command before its writers go on",
                 self.name
             ));
         }

@@ -1,0 +1,132 @@
+//! The limits that apply to a restored stream, and whether they undo the restore.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use weir_protocol::{Retention, StreamName, headers};
+
+use crate::client::FullResponse;
+use crate::format::{duration, size};
+
+/// The cluster's policies.
+#[derive(Deserialize)]
+pub(super) struct Policies {
+    policies: Vec<Policy>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Policy {
+    prefix: String,
+    each_child: bool,
+    retain_all: bool,
+    retain_bytes: Option<u64>,
+    retain_seconds: Option<u64>,
+    delete_when_empty: bool,
+}
+
+impl Policies {
+    /// The one that gives a stream its limits.
+    pub(super) fn of(&self, name: &StreamName) -> Option<&Policy> {
+        let policies = self.policies.iter();
+        policies
+            .filter(|policy| (policy.retain_all || policy.retention().is_limited()) && policy.covers(name))
+            .max_by_key(|policy| (policy.segments().count(), !policy.each_child))
+    }
+}
+
+impl Policy {
+    fn segments(&self) -> impl Iterator<Item = &str> {
+        self.prefix.split('/').filter(|segment| !segment.is_empty())
+    }
+
+    fn covers(&self, name: &StreamName) -> bool {
+        let literal = self.segments().count().saturating_sub(usize::from(self.each_child));
+        let mut rest = name.as_str().split('/');
+        let is_below = self
+            .segments()
+            .take(literal)
+            .all(|segment| rest.next() == Some(segment));
+        is_below && (!self.each_child || rest.next().is_some())
+    }
+
+    pub(super) fn retention(&self) -> Retention {
+        Retention {
+            bytes: self.retain_bytes,
+            seconds: self.retain_seconds,
+        }
+    }
+
+    /// Whether it too would have deleted a stream that a policy with the `earlier` limits has deleted.
+    pub(super) fn still_deletes(&self, earlier: Retention) -> bool {
+        self.delete_when_empty && self.retain_seconds <= earlier.seconds
+    }
+}
+
+/// The limits in effect for an existing stream.
+pub(super) fn retention_of(head: &FullResponse) -> Retention {
+    let number = |name| head.header(name)?.parse::<u64>().ok();
+    Retention {
+        bytes: number(headers::WEIR_RETAIN_BYTES),
+        seconds: number(headers::WEIR_RETAIN_SECONDS),
+    }
+}
+
+/// Why the `present` limits undo a restore. A size limit keeps whole messages, so it goes by the bytes after the first one.
+/// Restored messages count as new, so an age limit that they already had in the backup takes nothing from them.
+pub(super) fn threat(present: Retention, backed_up: Retention, bytes_after_first: u64) -> Option<String> {
+    if let Some(limit) = present.bytes.filter(|limit| bytes_after_first >= *limit) {
+        return Some(format!("a retention limit trims it to {}", size(limit)));
+    }
+    let seconds = present.seconds?;
+    let is_stricter = backed_up.seconds.is_none_or(|earlier| seconds < earlier);
+    let age = duration(Duration::from_secs(seconds));
+    is_stricter.then(|| format!("a retention limit that it did not have drops its messages after {age}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn longest_path_with_limits_applies() {
+        let policies = json!({"policies": [
+            {"prefix": "", "retain_bytes": 1},
+            {"prefix": "users", "retain_bytes": 2},
+            {"prefix": "users/4", "retain_all": true},
+            {"prefix": "users/*", "retain_bytes": 3, "each_child": true},
+            {"prefix": "users/5", "max_bytes": 9},
+            {"prefix": "old/*", "retain_bytes": 4},
+        ]});
+        let policies: Policies = serde_json::from_value(policies).unwrap();
+        for (name, bytes) in [
+            ("users2", Some(1)),
+            ("users", Some(2)),
+            ("users/4/a", None),
+            ("users/42", Some(3)),
+            ("users/5/a", Some(3)),
+            ("old/a", Some(1)),
+        ] {
+            let policy = policies.of(&StreamName::new(name).unwrap()).unwrap();
+            assert_eq!(policy.retain_bytes, bytes, "{name}");
+        }
+    }
+
+    #[test]
+    fn only_excess_messages_and_shorter_ages_are_threats() {
+        let limits = |bytes, seconds| Retention { bytes, seconds };
+        for (present, earlier_seconds, is_threat) in [
+            (limits(None, None), Some(5), false),
+            (limits(Some(11), None), None, false),
+            (limits(Some(10), None), None, true),
+            (limits(None, Some(5)), Some(5), false),
+            (limits(None, Some(5)), Some(6), true),
+            (limits(None, Some(5)), None, true),
+        ] {
+            let found = threat(present, limits(None, earlier_seconds), 10);
+            assert_eq!(found.is_some(), is_threat, "{present:?} {earlier_seconds:?}");
+        }
+    }
+}
