@@ -17,6 +17,7 @@ use weir_protocol::{Fault, Feature};
 
 use super::location::RELOCATE;
 use super::plan::owner::{self as plan, Evidence, Finding, Flag, Stored, last_number};
+use super::plan::ownership::{Event, Ownership, Problem};
 use super::readers::Readers;
 use super::{Tier, TierError};
 use crate::control::newest_tiers;
@@ -45,38 +46,27 @@ pub(crate) const CONTESTED: &str = "another cluster with this id uses the same f
 pub(super) struct Owner {
     /// Held during a check.
     checking: tokio::sync::Mutex<()>,
-    known: Mutex<Known>,
+    state: Mutex<Ownership>,
+    renewal: Mutex<Renewal>,
+    retries: Mutex<Retries>,
 }
 
+/// The numbers that the marker must exceed, as a copy of the bucket may have them too.
 #[derive(Default)]
-struct Known {
-    /// The last marker's number when the process began. A copy of the bucket may have that one too.
+struct Renewal {
+    /// The last marker's number when the process began.
     started_at: Option<u64>,
     /// The last marker's number at this node's last upload, until a later one is confirmed.
     uploaded_at: Option<u64>,
-    /// Uploads may go on while the confirmed marker has this number.
-    accepted: Option<u64>,
-    /// Whether the process has ever accepted its bucket. It cannot have got another one since.
-    was_accepted: bool,
-    /// Since when a copy of the cluster can have noticed this process.
-    announced_at: Option<Instant>,
-    /// Whether it has deleted the marker after a recall, and has written none since, as a sweep may.
-    is_released: bool,
-    /// When a nonce last stood in for a locked marker.
-    nonce_stored_at: Option<Instant>,
-    /// When the bucket last refused to replace a locked marker, and its error.
-    lock_refusal: Option<(Instant, BucketError)>,
-    problem: Option<Problem>,
 }
 
-/// What is wrong with this node's bucket.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Problem {
-    /// It lacks objects, and the marker or the other nodes show that they are elsewhere.
-    Wrong,
-    /// Other nodes have another one, which the text explains.
-    Mismatched(String),
-    Contested,
+/// Spaces out the attempts on a bucket that has locked the marker.
+#[derive(Default)]
+struct Retries {
+    /// When a nonce last stood in for the marker.
+    nonce_stored_at: Option<Instant>,
+    /// When the bucket last refused to replace it, and its error.
+    lock_refusal: Option<(Instant, BucketError)>,
 }
 
 impl Problem {
@@ -93,42 +83,45 @@ impl Problem {
 }
 
 impl Owner {
+    fn state(&self) -> Ownership {
+        self.state.lock().clone()
+    }
+
+    /// Takes a step, and logs a problem that begins or ends with it. Returns the new state.
+    fn step(&self, event: Event) -> Ownership {
+        let mut state = self.state.lock();
+        let next = state.step(event, Instant::now());
+        match &next {
+            Ownership::Restricted(problem, _) if state.problem() != Some(problem) => {
+                tracing::error!(cause = problem.text(), "this node's use of the cold tier is restricted");
+            }
+            Ownership::Accepted { .. } if state.problem().is_some() => {
+                tracing::info!("the cold tier's bucket belongs to this cluster again");
+            }
+            _ => {}
+        }
+        state.clone_from(&next);
+        next
+    }
+
     pub(super) fn problem(&self) -> Option<Problem> {
-        self.known.lock().problem.clone()
+        self.state.lock().problem().cloned()
     }
 
     /// Makes the next upload check the bucket again.
     pub(super) fn withdraw(&self) {
-        self.known.lock().accepted = None;
+        self.step(Event::Withdraw);
     }
 
     fn accept(&self, confirmed: u64) {
-        let mut known = self.known.lock();
-        known.accepted = Some(confirmed);
-        known.was_accepted = true;
-        known.announced_at.get_or_insert_with(Instant::now);
-        known.uploaded_at.take_if(|number| *number < confirmed);
-        if known.problem.take().is_some() {
-            tracing::info!("the cold tier's bucket belongs to this cluster again");
-        }
+        self.renewal.lock().uploaded_at.take_if(|number| *number < confirmed);
+        self.step(Event::Accept(confirmed));
     }
 
     /// Records a problem, and returns it as an error.
     pub(super) fn report(&self, problem: Problem) -> TierError {
-        let mut known = self.known.lock();
-        let problem = match (problem, &known.problem) {
-            // That explains the mismatch.
-            (Problem::Mismatched(_), Some(Problem::Wrong)) => Problem::Wrong,
-            (problem, _) => problem,
-        };
-        let text = problem.text();
-        if known.problem.as_ref() != Some(&problem) {
-            tracing::error!(cause = text, "this node's use of the cold tier is restricted");
-        }
-        known.accepted = None;
-        known.announced_at = None;
-        known.problem = Some(problem);
-        TierError::Location(text)
+        let state = self.step(Event::Report(problem));
+        TierError::Location(state.problem().map(Problem::text).unwrap_or_default())
     }
 }
 
@@ -155,10 +148,10 @@ pub(super) async fn watch_marker((tier, manager): (Arc<Tier>, Arc<ReplicaManager
             // The next round tries again.
             let _ = tier.release().await;
         } else {
-            tier.owner.known.lock().is_released = false;
+            tier.owner.step(Event::Use);
         }
         if has_objects || (tier.owner.problem().is_some() && !is_recalled) {
-            let uploaded_at = tier.owner.known.lock().uploaded_at;
+            let uploaded_at = tier.owner.renewal.lock().uploaded_at;
             // It has recorded what operators need to know.
             let _ = tier.check_marker(context, Claim::NoClaim, uploaded_at).await;
             rest(tier.marker_interval() - MIN_INTERVAL).await;
@@ -178,15 +171,15 @@ impl Tier {
     }
 
     async fn started_at(&self) -> Result<u64, Fault> {
-        if let Some(number) = self.owner.known.lock().started_at {
+        if let Some(number) = self.owner.renewal.lock().started_at {
             return Ok(number);
         }
         let number = last_number(self.cluster()?.current_state().await?.markers());
-        Ok(*self.owner.known.lock().started_at.get_or_insert(number))
+        Ok(*self.owner.renewal.lock().started_at.get_or_insert(number))
     }
 
     pub(super) fn note_upload(&self) {
-        self.owner.known.lock().uploaded_at = self.markers().ok().as_ref().map(last_number);
+        self.owner.renewal.lock().uploaded_at = self.markers().ok().as_ref().map(last_number);
     }
 
     /// Fails unless uploads may go to this node's bucket. They go on in a contested folder, where they harm nobody. With
@@ -194,7 +187,7 @@ impl Tier {
     pub(super) async fn require_bucket(&self, context: &NodeContext, claim: Claim) -> Result<(), TierError> {
         let is_contested = || self.owner.problem() == Some(Problem::Contested);
         let confirmed = confirmed_number(&self.markers()?);
-        if self.owner.known.lock().accepted == Some(confirmed) || is_contested() {
+        if self.owner.state().accepts(confirmed) || is_contested() {
             return Ok(());
         }
         match self.check_marker(context, claim, None).await {
@@ -215,18 +208,18 @@ impl Tier {
         let _checking = self.owner.checking.lock().await;
         let markers = self.markers()?;
         let confirmed = confirmed_number(&markers);
-        if self.owner.known.lock().accepted == Some(confirmed) {
+        if self.owner.state().accepts(confirmed) {
             return Ok(());
         }
         let (_, finding) = self.read_marker().await?;
         // Each attempt leaves an object behind.
-        let stored_at = self.owner.known.lock().nonce_stored_at;
+        let stored_at = self.owner.retries.lock().nonce_stored_at;
         if !matches!(finding, Finding::Current(_)) || stored_at.is_some_and(|at| at.elapsed() < MAX_INTERVAL) {
             return Err(refusal.into());
         }
         self.require_evidence(Finding::Outdated, claim.max(markers.claim()))
             .await?;
-        self.owner.known.lock().nonce_stored_at = Some(Instant::now());
+        self.owner.retries.lock().nonce_stored_at = Some(Instant::now());
         self.require_readers(context, self.new_key_readers(context).await?)
             .await?;
         self.owner.accept(confirmed);
@@ -263,7 +256,7 @@ impl Tier {
     /// A running copy reads the marker within one interval, and has objected after another. Its interval may be longer than this
     /// node's, but was recorded before the two parted.
     fn deletes_allowed_at(&self, context: &NodeContext) -> Option<Instant> {
-        let announced_at = self.owner.known.lock().announced_at?;
+        let announced_at = self.owner.state().past().announced_at?;
         if !context.has(Feature::BucketOwner) {
             return Some(announced_at);
         }
@@ -296,16 +289,13 @@ impl Tier {
     /// Deletes this cluster's marker, which is all that is left after a recall.
     async fn release(&self) -> Result<(), TierError> {
         let _checking = self.owner.checking.lock().await;
-        if self.owner.known.lock().is_released {
+        if matches!(self.owner.state(), Ownership::Released(_)) {
             return Ok(());
         }
         if matches!(self.read_marker().await?, (_, Finding::Current(_))) {
             self.client.delete_marker().await?;
         }
-        self.owner.withdraw();
-        let mut known = self.owner.known.lock();
-        known.problem = None;
-        known.is_released = true;
+        self.owner.step(Event::Release);
         Ok(())
     }
 
@@ -346,7 +336,7 @@ impl Tier {
         let (stored, finding) = self.read_marker().await?;
         let markers = self.markers()?;
         let confirmed = confirmed_number(&markers);
-        let is_accepted = self.owner.known.lock().accepted == Some(confirmed);
+        let is_accepted = self.owner.state().accepts(confirmed);
         match finding {
             Finding::Unmarked if is_accepted && !context.has(Feature::BucketOwner) => return Ok(()),
             Finding::Current(marker) if marker.number > newer_than && markers.claim() == Claim::NoClaim => {
@@ -373,14 +363,14 @@ impl Tier {
         }
         let written = self.renew_marker(stored).await;
         if matches!(written, Err(TierError::Bucket(_))) {
-            self.owner.known.lock().announced_at.get_or_insert_with(Instant::now);
+            self.owner.step(Event::Announce);
         }
         self.confirm(context, Some(written?)).await
     }
 
     /// Fails unless the marker, a claim or the objects show that the bucket is this cluster's.
     async fn require_evidence(&self, finding: Finding, claim: Claim) -> Result<(), TierError> {
-        let was_accepted = self.owner.known.lock().was_accepted;
+        let was_accepted = self.owner.state().past().was_accepted;
         let claim = if was_accepted { Claim::Any } else { claim };
         let without_listing = Evidence {
             needs_any: true,
@@ -395,7 +385,7 @@ impl Tier {
     /// Writes this cluster's next marker. A locked one is left alone for [`MAX_INTERVAL`], because nodes that keep trying
     /// overtake each other's reservations, and a leader cannot upload before it has had its turn.
     async fn renew_marker(&self, read: Option<Stored>) -> Result<Stored, TierError> {
-        let last_refusal = self.owner.known.lock().lock_refusal.clone();
+        let last_refusal = self.owner.retries.lock().lock_refusal.clone();
         if let Some((refused_at, refusal)) = last_refusal
             && refused_at.elapsed() < MAX_INTERVAL
         {
@@ -405,7 +395,7 @@ impl Tier {
         if let Err(TierError::Bucket(refusal)) = &written
             && refusal.is_locked()
         {
-            self.owner.known.lock().lock_refusal = Some((Instant::now(), refusal.clone()));
+            self.owner.retries.lock().lock_refusal = Some((Instant::now(), refusal.clone()));
         }
         written
     }
@@ -429,7 +419,7 @@ impl Tier {
             return Err(MARKER_CHANGED.into());
         }
         let stored = Stored { marker, flag };
-        self.owner.known.lock().is_released = false;
+        self.owner.step(Event::Use);
         self.client.put_marker(stored).await?;
         Ok(stored)
     }

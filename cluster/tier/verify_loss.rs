@@ -13,8 +13,8 @@ use weir_storage::{Storage, StorageError};
 
 use super::client::CONFIRMATIONS;
 use super::group::PER_COMMAND;
-use super::owner::Problem;
 use super::plan::loss::{self as plan, Corrections, Facts, Read, Suspect, SuspectChanges, Verdict};
+use super::plan::ownership::Problem;
 use super::restore_blocks::Catalog;
 use super::{CONCURRENT_OBJECTS, GroupTier, TierError};
 

@@ -6,6 +6,7 @@
 //! | `repack` | which objects move into a new one |
 //! | `delete` | whether an object may be deleted |
 //! | `owner` | whether a bucket is the right one, and this cluster's alone |
+//! | `ownership` | what a process may do with its bucket, after each check |
 //! | `loss` | whether an object that cannot be read is recorded as lost |
 //! | `scrub` | when to compare the bucket with the index, and when to verify checksums |
 //!
@@ -14,6 +15,7 @@
 pub(super) mod delete;
 pub(super) mod loss;
 pub(super) mod owner;
+pub(super) mod ownership;
 pub(super) mod repack;
 pub(super) mod scrub;
 #[cfg(test)]
