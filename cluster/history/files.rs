@@ -17,7 +17,7 @@ use weir_meta::{ClusterId, NodeUuid};
 use weir_proto::peer::SeenPositions;
 
 use super::runs::Runs;
-use super::{Standing, Verdict};
+use super::{Phase, Standing, Verdict};
 use crate::disk::{read, seal, unseal, write_atomically};
 
 const RECORD_FILE: &str = "history.json";
@@ -101,14 +101,13 @@ impl Standing {
         }
         self.change(|state| {
             state.node = node;
-            state.seen = seen.nodes.into_iter().collect();
+            state.evidence.seen = seen.nodes.into_iter().collect();
             if let Some(record) = record {
-                state.runs = record.runs;
-                state.led_in_run = record.led_in_run;
-                state.has_own_writes = record.has_own_writes;
+                state.evidence.runs = record.runs;
+                state.evidence.led_in_run = record.led_in_run;
+                state.evidence.has_own_writes = record.has_own_writes;
                 state.marked_history = record.marked_history;
-                state.verdict = record.verdict;
-                state.interrupted_in = record.interrupted_in;
+                state.phase = Phase::of(record.verdict, None, record.interrupted_in);
             }
         });
     }
@@ -117,15 +116,15 @@ impl Standing {
     /// is, so it must be known to be no copy of one that runs. Blocks.
     pub(crate) fn begin_run(&self, id: u64, journal: &Arc<Journal>) {
         self.log_verdict();
-        let runs = self.state.lock().runs.and(id, journal.synced_frame());
+        let runs = self.state.lock().evidence.runs.and(id, journal.synced_frame());
         // A run that is not stored would be unknown at the next start. So on a full disk, the last one goes on.
         let is_saved = self.save_record(Some(&runs)).is_ok();
         self.change(|state| {
             if is_saved {
-                state.runs = runs;
+                state.evidence.runs = runs;
             }
-            state.journal = Some(Arc::downgrade(journal));
-            for (node, seen) in state.told.clone() {
+            state.evidence.journal = Some(Arc::downgrade(journal));
+            for (node, seen) in state.evidence.told.clone() {
                 state.check(node, &seen, &self.guards);
             }
         });
@@ -133,7 +132,7 @@ impl Standing {
 
     /// Ends the run, and writes both files. What others tell from now on may be about the next run.
     pub(crate) async fn end_run(self: &Arc<Self>) {
-        self.state.lock().journal = None;
+        self.state.lock().evidence.journal = None;
         self.save().await;
     }
 
@@ -146,18 +145,14 @@ impl Standing {
         let record = {
             let mut state = self.state.lock();
             state.note_writes(&self.guards);
-            // A restart must not end a standstill.
-            let interruption = state.frozen_by.map(|_| state.interruption());
+            let phase = state.phase.after_restart(state.history.unwrap_or_default());
             Record {
                 uuid: files.uuid,
-                runs: runs.unwrap_or(&state.runs).clone(),
-                led_in_run: state.led_in_run,
-                has_own_writes: state.has_own_writes,
-                interrupted_in: interruption
-                    .as_ref()
-                    .map(|verdict| verdict.history)
-                    .or(state.interrupted_in),
-                verdict: state.verdict.clone().or(interruption),
+                runs: runs.unwrap_or(&state.evidence.runs).clone(),
+                led_in_run: state.evidence.led_in_run,
+                has_own_writes: state.evidence.has_own_writes,
+                interrupted_in: phase.interrupted_in(),
+                verdict: phase.verdict().cloned(),
                 marked_history: state.marked_history,
             }
         };
@@ -183,7 +178,7 @@ impl Standing {
             let _ = standing.save_record(None);
             let Some(files) = standing.files.get() else { return };
             let _saved = files.saved.lock();
-            let nodes = standing.state.lock().seen.clone().into_iter().collect();
+            let nodes = standing.state.lock().evidence.seen.clone().into_iter().collect();
             let seen = SeenPositions { nodes };
             if !seen.nodes.is_empty() {
                 let _ = files.write_seen(&seen);

@@ -1,19 +1,42 @@
 //! What a node tells others with every message, and what it makes of theirs.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
+
 use weir_consensus::peer::Screen;
 use weir_consensus::raft::Guards;
+use weir_journal::Journal;
 use weir_meta::is_later;
 use weir_mutant::Mutant;
 use weir_proto::peer::{JournalPosition, Sender};
 
-use super::{Isolation, Standing, State, Verdict};
+use super::runs::Runs;
+use super::{Event, Isolation, Standing, State, Verdict};
+
+/// What shows that this node or another one went back in time.
+#[derive(Default)]
+pub(super) struct Evidence {
+    pub(super) runs: Runs,
+    /// The last run in which it has accepted a write as a leader.
+    pub(super) led_in_run: u64,
+    /// Whether it has done that after it went back in time.
+    pub(super) has_own_writes: bool,
+    /// Set once this run has begun.
+    pub(super) journal: Option<Weak<Journal>>,
+    /// By node: how far this one has seen it.
+    pub(super) seen: BTreeMap<u64, JournalPosition>,
+    /// By node: how far it has seen this one. All of them are checked once the run has begun.
+    pub(super) told: BTreeMap<u64, JournalPosition>,
+    /// The nodes whose last message it has not admitted.
+    refused: BTreeSet<u64>,
+}
 
 impl State {
     /// How far this node's journal is. `None` until its run has begun.
     fn position(&self) -> Option<JournalPosition> {
         Some(JournalPosition {
-            frame: self.journal.as_ref()?.upgrade()?.synced_frame(),
-            run: self.runs.current()?,
+            frame: self.evidence.journal.as_ref()?.upgrade()?.synced_frame(),
+            run: self.evidence.runs.current()?,
             history: self.history.unwrap_or_default(),
         })
     }
@@ -23,7 +46,7 @@ impl State {
         let Some(own) = self.position() else {
             return false;
         };
-        let kept = self.runs.kept_until(seen, own.frame);
+        let kept = self.evidence.runs.kept_until(seen, own.frame);
         if kept >= seen.frame || weir_mutant::is(Mutant::IgnoreRollback) {
             return false;
         }
@@ -33,16 +56,16 @@ impl State {
             seen.frame
         );
         self.note_writes(guards);
-        let has_own_writes = self.led_in_run > seen.run || self.led_in_run == own.run;
+        let has_own_writes = self.evidence.led_in_run > seen.run || self.evidence.led_in_run == own.run;
         if has_own_writes {
             cause += ". Since then it has accepted writes that the cluster lacks, so its files will be kept";
         }
-        self.has_own_writes |= has_own_writes;
-        self.record_isolation(Verdict {
+        self.evidence.has_own_writes |= has_own_writes;
+        self.step(Event::Isolate(Verdict {
             isolation: Isolation::RolledBack,
             history: seen.history,
             cause,
-        })
+        }))
     }
 }
 
@@ -55,9 +78,9 @@ impl Screen for Standing {
             history: state.history,
             is_isolated: state.is_isolated(),
             position,
-            seen: state.seen.get(&node).copied(),
-            checked: position.and(state.told.get(&node).copied()),
-            address: if state.refused.contains(&node) {
+            seen: state.evidence.seen.get(&node).copied(),
+            checked: position.and(state.evidence.told.get(&node).copied()),
+            address: if state.evidence.refused.contains(&node) {
                 state.address.clone()
             } else {
                 String::new()
@@ -73,9 +96,9 @@ impl Screen for Standing {
         state.note_caller(&sender.address);
         let is_admitted = self.screen(&mut state, sender);
         if is_admitted {
-            state.refused.remove(&sender.node);
+            state.evidence.refused.remove(&sender.node);
         } else {
-            state.refused.insert(sender.node);
+            state.evidence.refused.insert(sender.node);
         }
         is_admitted
     }
@@ -96,7 +119,7 @@ impl Standing {
             return false;
         }
         if let Some(seen) = sender.seen
-            && state.told.insert(sender.node, seen) != Some(seen)
+            && state.evidence.told.insert(sender.node, seen) != Some(seen)
             && state.check(sender.node, &seen, &self.guards)
         {
             self.publish(state);
@@ -107,7 +130,7 @@ impl Standing {
         if let Some(position) = sender.position
             && sender.node != state.node
         {
-            let last = state.seen.get(&sender.node).copied();
+            let last = state.evidence.seen.get(&sender.node).copied();
             let is_new = match last {
                 Some(last) if (last.run, last.history) == (position.run, position.history) => {
                     position.frame > last.frame
@@ -117,7 +140,7 @@ impl Standing {
                 _ => true,
             };
             if is_new {
-                state.seen.insert(sender.node, position);
+                state.evidence.seen.insert(sender.node, position);
                 self.unsaved.notify_one();
             }
         }

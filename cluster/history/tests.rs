@@ -1,11 +1,12 @@
 //! Two nodes that exchange what their messages carry.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
 use weir_consensus::peer::Screen as _;
-use weir_journal::{Identity, Options, RealDisk, ReplicaKey};
+use weir_journal::{Identity, Journal, Options, RealDisk, ReplicaKey};
 use weir_meta::{ClusterId, NodeUuid};
 
 use super::*;
@@ -151,7 +152,7 @@ async fn each_run_has_its_own_leader_tag_once_all_nodes_understand_tags() {
     for _ in 0..3 {
         let node = Node::start(1, dir.path());
         assert_eq!(node.standing.state.lock().leader_tag(), 0);
-        node.standing.change(|state| state.tags_leaders = true);
+        node.standing.change(|state| state.rules.tags_leaders = true);
         assert!(tags.insert(node.standing.state.lock().leader_tag()));
         node.stop().await;
     }
