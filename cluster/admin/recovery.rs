@@ -89,7 +89,7 @@ impl Admin {
     }
 
     pub(super) fn recovery_warnings(&self, state: &MetaState) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = self.manager.context().standing.neighbour_warnings();
         let own = (self.node.0, self.manager.kept.paths());
         let others = self.upgrader.survey.latest().into_iter();
         for (node, paths) in others

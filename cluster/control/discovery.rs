@@ -86,7 +86,7 @@ impl Discovery {
             next.retain(|address| !responses.contains_key(address));
             self.wait_for_dns(&next, &mut responses).await;
             let calls = std::mem::take(&mut next).into_iter().map(|address| async {
-                let response = self.call(&address).await;
+                let response = self.call_with(&self.peers, &address).await;
                 (address, response)
             });
             for (address, response) in futures_util::future::join_all(calls).await {
@@ -114,14 +114,15 @@ impl Discovery {
         }
     }
 
-    async fn call(&self, address: &str) -> HelloResult {
+    /// Asks who is at an address, on these links.
+    pub(crate) async fn call_with(&self, peers: &Peers, address: &str) -> HelloResult {
         let request = pb::HelloRequest {
             wants_settings: false,
             caller_address: self.standing.address(),
             is_stopping: false,
         };
         let body = request.encode_to_vec().into();
-        let response = self.peers.call_at(address, Method::Hello, body, CALL_TIMEOUT);
+        let response = peers.call_at(address, Method::Hello, body, CALL_TIMEOUT);
         let body = response.await.map_err(|error| error.to_string())?;
         pb::HelloReply::decode(body).map_err(|error| error.to_string())
     }

@@ -111,7 +111,7 @@ async fn transfer(replica: Arc<Replica>, successor: u64) {
 }
 
 /// Whether the nodes for which `counts` is true have a majority of the group's voters.
-pub(super) fn is_majority(replica: &Replica, counts: &dyn Fn(u64) -> bool) -> bool {
+pub(crate) fn is_majority(replica: &Replica, counts: &dyn Fn(u64) -> bool) -> bool {
     let status = replica.status();
     let is_counted = |id: &&u64| status.members.get(*id).is_some_and(|node| counts(*node));
     status

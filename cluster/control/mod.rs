@@ -59,7 +59,7 @@ pub(crate) use commands::Commands;
 pub use discovery::DiskError;
 pub(crate) use discovery::{Discovery, HelloResult, Process};
 pub(crate) use failure_detector::{FailureDetector, leading_node};
-pub(crate) use handover::choose_successor;
+pub(crate) use handover::{choose_successor, is_majority};
 pub use identity::IdentityError;
 pub(crate) use identity::{IDENTITY_FILE, Identity, Member};
 pub(crate) use locate::Locator;

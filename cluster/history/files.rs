@@ -17,6 +17,7 @@ use weir_meta::{ClusterId, NodeUuid};
 use weir_proto::peer::SeenPositions;
 
 use super::runs::Runs;
+use super::site::Arrival;
 use super::{Phase, Standing, Verdict};
 use crate::disk::{read, seal, unseal, write_atomically};
 
@@ -40,6 +41,10 @@ struct Record {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     interrupted_in: Option<u64>,
     marked_history: u64,
+    #[serde(default)]
+    arrival: Option<Arrival>,
+    #[serde(default)]
+    intruders: Vec<String>,
 }
 
 /// Where a node keeps its standing.
@@ -107,6 +112,8 @@ impl Standing {
                 state.evidence.led_in_run = record.led_in_run;
                 state.evidence.has_own_writes = record.has_own_writes;
                 state.marked_history = record.marked_history;
+                state.site.arrival = record.arrival;
+                state.site.intruders = record.intruders;
                 state.phase = Phase::of(record.verdict, None, record.interrupted_in);
             }
         });
@@ -154,6 +161,8 @@ impl Standing {
                 interrupted_in: phase.interrupted_in(),
                 verdict: phase.verdict().cloned(),
                 marked_history: state.marked_history,
+                arrival: state.site.arrival.clone(),
+                intruders: state.site.intruders.clone(),
             }
         };
         if saved.as_ref() != Some(&record) {

@@ -6,6 +6,8 @@
 //! | `runs` | the node's own runs, by which it judges what others have seen of it |
 //! | `files` | the files `history.json` and `seen` |
 //! | `screen` | what the node tells others with every message, and what it makes of theirs |
+//! | `neighbours` | which cluster serves when two meet at one set of addresses |
+//! | `site` | what the node remembers for that decision, and how it acts on it |
 //!
 //! Invariants:
 //! - An isolated node sends and accepts no vote, entry, read or write. It keeps its files.
@@ -13,9 +15,11 @@
 //! - A node replaces what it has seen of another one's run only after that node has checked it.
 
 mod files;
+mod neighbours;
 mod phase;
 mod runs;
 mod screen;
+mod site;
 #[cfg(test)]
 mod tests;
 
@@ -26,15 +30,17 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use weir_consensus::raft::Guards;
-use weir_meta::MetaState;
+use weir_meta::{EPOCH_OF_COPY, MetaState};
 use weir_proto::meta::Auth;
 use weir_protocol::{Fault, Feature};
 
 pub(crate) use self::files::Files;
+pub(crate) use self::neighbours::{Facts, Neighbour, Relation, relation};
 use self::phase::{ADOPTING, Event, Phase};
 pub(crate) use self::phase::{Isolation, Verdict};
 pub(crate) use self::runs::run_id;
 use self::screen::Evidence;
+use self::site::Site;
 
 /// The way out of everything that this module finds.
 pub(crate) const RECOVER: &str = "run `weir cluster recover --dry-run`";
@@ -43,6 +49,8 @@ pub(crate) const RECOVER: &str = "run `weir cluster recover --dry-run`";
 const MAX_CALLERS: usize = 64;
 
 const RECOVERING: &str = "the cluster is being recovered";
+const GIVES_WAY: &str =
+    "this node was restored at an address of a cluster that still runs; `weir cluster status` shows the details";
 pub(crate) const LACKS_AUTH: &str =
     "this node has no authentication, but its cluster requires it: give this node the other nodes' auth settings";
 
@@ -75,6 +83,7 @@ struct State {
     phase: Phase,
     evidence: Evidence,
     rules: Rules,
+    site: Site,
     /// The last forced history for which the file `forced-new-cluster` was written.
     marked_history: u64,
     /// See [`Standing::callers`]. The latest is last. A node and a copy of it have different ones.
@@ -84,6 +93,7 @@ struct State {
 /// What follows from the meta group's current state.
 #[derive(Default)]
 struct Rules {
+    is_restored: bool,
     is_recovering: bool,
     lacks_auth: bool,
     /// Whether all nodes understand the tags in leaders' ids.
@@ -179,8 +189,10 @@ impl Standing {
     fn publish(&self, state: &State) {
         let is_idle = state.is_isolated() || state.rules.is_recovering;
         self.is_idle.store(is_idle, Ordering::Release);
-        self.refuses_clients
-            .store(is_idle || state.rules.lacks_auth, Ordering::Release);
+        self.refuses_clients.store(
+            is_idle || state.rules.lacks_auth || state.site.has_incumbent(),
+            Ordering::Release,
+        );
         self.guards.set_leader_tag(state.leader_tag());
         self.changed.send_replace(());
     }
@@ -203,7 +215,8 @@ impl Standing {
         let state = self.state.lock();
         Some(match state.phase.verdict() {
             _ if state.rules.lacks_auth => LACKS_AUTH,
-            Some(verdict) => verdict.isolation.reason(),
+            Some(verdict) => verdict.reason(),
+            None if state.site.has_incumbent() => GIVES_WAY,
             None => RECOVERING,
         })
     }
@@ -250,6 +263,7 @@ impl Standing {
             }
             state.rules.lacks_auth = lacks_auth;
             state.rules.tags_leaders = meta.has(Feature::Recovery);
+            state.rules.is_restored = meta.epoch() & EPOCH_OF_COPY != 0 && meta.copied_from().is_none();
             state.rules.is_recovering = meta.recovery_step().is_some();
         });
     }

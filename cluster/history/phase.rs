@@ -11,23 +11,14 @@ pub(crate) enum Isolation {
     RolledBack,
     /// Its replica of the meta group has diverged.
     Diverged,
-    /// The cluster was recovered without it.
+    /// The cluster was recovered without it, or a restored cluster has replaced it.
     Superseded,
     /// It has reported to a recovery whose outcome it does not know.
     Interrupted,
 }
 
 impl Isolation {
-    fn severity(self) -> u8 {
-        match self {
-            Self::Interrupted => 0,
-            Self::RolledBack | Self::Diverged => 1,
-            Self::Superseded => 2,
-        }
-    }
-
-    /// What clients and probes are told.
-    pub(super) fn reason(self) -> &'static str {
+    fn reason(self) -> &'static str {
         match self {
             Self::RolledBack => {
                 "this node went back in time (its data was rolled back), and is waiting to rejoin; \
@@ -47,6 +38,9 @@ pub(crate) struct Verdict {
     /// The history in which it was found.
     pub(crate) history: u64,
     pub(crate) cause: String,
+    /// The restored cluster that has superseded the node. An older release ignores this, and stays isolated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) successor: Option<String>,
 }
 
 impl Verdict {
@@ -59,6 +53,25 @@ impl Verdict {
                 "it is paused by a recovery that was interrupted, because another node may already have applied the \
                  recovery plan"
                     .to_owned(),
+            successor: None,
+        }
+    }
+
+    fn severity(&self) -> u8 {
+        match self.isolation {
+            Isolation::Interrupted => 0,
+            // It can be lifted, so it must not hide a verdict on the node's data.
+            Isolation::Superseded if self.successor.is_some() => 1,
+            Isolation::RolledBack | Isolation::Diverged => 2,
+            Isolation::Superseded => 3,
+        }
+    }
+
+    /// What clients and probes are told.
+    pub(super) fn reason(&self) -> &'static str {
+        match self.successor {
+            Some(_) => "a restored cluster has replaced this node's cluster; `weir cluster status` shows the details",
+            None => self.isolation.reason(),
         }
     }
 
@@ -103,6 +116,8 @@ pub(super) enum Event {
     Abandon(u64),
     /// No node has the plan of the abandoned attempt.
     Resume,
+    /// A member has shown that this restored cluster did not replace theirs.
+    Acquit(String),
     /// The node has entered another history.
     Enter,
 }
@@ -117,7 +132,7 @@ impl Phase {
             // A recovery has dealt with it.
             Event::Isolate(found) if is_later(history, found.history) => {}
             Event::Isolate(found) => {
-                verdict.take_if(|last| last.isolation.severity() < found.isolation.severity());
+                verdict.take_if(|last| last.severity() < found.severity());
                 verdict.get_or_insert(found);
             }
             Event::Freeze(id) => attempt = attempt.or(Some(id)),
@@ -131,6 +146,9 @@ impl Phase {
             Event::Resume => {
                 interrupted_in = None;
                 verdict.take_if(|verdict| verdict.isolation == Isolation::Interrupted);
+            }
+            Event::Acquit(cluster) => {
+                verdict.take_if(|verdict| verdict.successor.as_ref() == Some(&cluster));
             }
             Event::Enter => {
                 attempt = None;
@@ -186,7 +204,7 @@ impl Phase {
 
 #[cfg(test)]
 mod tests {
-    use super::Event::{Abandon, Adopt, Enter, Freeze, Isolate, Resume, Thaw};
+    use super::Event::{Abandon, Acquit, Adopt, Enter, Freeze, Isolate, Resume, Thaw};
     use super::Isolation::{Diverged, Interrupted, RolledBack, Superseded};
     use super::Phase::{Frozen, Member};
     use super::*;
@@ -211,6 +229,10 @@ mod tests {
         let interrupted = |verdict| phase(verdict, None, Some(NOW));
         let back = || found(RolledBack, NOW);
         let left_out = || found(Superseded, LATER);
+        let replaced = || Verdict {
+            successor: Some("b".into()),
+            ..found(Superseded, NOW)
+        };
         let waiting = || interrupted(found(Interrupted, NOW));
         for (before, event, expected) in [
             (Member, Isolate(back()), isolated(back())),
@@ -237,6 +259,11 @@ mod tests {
             (frozen(back()), Abandon(7), interrupted(back())),
             (phase(found(Diverged, EARLIER), Some(7), Some(EARLIER)), Enter, Member),
             (phase(left_out(), None, Some(EARLIER)), Enter, isolated(left_out())),
+            (isolated(replaced()), Acquit("b".into()), Member),
+            (isolated(replaced()), Acquit("c".into()), isolated(replaced())),
+            (interrupted(replaced()), Acquit("b".into()), waiting()),
+            (isolated(replaced()), Isolate(left_out()), isolated(left_out())),
+            (isolated(back()), Isolate(replaced()), isolated(back())),
         ] {
             assert_eq!(before.step(event.clone(), NOW), expected, "{before:?} {event:?}");
         }

@@ -65,6 +65,7 @@ impl State {
             isolation: Isolation::RolledBack,
             history: seen.history,
             cause,
+            successor: None,
         }))
     }
 }

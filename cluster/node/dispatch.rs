@@ -160,7 +160,9 @@ impl Incoming for Stream {
             let (status, body) = match method {
                 Method::Hello => {
                     let request = pb::HelloRequest::decode(frame.body).unwrap_or_default();
-                    if node != 0 {
+                    if node == 0 {
+                        dispatcher.standing.note_visitor(&request.caller_address);
+                    } else {
                         dispatcher.standing.note_caller(&request.caller_address);
                     }
                     if request.is_stopping {
@@ -430,6 +432,7 @@ impl Dispatcher {
             kept_replicas: surveyed.map_or_else(Vec::new, |parts| parts.manager.kept.paths()),
             history: self.standing.history(),
             is_isolated: self.standing.verdict().is_some(),
+            tenure: Some(self.standing.tenure(self.time.system_time())),
             asker_is_silent,
             leader_address: reporter.and_then(leader_address).unwrap_or_default(),
             removed: asker_info.is_some_and(|asker| asker.state == NodeState::Removed),

@@ -307,6 +307,7 @@ impl Opening {
         if self.force_marker.is_some() {
             discovery.check_alone().await?;
         }
+        standing.arrive(self.node_state.time.system_time(), member.started);
         let run = run_id(self.node_state.time.system_time(), self.node_state.process.id);
         standing.begin_run(run, &journal);
         let until_stopped = self.supervisor.until(self.stop.subscribe());
@@ -460,10 +461,10 @@ impl Opening {
         self.node_state.versions.note_running(state.cluster_version());
         self.peers.addresses.update(addresses(&state));
         manager.context().routing.replace(routing_table(&state));
-        // Sets the clocks before anything depends on them.
-        services.survey.round(in_use(&state)).await;
         let standing = &self.node_state.standing;
         standing.follow(&state, self.node_state.settings.has_auth());
+        // Sets the clocks before anything depends on them, and stops a replaced node before it can accept a write.
+        tokio::join!(services.survey.round(in_use(&state)), services.recoverer.look_around());
         if let Err(error) = manager.follow(&state).await {
             let is_damage = matches!(error, HostError::LogLost { .. });
             return Err(Failure::new(error.to_string(), is_damage));

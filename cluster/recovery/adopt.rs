@@ -101,6 +101,7 @@ fn superseded(discovery: &Discovery, journal: &Journal, later: &MetaState) -> Ve
         isolation: Isolation::Superseded,
         history: later.history(),
         cause: format!("{event} without this node. {advice}"),
+        successor: None,
     }
 }
 

@@ -64,6 +64,9 @@ impl Recoverer {
     }
 
     async fn drive(self: &Arc<Self>, request: &RecoveryRequest) -> Result<RecoveryReport, RecoveryError> {
+        if !request.as_copy {
+            self.check_successor().await?;
+        }
         let options = self.options(request);
         let (attempt, survivors, plan) = self.wait_for_survivors(request, options).await?;
         let is_needed = request.as_copy || !plan.lost_nodes.is_empty() || survivors.iter().any(has_left_history);

@@ -8,6 +8,7 @@
 //! | `survivor` | a node's report, and its standstill |
 //! | `adopt` | a node takes the new state, or learns that the cluster has left it behind |
 //! | `settle` | the steps of each group before the cluster serves again |
+//! | `lookout` | finds other clusters at this one's addresses |
 //! | `watch` | what a node does when a replica diverges, or it stops serving |
 //!
 //! Invariants:
@@ -18,6 +19,7 @@
 
 mod adopt;
 mod drive;
+mod lookout;
 mod restarts;
 mod roll_call;
 mod settle;
@@ -109,6 +111,10 @@ pub(crate) struct Recoverer {
     is_open: AtomicBool,
     /// Held while a state is adopted.
     adopting: tokio::sync::Mutex<()>,
+    /// Links that nodes of other clusters accept.
+    anonymous: Peers,
+    /// Held while the node looks for other clusters.
+    looking: tokio::sync::Mutex<()>,
     pub(crate) rejoins: Rejoins,
 }
 
@@ -121,6 +127,8 @@ impl Recoverer {
         description: NewNode,
     ) -> Self {
         Self {
+            anonymous: discovery.peers.anonymous(),
+            looking: tokio::sync::Mutex::default(),
             manager,
             meta,
             discovery,
@@ -139,6 +147,8 @@ impl Recoverer {
         supervisor.spawn("offer-copy", Arc::clone(self), Self::offer_new_id);
         supervisor.spawn("interruption", Arc::clone(self), Self::resume_after_interruption);
         supervisor.spawn("divergence", Arc::clone(self), Self::report_divergence);
+        supervisor.spawn("majority", Arc::clone(self), Self::witness_majority);
+        supervisor.spawn("lookout", Arc::clone(self), Self::keep_lookout);
         supervisor.spawn("standing", Arc::clone(self), Self::end_live_reads);
     }
 

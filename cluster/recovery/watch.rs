@@ -15,6 +15,7 @@ impl Recoverer {
                     isolation: Isolation::Diverged,
                     history: self.state().history(),
                     cause: format!("its replica of the meta group has diverged: {cause}"),
+                    successor: None,
                 });
             }
             let earlier = std::mem::take(&mut reported);

@@ -115,6 +115,25 @@ pub struct HelloReply {
     /// Only members of the cluster are told.
     #[prost(message, optional, tag = "30")]
     pub health: ::core::option::Option<HealthReport>,
+    /// Absent from older programs.
+    #[prost(message, optional, tag = "31")]
+    pub tenure: ::core::option::Option<Tenure>,
+}
+/// A node's claim to its address, by which two clusters decide which one serves.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Tenure {
+    /// Whether its cluster was restored from a backup.
+    #[prost(bool, tag = "1")]
+    pub is_restored: bool,
+    /// The time since it first ran at this address. 0 while it waits for its first run.
+    #[prost(uint64, tag = "2")]
+    pub age_ms: u64,
+    /// How long it has had a majority without a break.
+    #[prost(uint64, tag = "3")]
+    pub working_ms: u64,
+    /// The clusters that took a member's address while its own was working.
+    #[prost(string, repeated, tag = "4")]
+    pub intruders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A node's judgement of itself.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -14,6 +14,7 @@
 //! | `displaced` | Files and folders that are replaced, deleted or linked under a running node |
 //! | `full_follower` | One disk that is smaller than the data |
 //! | `backup` | Backups with a dying node or a slow client, and mistakes around a restore |
+//! | `successor` | A restored cluster and the old one at one set of addresses |
 //! | `points` | Backup points: restores by time, damage, two jobs at once, and `restore-streams` |
 //! | `series` | Pruning a series with archived and locked backups, or with those of a lost cluster |
 //! | `undelete` | `restore-streams` over several points, and beside what applications and earlier releases have left |
@@ -63,6 +64,7 @@ mod retention;
 mod series;
 mod settings;
 mod splits;
+mod successor;
 mod tier;
 mod tier_location;
 mod tier_loss;

@@ -99,6 +99,16 @@ impl Peers {
         peers
     }
 
+    /// Further links, on which this node names no cluster. Nodes of any cluster tell such a caller who they are.
+    #[must_use]
+    pub fn anonymous(&self) -> Self {
+        let mut peers = self.in_cluster(String::new());
+        peers.introduction.node = 0;
+        // Whether another cluster accepts this release says nothing about the node's own.
+        peers.introduction.versions = Arc::new(Compatibility::new(self.introduction.versions.known()));
+        peers
+    }
+
     /// Limits the bytes of unanswered requests on each link.
     pub fn with_link_bytes(self, link_bytes: usize) -> Self {
         let snapshot_budget = Semaphore::new(MAX_SNAPSHOT_WINDOW_BYTES.min(link_bytes / 4));

@@ -156,7 +156,7 @@ fn unsettled(status: &Status) -> Option<String> {
         }
         ([], []) if status.missing_nodes > 0 => Some(format!(
             "{} of the nodes that form the cluster have not joined. If such a node runs on an old data \
-             directory, stop it, because it serves another cluster",
+             directory, stop it, because it belongs to another cluster",
             status.missing_nodes
         )),
         ([], []) if status.meta_leader.is_none() => Some("the meta group has no leader".to_owned()),

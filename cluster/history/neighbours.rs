@@ -1,0 +1,233 @@
+//! Decides which cluster serves when two meet at one set of addresses. `README.md` explains the rules.
+
+use weir_proto::control::{HelloReply, Tenure};
+
+/// What a node has found out about one other cluster.
+pub(crate) struct Facts<'a> {
+    /// The id of the node's own cluster.
+    pub(crate) cluster: &'a str,
+    pub(crate) own: &'a Tenure,
+    /// How many nodes its own cluster has.
+    pub(crate) size: usize,
+    /// The responses of the other ones.
+    pub(crate) members: &'a [HelloReply],
+    /// The other cluster's id.
+    pub(crate) other: &'a str,
+    /// That cluster's nodes at the addresses of members, and at other addresses.
+    pub(crate) occupants: Vec<&'a HelloReply>,
+    pub(crate) outsiders: Vec<&'a HelloReply>,
+    /// The result of the last round.
+    pub(crate) last: Option<Relation>,
+}
+
+/// What another cluster is to this one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Relation {
+    /// It was restored in place of this one, so this node stops.
+    Successor,
+    /// It took a member's address while this one was working, so this one goes on.
+    Intruder,
+    /// This one is its intruder, so this node refuses clients.
+    Incumbent,
+    /// Its nodes have stopped.
+    Stopped,
+    /// Nothing shows which of the two should serve.
+    Undecided,
+}
+
+pub(crate) fn relation(facts: &Facts<'_>) -> Relation {
+    let tenures = || facts.occupants.iter().flat_map(|hello| &hello.tenure);
+    let age_ms = tenures().map(|tenure| tenure.age_ms).max().unwrap_or_default();
+    let may_succeed = tenures().any(|tenure| tenure.is_restored) && age_ms < facts.own.age_ms;
+    let has_taken_over = facts.occupants.len() * 2 >= facts.size;
+    let is_intruder = is_known_intruder(facts) || (!facts.occupants.is_empty() && working_ms(facts) > age_ms);
+    let mut nodes = facts.occupants.iter().chain(&facts.outsiders);
+    if may_succeed && (has_taken_over || !is_intruder) {
+        Relation::Successor
+    } else if is_intruder {
+        Relation::Intruder
+    } else if facts.own.is_restored && nodes.clone().any(|hello| is_incumbent(facts, hello)) {
+        Relation::Incumbent
+    } else if nodes.all(|hello| hello.is_isolated) {
+        Relation::Stopped
+    } else {
+        Relation::Undecided
+    }
+}
+
+fn names_intruder(tenure: &Tenure, cluster: &str) -> bool {
+    tenure.intruders.iter().any(|intruder| intruder == cluster)
+}
+
+fn is_known_intruder(facts: &Facts<'_>) -> bool {
+    let tenures = facts.members.iter().flat_map(|hello| &hello.tenure);
+    tenures
+        .chain([facts.own])
+        .any(|tenure| names_intruder(tenure, facts.other))
+}
+
+/// How long this cluster has been working, by its longest witness. An older release reports only its uptime.
+fn working_ms(facts: &Facts<'_>) -> u64 {
+    let witnessed = |hello: &HelloReply| {
+        hello
+            .tenure
+            .as_ref()
+            .map_or(hello.running_ms, |tenure| tenure.working_ms)
+    };
+    facts.members.iter().map(witnessed).fold(facts.own.working_ms, u64::max)
+}
+
+fn is_incumbent(facts: &Facts<'_>, hello: &HelloReply) -> bool {
+    let Some(tenure) = &hello.tenure else { return false };
+    let is_working = tenure.working_ms > 0 && !hello.starting;
+    // An incumbent lacks a member, so a rolling restart may cost it its majority for a moment.
+    let was_working = facts.last == Some(Relation::Incumbent);
+    names_intruder(tenure, facts.cluster) && (is_working || was_working)
+}
+
+/// Another cluster, as a node found it in its last round.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Neighbour {
+    pub(crate) cluster: String,
+    pub(crate) addresses: Vec<String>,
+    pub(crate) relation: Relation,
+}
+
+impl Neighbour {
+    /// What has happened, and what the operator should do.
+    pub(super) fn advice(&self) -> String {
+        let other = format!("{} at {}", self.cluster, self.addresses.join(", "));
+        match self.relation {
+            Relation::Successor => format!(
+                "its cluster was replaced by the restored cluster {other}. It keeps its files, which may have writes \
+                 that the backup lacks. To join the restored cluster, move its data directory aside, and start it with \
+                 an empty one. If the restore was a mistake, stop the restored nodes, and run `weir cluster recover` here"
+            ),
+            Relation::Intruder => format!(
+                "another cluster, {other}, took a member's address while this cluster was working, so this cluster \
+                 goes on. If that node was restored by mistake, start it with an empty data directory. If it should \
+                 replace this cluster, stop this cluster's nodes"
+            ),
+            Relation::Incumbent => format!(
+                "this restored node refuses clients, because it took an address of the cluster {other}, which was \
+                 working and still runs. To replace that cluster, stop its nodes. If the restore was a mistake, start \
+                 this node with an empty data directory"
+            ),
+            Relation::Stopped => format!(
+                "old nodes of the cluster {other} have stopped serving. To add them to this cluster, move their data \
+                 directories aside, and start them with empty ones"
+            ),
+            Relation::Undecided => format!(
+                "another cluster, {other}, runs at this cluster's addresses, and may accept writes that are meant \
+                 for this one. Stop one of the two"
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Relation::{Incumbent, Intruder, Stopped, Successor, Undecided};
+    use super::*;
+
+    fn node(age_ms: u64, working_ms: u64, intruders: &[&str], is_restored: bool) -> HelloReply {
+        let intruders = intruders.iter().map(ToString::to_string).collect();
+        let tenure = Some(Tenure {
+            is_restored,
+            age_ms,
+            working_ms,
+            intruders,
+        });
+        HelloReply {
+            tenure,
+            ..HelloReply::default()
+        }
+    }
+
+    fn old_release(running_ms: u64) -> HelloReply {
+        HelloReply {
+            running_ms,
+            ..HelloReply::default()
+        }
+    }
+
+    /// The first of `nodes` is the one that judges.
+    fn facts(nodes: &[HelloReply]) -> Facts<'_> {
+        Facts {
+            cluster: "own",
+            own: nodes[0].tenure.as_ref().unwrap(),
+            size: 5,
+            members: &nodes[1..],
+            other: "other",
+            occupants: Vec::new(),
+            outsiders: Vec::new(),
+            last: None,
+        }
+    }
+
+    #[test]
+    fn relation_to_a_cluster_at_the_addresses_of_members() {
+        let old = |working_ms| node(900, working_ms, &[], false);
+        let witness = || node(900, 0, &["other"], false);
+        let restored = |age_ms| node(age_ms, 0, &[], true);
+        let new = &restored(50);
+        let older = &restored(999);
+        let empty = &node(50, 0, &[], false);
+        let waiting = &node(0, 0, &[], false);
+        for (case, nodes, occupants, expected) in [
+            ("reboot after a restore", vec![old(0), old(0)], vec![new], Successor),
+            ("the successor was down", vec![old(40), old(40)], vec![new], Successor),
+            ("second restore", vec![restored(900)], vec![new], Successor),
+            (
+                "other intruder",
+                vec![node(900, 0, &["x"], false)],
+                vec![new],
+                Successor,
+            ),
+            ("mistaken restore", vec![old(60)], vec![new], Intruder),
+            ("it has yet to serve", vec![old(60)], vec![waiting], Intruder),
+            ("the others went on", vec![old(0), old(60)], vec![new], Intruder),
+            ("full restart", vec![witness()], vec![new], Intruder),
+            ("this node missed it", vec![old(0), witness()], vec![new], Intruder),
+            ("and it is gone", vec![old(0), witness()], vec![], Intruder),
+            ("a successor is gone", vec![old(0), old(60)], vec![], Stopped),
+            ("two of five", vec![witness()], vec![new; 2], Intruder),
+            ("three of five", vec![witness()], vec![new; 3], Successor),
+            ("rolling upgrade", vec![old(0), old_release(60)], vec![new], Intruder),
+            ("mixed reboot", vec![old(0), old_release(40)], vec![new], Successor),
+            ("not restored", vec![old(0)], vec![empty], Undecided),
+            ("a predecessor returns", vec![restored(900)], vec![older], Undecided),
+        ] {
+            let facts = Facts {
+                occupants,
+                ..facts(&nodes)
+            };
+            assert_eq!(relation(&facts), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn relation_of_a_restored_node_to_a_cluster_at_other_addresses() {
+        let nodes = [node(50, 50, &[], true)];
+        let witness = |working_ms| node(900, working_ms, &["own"], false);
+        let stopped = HelloReply {
+            is_isolated: true,
+            ..node(900, 0, &[], false)
+        };
+        for (case, outsider, last, expected) in [
+            ("it went on", witness(60), None, Incumbent),
+            ("its rolling restart", witness(0), Some(Incumbent), Incumbent),
+            ("a minority returns", witness(0), None, Undecided),
+            ("it has stopped", stopped, Some(Incumbent), Stopped),
+            ("it cannot stop", old_release(10), None, Undecided),
+            ("a trial restore", node(10, 10, &[], true), None, Undecided),
+        ] {
+            let facts = Facts {
+                outsiders: vec![&outsider],
+                last,
+                ..facts(&nodes)
+            };
+            assert_eq!(relation(&facts), expected, "{case}");
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! What a node knows about its addresses: since when it has been there, and which other clusters are.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use weir_proto::control::Tenure;
+use weir_protocol::Timestamp;
+
+use super::{Event, Isolation, MAX_CALLERS, Neighbour, Relation, Standing, Verdict};
+
+/// A node that has not noted its majority for this long was suspended, and is no witness of that time.
+const LAPSE: Duration = Duration::from_secs(3);
+
+/// How many intruders a node remembers.
+const MAX_INTRUDERS: usize = 16;
+
+/// When a node first ran at its peer address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Arrival {
+    address: String,
+    /// By the machine's clock. `None` if an older release ran then.
+    at_ms: Option<u64>,
+}
+
+#[derive(Default)]
+pub(super) struct Site {
+    pub(super) arrival: Option<Arrival>,
+    /// See [`Relation::Intruder`]. The latest is last.
+    pub(super) intruders: Vec<String>,
+    /// The time for which the node has had a majority without a break.
+    working: Option<Range<Instant>>,
+    /// The addresses of nodes that have called without naming a cluster since the last round.
+    visitors: BTreeSet<String>,
+    neighbours: Vec<Neighbour>,
+}
+
+impl Site {
+    fn working_since(&self) -> Option<Instant> {
+        let working = self.working.as_ref()?;
+        (working.end.elapsed() < LAPSE).then_some(working.start)
+    }
+
+    pub(super) fn has_incumbent(&self) -> bool {
+        self.neighbours
+            .iter()
+            .any(|neighbour| neighbour.relation == Relation::Incumbent)
+    }
+
+    fn note_intruder(&mut self, cluster: &String) {
+        if !self.intruders.contains(cluster) {
+            self.intruders.push(cluster.clone());
+            self.intruders
+                .drain(..self.intruders.len().saturating_sub(MAX_INTRUDERS));
+        }
+    }
+}
+
+impl Standing {
+    /// Notes that the node runs at its address. Must precede [`Self::begin_run`], which stores that.
+    pub(crate) fn arrive(&self, now: Timestamp, has_run_before: bool) {
+        let mut state = self.state.lock();
+        let address = state.address.clone();
+        let at_ms = match &state.site.arrival {
+            Some(arrival) if arrival.address == address => arrival.at_ms,
+            None if has_run_before => None,
+            _ => Some(now.as_millis()),
+        };
+        state.site.arrival = Some(Arrival { address, at_ms });
+    }
+
+    /// Notes whether most voters of the meta group respond.
+    pub(crate) fn note_majority(&self, has_majority: bool) {
+        let mut state = self.state.lock();
+        let now = Instant::now();
+        let since = state.site.working_since().unwrap_or(now);
+        state.site.working = (has_majority && state.phase.verdict().is_none()).then_some(since..now);
+    }
+
+    /// `now` is the machine's time. Nodes exchange only durations, so their clocks need not agree.
+    pub(crate) fn tenure(&self, now: Timestamp) -> Tenure {
+        let state = self.state.lock();
+        let site = &state.site;
+        let age_ms = |arrival: &Arrival| {
+            arrival
+                .at_ms
+                .map_or(u64::MAX, |at_ms| now.as_millis().saturating_sub(at_ms))
+        };
+        let working = site.working_since().map(|since| since.elapsed()).unwrap_or_default();
+        Tenure {
+            is_restored: state.rules.is_restored && site.arrival.is_some(),
+            age_ms: site.arrival.as_ref().map_or(0, age_ms),
+            working_ms: u64::try_from(working.as_millis()).unwrap_or(u64::MAX),
+            intruders: site.intruders.clone(),
+        }
+    }
+
+    pub(crate) fn note_visitor(&self, address: &str) {
+        let visitors = &mut self.state.lock().site.visitors;
+        if !address.is_empty() && visitors.len() < MAX_CALLERS {
+            visitors.insert(address.to_owned());
+        }
+    }
+
+    pub(crate) fn take_visitors(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.state.lock().site.visitors)
+    }
+
+    pub(crate) fn neighbours(&self) -> Vec<Neighbour> {
+        self.state.lock().site.neighbours.clone()
+    }
+
+    /// What the status says about other clusters. A successor is a verdict instead.
+    pub(crate) fn neighbour_warnings(&self) -> Vec<String> {
+        self.neighbours().iter().filter_map(warning).collect()
+    }
+
+    /// Acts on the result of a round that began in `history`.
+    pub(crate) fn meet(&self, neighbours: Vec<Neighbour>, history: u64) {
+        let last = self.neighbours();
+        if last.is_empty() && neighbours.is_empty() {
+            return;
+        }
+        for cause in neighbours
+            .iter()
+            .filter(|found| !last.contains(found))
+            .filter_map(warning)
+        {
+            tracing::warn!(cause, "two clusters share one set of addresses");
+        }
+        self.change(|state| {
+            for neighbour in &neighbours {
+                let cluster = &neighbour.cluster;
+                match neighbour.relation {
+                    Relation::Successor => {
+                        state.site.intruders.retain(|intruder| intruder != cluster);
+                        state.step(Event::Isolate(Verdict {
+                            isolation: Isolation::Superseded,
+                            history,
+                            cause: neighbour.advice(),
+                            successor: Some(cluster.clone()),
+                        }));
+                    }
+                    Relation::Intruder => {
+                        state.site.note_intruder(cluster);
+                        state.step(Event::Acquit(cluster.clone()));
+                    }
+                    Relation::Incumbent | Relation::Stopped | Relation::Undecided => {}
+                }
+            }
+            state.site.neighbours = neighbours;
+        });
+    }
+}
+
+fn warning(neighbour: &Neighbour) -> Option<String> {
+    (neighbour.relation != Relation::Successor && !neighbour.addresses.is_empty()).then(|| neighbour.advice())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn working_time_ends_with_the_majority_or_a_suspension() {
+        let standing = Standing::default();
+        for (pause_ms, has_majority, expected) in [
+            (0, true, 0),
+            (1000, true, 1000),
+            (1000, true, 2000),
+            (9000, true, 0),
+            (1000, true, 1000),
+            (1000, false, 0),
+        ] {
+            tokio::time::advance(Duration::from_millis(pause_ms)).await;
+            standing.note_majority(has_majority);
+            assert_eq!(standing.tenure(Timestamp::from_millis(0)).working_ms, expected);
+        }
+    }
+
+    #[test]
+    fn age_counts_from_the_first_run_at_an_address() {
+        let standing = Standing::default();
+        for (address, now, expected) in [("a:1", 10, u64::MAX), ("b:1", 20, 0), ("b:1", 50, 30)] {
+            let now = Timestamp::from_millis(now);
+            standing.state.lock().address = address.to_owned();
+            standing.arrive(now, true);
+            assert_eq!(standing.tenure(now).age_ms, expected);
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! A restored cluster and the old one at one set of addresses.
+
+use std::fs;
+
+use weir_test_kit::cluster::Cluster;
+use weir_test_kit::paths::scratch;
+use weir_test_kit::wait::eventually;
+
+use super::operator::{admin, append, assert_holds, client, command, create, status, stream};
+
+fn start() -> Cluster {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    create(&stream(&cluster, 0, "log"), "early");
+    cluster
+}
+
+/// Stops the first node, and restores a backup there that lacks the word "late".
+fn restore_on_first(cluster: &mut Cluster) {
+    let home = scratch();
+    let backup = home.path().to_str().unwrap();
+    command(cluster, 0, &["backup", backup]).unwrap();
+    append(&stream(cluster, 0, "log"), " late");
+    cluster.kill(0);
+    let data_dir = cluster.data_dir(0).to_str().unwrap();
+    fs::remove_dir_all(data_dir).unwrap();
+    command(cluster, 0, &["restore", backup, "--data-dir", data_dir]).unwrap();
+}
+
+/// Leaves only the restored node running.
+fn replace(cluster: &mut Cluster) {
+    restore_on_first(cluster);
+    cluster.kill(1);
+    cluster.kill(2);
+    assert_eq!(cluster.start_with(0, &[]), None);
+}
+
+fn wait_for_status(cluster: &Cluster, node: usize, field: &str, text: &str) {
+    eventually(text, || status(cluster, node)[field].to_string().contains(text));
+}
+
+fn assert_refuses(cluster: &Cluster, node: usize, reason: &str) {
+    let request = client()
+        .post(stream(cluster, node, "log"))
+        .header("content-type", "text/plain");
+    let response = request.body("lost").send().unwrap();
+    assert_eq!(response.status(), 503);
+    let problem = response.text().unwrap();
+    assert!(problem.contains(reason), "{problem}");
+    assert_eq!(admin(cluster, node, "/readyz").0, 503);
+}
+
+#[test]
+fn old_nodes_stop_from_their_start_until_they_are_recovered() {
+    let mut cluster = start();
+    replace(&mut cluster);
+    cluster.start_all();
+    for node in [1, 2] {
+        assert_refuses(&cluster, node, "replaced");
+        wait_for_status(&cluster, node, "problems", "replaced by the restored cluster");
+    }
+    wait_for_status(&cluster, 0, "warnings", "have stopped serving");
+    assert_holds(&stream(&cluster, 0, "log"), "early");
+    let refusal = command(&cluster, 1, &["recover", "--yes"]).unwrap_err();
+    assert!(refusal.contains("stop its nodes first"), "{refusal}");
+    let saved = scratch();
+    command(&cluster, 1, &["backup", saved.path().to_str().unwrap(), "--survivors"]).unwrap();
+
+    cluster.kill_all();
+    for node in [1, 2] {
+        assert_eq!(cluster.start_with(node, &[]), None);
+        assert_refuses(&cluster, node, "replaced");
+    }
+    command(&cluster, 1, &["recover", "--lost", "1", "--yes"]).unwrap();
+    assert_holds(&stream(&cluster, 1, "log"), "early late");
+}
+
+#[test]
+fn old_nodes_that_start_before_their_successor_stop_when_it_returns() {
+    let mut cluster = start();
+    replace(&mut cluster);
+    cluster.stop(0);
+    [1, 2].into_iter().for_each(|node| cluster.spawn(node));
+    [1, 2].into_iter().for_each(|node| cluster.wait_until_serving(node));
+    eventually("the old nodes serve", || admin(&cluster, 1, "/readyz").0 == 200);
+    cluster.start_all();
+    for node in [1, 2] {
+        wait_for_status(&cluster, node, "problems", &format!("\"node\":{}", node + 1));
+        assert_refuses(&cluster, node, "replaced");
+    }
+    assert_holds(&stream(&cluster, 0, "log"), "early");
+}
+
+#[test]
+fn mistaken_restore_gives_way_even_after_a_full_restart() {
+    let mut cluster = start();
+    restore_on_first(&mut cluster);
+    cluster.spawn(0);
+    for node in [1, 2] {
+        wait_for_status(&cluster, node, "warnings", "so this cluster goes on");
+    }
+    [1, 2].into_iter().for_each(|node| cluster.stop(node));
+    cluster.wait_until_serving(0);
+    cluster.start_all();
+    wait_for_status(&cluster, 0, "warnings", "this restored node refuses clients");
+    assert_refuses(&cluster, 0, "still runs");
+    for node in [1, 2] {
+        eventually("it serves", || admin(&cluster, node, "/readyz").0 == 200);
+        assert_holds(&stream(&cluster, node, "log"), "early late");
+    }
+
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    eventually("the restored node serves", || admin(&cluster, 0, "/readyz").0 == 200);
+}
