@@ -17,7 +17,7 @@ pub struct ReplicaProblem {
     pub node: u64,
     /// Its group. 0 stands for the node's journal, identity and meta state.
     pub group: u64,
-    /// `damaged`, `diverged`, `disk-full` or `lagging`. For group 0 also `rolled-back` or `superseded`.
+    /// `damaged`, `diverged`, `stopped`, `disk-full` or `lagging`. For group 0 also `rolled-back` or `superseded`.
     pub kind: &'static str,
     /// The path of its store.
     pub file: String,
@@ -37,6 +37,7 @@ pub(super) fn problems_of(node: u64, problems: Vec<pb::ReplicaProblem>) -> Vec<R
             Kind::Damaged => "damaged",
             Kind::DiskFull => "disk-full",
             Kind::Lagging => "lagging",
+            Kind::Stopped => "stopped",
             Kind::Diverged => "diverged",
             Kind::RolledBack => "rolled-back",
             Kind::Superseded => "superseded",

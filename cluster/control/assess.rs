@@ -60,6 +60,7 @@ fn replica_state(group: &Group, replica: u64) -> ReplicaState {
     match (issue, local) {
         (Some(HealthIssue::DiskFull), _) => ReplicaState::OutOfSpace,
         (Some(HealthIssue::Diverged(_)), _) => ReplicaState::Diverged,
+        (Some(HealthIssue::Stopped(_)), _) => ReplicaState::Stopped,
         (Some(HealthIssue::Damaged(_)), None) => ReplicaState::Rebuilding,
         (_, None) => ReplicaState::Missing,
         (_, Some(local)) if !local.is_caught_up() => ReplicaState::CatchingUp,

@@ -16,6 +16,7 @@ use weir_consensus::version::Versions;
 use weir_journal::{Disk, is_lost_name};
 use weir_meta::{Bootstrap, ExtendedCommand, MetaCommand, MetaState, StateError};
 use weir_proto::{control as pb, raft};
+use weir_protocol::invariant::{IS_THOROUGH, META_IS_CONSISTENT};
 use weir_storage::StoreFiles;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -271,6 +272,12 @@ impl ReplicatedState for MetaGroupState {
         }
         current.position = position;
         if current.state.version() != before {
+            if IS_THOROUGH {
+                current
+                    .state
+                    .check()
+                    .map_err(|error| META_IS_CONSISTENT.violated(&error))?;
+            }
             self.publish(&current.state);
         }
         Ok(responses)

@@ -153,6 +153,13 @@ impl DedupTable {
         }
     }
 
+    /// Whether the table shows that a proposal was applied.
+    pub(crate) fn has_result(&self, client: u64, id: u64) -> bool {
+        self.sessions
+            .get(&client)
+            .is_some_and(|session| session.index_of(id).is_ok())
+    }
+
     /// Records a result, unless it is below the low watermark. A later entry of the same chunk may have raised that
     /// already, and chunks differ from replica to replica.
     pub(crate) fn record_result(&mut self, client: u64, id: u64, outcome: Outcome) {

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use weir_consensus::raft::ReplicatedState as _;
+use weir_protocol::invariant::Violation;
 use weir_storage::{Damage, ScrubCursor};
 
 use super::{Group, LocalReplica, StreamsState};
@@ -19,6 +20,7 @@ pub(crate) enum HealthIssue {
     Diverged(String),
     DiskFull,
     Lagging,
+    Stopped(Violation),
 }
 
 /// A replica that is closed until its store is rebuilt. The journal keeps its vote and its log.
@@ -61,7 +63,9 @@ impl Group {
         let Some(local) = self.hosted() else {
             return self.offline().map(|offline| (offline.replica, offline.issue));
         };
-        let issue = if let Some(cause) = local.replica.divergence() {
+        let issue = if let Some(violation) = local.replica.violation() {
+            HealthIssue::Stopped(violation.clone())
+        } else if let Some(cause) = local.replica.divergence() {
             HealthIssue::Diverged(cause)
         } else if let Some(damage) = local.damage() {
             HealthIssue::Damaged(damage)
@@ -81,8 +85,11 @@ impl Group {
         !self.other_replicas().is_empty() || self.context.standing.is_idle()
     }
 
-    /// Whether a failure of `local` is left to the repair, and need not stop the node.
+    /// Whether a failure of `local` is left to the repair or to an operator, and need not stop the node.
     pub(crate) fn survives_failure(&self, local: &LocalReplica) -> bool {
+        if local.replica.violation().is_some() {
+            return true;
+        }
         // A missing file may be the cause.
         local.verify_store_file();
         local.damage().is_some() && self.may_go_offline()

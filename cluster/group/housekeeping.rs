@@ -133,6 +133,7 @@ impl Group {
     /// removed meanwhile or will be rebuilt.
     fn fail(&self, local: &Arc<LocalReplica>, what: &str, error: &str) -> bool {
         local.has_failed.store(true, Ordering::Relaxed);
+        local.replica.note_error(error);
         let is_failure = self.is_current(local) && !self.survives_failure(local);
         if is_failure {
             tracing::error!(group = self.id, error, "{what}");

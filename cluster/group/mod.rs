@@ -360,12 +360,13 @@ impl Group {
         &self.watchers
     }
 
-    /// The local replica, unless it has diverged.
+    /// The local replica, unless it has diverged or violated an invariant.
     pub(crate) fn local(&self) -> Option<Arc<LocalReplica>> {
-        self.hosted().filter(|local| !local.replica.has_diverged())
+        self.hosted()
+            .filter(|local| !local.replica.has_diverged() && local.replica.violation().is_none())
     }
 
-    /// The local replica, also if it has diverged. It then only waits for a recovery.
+    /// The local replica, also if it no longer serves. It then only waits for a recovery or a restart.
     pub(crate) fn hosted(&self) -> Option<Arc<LocalReplica>> {
         self.local.read().clone()
     }

@@ -14,8 +14,10 @@ use weir_consensus::raft::{
 };
 use weir_consensus::version::Versions;
 use weir_journal::Leader;
+use weir_mutant::Breach;
 use weir_proto::entry::{self as pb, proposal};
 use weir_proto::raft;
+use weir_protocol::invariant::APPLIED_ONCE;
 use weir_protocol::{Feature, Timestamp};
 use weir_storage::replica::ReplicaStore;
 use weir_storage::{
@@ -402,7 +404,7 @@ impl StreamsState {
             let id = proposal.id;
             let lookup = match client {
                 0 => Lookup::New,
-                client => replicated.dedup_table.lookup(client, id),
+                client => Breach::ApplyRetry.instead(replicated.dedup_table.lookup(client, id), || Lookup::New),
             };
             let pending_number = chunk.pending.get(&(client, id)).copied();
             let result = match (lookup, pending_number) {
@@ -425,7 +427,9 @@ impl StreamsState {
                     chunk.commands.push((at, op));
                     let number = chunk.commands.len() - 1;
                     if client != 0 {
-                        chunk.pending.insert((client, id), number);
+                        let earlier = chunk.pending.insert((client, id), number);
+                        let is_first = earlier.is_none() && !replicated.dedup_table.has_result(client, id);
+                        APPLIED_ONCE.check(is_first, || format!("proposal {id} of client {client} came again"))?;
                     }
                     ProposalResult::Command(number)
                 }

@@ -77,6 +77,7 @@ pub(crate) enum ReplicaState {
     Rebuilding,
     OutOfSpace,
     Diverged,
+    Stopped,
     #[default]
     Missing,
 }

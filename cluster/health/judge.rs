@@ -119,6 +119,10 @@ fn judge_replicas(facts: &Facts, findings: &mut Findings) {
             Cause::Diverged,
             "a local replica has diverged from its group; `weir cluster status` shows the details",
         ),
+        ReplicaState::Stopped => (
+            Cause::ReplicaStopped,
+            "a local replica has stopped because of a bug in Weir; `weir cluster status` names the invariant",
+        ),
         ReplicaState::Missing => (Cause::Opening, "starting: this node has not opened all its replicas"),
     };
     findings.not_ready(cause, detail);

@@ -116,6 +116,7 @@ pub(crate) enum Cause {
     /// Its storage hangs, and no majority is faster.
     StorageHung,
     CommitsSlow,
+    ReplicaStopped,
     Diverged,
     Rebuilding,
     Lagging,
@@ -160,6 +161,7 @@ impl Cause {
             // Moving leadership would not help.
             Self::StorageHung => ("storage-hung", Status::Impaired, Fitness::Fit),
             Self::CommitsSlow => ("commits-slow", Status::Impaired, Fitness::Impaired),
+            Self::ReplicaStopped => ("replica-stopped", Status::Impaired, Fitness::Fit),
             Self::Diverged => ("diverged", Status::Impaired, Fitness::Fit),
             Self::Rebuilding => ("rebuilding", Status::Impaired, Fitness::Fit),
             Self::Lagging => ("lagging", Status::Impaired, Fitness::Fit),

@@ -205,6 +205,13 @@ impl Journal {
         })
     }
 
+    /// The index at which a replica's log would end after a crash, purged entries included.
+    pub fn last_synced(&self, key: ReplicaKey) -> Option<u64> {
+        let log = self.context.log(key)?;
+        let inner = log.lock();
+        inner.disk.index.last().max(inner.disk.meta.purged.map(|id| id.index))
+    }
+
     /// Whether any submission is not durable yet.
     pub fn has_unsynced(&self) -> bool {
         self.context.queue().queued_bytes() > 0

@@ -128,7 +128,7 @@ impl Recoverer {
             let issue = group.health_issue().map(|(_, issue)| issue);
             let mut report = pb::SurvivingReplica {
                 group: group.id(),
-                is_healthy: !matches!(issue, Some(HealthIssue::Damaged(_))),
+                is_healthy: !matches!(issue, Some(HealthIssue::Damaged(_) | HealthIssue::Stopped(_))),
                 ..pb::SurvivingReplica::default()
             };
             if let Some(local) = group.hosted() {

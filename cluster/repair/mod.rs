@@ -229,6 +229,7 @@ impl Repairs {
                 HealthIssue::Diverged(cause) => {
                     (Kind::Diverged, None, format!("{cause}. It keeps its files: {RECOVER}"))
                 }
+                HealthIssue::Stopped(violation) => (Kind::Stopped, None, violation.to_string()),
                 HealthIssue::DiskFull => (
                     Kind::DiskFull,
                     None,

@@ -72,6 +72,8 @@ impl Repairs {
             }
             // `recovery/watch` reports it.
             Some((_, HealthIssue::Diverged(_))) => {}
+            // The replica has logged it.
+            Some((_, HealthIssue::Stopped(_))) => group.watchers().end_all(),
             Some((_, issue)) => {
                 let is_disk_full = *issue == HealthIssue::DiskFull;
                 tracing::warn!(

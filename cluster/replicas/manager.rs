@@ -20,6 +20,7 @@ use weir_consensus::version::Versions;
 use weir_journal::{Disk, ReplicaKey, SubmitError};
 use weir_meta::{GroupId, MetaState, NodeId};
 use weir_proto::raft::LogId;
+use weir_protocol::invariant::Violation;
 use weir_storage::{
     Damage, FileOptions, FileStorage, MemoryStorage, MemtableBudget, RedbOptions, RedbStorage, Storage, StorageError,
     StoreFiles,
@@ -336,8 +337,8 @@ impl ReplicaManager {
         if *is_ended { None } else { Some(is_ended) }
     }
 
-    /// Opens a replica. If its store is damaged, the replica stays offline, and the node serves its other groups. Needs
-    /// [`Self::lock`].
+    /// Opens a replica. If its store is damaged or its log violates an invariant, the replica stays offline, and the node serves
+    /// its other groups. Needs [`Self::lock`].
     pub(crate) async fn host_or_await_rebuild(
         &self,
         group: &Arc<Group>,
@@ -347,11 +348,11 @@ impl ReplicaManager {
         let offline = match self.host(group, replica, state).await {
             Ok(()) => None,
             Err(error) => {
-                let cause = match error.damage() {
-                    Some(cause) if group.may_go_offline() => cause,
+                let issue = match (Violation::behind(&error), error.damage()) {
+                    (Some(violation), _) => HealthIssue::Stopped(violation),
+                    (None, Some(cause)) if group.may_go_offline() => HealthIssue::Damaged(Damage::new(cause)),
                     _ => return Err(error),
                 };
-                let issue = HealthIssue::Damaged(Damage::new(cause));
                 let machine = Weak::new();
                 Some(Offline {
                     replica,

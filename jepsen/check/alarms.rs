@@ -66,6 +66,7 @@ pub(crate) fn check(view: &View<'_>) -> Check {
                         Alarm::Error => "false-error",
                         Alarm::Repair => "false-repair",
                         Alarm::Damage => "false-damage",
+                        Alarm::Violation => "violated-invariant",
                     };
                     findings.error(kind, &[*index], || format!("no fault explains n{node}'s {line}"));
                 }
@@ -116,6 +117,7 @@ fn explains(fault: &str, alarm: Alarm) -> bool {
         // A replica that has no room for a snapshot is rebuilt.
         Alarm::Repair => is_damaging || fault == "disk-full",
         Alarm::Damage => is_damaging,
+        Alarm::Violation => false,
     }
 }
 

@@ -21,6 +21,8 @@ const ALARMS_PER_POLL: u32 = 3;
 pub(super) struct Logs {
     recorder: Recorder,
     tails: Vec<Tail>,
+    /// Whether a replica has reported a violated invariant.
+    pub(super) has_violation: bool,
 }
 
 struct Tail {
@@ -42,6 +44,7 @@ impl Logs {
         Self {
             recorder: recorder.clone(),
             tails: tails.collect(),
+            has_violation: false,
         }
     }
 
@@ -74,6 +77,7 @@ impl Logs {
             for line in text.lines() {
                 tail.lines += 1;
                 let Some(alarm) = Alarm::of(line) else { continue };
+                self.has_violation |= alarm == Alarm::Violation;
                 let count = counts.entry(alarm).or_default();
                 *count += 1;
                 if *count <= ALARMS_PER_POLL || reports_other_history(line) {

@@ -82,7 +82,11 @@ pub(super) async fn run(options: &RunOptions, place: Place, scratch: &Path) -> R
     logs.finish();
     crashes(&cluster, &recorder).await;
     cluster.kill_all().await?;
-    ended?;
+    match ended {
+        // Stopped replicas can keep a run from ending, but its verdict is certain.
+        Err(error) if logs.has_violation => eprintln!("jepsen: {error}"),
+        ended => ended?,
+    }
     recorder.finish().map_err(Error::io("the history"))?;
     let verdict = finish::judge(&store)?;
     if verdict == Verdict::Invalid {

@@ -120,6 +120,7 @@ impl Alarms {
             reports.extend(lines.filter(|line| reports_other_history(line)).cloned());
         }
         let is_false = |(alarm, line): &(Alarm, String)| match alarm {
+            Alarm::Violation => true,
             _ if reports_interruption(line) => !self.may_be_interrupted,
             _ if reports_other_history(line) => self.reports.is_none(),
             Alarm::Error => !self.may_log_errors,
@@ -175,6 +176,7 @@ mod tests {
         assert!(!is_found(&mut alarms, "RaftCore stopped"));
         assert!(is_found(&mut alarms, "replica is damaged"));
         assert!(is_found(&mut alarms, "an object of the cold tier cannot be read"));
+        assert!(is_found(&mut alarms, "invariant violated: a term never goes back"));
         alarms.expect_lost_objects();
         assert!(is_found(&mut alarms, "replica is damaged"));
         note_line("n1", "ERROR weir_cluster::tier::monitor: tiered data is lost");

@@ -478,6 +478,7 @@ pub mod replica_problem {
         DiskFull = 1,
         Damaged = 2,
         Diverged = 3,
+        Stopped = 7,
         /// These concern the whole node, and are reported for group 0.
         RolledBack = 4,
         Superseded = 5,
@@ -494,6 +495,7 @@ pub mod replica_problem {
                 Self::DiskFull => "DISK_FULL",
                 Self::Damaged => "DAMAGED",
                 Self::Diverged => "DIVERGED",
+                Self::Stopped => "STOPPED",
                 Self::RolledBack => "ROLLED_BACK",
                 Self::Superseded => "SUPERSEDED",
                 Self::Interrupted => "INTERRUPTED",
@@ -506,6 +508,7 @@ pub mod replica_problem {
                 "DISK_FULL" => Some(Self::DiskFull),
                 "DAMAGED" => Some(Self::Damaged),
                 "DIVERGED" => Some(Self::Diverged),
+                "STOPPED" => Some(Self::Stopped),
                 "ROLLED_BACK" => Some(Self::RolledBack),
                 "SUPERSEDED" => Some(Self::Superseded),
                 "INTERRUPTED" => Some(Self::Interrupted),

@@ -7,6 +7,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `breach` | The bugs that test the replicas' own checks of invariants |
 //! | `planted` | Which bug is active, in a build that has them |
 //! | `tests/absent` | Checks that ordinary builds have none |
 //! | `tests/places` | Checks that each bug is in its known places |
@@ -15,9 +16,11 @@
 //! - Each bug takes one line at its place, so that a reader sees what the correct code is.
 //! - `tests/places.rs` lists all places, and fails if a bug is missing or elsewhere.
 
+mod breach;
 #[cfg(feature = "planted")]
 mod planted;
 
+pub use breach::{BREACHES, Breach};
 #[cfg(feature = "planted")]
 pub use planted::{chosen, is, mark, take};
 

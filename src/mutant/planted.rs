@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use crate::{Mutant, VARIABLE};
+use crate::{BREACHES, Breach, Mutant, VARIABLE};
 
-/// The bug that the environment variable names. `None` if the variable is absent or empty.
+/// The bug that the environment variable names. `None` if the variable is absent or empty, or names a [`Breach`].
 ///
 /// # Errors
 /// The variable's value, if no bug has that name. Otherwise a test run would seem to have a bug that was never active.
@@ -13,8 +13,20 @@ pub fn chosen() -> Result<Option<Mutant>, String> {
     let Some(name) = std::env::var_os(VARIABLE).filter(|name| !name.is_empty()) else {
         return Ok(None);
     };
+    if breach().is_some() {
+        return Ok(None);
+    }
     let name = name.to_string_lossy().into_owned();
     Mutant::find(&name).map(Some).ok_or(name)
+}
+
+pub(crate) fn breach() -> Option<Breach> {
+    static ACTIVE: OnceLock<Option<Breach>> = OnceLock::new();
+    *ACTIVE.get_or_init(|| {
+        let chosen = std::env::var(VARIABLE).ok()?;
+        let (breach, _) = BREACHES.iter().find(|(_, name)| *name == chosen)?;
+        Some(*breach)
+    })
 }
 
 fn active() -> Option<Mutant> {

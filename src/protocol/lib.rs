@@ -6,6 +6,7 @@
 //! | `service` | the trait [`service::StreamService`], the shorter way to implement it |
 //! | `operation`, `error` | its requests, results and errors |
 //! | `feature` | the cluster version that each feature needs |
+//! | `invariant` | what replicas check while they run |
 //! | `precondition` | conditional writes |
 //! | `import` | writes that arrive in parts, and become visible all at once |
 //! | `retention` | the readable part of a trimmed stream, and its limits |
@@ -47,6 +48,8 @@ pub mod feature;
 pub mod headers;
 pub mod import;
 pub mod input;
+#[doc(hidden)]
+pub mod invariant;
 pub mod json;
 pub mod lengths;
 pub mod lifetime;

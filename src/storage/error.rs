@@ -1,6 +1,7 @@
 //! Errors of a backend.
 
 use thiserror::Error;
+use weir_protocol::invariant::Violation;
 use weir_protocol::{Fault, Offset};
 
 /// A backend failed. The operation had no effect. After a write has failed with any error but
@@ -75,6 +76,12 @@ impl From<StorageError> for Fault {
             StorageError::Tiered => crate::tier::TIERED,
             other => Self::Storage(other.to_string()),
         }
+    }
+}
+
+impl From<Violation> for StorageError {
+    fn from(violation: Violation) -> Self {
+        Self::Failed(violation.to_string())
     }
 }
 

@@ -17,6 +17,7 @@
 //! | `overlay` | the uncommitted changes of one batch, over the store's view |
 //! | `rows` | the interface between rules and backend: a coherent view, and a set of changes to commit |
 //! | `record` | a stream's record |
+//! | `transition` | the invariants of a change to a record |
 //! | `reference` | forks whose source is in another group |
 //! | `subscriptions/` | what a store keeps for subscriptions |
 //! | `retention/` | limits, policies and quotas; what forks need of a trimmed stream |
@@ -76,6 +77,7 @@ mod rules;
 pub mod split;
 pub mod subscriptions;
 pub mod tier;
+mod transition;
 mod version;
 
 pub use command::{Applied, Batch, Change, Command, Expired, Op, Outcome, Retain};

@@ -5,6 +5,7 @@ use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use weir_protocol::invariant::Violation;
 use weir_protocol::producer::ProducerState;
 use weir_protocol::{Feature, Payload, StreamName, TailEvent, Timestamp};
 
@@ -20,6 +21,7 @@ use crate::row::{Packer, Row};
 use crate::rows::{Lookup, Mutations, Rows, VisitRow, visit_merged};
 use crate::split::Ownership;
 use crate::tier::recall::Recalled;
+use crate::transition;
 use crate::version::RulesVersion;
 
 /// Reads see the view with the batch's changes on top. Nothing reaches the backend before [`Overlay::finish`].
@@ -48,6 +50,8 @@ pub(crate) struct Overlay<'a, R: Rows> {
     /// How many more tombstones the current command may remove.
     cascade_left: usize,
     changes: Vec<Change>,
+    /// The first change that has broken an invariant. Nothing is committed then.
+    violation: Option<Violation>,
 }
 
 struct OverlayRecord {
@@ -77,6 +81,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
             changed_ownership: None,
             cascade_left: MAX_CASCADE,
             changes: Vec::new(),
+            violation: None,
         }
     }
 
@@ -129,12 +134,21 @@ impl<'a, R: Rows> Overlay<'a, R> {
         Ok(cached.record.clone())
     }
 
+    /// Stores a record, after the payload by which it has grown. It is compared with the one that the batch has loaded.
     pub(crate) fn put_stream(&mut self, name: &StreamName, record: StreamRecord) {
+        let loaded = self.streams.get_mut(name);
+        let before = loaded.as_ref().and_then(|loaded| loaded.record.as_deref());
+        let last_part = self.appended.get(&record.id).and_then(|parts| parts.last());
+        let appended = last_part.map(|(start, payload)| *start..start + payload.stored_bytes());
+        let ownership = self.changed_ownership.as_deref().unwrap_or(self.ownership);
+        if let Err(violation) = transition::check(name, before, &record, appended, ownership) {
+            self.violation.get_or_insert(violation);
+        }
         let cached = OverlayRecord {
             record: Some(Arc::new(record)),
             changed: true,
         };
-        if let Some(loaded) = self.streams.get_mut(name) {
+        if let Some(loaded) = loaded {
             *loaded = cached;
         } else {
             self.streams.insert(name.clone(), cached);
@@ -174,11 +188,13 @@ impl<'a, R: Rows> Overlay<'a, R> {
     }
 
     /// Lets the backend remove these positions of a stream.
-    pub(crate) fn free(&mut self, id: u64, ranges: Vec<Range<u64>>) {
+    pub(crate) fn free(&mut self, record: &StreamRecord, ranges: Vec<Range<u64>>) -> Result<(), Violation> {
+        transition::check_freed(record, &ranges)?;
         for range in ranges {
-            self.recalled.free(id, &range);
-            self.freed.push((id, range));
+            self.recalled.free(record.id, &range);
+            self.freed.push((record.id, range));
         }
+        Ok(())
     }
 
     /// Stores a row from the cold tier.
@@ -250,7 +266,10 @@ impl<'a, R: Rows> Overlay<'a, R> {
     }
 
     /// The changes to commit, and the events to publish after that.
-    pub(crate) fn finish(self) -> (Mutations, Vec<Change>) {
+    pub(crate) fn finish(self) -> Result<(Mutations, Vec<Change>), Violation> {
+        if let Some(violation) = self.violation {
+            return Err(violation);
+        }
         let mut streams = Vec::with_capacity(self.streams.len());
         let changed = self.streams.into_iter().filter(|(_, cached)| cached.changed);
         streams.extend(changed.map(|(name, cached)| (name, cached.record)));
@@ -275,7 +294,7 @@ impl<'a, R: Rows> Overlay<'a, R> {
             ownership: self.changed_ownership,
             applied: None,
         };
-        (mutations, self.changes)
+        Ok((mutations, self.changes))
     }
 }
 

@@ -184,6 +184,15 @@ impl StreamRecord {
         }
     }
 
+    /// Whether none of its positions lies beyond the tail. No other record is stored or decoded.
+    pub(crate) fn is_within_tail(&self) -> bool {
+        let tail = self.tail.position();
+        self.base <= self.tail
+            && self.history.earliest.max(self.history.tiered_until) <= tail
+            && self.import.as_ref().is_none_or(|import| import.start <= tail)
+            && self.history.freed_bytes <= tail - self.base.position()
+    }
+
     /// Whether clients see the stream.
     pub(crate) fn is_visible(&self, now: Moment) -> bool {
         self.state == State::Live && !self.is_expired(now)
@@ -369,6 +378,7 @@ impl StreamRecord {
             .map_err(|error| StorageError::Damaged(format!("a stream's record: {error}")))?;
         encoded
             .into_record()
+            .filter(Self::is_within_tail)
             .ok_or_else(|| StorageError::Damaged("a stream's record has an invalid value".to_owned()))
     }
 }
@@ -497,13 +507,6 @@ impl Encoded {
         let base = Offset::new(self.base)?;
         let tail = Offset::new(self.tail)?;
         let history = self.history.unwrap_or_default();
-        if base > tail
-            || history.earliest.max(history.tiered_until) > self.tail
-            || self.import.as_ref().is_some_and(|import| import.start > self.tail)
-            || history.freed_bytes > self.tail - self.base
-        {
-            return None;
-        }
         Some(StreamRecord {
             id: self.id,
             state: match self.state {

@@ -8,6 +8,7 @@
 //! | `faults` | SIGKILL of one node, of a leader, of all; SIGSTOP of a leader for longer than an election |
 //! | `damage` | Starts on a data directory with damaged or missing files |
 //! | `history` | Volumes that go back in time, and old nodes that outlive a recovery |
+//! | `invariants` | A planted bug that violates an invariant; it needs the feature `mutants` |
 //! | `settings` | Settings that differ between nodes; a node without its cluster's authentication |
 //! | `repair` | Damaged stores in a cluster: failover, scrubs, rebuilds |
 //! | `rejoin` | A damaged journal, identity or meta state in a cluster |
@@ -51,6 +52,7 @@ mod faults;
 mod full_disk;
 mod full_follower;
 mod history;
+mod invariants;
 mod lives;
 mod load;
 mod moved;

@@ -18,12 +18,13 @@ use prost::Message as _;
 use tokio::sync::oneshot;
 use weir_budget::{Governor, Room};
 use weir_journal::{Callback, Journal, ReadError, ReplicaKey, SpaceStatus, SubmitError};
-use weir_mutant::Mutant;
+use weir_mutant::{Breach, Mutant};
 use weir_proto::raft as pb;
 
 use super::backlog::Backlog;
 use super::encode;
 use super::history::{self, History};
+use super::invariants::Invariants;
 use super::large_entries::LargeEntries;
 use super::log_damage::LogDamage;
 use super::read_index::VoteAndCommit;
@@ -54,6 +55,7 @@ pub(super) struct LogStore {
     omits_commands: Arc<AtomicBool>,
     /// Set once its replica is closed.
     pub(super) is_closed: Arc<AtomicBool>,
+    pub(super) invariants: Arc<Invariants>,
     vote_and_commit: Arc<VoteAndCommit>,
     backlog: Arc<Backlog>,
     damage: Arc<LogDamage>,
@@ -69,6 +71,7 @@ impl LogStore {
             key,
             omits_commands: Arc::default(),
             is_closed: Arc::default(),
+            invariants: Arc::new(Invariants::of_group(key.group)),
             vote_and_commit: Arc::default(),
             backlog: Arc::default(),
             damage: Arc::default(),
@@ -272,6 +275,16 @@ impl LogStore {
         self.barrier().await
     }
 
+    /// Checks that a state which has applied the log up to this index may become durable.
+    pub(super) fn may_checkpoint(&self, applied: u64) -> io::Result<()> {
+        let synced = self.journal.last_synced(self.key).unwrap_or_default();
+        // The journal may have forgotten a closed replica.
+        if self.is_closed.load(Ordering::Acquire) {
+            return self.invariants.may_continue();
+        }
+        self.invariants.may_checkpoint(applied, synced)
+    }
+
     /// Waits until everything submitted so far is durable.
     pub(super) async fn barrier(&self) -> Result<(), io::Error> {
         let (done, durable) = callback();
@@ -395,15 +408,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let mut encoded = encode::vote_to_pb(vote);
+        if Breach::ForgetTerm.is_active() && vote.committed {
+            encoded.leader = None;
+        }
+        let (voted_in, _) = self.history.voted_for();
+        self.invariants
+            .may_vote(encoded.leader.unwrap_or_default().term, voted_in)?;
         self.vote_and_commit.note_vote(vote.leader_id);
         let (done, durable) = callback();
-        self.history
-            .save_vote(encode::vote_to_pb(vote), done)
-            .map_err(submit_error)?;
+        self.history.save_vote(encoded, done).map_err(submit_error)?;
         durable.await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        self.invariants.may_continue()?;
         self.vote_and_commit.note_committed(committed);
         self.history
             .note_committed(committed.as_ref().map(encode::log_id_to_pb));
@@ -422,6 +441,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        self.invariants.may_continue()?;
         let entry = |entry: Entry| weir_journal::Entry {
             id: journal_id(&entry.log_id),
             payload: encode::payload_to_bytes(entry.payload),
@@ -448,7 +468,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        let keep = last_log_id.map(|log_id| log_id.index);
+        let keep = Breach::TruncateTooMuch.instead(last_log_id.map(|log_id| log_id.index), || None);
+        let committed = self.history.committed().map(|id| id.index);
+        self.invariants.may_truncate(keep, committed)?;
         weir_mutant::mark(Mutant::DropLastOnTruncate, self.key.group);
         self.journal
             .truncate_after(self.key, keep, ignore_result())
@@ -456,9 +478,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        self.history.note_purge(journal_id(&log_id));
+        let mut upto = journal_id(&log_id);
+        upto.index = Breach::PurgeTooMuch.instead(upto.index, || self.bounds().1);
+        self.invariants.may_purge(upto.index)?;
+        self.history.note_purge(upto);
         self.journal
-            .purge(self.key, journal_id(&log_id), ignore_result())
+            .purge(self.key, upto, ignore_result())
             .map_err(submit_error)
     }
 }

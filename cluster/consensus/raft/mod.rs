@@ -10,6 +10,7 @@
 //! | `read_index` | confirming that a leader still leads, for linearizable reads |
 //! | `members` | membership changes |
 //! | `history` | notices a leader whose log conflicts with what the replica has applied |
+//! | `invariants` | checks each change of the log and the state, and stops the replica at a violation |
 //! | `leader_id` | tells apart two runs of a node that lead the same term |
 //! | `compare` | compares the states of a group's replicas |
 //! | `recover` | continuing without a majority |
@@ -40,6 +41,7 @@ mod compare;
 mod encode;
 mod gate;
 mod history;
+mod invariants;
 mod large_entries;
 mod leader_id;
 mod log_damage;

@@ -119,7 +119,7 @@ impl Connection {
         body: (Bytes, Bytes),
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
-        if self.log.history().has_diverged() || self.gate.is_muted() {
+        if self.log.history().has_diverged() || self.gate.is_muted() || self.log.invariants.violation().is_some() {
             let error = CallError::Unreachable("this replica has diverged or is muted".to_owned());
             return Either::Left(std::future::ready(Err(error)));
         }

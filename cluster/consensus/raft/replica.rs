@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use thiserror::Error;
 use weir_journal::{Journal, Leader, ReplicaKey};
 use weir_proto::raft as pb;
+use weir_protocol::invariant::Violation;
 
 use super::checkpoint::RetainedLog;
 use super::compare::{self, Comparisons};
@@ -564,8 +565,19 @@ impl Replica {
     pub fn failure(&self) -> Option<String> {
         let metrics = self.raft.metrics();
         let state = &metrics.borrow_watched().running_state;
-        let failure = state.as_ref().err().map(ToString::to_string);
+        let violation = self.violation().map(ToString::to_string);
+        let failure = violation.or_else(|| state.as_ref().err().map(ToString::to_string));
         if self.is_closed() { None } else { failure }
+    }
+
+    /// The violation of an invariant that has stopped this replica, if there is one.
+    pub fn violation(&self) -> Option<&Violation> {
+        self.log.invariants.violation()
+    }
+
+    /// Stops the replica if a violation has caused this error of its store. Any task that uses the store may learn of it first.
+    pub fn note_error(&self, error: &str) {
+        self.log.invariants.note_error(&error);
     }
 
     /// The damage in its log that stops this replica, if there is any.
@@ -606,6 +618,10 @@ impl Replica {
         let _ = self.raft.shutdown().await;
         self.comparisons.close();
         self.log.is_closed.store(true, std::sync::atomic::Ordering::Release);
+        if self.violation().is_some() {
+            // The state may have a part of the wrong change in memory.
+            return Ok(());
+        }
         // The last checkpoint comes after the last entry: what was applied since a checkpoint may lack the replicated state
         // that belongs to it. The log must be durable before a checkpoint.
         let stopped = |error: io::Error| WriteError::Stopped(error.to_string());

@@ -12,6 +12,7 @@ use openraft::type_config::alias::SnapshotOf;
 use openraft::vote::RaftLeaderId as _;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
+use weir_mutant::Breach;
 
 use super::compare::Comparisons;
 use super::encode;
@@ -133,6 +134,7 @@ impl StateMachine {
     pub(super) fn open(machine: Arc<dyn ReplicatedState>, log: LogStore) -> io::Result<Self> {
         let position = machine.position()?;
         log.history().note_committed(position.log_id);
+        log.invariants.note_durable(position.index());
         Ok(Self {
             comparisons: Arc::default(),
             machine,
@@ -163,8 +165,7 @@ impl StateMachine {
     pub(super) async fn catch_up(&mut self) -> io::Result<()> {
         let end = self.log.read_committed().await?.map_or(0, |log_id| log_id.index + 1);
         loop {
-            // The first entry, with the group's members, has index 0.
-            let next = self.position.log_id.as_ref().map_or(0, |log_id| log_id.index + 1);
+            let next = self.next_index();
             if next >= end {
                 return Ok(());
             }
@@ -174,7 +175,7 @@ impl StateMachine {
             }
             let mut chunk = Chunk::default();
             for entry in entries {
-                self.add(&mut chunk, entry, None);
+                self.add(&mut chunk, entry, None)?;
             }
             self.apply_chunk(chunk).await?;
         }
@@ -194,12 +195,19 @@ impl StateMachine {
         self.position.index() == self.durable.lock().index()
     }
 
+    /// The first entry, with the group's members, has index 0.
+    fn next_index(&self) -> u64 {
+        self.position.log_id.as_ref().map_or(0, |log_id| log_id.index + 1)
+    }
+
     /// Adds an entry to a chunk, and advances `self.position` past it.
-    fn add(&mut self, chunk: &mut Chunk, entry: Entry, responder: Option<Responder>) {
+    fn add(&mut self, chunk: &mut Chunk, entry: Entry, responder: Option<Responder>) -> io::Result<()> {
+        self.log.invariants.may_apply(entry.log_id.index, self.next_index())?;
         let entry = to_log_entry(&mut self.position, entry);
         chunk.bytes += entry.command.as_ref().map_or(0, bytes::Bytes::len);
         chunk.entries.push(entry);
         chunk.responders.push(responder);
+        Ok(())
     }
 
     async fn apply_chunk(&mut self, chunk: Chunk) -> io::Result<()> {
@@ -221,7 +229,7 @@ impl StateMachine {
             };
             let is_quick = bytes <= MAX_INLINE_BYTES && !self.machine.may_block();
             let applied = if is_quick { apply() } else { blocking(apply).await? };
-            match applied? {
+            match applied.inspect_err(|error| self.log.invariants.note_error(error))? {
                 Ok(responses) => break responses,
                 Err(unapplied) => entries = unapplied,
             }
@@ -246,7 +254,7 @@ impl StateMachine {
     /// Applies a chunk up to a comparison's entry, which it must not have yet, and takes a view of the state there.
     async fn compare(&mut self, mut chunk: Chunk, entry: Entry, responder: Option<Responder>) -> io::Result<()> {
         let log_id = entry.log_id;
-        self.add(&mut chunk, entry, None);
+        self.add(&mut chunk, entry, None)?;
         self.apply_chunk(chunk).await?;
         let machine = Arc::clone(&self.machine);
         let view = blocking(move || machine.begin_hash()).await.flatten();
@@ -269,7 +277,10 @@ impl StateMachine {
         if self.is_checkpointed() || self.bytes_since_checkpoint < min_bytes {
             return Ok(None);
         }
-        self.log.barrier().await?;
+        if !Breach::CheckpointBeforeSync.is_active() {
+            self.log.barrier().await?;
+        }
+        self.log.may_checkpoint(self.position.index())?;
         let machine = Arc::clone(&self.machine);
         let (_, log_end) = self.log.bounds();
         let pending = match blocking(move || machine.begin_checkpoint(log_end)).await? {
@@ -283,9 +294,11 @@ impl StateMachine {
             bytes,
         };
         let durable = Arc::clone(&self.durable);
+        let invariants = Arc::clone(&self.log.invariants);
         let position = self.position.clone();
         let complete: PendingCheckpoint = Box::new(move || {
             pending()?;
+            invariants.note_durable(position.index());
             let mut durable = durable.lock();
             // A snapshot may have been installed meanwhile.
             if position.index() > durable.index() {
@@ -303,6 +316,7 @@ impl StateMachine {
         let is_checkpointed = self.is_checkpointed();
         if !is_checkpointed {
             self.log.barrier().await?;
+            self.log.may_checkpoint(self.position.index())?;
         }
         let machine = Arc::clone(&self.machine);
         let (_, log_end) = self.log.bounds();
@@ -322,6 +336,7 @@ impl StateMachine {
             }
             result => result?,
         };
+        self.log.invariants.note_durable(position.index());
         // `durable` stays: the log is purged only behind checkpoints that `begin_checkpoint` has reported.
         outgoing(&position, source)
     }
@@ -362,7 +377,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 self.compare(std::mem::take(&mut chunk), entry, responder).await?;
                 continue;
             }
-            self.add(&mut chunk, entry, responder);
+            if Breach::SkipEntry.is_active() && entry.log_id.index == 50 {
+                continue;
+            }
+            self.add(&mut chunk, entry, responder)?;
             if chunk.bytes >= MAX_CHUNK_BYTES || chunk.entries.len() >= MAX_CHUNK_ENTRIES {
                 self.apply_chunk(std::mem::take(&mut chunk)).await?;
             }
@@ -389,6 +407,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), io::Error> {
+        let index = meta.last_log_id.map_or(0, |log_id| log_id.index);
+        self.log.invariants.may_install(index, self.position.index())?;
         // Installing makes the state durable, so the log must be durable first, including its last truncation.
         self.log.barrier().await?;
         let machine = Arc::clone(&self.machine);
@@ -408,6 +428,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let installed = blocking(move || machine.install(staged, new_position)).await;
         installed??;
         *self.durable.lock() = position.clone();
+        self.log.invariants.note_durable(index);
         self.position = position;
         Ok(())
     }

@@ -30,7 +30,8 @@ where
 {
     async fn build(&self) -> Result<(G, LogStore, StateMachine), StorageError<TypeConfig>> {
         let (guard, journal, machine) = self.0();
-        let log = LogStore::new(Arc::new(journal), ReplicaKey { group: 1, replica: 1 });
+        let mut log = LogStore::new(Arc::new(journal), ReplicaKey { group: 1, replica: 1 });
+        log.invariants = Arc::default();
         let state = StateMachine::open(machine, log.clone());
         let state = state.map_err(|error| StorageError::read_state_machine(TypeConfig::err_from_error(&error)))?;
         state.opening().end();

@@ -93,7 +93,9 @@ impl MetaState {
             crate::placement::assign_slots(split.child.0).unwrap_or(halved)
         });
         let replicas = replicas.clone();
-        self.groups.insert(split.child, GroupInfo { replicas, change: None });
+        if !weir_mutant::Breach::ForgetChild.is_active() {
+            self.groups.insert(split.child, GroupInfo { replicas, change: None });
+        }
         self.splits.parents.insert(split.child, split.parent);
         self.splits.requested.remove(&split.parent);
         self.splits.failure.clear();

@@ -83,6 +83,10 @@ pub(super) const PLANTED: &[Planted] = &[
         fault(b, "kill");
         log(b, 35, 1, Alarm::Repair);
     }),
+    ("a violation after any fault", "alarms", "violated-invariant", |b| {
+        fault(b, "bit-rot");
+        log(b, 35, 1, Alarm::Violation);
+    }),
     ("damage on a full disk", "alarms", "false-damage", |b| {
         fault(b, "disk-full");
         log(b, 35, 1, Alarm::Damage);

@@ -163,7 +163,11 @@ fn planted_bugs_are_found() {
         ("keep-generation", "--workload=subscriptions", "wakes: "),
         ("forget-note-early", "--workload=subscriptions", "delivery: "),
         ("settle-any-incarnation", "--workload=subscriptions", "delivery: "),
-        ("free-fork-prefix", "--workload=retention", "retention: "),
+        (
+            "free-fork-prefix",
+            "--workload=retention",
+            "a fork keeps what it has inherited",
+        ),
         (
             "drop-before-publishing",
             "--tier",
@@ -174,7 +178,7 @@ fn planted_bugs_are_found() {
             "--tier",
             "the bucket has what the index names",
         ),
-        ("write-after-fence", "--splits", "the state is the fold of the log"),
+        ("write-after-fence", "--splits", "only a stream's group appends to it"),
         (
             "keep-local-forks",
             "--splits --workload=fork",
@@ -197,6 +201,37 @@ fn planted_bugs_are_found() {
         ("ignore-marker", "--disaster=copy", "a copy and its original both alert"),
         ("ignore-progress", "--sick=hung-disk", "ready-without-service"),
         ("heartbeat-without-confirming", "--sick=any", "false-heartbeat"),
+        ("skip-entry", "--workload=queue", "entries apply in order"),
+        (
+            "truncate-too-much",
+            "--sick=cut-off",
+            "committed entries are never truncated",
+        ),
+        ("forget-term", "--workload=queue", "a term never goes back"),
+        (
+            "checkpoint-before-sync",
+            "--sick=slow-disk",
+            "never durable beyond the log",
+        ),
+        (
+            "purge-too-much",
+            "--workload=queue",
+            "never purged beyond the durable store",
+        ),
+        (
+            "apply-retry",
+            "--sick=one-way-link",
+            "a retry is applied once: proposal",
+        ),
+        (
+            "store-duplicate",
+            "--workload=producer",
+            "a retry is applied once: a producer",
+        ),
+        ("append-at-base", "--workload=queue", "offsets only grow"),
+        ("append-after-close", "--workload=close", "a close or a delete is final"),
+        ("forget-extent", "--tier", "payload is in a row or in a verified object"),
+        ("forget-child", "--splits", "the meta state is consistent"),
     ] {
         let _turn = TURN.lock();
         // Any change of the product shifts what a seed does, and some bugs show in only one seed of ten.

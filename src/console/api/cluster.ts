@@ -31,7 +31,7 @@ export interface ReplicaProblem {
   node: number
   /** 0 stands for the node itself. */
   group: number
-  kind: "damaged" | "disk-full" | "lagging" | "diverged" | "rolled-back" | "superseded" | "interrupted"
+  kind: "damaged" | "disk-full" | "lagging" | "diverged" | "stopped" | "rolled-back" | "superseded" | "interrupted"
   file: string
   stream: string | null
   cause: string

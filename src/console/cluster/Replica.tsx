@@ -8,6 +8,7 @@ const PROBLEMS = {
   "disk-full": "Disk full",
   lagging: "Lagging",
   diverged: "Diverged",
+  stopped: "Stopped",
   "rolled-back": "Went back",
   superseded: "Superseded",
   interrupted: "Interrupted",

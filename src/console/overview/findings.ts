@@ -181,6 +181,7 @@ const REPLICA_PROBLEMS = {
   "disk-full": ["is out of disk space", "Enlarge the disk, or trim or delete streams."],
   lagging: ["lags behind", "Other replicas serve its reads. Check the node’s disk, CPU and network."],
   diverged: ["has diverged", "Keep the node’s files. `weir cluster recover --dry-run` shows what each side has."],
+  stopped: ["has stopped", "This is a bug in Weir. Keep the node’s log and a copy of its files, then restart it."],
   "rolled-back": ["went back in time", "Start the nodes that are down, so that it can rejoin."],
   superseded: ["was left out of a recovery", "Unless it has more than the cluster, empty its data directory."],
   interrupted: ["waits for an interrupted recovery", "Start all nodes, or repeat `weir cluster recover`."],
@@ -197,7 +198,7 @@ function replicaFinding({ node, group, kind, file, stream, cause, repair_error }
   const unrepaired = kind === "damaged" && repair_error
   const isWholeNode = group === 0 && kind !== "damaged"
   return {
-    tone: unrepaired || kind === "diverged" || kind === "superseded" ? "bad" : "warning",
+    tone: unrepaired || kind === "diverged" || kind === "stopped" || kind === "superseded" ? "bad" : "warning",
     title: isWholeNode ? `node ${node} ${state}` : `the replica of group ${group} on node ${node} ${state}`,
     detail: details.flatMap((text) => (text ? sentence(text) : [])).join(" "),
     advice: unrepaired

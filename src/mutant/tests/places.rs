@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use weir_mutant::MUTANTS;
+use weir_mutant::{BREACHES, MUTANTS};
 
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 42] = [
+const PLACES: [(&str, &str, usize); 53] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/consensus/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/read.rs", 1),
@@ -50,6 +50,17 @@ const PLACES: [(&str, &str, usize); 42] = [
     ("HeartbeatWithoutConfirming", "cluster/group/confirm.rs", 2),
     ("PublishEachPart", "src/storage/record.rs", 1),
     ("PublishEachPart", "src/storage/rules/import.rs", 1),
+    ("SkipEntry", "cluster/consensus/raft/state_machine.rs", 1),
+    ("TruncateTooMuch", "cluster/consensus/raft/log_store.rs", 1),
+    ("ForgetTerm", "cluster/consensus/raft/log_store.rs", 1),
+    ("CheckpointBeforeSync", "cluster/consensus/raft/state_machine.rs", 1),
+    ("PurgeTooMuch", "cluster/consensus/raft/log_store.rs", 1),
+    ("ApplyRetry", "cluster/group/streams_state.rs", 1),
+    ("StoreDuplicate", "src/storage/rules/append.rs", 1),
+    ("AppendAtBase", "src/storage/rules/append.rs", 1),
+    ("AppendAfterClose", "src/storage/rules/append.rs", 1),
+    ("ForgetExtent", "src/storage/tier/publish.rs", 1),
+    ("ForgetChild", "cluster/meta/apply/splits.rs", 1),
     // The CLI names no mutant.
     ("", "src/cli/main.rs", 0),
 ];
@@ -85,7 +96,10 @@ fn mutants_occur_only_in_listed_files() {
                 continue;
             }
             let text = std::fs::read_to_string(&path).expect("a source is text");
-            for place in text.split("Mutant::").skip(1) {
+            for place in ["Mutant::", "Breach::"]
+                .iter()
+                .flat_map(|kind| text.split(kind).skip(1))
+            {
                 let name: String = place.chars().take_while(|c| c.is_ascii_alphanumeric()).collect();
                 *found.entry((name, relative.clone())).or_default() += 1;
             }
@@ -96,8 +110,9 @@ fn mutants_occur_only_in_listed_files() {
         .map(|(name, file, times)| ((name.to_string(), file.to_string()), *times))
         .collect();
     assert_eq!(found, due);
-    for (mutant, name) in MUTANTS {
-        let variant = format!("{mutant:?}");
+    let mutants = MUTANTS.iter().map(|(mutant, name)| (format!("{mutant:?}"), name));
+    let breaches = BREACHES.iter().map(|(breach, name)| (format!("{breach:?}"), name));
+    for (variant, name) in mutants.chain(breaches) {
         assert!(due.keys().any(|(known, _)| *known == variant), "{name} is nowhere");
     }
 }

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use weir_mutant::Mutant;
+use weir_protocol::invariant::{FORKS_KEEP_BYTES, IS_THOROUGH};
 use weir_protocol::{Feature, Offset, StreamName};
 
 use super::key::Key;
@@ -149,13 +150,28 @@ pub(crate) fn free_unpinned(
     let mut skipped = weir_mutant::instead(Mutant::FreeForkPrefix, pinned(overlay, record)?, Vec::new);
     skipped.extend(record.history.freed());
     let freed = ranges::without(trimmed, &ranges::normalized(skipped));
+    if IS_THOROUGH {
+        check_unpinned(overlay, record.id, &freed)?;
+    }
     let bytes = ranges::size(&freed);
     record.history.free(&freed);
     tier::freed(overlay, record, &freed);
-    overlay.free(record.id, freed);
+    overlay.free(record, freed)?;
     quota::update(overlay, name, record, |used| {
         used.bytes = used.bytes.saturating_sub(bytes)
     })
+}
+
+/// Checks the ranges against every pin of the stream, however many there are.
+fn check_unpinned(overlay: &Overlay<'_, impl Rows>, id: u64, freed: &[Range<u64>]) -> Result<(), StorageError> {
+    let (first, last) = Key::pins(id);
+    for Pin { from, until } in entry::decode_all::<Pin>(&overlay.entries(&first, &last, usize::MAX)?)? {
+        let is_kept = freed.iter().all(|range| range.end.min(until) <= range.start.max(from));
+        FORKS_KEEP_BYTES.check(is_kept, || {
+            format!("stream {id} would free {freed:?}, but {from}..{until} is pinned")
+        })?;
+    }
+    Ok(())
 }
 
 /// Ranges that cover everything that the stream's forks need.

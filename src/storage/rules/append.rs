@@ -1,5 +1,7 @@
 //! Appends, closes, or both (protocol sections 5.2 and 5.3).
 
+use weir_mutant::Breach;
+use weir_protocol::invariant::APPLIED_ONCE;
 use weir_protocol::producer::{self, ProducerCheck, ProducerState};
 use weir_protocol::{
     Append, AppendError, Appended, ContentType, Fault, Feature, ProducerAck, ProducerHeaders, StreamName, TailEvent,
@@ -34,7 +36,7 @@ pub(crate) fn append<R: Rows>(
         }
         return Err(Stop::Refused(Fault::Unavailable(BEING_IMPORTED).into()));
     }
-    if record.closed {
+    if record.closed && !Breach::AppendAfterClose.is_active() {
         let producer = repeated_close(&record, &append).map_err(Stop::Refused)?;
         return Ok(unchanged(overlay, name, record, producer, at));
     }
@@ -44,14 +46,14 @@ pub(crate) fn append<R: Rows>(
     if !append.payload.is_empty() {
         check_content_type(&record, append.content_type.as_ref()).map_err(Stop::Refused)?;
     }
-    let mut is_new_producer = false;
+    let mut previous = None;
     let accepted = match &append.producer {
         None => None,
         Some(headers) => {
-            let state = overlay.producer(record.id, &headers.id)?.map(unmarked);
-            is_new_producer = state.is_none();
-            match check_producer(state, headers).map_err(Stop::Refused)? {
+            previous = overlay.producer(record.id, &headers.id)?.map(unmarked);
+            match check_producer(previous, headers).map_err(Stop::Refused)? {
                 Verdict::Accepted(accepted) => Some(accepted),
+                Verdict::Repeated(_) if Breach::StoreDuplicate.is_active() => previous,
                 Verdict::Repeated(ack) => return Ok(unchanged(overlay, name, record, Some(ack), at)),
             }
         }
@@ -66,7 +68,7 @@ pub(crate) fn append<R: Rows>(
         }
         record.last_stream_seq = Some(seq.as_str().to_owned());
     }
-    let start = record.tail;
+    let start = Breach::AppendAtBase.instead(record.tail, || record.base);
     record.tail = start
         .checked_add(append.payload.stored_bytes())
         .ok_or(Stop::Refused(AppendError::TooLong))?;
@@ -89,7 +91,8 @@ pub(crate) fn append<R: Rows>(
         producer: accepted.map(|state| ack(state, false)),
     };
     if let (Some(headers), Some(state)) = (&append.producer, accepted) {
-        if is_new_producer && overlay.rules().has(Feature::GrowthLimits) {
+        check_advances(name, previous, state)?;
+        if previous.is_none() && overlay.rules().has(Feature::GrowthLimits) {
             producers::count(overlay, &mut record)?;
         }
         overlay.set_producer(record.id, &headers.id, Some(state));
@@ -193,6 +196,13 @@ fn check_producer(state: Option<ProducerState>, headers: &ProducerHeaders) -> Re
         ProducerCheck::Gap { expected, received } => Err(AppendError::SequenceGap { expected, received }),
         ProducerCheck::EpochMustStartAtZero => Err(AppendError::EpochMustStartAtZero),
     }
+}
+
+fn check_advances(name: &StreamName, previous: Option<ProducerState>, next: ProducerState) -> Result<(), StorageError> {
+    let advances = previous.is_none_or(|previous| (previous.epoch, previous.last_seq) < (next.epoch, next.last_seq));
+    Ok(APPLIED_ONCE.check(advances, || {
+        format!("a producer of {name} would go from {previous:?} to {next:?}")
+    })?)
 }
 
 fn ack(state: ProducerState, duplicate: bool) -> ProducerAck {

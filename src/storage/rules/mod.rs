@@ -79,7 +79,7 @@ impl<E> From<StorageError> for Stop<E> {
 /// anyone may see them.
 ///
 /// # Errors
-/// [`StorageError`] when the view could not be read.
+/// [`StorageError`] when the view could not be read, or a change would break an invariant.
 pub(crate) fn run<R: Rows>(
     view: &R,
     rules: RulesVersion,
@@ -112,7 +112,7 @@ pub(crate) fn run_part<R: Rows>(
         }
     }
     batch.commands.extend(commands);
-    let (mut mutations, changes): (Mutations, Vec<Change>) = overlay.finish();
+    let (mut mutations, changes): (Mutations, Vec<Change>) = overlay.finish()?;
     if batch.commands.is_empty() {
         mutations.applied = batch.applied.take();
     }

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use weir_mutant::Mutant;
+use weir_protocol::invariant::IS_THOROUGH;
 
 use super::index::list;
 use super::{Extent, Index, Key, Object, ObjectId};
@@ -77,6 +78,9 @@ impl<R: Rows> Index<'_, '_, R> {
         if let Some(object) = object
             && let Some(at) = object.dead_at
         {
+            if IS_THOROUGH {
+                self.check_unused(id)?;
+            }
             for key in [Key::Object(id), Key::Contents(id), Key::Dead { at, id }] {
                 self.overlay.put_entry(key.encode(), None);
             }

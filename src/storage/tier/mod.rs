@@ -10,6 +10,7 @@
 //! | `scan` | finds the streams that have something to upload or to recall |
 //! | `pack` | builds an object |
 //! | `publish` | adds an uploaded object to the index, and frees the rows that it replaces |
+//! | `check` | the costly checks that tiered payload has an object |
 //! | `collect` | drops the extents of trimmed and removed streams, and forgets deleted objects |
 //! | `cut` | cuts blocks to what a trim has left |
 //! | `recall` | turns extents into rows again |
@@ -30,6 +31,7 @@
 mod block;
 pub(crate) mod boundary;
 mod bucket;
+mod check;
 mod collect;
 pub(crate) mod cut;
 mod index;

@@ -1,5 +1,7 @@
 //! Adds an uploaded object to the index. The streams may have changed since it was packed, so each extent is checked again.
 
+use weir_mutant::Breach;
+use weir_protocol::invariant::IS_THOROUGH;
 use weir_protocol::{Feature, StreamName};
 
 use super::index::{Condition, Contents};
@@ -82,7 +84,7 @@ impl<R: Rows> Index<'_, '_, R> {
                 None => single_part(extent, self.offload(stream, extent)?),
             };
             parts = &parts[count..];
-            for extent in accepted {
+            for extent in Breach::ForgetExtent.instead(accepted, Vec::new) {
                 self.overlay.put_entry(extent.key(), entry::encode(&extent));
                 contents.stream_ids.push(extent.stream_id);
                 contents.ends.push(extent.end);
@@ -104,6 +106,11 @@ impl<R: Rows> Index<'_, '_, R> {
             dead_at: None,
         };
         self.put_object(object, condition);
+        if IS_THOROUGH {
+            for parts in publish.parts.chunk_by(|part, next| part.stream == next.stream) {
+                self.check_extents(&parts[0].stream)?;
+            }
+        }
         Ok(())
     }
 
@@ -132,7 +139,7 @@ impl<R: Rows> Index<'_, '_, R> {
             && replaced.first().is_some_and(|first| first.start >= extent.start);
         if continues {
             record.history.tiered_until = extent.end;
-            self.overlay.free(record.id, replaced);
+            self.overlay.free(&record, replaced)?;
             self.overlay.put_stream(&name, record);
             self.state.payload_bytes += extent.end - extent.start;
         }

@@ -4,6 +4,7 @@ mod budget;
 mod confirmation;
 pub(super) mod full_disk;
 pub(super) mod initial_members;
+mod invariants;
 mod large_entries;
 mod lost_files;
 mod read_index;

@@ -19,6 +19,8 @@ pub enum Alarm {
     Repair,
     /// Stored bytes are wrong or missing.
     Damage,
+    /// A replica has found a bug, which no fault excuses.
+    Violation,
 }
 
 impl Alarm {
@@ -29,6 +31,7 @@ impl Alarm {
         let (level, text) = parse_json(line).or_else(|| parse_text(line))?;
         let has_any = |words: &[&str]| words.iter().any(|word| text.contains(word));
         match level.as_str() {
+            "ERROR" if text.contains("invariant violated: ") => Some(Self::Violation),
             "WARN" | "ERROR" if has_any(&DAMAGE) => Some(Self::Damage),
             "INFO" | "WARN" | "ERROR" if has_any(&REPAIR) => Some(Self::Repair),
             "ERROR" => Some(Self::Error),

@@ -26,6 +26,8 @@ pub enum Injected {
     FullDisk,
     /// Changed or missing bytes, in a file or in a bucket. Nodes may also report damage.
     Damage,
+    /// A planted bug. Replicas may also report a violated invariant.
+    Bug,
 }
 
 impl Injected {
@@ -35,6 +37,7 @@ impl Injected {
             Alarm::Error => Self::Fault,
             Alarm::Repair => Self::FullDisk,
             Alarm::Damage => Self::Damage,
+            Alarm::Violation => Self::Bug,
         }
     }
 }
