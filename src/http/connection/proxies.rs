@@ -51,7 +51,7 @@ impl TrustedProxies {
         }
     }
 
-    fn client_behind(&self, proxy: IpAddr, headers: &HeaderMap) -> IpAddr {
+    pub(crate) fn client_behind(&self, proxy: IpAddr, headers: &HeaderMap) -> IpAddr {
         let lines = headers.get_all(X_FORWARDED_FOR).into_iter().rev();
         let entries = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
         let mut client = proxy;
@@ -88,7 +88,8 @@ fn parse_network(entry: &str) -> Result<IpNet, TrustedProxiesError> {
 fn parse_address(entry: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(entry).ok()?.trim();
     let with_port = || text.parse::<SocketAddr>().ok().map(|address| address.ip());
-    text.trim_matches(['[', ']']).parse().ok().or_else(with_port)
+    let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    in_brackets.unwrap_or(text).parse().ok().or_else(with_port)
 }
 
 #[cfg(test)]

@@ -73,9 +73,21 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     if text.split(|char: char| !char.is_alphabetic()).any(|unit| unit == "M") {
         return Err("M could mean months or minutes: write 30m or 30min for minutes, 1month for months".to_owned());
     }
+    if overflows(&text.to_lowercase()) {
+        return Err(humantime::DurationError::NumberOverflow.to_string());
+    }
     humantime::parse_duration(text)
         .or_else(|error| humantime::parse_duration(&text.to_lowercase()).map_err(|_| error))
         .map_err(|error| error.to_string())
+}
+
+/// Whether the terms of a duration add up to more than it can hold. The library panics at a sum of exactly 2^64 seconds.
+fn overflows(text: &str) -> bool {
+    let terms = text
+        .as_bytes()
+        .chunk_by(|byte, next| !byte.is_ascii_alphabetic() || next.is_ascii_alphabetic());
+    let mut durations = terms.filter_map(|term| humantime::parse_duration(&String::from_utf8_lossy(term)).ok());
+    durations.try_fold(Duration::ZERO, Duration::checked_add).is_none()
 }
 
 #[cfg(test)]
@@ -135,7 +147,7 @@ mod tests {
             assert_eq!(duration(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
         assert_eq!(duration("500MS"), Ok(Duration::from_millis(500)));
-        for text in ["", "30", "30M", "1h 30M", "soon", "-1s"] {
+        for text in ["", "30", "30M", "1h 30M", "soon", "-1s", "18446744073709551615s 1000ms"] {
             assert!(duration(text).is_err(), "{text}");
         }
     }

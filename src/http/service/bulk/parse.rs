@@ -10,7 +10,8 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use serde::Deserialize;
-use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use weir_protocol::name::NameError;
 use weir_protocol::{StreamName, headers};
@@ -40,15 +41,15 @@ static HEADERS: [HeaderName; 11] = [
 ];
 
 /// One request to one stream. It shares no buffer with the others, so that a slow one keeps only its own memory.
-pub(super) struct Item {
+pub(crate) struct Item {
     /// An invalid name fails only its own item.
-    pub(super) name: Result<StreamName, NameError>,
-    pub(super) method: Method,
-    pub(super) headers: HeaderMap,
-    pub(super) body: Bytes,
+    pub(crate) name: Result<StreamName, NameError>,
+    pub(crate) method: Method,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
 }
 
-pub(super) fn items(body: &[u8]) -> Result<Vec<Item>, Problem> {
+pub(crate) fn items(body: &[u8]) -> Result<Vec<Item>, Problem> {
     let invalid = |error: &dyn fmt::Display| {
         let detail: String = error.to_string().chars().take(MAX_DETAIL_CHARS).collect();
         Problem::new(Code::InvalidBulk, detail)
@@ -84,7 +85,7 @@ impl<'de> Visitor<'de> for ItemsVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<Item>, A::Error> {
         let mut items = Vec::new();
-        while let Some(fields) = elements.next_element::<Fields<'de>>()? {
+        while let Some(fields) = elements.next_element_seed(FieldsVisitor)? {
             let item = fields.into_item();
             items.push(item.map_err(|cause| A::Error::custom(format_args!("item {} {cause}", items.len())))?);
             if items.len() > MAX_ITEMS {
@@ -96,12 +97,32 @@ impl<'de> Visitor<'de> for ItemsVisitor {
     }
 }
 
+/// Takes only an object. The derived parser would also take an array of the fields' values.
+struct FieldsVisitor;
+
+impl<'de> DeserializeSeed<'de> for FieldsVisitor {
+    type Value = Fields<'de>;
+
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Fields<'de>, D::Error> {
+        parser.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for FieldsVisitor {
+    type Value = Fields<'de>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an item, which is an object with the field `stream`")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<Fields<'de>, A::Error> {
+        Fields::deserialize(MapAccessDeserializer::new(fields))
+    }
+}
+
 /// An item as it is sent.
 #[derive(Deserialize)]
-#[serde(
-    deny_unknown_fields,
-    expecting = "an item, which is an object with the field `stream`"
-)]
+#[serde(deny_unknown_fields)]
 struct Fields<'a> {
     #[serde(borrow)]
     stream: Text<'a>,
