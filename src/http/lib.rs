@@ -6,6 +6,7 @@
 //!
 //! | layer | module | contents |
 //! |---|---|---|
+//! | 8 | `parsers` | access to the parsers, for their properties |
 //! | 7 | `service` | the steps of every request, and bulk requests |
 //! | 6 | `handlers` | the operations |
 //! | 5 | `state` | what the handlers share |
@@ -33,6 +34,8 @@ mod authentication;
 mod connection;
 mod handlers;
 mod observe;
+#[doc(hidden)]
+pub mod parsers;
 mod request;
 mod response;
 mod service;

@@ -6,6 +6,10 @@
 //! | `names` | Texts and URL paths as stream names |
 //! | `headers` | Texts as header values: producer, lifetime, content type, `Stream-Seq`, cursor, `If-None-Match` |
 //! | `json` | Bodies in JSON mode |
+//! | `bulk` | Bodies of bulk requests |
+//! | `imports` | The headers of an import's part |
+//! | `forwarded` | `X-Forwarded-For`, and lists of trusted proxies |
+//! | `times` | Times on the command line |
 //! | `grammar` | An independent implementation of JSON's grammar, for comparison |
 //! | `recovery/` | The file backend on damaged files: history (`script`), damage (`damage`, `layout`), visible state (`state`) |
 //! | `seeds` | Initial inputs |
@@ -15,19 +19,27 @@
 //!
 //! Invariant: a check depends only on its input, so an input that failed once fails again.
 
+mod bulk;
+mod forwarded;
 mod grammar;
 mod headers;
+mod imports;
 mod json;
 mod names;
 mod offsets;
 mod recovery;
 mod seeds;
+mod times;
 
+pub use bulk::bulk;
+pub use forwarded::forwarded;
 pub use headers::headers;
+pub use imports::imports;
 pub use json::json;
 pub use names::names;
 pub use offsets::offsets;
 pub use recovery::file_recovery;
+pub use times::times;
 
 /// A check, with its initial inputs.
 #[derive(Debug, Clone, Copy)]
@@ -41,7 +53,7 @@ pub struct Target {
 }
 
 /// All checks.
-pub const TARGETS: [Target; 5] = [
+pub const TARGETS: [Target; 9] = [
     Target {
         name: "offsets",
         check: offsets,
@@ -61,6 +73,26 @@ pub const TARGETS: [Target; 5] = [
         name: "json",
         check: json,
         seeds: seeds::json,
+    },
+    Target {
+        name: "bulk",
+        check: bulk,
+        seeds: seeds::bulk,
+    },
+    Target {
+        name: "imports",
+        check: imports,
+        seeds: seeds::imports,
+    },
+    Target {
+        name: "forwarded",
+        check: forwarded,
+        seeds: seeds::forwarded,
+    },
+    Target {
+        name: "times",
+        check: times,
+        seeds: seeds::times,
     },
     Target {
         name: "file_recovery",

@@ -120,3 +120,72 @@ pub(crate) fn json() -> Vec<Vec<u8>> {
     seeds.push(b"\"\xff\"".to_vec());
     seeds
 }
+
+pub(crate) fn bulk() -> Vec<Vec<u8>> {
+    owned(&[
+        "[]",
+        r#"[{"stream":"a","json":[1, {"b":null}]},{"stream":"a/b","json":null}]"#,
+        r#"[{"stream":"\u0061","text":"é\n","headers":{"Content-Type":" text/x ","stream-closed":true}}]"#,
+        r#"[{"stream":"..","base64":"AAE=","headers":{"producer-id":"p","producer-epoch":0,"producer-seq":-1}}]"#,
+        r#"[{"stream":"a","method":"HEAD","headers":{"stream-incarnation":"1.1"}}]"#,
+        r#"[{"stream":"a","method":null,"text":null,"json":1e999}]"#,
+        r#"[{"stream":"a","text":"","base64":""}]"#,
+        r#"[{"stream":"a","headers":{"stream-seq":"1","Stream-Seq":"2"}}]"#,
+        r#"[["a",null,{},1,null,null]]"#,
+    ])
+}
+
+pub(crate) fn imports() -> Vec<Vec<u8>> {
+    let [low, high] = [Offset::ZERO, Offset::MAX];
+    let more = [
+        "",
+        &format!("weir-import-start:{low}\nweir-import-offset:{high}"),
+        &format!("weir-import-start:{high}\nweir-import-offset:{low}"),
+        "weir-import-last:True\nstream-closed:true\nweir-snapshot:false",
+        "stream-closed:true",
+        "stream-ttl:60\nweir-retain-bytes:1\nweir-retain-seconds:18446744073709551615\nweir-writer-timeout:30",
+        "stream-expires-at:2030-01-01T00:00:00Z\nstream-incarnation:1.1",
+        "weir-import-id:other",
+        "producer-id:p",
+        "if-none-match:*",
+    ];
+    more.map(|more| format!("content-type:text/plain\nweir-import-id:i\n{more}").into_bytes())
+        .into()
+}
+
+pub(crate) fn forwarded() -> Vec<Vec<u8>> {
+    owned(&[
+        "",
+        "203.0.113.1, 192.0.2.7, 10.0.0.2",
+        "203.0.113.1\n192.0.2.7:5000",
+        "203.0.113.1, unknown, ::ffff:10.0.0.2",
+        "[2001:db8::1]:443, [::1]",
+        "]192.0.2.7[[",
+        "10.0.0.0/8, 2001:db8::/32",
+        "0.0.0.0/0",
+    ])
+}
+
+pub(crate) fn times() -> Vec<Vec<u8>> {
+    owned(&[
+        "2026-12-04T14:05:07.123Z",
+        "2026-12-04 14:04:60-05:30",
+        "9999-12-31T23:59:59-00:01",
+        "Fri Dec  4 09:05:00 AM EST 2026",
+        "Friday, December 4, 2026, 2:05\u{202f}pm CST",
+        "2026-12-04 22:05:00,25 +0800 CST m=+0.000012",
+        "[04/Dec/2026:15:05:00 +0100]",
+        "0000012-2026-12-04T14-05-00Z-1a2b3c4d/",
+        "+262142-12-31 23:59:59 -1200",
+        "+262142-12-31 23:59:59",
+        "@1796393100.25",
+        "@9223372036854775807",
+        "1796393100250",
+        "14:05",
+        "04/12/2026",
+        "now",
+        "an hour ago",
+        "1.5h 60s ago",
+        "18446744073709551615s 1000ms ago",
+    ])
+}

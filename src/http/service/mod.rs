@@ -8,7 +8,7 @@
 //! | `dispatch` | calls its handler |
 //! | `bulk/` | one request that appends to many streams, whose items pass the pipeline again |
 
-mod bulk;
+pub(crate) mod bulk;
 mod dispatch;
 pub(crate) mod front_end;
 mod middleware;

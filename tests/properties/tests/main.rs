@@ -130,3 +130,23 @@ fn json() {
 fn file_recovery() {
     run("file_recovery", 256);
 }
+
+#[test]
+fn bulk() {
+    run("bulk", 2048);
+}
+
+#[test]
+fn imports() {
+    run("imports", 2048);
+}
+
+#[test]
+fn forwarded() {
+    run("forwarded", 2048);
+}
+
+#[test]
+fn times() {
+    run("times", 1024);
+}

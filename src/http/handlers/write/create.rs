@@ -92,7 +92,13 @@ async fn create_at(
 }
 
 /// Parses everything but the body.
-pub(super) fn parse(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<Create, Problem> {
+fn parse(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<Create, Problem> {
+    let mut create = parse_without_fork(headers)?;
+    create.fork = parse_fork(app, name, headers)?;
+    Ok(create)
+}
+
+pub(super) fn parse_without_fork(headers: &HeaderMap) -> Result<Create, Problem> {
     request::refuse_content_encoding(headers)?;
     let content_type = request::header(headers, "content-type")?
         .filter(|text| !text.is_empty())
@@ -109,7 +115,7 @@ pub(super) fn parse(app: &App, name: &StreamName, headers: &HeaderMap) -> Result
         lifetime,
         payload: Payload::empty(),
         closed: request::stream_closed(headers),
-        fork: parse_fork(app, name, headers)?,
+        fork: None,
     })
 }
 

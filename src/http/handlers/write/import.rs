@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use weir_protocol::import::{HAS_SEQUENCE_NUMBERS, IMPORT_ROOT, MAX_ID_BYTES, Part};
-use weir_protocol::{CreateError, Offset, StreamName, WriteError, headers};
+use weir_protocol::{CreateError, Offset, WriteError, headers};
 
 use super::{create, framing, retention, writer_timeout};
 use crate::admission::body::Incoming;
@@ -41,7 +41,7 @@ pub(crate) async fn handle(app: &App, parts: &Parts, body: Body) -> Response {
 
 async fn import(app: &App, parts: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let name = request::name_below(IMPORT_ROOT, &parts.uri)?;
-    let mut part = parse(app, &name, &parts.headers)?;
+    let mut part = parse(&parts.headers)?;
     app.check_import(&name)?;
     let received = bodies::receive(app, body).await?;
     part.payload = framing::frame(app, &part.content_type, (&parts.headers).into(), received).await?;
@@ -98,12 +98,12 @@ pub(crate) async fn cancel(app: &App, request: &Parts) -> Result<Response, Probl
 }
 
 /// Parses everything but the body.
-fn parse(app: &App, name: &StreamName, headers: &HeaderMap) -> Result<Part, Problem> {
+pub(crate) fn parse(headers: &HeaderMap) -> Result<Part, Problem> {
     if let Some(header) = UNSUPPORTED.into_iter().find(|header| headers.contains_key(*header)) {
         let detail = format!("an import does not support {header}");
         return Err(Problem::new(Code::InvalidHeader, detail));
     }
-    let create = create::parse(app, name, headers)?;
+    let create = create::parse_without_fork(headers)?;
     let Some(content_type) = create.content_type else {
         return Err(Problem::new(Code::MissingContentType, "send the stream's Content-Type"));
     };

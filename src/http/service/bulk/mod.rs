@@ -11,7 +11,7 @@
 //! - An item passes the same admission and handler as a single request, so no rule of appends is repeated here.
 //! - An item waits only for earlier items of its stream: not for other streams, nor for the client to read results.
 
-mod parse;
+pub(crate) mod parse;
 mod results;
 mod run;
 
