@@ -260,7 +260,7 @@ def histories() -> Iterator[Case]:
     case = Case("two old nodes meet the recovered cluster")
     for node in NODES[1:]:
         case.set(problem("superseded"), 1, node).set(no_leader, 0, node)
-        summary = f"the cluster was recovered without {node}, which no longer serves"
+        summary = f"the cluster was recovered or restored without {node}, which no longer serves"
         case.fires("WeirNodeSuperseded", 10, summary, instance=node)
     yield case
 

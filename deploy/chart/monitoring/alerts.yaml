@@ -91,7 +91,7 @@ groups:
       - alert: WeirNodeSick
         expr: |
           sum by (namespace, job, instance, cause) (count_over_time(weir_node_status{
-            cause=~"disk-slow|cpu-starved|network-slow|apply-stalled|storage-hung|commits-slow|link-broken|port-blocked|leader-unreachable"
+            cause=~"disk-slow|cpu-starved|network-slow|apply-stalled|storage-hung|replica-stopped|commits-slow|link-broken|port-blocked|leader-unreachable"
           }[5m]))
             / on (namespace, job, instance) group_left sum by (namespace, job, instance) (count_over_time(weir_node_status[5m]))
             > 0.3
@@ -146,7 +146,7 @@ groups:
         expr: max by (namespace, job, instance) (weir_replica_problem{kind="superseded"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "the cluster was recovered without {{ $labels.instance }}, which no longer serves"
+          summary: "the cluster was recovered or restored without {{ $labels.instance }}, which no longer serves"
           action: "Its log says whether it has writes that the cluster lacks. If not, empty its data directory, and let it join."
           runbook_url: src/docs/runbook.md#weirnodesuperseded
 

@@ -48,7 +48,7 @@ test("a problem of history names the replica or the whole node", () => {
   const problems = [problem("rolled-back", 0), problem("diverged", 2), problem("superseded", 0)]
   assert.deepEqual(findingsOf({ problems }), [
     "bad: the replica of group 2 on node 1 has diverged",
-    "bad: node 1 was left out of a recovery",
+    "bad: node 1 was left out of a recovery or a restore",
     "warning: node 1 went back in time",
   ])
 })
