@@ -196,7 +196,7 @@ impl Follower {
                 biased;
                 changed = self.states.changed() => if changed.is_err() { return },
                 () = self.manager.build_ended() => {}
-                () = self.manager.sweep_due() => {}
+                () = self.manager.retry_due() => {}
             }
             let state = Arc::clone(&self.states.borrow_and_update());
             let standing = &self.manager.context().standing;

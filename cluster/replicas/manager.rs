@@ -14,7 +14,7 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 use weir_consensus::blocking::on_its_own_thread;
 use weir_consensus::raft::{
-    ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, has_diverged, last_committed,
+    ADVICE, OpenReplicaError, RaftSettings, Replica, ReplicaOptions, has_diverged, is_full, last_committed,
 };
 use weir_consensus::version::Versions;
 use weir_journal::{Disk, ReplicaKey, SubmitError};
@@ -35,8 +35,8 @@ use crate::group::{Group, HealthIssue, LocalReplica, NodeContext, Offline, Routi
 /// How long to wait until the journal has removed a replica's log, before its files are deleted.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pause before the groups of former replicas are asked again.
-const SWEEP_PAUSE: Duration = Duration::from_secs(1);
+/// The pause between two attempts to open or remove a replica.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Where in a data directory the replicas have their directories.
 pub(crate) const GROUPS_DIR: &str = "groups";
@@ -96,6 +96,14 @@ pub(crate) enum HostError {
 }
 
 impl HostError {
+    fn is_out_of_space(&self) -> bool {
+        match self {
+            Self::Store { source, .. } => *source == StorageError::Full,
+            Self::Directory { source, .. } => is_full(source),
+            _ => false,
+        }
+    }
+
     /// What is damaged, if a copy of another replica's store would help.
     fn damage(&self) -> Option<String> {
         match self {
@@ -132,7 +140,8 @@ pub(crate) struct ReplicaManager {
     groups: RwLock<BTreeMap<u64, Arc<Group>>>,
     /// Locked while replicas are opened or removed. True once the node shuts down, and no replica may change any more.
     is_ended: tokio::sync::Mutex<bool>,
-    is_sweep_postponed: AtomicBool,
+    /// Whether a replica could not be opened or removed yet.
+    is_postponed: AtomicBool,
     builds: Arc<Builds>,
     pub(crate) kept: KeptReplicas,
 }
@@ -188,7 +197,7 @@ impl ReplicaManager {
             options,
             groups: RwLock::default(),
             is_ended: tokio::sync::Mutex::default(),
-            is_sweep_postponed: AtomicBool::new(false),
+            is_postponed: AtomicBool::new(false),
             builds: Arc::default(),
         }
     }
@@ -242,6 +251,7 @@ impl ReplicaManager {
         if *is_ended {
             return Ok(());
         }
+        let mut without_space = None;
         for (id, info) in state.groups() {
             let group = self.group_or_new(id.0);
             let mut replicas = info.replicas.iter().copied().chain(info.incoming());
@@ -270,11 +280,20 @@ impl ReplicaManager {
                     group.set_local(Some(local));
                 }
             } else if !is_building && !awaits_parent(state, *id) && group.offline().is_none() {
-                self.host_or_await_rebuild(&group, replica, state).await?;
+                match self.host_or_await_rebuild(&group, replica, state).await {
+                    Err(error) if error.is_out_of_space() => without_space = Some(error),
+                    hosted => hosted?,
+                }
             }
         }
         self.remove_unknown_groups(state).await;
-        self.sweep(state).await;
+        let is_swept = self.sweep(state).await;
+        let was_postponed = self
+            .is_postponed
+            .swap(!is_swept || without_space.is_some(), Ordering::Relaxed);
+        if !was_postponed && let Some(error) = without_space {
+            tracing::warn!(%error, "a new replica is waiting for disk space");
+        }
         Ok(())
     }
 
@@ -495,26 +514,26 @@ impl ReplicaManager {
         }
     }
 
-    /// Removes the replicas that this node has lost, also while it was down.
-    async fn sweep(&self, state: &MetaState) {
+    /// Removes the replicas that this node has lost, also while it was down. Returns `false` if it had to leave one.
+    async fn sweep(&self, state: &MetaState) -> bool {
         let mut former = self.former_replicas(state);
         former.retain(|(_, dir)| !self.kept.is_kept(dir));
         let inclusions = join_all(former.iter().map(|(key, _)| self.inclusion_of(*key, state))).await;
-        self.is_sweep_postponed
-            .store(inclusions.contains(&Inclusion::Unknown), Ordering::Relaxed);
+        let is_complete = !inclusions.contains(&Inclusion::Unknown);
         for ((key, dir), inclusion) in former.into_iter().zip(inclusions) {
             if inclusion != Inclusion::Unknown {
                 self.remove(key, &dir, inclusion == Inclusion::Lacking).await;
             }
         }
+        is_complete
     }
 
-    /// Waits until a sweep that had to leave a replica should be repeated.
-    pub(crate) async fn sweep_due(&self) {
-        if !self.is_sweep_postponed.load(Ordering::Relaxed) {
+    /// Waits until [`Self::follow`] should be repeated for what it has postponed.
+    pub(crate) async fn retry_due(&self) {
+        if !self.is_postponed.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
-        tokio::time::sleep(SWEEP_PAUSE).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 
     /// The replicas that still have a directory here, but are not in the state. Ignores ids that are newer than the state.

@@ -1,9 +1,9 @@
-//! A single node whose stores cannot write, while its journal can.
+//! A node whose stores cannot write, while its journal can.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use redb::StorageBackend;
@@ -12,11 +12,12 @@ use weir_protocol::{AppendError, Consistency, Fault};
 use weir_storage::{RealFiles, StoreFiles};
 use weir_test_kit::wait::eventually_async;
 
-use crate::support::{Place, append, append_text, create_text, name, read_all};
+use crate::support::{Place, append, append_text, create_text, name, read_all, replicas_are_equal};
 
 #[derive(Debug, Clone, Default)]
 struct Files {
     is_over_quota: Arc<AtomicBool>,
+    creations: Arc<AtomicU64>,
     /// Writes hang while this is locked.
     hang: Arc<RwLock<()>>,
 }
@@ -27,6 +28,9 @@ impl StoreFiles for Files {
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+        if path.ends_with("streams.redb.new") {
+            self.creations.fetch_add(1, Ordering::Relaxed);
+        }
         Ok(Box::new(File(RealFiles.open(path)?, self.clone())))
     }
 
@@ -158,4 +162,31 @@ async fn hung_store_makes_a_single_node_unready() {
     until_cause(&node, None).await;
     append(&node, "a", "x").await;
     node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_replica_waits_for_space() {
+    let mut first_place = Place::new().await;
+    let first = open(&mut first_place, &Files::default()).await;
+    create(&first, "a").await;
+    append(&first, "a", "kept").await;
+    let files = Files::default();
+    files.is_over_quota.store(true, Ordering::Relaxed);
+    let mut place = Place::new().await;
+    let joining = place.open(|options| {
+        options.groups = 1;
+        options.join = vec![first_place.address.clone()];
+        options.platform.files = Arc::new(files.clone());
+    });
+    let full = joining.await.unwrap();
+    eventually_async("the node tries again", || async {
+        files.creations.load(Ordering::Relaxed) > 1
+    })
+    .await;
+    assert_eq!(read_all(&full, "a", Consistency::Linearizable).await, "kept");
+    assert!(full.admin().is_ready().is_err());
+
+    files.is_over_quota.store(false, Ordering::Relaxed);
+    until_cause(&full, None).await;
+    replicas_are_equal(&[first, full]).await;
 }

@@ -84,4 +84,4 @@ pub use runtime::{next_round, rest};
 pub use serve::Appends;
 pub use settings::RaftSettings;
 pub use snapshot::{BYTES_PER_SECOND as SNAPSHOT_BYTES_PER_SECOND, CHUNK_BYTES as SNAPSHOT_CHUNK_BYTES};
-pub use state_machine::advance;
+pub use state_machine::{advance, is_full};

@@ -343,7 +343,7 @@ impl StateMachine {
 }
 
 /// Whether the error is a full disk, so that a later attempt may succeed.
-pub(super) fn is_full(error: &io::Error) -> bool {
+pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
