@@ -125,7 +125,7 @@ impl Alarms {
             _ if reports_other_history(line) => self.reports.is_none(),
             Alarm::Error => !self.may_log_errors,
             _ if is_from(&self.damaged, line) => false,
-            _ if is_from(&self.rejoining, line) && line.contains("weir_cluster::node::rejoin") => false,
+            _ if is_from(&self.rejoining, line) && is_about_rejoin(line) => false,
             Alarm::Repair if is_from(&self.filled, line) => false,
             Alarm::Repair | Alarm::Damage => !(self.may_lose_objects && line.contains("weir_cluster::tier")),
         };
@@ -151,6 +151,11 @@ impl Alarms {
         }
         Ok(())
     }
+}
+
+/// Whether a line reports a rejoin, or what becomes of the old files.
+fn is_about_rejoin(line: &str) -> bool {
+    line.contains("weir_cluster::node::rejoin") || line.contains("/damaged/")
 }
 
 /// Whether one of these nodes has logged the line.

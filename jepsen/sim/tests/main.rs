@@ -107,6 +107,19 @@ fn splits_lose_nothing() {
     }
 }
 
+/// Five consecutive seeds have every kind of damage.
+#[test]
+fn damaged_node_repairs_itself_or_rejoins() {
+    let count = (seeds() / 6).to_string();
+    let mut text = must_hold(&["many", "--damage", "--from", "1", "--count", &count]);
+    assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
+    for reaction in ["rebuilt-store ", "repaired ", "rejoined "] {
+        assert!(text.contains(reaction), "{reaction}: {text}");
+    }
+    text = must_hold(&["twice", "--damage", "--from", "7", "--count", "1"]);
+    assert!(text.contains("1 seeds twice, 0 differ"), "{text}");
+}
+
 /// Eight consecutive seeds have every kind of disaster.
 #[test]
 fn disasters_lose_only_what_is_reported() {

@@ -422,12 +422,10 @@ impl World {
     /// Whether the injected faults justify this end of a process.
     fn is_allowed(&self, at: usize, reason: &str) -> bool {
         let counters = self.machines[at].disk.counters();
-        // Only a start may fail for lack of space. A running node waits.
-        let had_no_space = counters.refused > 0 && reason.starts_with("it does not open") && reason.contains("space");
         // The node got the old program back while the cluster version rose.
         let is_too_old = self.machines[at].program.get() != Versions::KNOWN && reason.contains("a newer Weir");
         let is_expected = reason == "asked to" || self.alarms.is_removal(reason);
-        is_too_old || is_expected || counters.failed_syncs > 0 || had_no_space
+        is_too_old || is_expected || counters.failed_syncs > 0
     }
 
     /// Ends a process, or cuts the power of a machine.
