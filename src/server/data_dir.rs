@@ -408,7 +408,7 @@ fn lock_file(dir: &Path) -> Result<File, DataDirError> {
     }
     match write_pid(&mut file) {
         // Existing data can be served even from a full disk.
-        Err(cause) if cause.kind() == io::ErrorKind::StorageFull => {}
+        Err(cause) if matches!(cause.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {}
         written => written.map_err(unusable)?,
     }
     Ok(file)
