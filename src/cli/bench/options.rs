@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use weir_auth::secret::Redacted;
+use weir_server::config;
 
 use super::error::BenchError;
 use super::stream;
@@ -26,11 +27,11 @@ pub(super) struct Options {
     pub(super) target: Target,
     /// How long to measure
     #[arg(help_heading = "Measurement")]
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(super) duration: Duration,
     /// How long to run before measuring
     #[arg(help_heading = "Measurement")]
-    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
     pub(super) warm_up: Duration,
     /// Stop after this many operations instead of after a time, without a warm-up
     #[arg(help_heading = "Measurement")]
@@ -39,7 +40,7 @@ pub(super) struct Options {
     pub(super) count: Option<u64>,
     /// How long a response may take before the operation counts as failed
     #[arg(help_heading = "Measurement")]
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(super) timeout: Duration,
     /// How many threads share the connections
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=256))]
@@ -114,6 +115,15 @@ pub(super) fn address(url: &str) -> Result<String, BenchError> {
         (true, Some(host), Some(port)) => Ok(format!("{host}:{port}")),
         _ => Err(refused()),
     }
+}
+
+/// Parses a duration that is short enough to be added to the present time.
+fn duration(text: &str) -> Result<Duration, String> {
+    let duration = config::duration(text)?;
+    if duration.as_secs() > 1 << 48 {
+        return Err("it is too long".to_owned());
+    }
+    Ok(duration)
 }
 
 /// Parses a prefix. All targets accept its characters in names, and paths need no escaping.

@@ -375,7 +375,17 @@ fn append_to_ursula_goes_to_leader() {
 
 #[test]
 fn invalid_options_and_server_errors_are_reported() {
-    let cases: [(&[&str], i32, &str); 8] = [
+    let cases: [(&[&str], i32, &str); 10] = [
+        (
+            &["append", "--duration", "18446744073709551615s 1000ms"],
+            2,
+            "error: invalid value",
+        ),
+        (
+            &["append", "--warm-up", "18446744073709551615s"],
+            2,
+            "error: invalid value",
+        ),
         (
             &["append", "--url", "ftp://127.0.0.1"],
             2,
