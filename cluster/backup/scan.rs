@@ -14,6 +14,7 @@ use weir_storage::catalog::{Record, Stream};
 
 use super::records::{GroupRecords, Records, Selector};
 use super::{BackedUpStream, BackupError, Extractor};
+use crate::limits::STEADY_LOG_INTERVAL;
 
 /// A stream in the last backup that has it. One that was created again under the same name is another stream.
 #[derive(Debug, Clone)]
@@ -36,6 +37,10 @@ pub struct LastSeen {
     pub due_by_policy: Option<Retention>,
     /// Whether a later backup has the same stream, with messages that cannot be joined to these.
     pub is_cut_off: bool,
+    /// The limits that it had in the first backup that has it.
+    pub first_retention: Retention,
+    /// Its group's steady clock in the backup.
+    steady: Timestamp,
     /// The stream in earlier backups, oldest first, each with only the bytes that the next has lost to trims.
     trimmed: Vec<LastSeen>,
 }
@@ -58,11 +63,30 @@ impl LastSeen {
         self.first().backed_up.stream.readable().start..self.backed_up.stream.readable().end
     }
 
-    /// A stream has no holes, and its own size limit would drop what is joined beyond it.
-    fn can_follow(&self, earlier: &Self) -> bool {
-        let joined_bytes = self.positions().end - earlier.positions().start;
-        let limit = self.backed_up.stream.own_retention().bytes;
-        earlier.positions().end >= self.positions().start && limit.is_none_or(|limit| joined_bytes <= limit)
+    /// The position of the last snapshot in its parts.
+    #[must_use]
+    pub fn snapshot(&self) -> Option<u64> {
+        self.parts().filter_map(|part| part.backed_up.stream.snapshot()).max()
+    }
+
+    /// The position up to which trims are routine by now, for a stream that has the `present` limits and ends at `tail`.
+    #[must_use]
+    pub fn routine_start(&self, present: Retention, tail: u64) -> u64 {
+        // The clock in a catalog is that of the group's last entry.
+        let elapsed = self.begun_at.elapsed().unwrap_or_default() + STEADY_LOG_INTERVAL;
+        self.routine_start_at(present, tail, self.steady.plus_seconds(elapsed.as_secs() + 1))
+    }
+
+    /// A trim is routine if both the first and the `present` limits demand it. Either alone may be the mistake.
+    fn routine_start_at(&self, present: Retention, tail: u64, steady: Timestamp) -> u64 {
+        let start_under = |limits: Retention| {
+            let by_size = limits.bytes.map_or(0, |bytes| tail.saturating_sub(bytes));
+            let Some(seconds) = limits.seconds else { return by_size };
+            let cutoff = Timestamp::from_millis(steady.as_millis().saturating_sub(seconds.saturating_mul(1000)));
+            let by_age = self.parts().map(|part| part.backed_up.stream.written_by(cutoff));
+            by_age.fold(by_size, u64::max)
+        };
+        start_under(self.first_retention).min(start_under(present))
     }
 }
 
@@ -71,7 +95,10 @@ impl LastSeen {
 struct Versions(Vec<LastSeen>);
 
 impl Versions {
-    fn push(&mut self, next: LastSeen) {
+    fn push(&mut self, mut next: LastSeen) {
+        if let Some(first) = self.0.first() {
+            next.first_retention = first.first_retention;
+        }
         let start = next.positions().start;
         while let Some((last, earlier)) = self.0.split_last() {
             let has_more = last.positions().start < start.min(last.positions().end) && last.backed_up.is_complete();
@@ -84,12 +111,20 @@ impl Versions {
         self.0.push(next);
     }
 
-    /// Joins them where that is possible.
-    fn join(self) -> Vec<LastSeen> {
+    /// Joins them where that leaves no hole, without those that have lost only what their limits trim routinely.
+    fn join(self, present_limits: impl Fn(&Stream) -> Retention) -> Vec<LastSeen> {
         let mut joined: Vec<LastSeen> = Vec::new();
+        let Some(last) = self.0.last() else { return joined };
+        let present = present_limits(&last.backed_up.stream);
+        let tail = last.positions().end;
+        let steady = last.steady;
         for mut earlier in self.0.into_iter().rev() {
             if let Some(later) = joined.last_mut() {
-                if later.can_follow(&earlier) {
+                let lost_until = earlier.positions().end.min(later.positions().start);
+                if lost_until <= earlier.routine_start_at(present, tail, steady) {
+                    break;
+                }
+                if lost_until == later.positions().start {
                     earlier.backed_up.truncate(later.positions().start);
                     later.trimmed.insert(0, earlier);
                     continue;
@@ -131,7 +166,7 @@ pub struct Scan<'a> {
     /// Of the point before the last, if both are in one chain. A source and its fork may be deleted while a point is between
     /// their groups.
     earlier: Records,
-    /// The streams that have left a group, or were trimmed.
+    /// The streams that have left a group, were trimmed, or got other limits.
     ended: Streams,
     read_bytes: u64,
 }
@@ -204,14 +239,18 @@ impl<'a> Scan<'a> {
 
     /// Likewise, but with the messages that were trimmed since the first backup. Those that cannot be joined to their stream come
     /// before it, as streams that are [cut off](LastSeen::is_cut_off). No restore or recovery may lie between the backups.
+    /// `present_limits` gives a stream's limits of today, which decide whether a trim was [routine](LastSeen::routine_start).
     ///
     /// # Errors
     /// [`BackupError`].
-    pub fn untrimmed_streams(&self) -> Result<Vec<LastSeen>, BackupError> {
-        self.collect(Versions::join)
+    pub fn untrimmed_streams(
+        &self,
+        present_limits: impl Fn(&Stream) -> Retention,
+    ) -> Result<Vec<LastSeen>, BackupError> {
+        self.collect(|versions| versions.join(&present_limits))
     }
 
-    fn collect(&self, choose: fn(Versions) -> Vec<LastSeen>) -> Result<Vec<LastSeen>, BackupError> {
+    fn collect(&self, choose: impl Fn(Versions) -> Vec<LastSeen>) -> Result<Vec<LastSeen>, BackupError> {
         let mut streams = self.ended.clone();
         extend(&mut streams, self.missing_in(&Records::default(), SystemTime::now())?);
         let mut streams = Vec::from_iter(streams.into_values().flat_map(choose));
@@ -219,7 +258,8 @@ impl<'a> Scan<'a> {
         Ok(streams)
     }
 
-    /// The streams of the last backup that are trimmed or not in their groups in `next`, which is from the time `next_at`.
+    /// The streams of the last backup that are trimmed, have other limits or have left their groups in `next`, which is
+    /// from the time `next_at`.
     fn missing_in(&self, next: &Records, next_at: SystemTime) -> Result<Vec<LastSeen>, BackupError> {
         let mut missing = Vec::new();
         let Some(last) = &self.last else { return Ok(missing) };
@@ -242,6 +282,8 @@ impl<'a> Scan<'a> {
                     due_by_policy: (stream.is_visible(later) && stream.is_due_for_deletion(later))
                         .then(|| stream.retention()),
                     is_cut_off: false,
+                    first_retention: stream.retention(),
+                    steady: then.steady,
                     trimmed: Vec::new(),
                     backed_up: extractor.describe(index as u64 + 1, stream, &[&last.records, &self.earlier])?,
                     backup: last.number,
@@ -265,5 +307,5 @@ fn is_kept_whole(
     let Some(record) = record else { return Ok(false) };
     let other = extractor.decode(record)?;
     let is_same = other.is_visible(now) && other.incarnation() == stream.incarnation();
-    Ok(is_same && other.readable().start == stream.readable().start)
+    Ok(is_same && other.readable().start == stream.readable().start && other.retention() == stream.retention())
 }

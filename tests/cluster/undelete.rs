@@ -335,9 +335,9 @@ fn trimmed_messages_return_or_are_reported() {
         .iter()
         .for_each(|name| delete(&url(name)));
 
-    let sized = restore(&["sized", "--deleted-since", &since]).unwrap_err();
-    assert!(sized.contains("8 B of an earlier point cannot be joined"), "{sized}");
-    assert_holds(&url("sized"), "two six ");
+    let sized = restore(&["sized", "--deleted-since", &since]).unwrap();
+    assert_holds(&url("sized"), "one two six ");
+    assert!(sized.contains("may have been trimmed just before"), "{sized}");
     let late = restore(&["a/joined", "--at", &now(), "--dry-run"]).unwrap();
     assert!(late.contains("an earlier point may have the trimmed"), "{late}");
     let undo = ["--prefix", "a/", "--deleted-since", &since];
@@ -407,6 +407,95 @@ fn limit_that_will_trim_the_result_fails_the_command() {
 }
 
 #[test]
+fn only_trims_by_unchanged_limits_are_routine() {
+    let cluster = Cluster::start(&["--groups", "1"]);
+    let home = scratch();
+    let series = home.path().to_str().unwrap();
+    let url = |name: &str| stream(&cluster, 0, name);
+    let header = |name: &str, header: &str| {
+        let response = client().head(url(name)).send().unwrap();
+        response
+            .headers()
+            .get(header)
+            .map(|value| value.to_str().unwrap().to_owned())
+    };
+    let wait_for_trim = |name: &str, position: usize| {
+        eventually("the limit trims", || {
+            header(name, "stream-earliest-offset") == Some(offset(position))
+        });
+    };
+    policy(&cluster, &["set", "usual/size", "--retain-bytes", "8"]);
+    policy(&cluster, &["set", "usual/age", "--retain-age", "2s"]);
+    policy(&cluster, &["set", "manual", "--retain-age", "1d"]);
+    let sized = ["usual/size/live", "usual/size/deleted"];
+    for name in sized.into_iter().chain(["manual", "wrong", "usual/age"]) {
+        create(&url(name), "one ");
+    }
+    let snapshot = client().post(url("manual")).header("content-type", "text/plain");
+    assert_eq!(
+        snapshot
+            .header("weir-snapshot", "true")
+            .body("two ")
+            .send()
+            .unwrap()
+            .status(),
+        204
+    );
+    add_point(&cluster, series);
+    let since = now();
+    let undo = |prefix: &str| {
+        command(
+            &cluster,
+            0,
+            &["restore-streams", series, "--prefix", prefix, "--deleted-since", &since],
+        )
+    };
+    policy(&cluster, &["set", "wrong", "--retain-age", "1h"]);
+    eventually("the policy applies", || {
+        header("wrong", "weir-retain-seconds").is_some()
+    });
+    trim(&url("manual"), 8);
+    for text in ["two ", "six "] {
+        sized.iter().for_each(|name| append(&url(name), text));
+    }
+    sized.iter().for_each(|name| wait_for_trim(name, 4));
+    wait_for_trim("usual/age", 4);
+    let said = undo("usual/").unwrap();
+    assert!(said.contains("3 not deleted"), "{said}");
+    let said = undo("manual").unwrap_err();
+    assert!(said.contains("1 different"), "{said}");
+
+    add_point(&cluster, series);
+    for name in ["usual/size/deleted", "usual/age", "manual", "wrong"] {
+        delete(&url(name));
+    }
+    let said = undo("usual/").unwrap();
+    assert!(said.contains("created 2 streams with 8 B"), "{said}");
+    append(&url("usual/size/deleted"), "ten ");
+    wait_for_trim("usual/size/deleted", 8);
+    undo("usual/").unwrap();
+    undo("manual").unwrap();
+    assert_holds(&url("manual"), "one two ");
+    assert_eq!(header("manual", "stream-snapshot-offset"), Some(offset(4)));
+
+    // The last point has the new limit, which has trimmed nothing yet.
+    for result in ["created 1 stream", "1 grown"] {
+        let said = undo("wrong").unwrap_err();
+        assert!(
+            said.contains(result) && said.contains("will be trimmed again"),
+            "{said}"
+        );
+        append(&url("wrong"), "more");
+    }
+
+    // A limit that has been lifted was a mistake, although the first point has it.
+    policy(&cluster, &["delete", "usual/size"]);
+    delete(&url("usual/size/deleted"));
+    undo("usual/size/deleted").unwrap();
+    assert_holds(&url("usual/size/deleted"), "one two six ");
+}
+
+#[test]
 fn stream_whose_producer_may_resend_returns_under_another_name() {
     let cluster = Cluster::start(&["--groups", "1"]);
     let home = scratch();
@@ -420,7 +509,7 @@ fn stream_whose_producer_may_resend_returns_under_another_name() {
             assert_eq!(request.send().unwrap().status(), 200);
         }
     };
-    for name in ["empty", "begun"] {
+    for name in ["empty", "begun", "twice"] {
         create(&url(name), "");
         send(name, 0..3);
     }
@@ -428,7 +517,16 @@ fn stream_whose_producer_may_resend_returns_under_another_name() {
     create(&url("plain"), "012");
     add_point(&cluster, series);
     let since = now();
-    let resent = [("empty", 0), ("begun", 1), ("plain", 1)];
+    // The last point has this one without its producer.
+    delete(&url("twice"));
+    command(
+        &cluster,
+        0,
+        &["restore-streams", series, "twice", "--deleted-since", &since],
+    )
+    .unwrap();
+    add_point(&cluster, series);
+    let resent = [("empty", 0), ("begun", 1), ("plain", 1), ("twice", 0)];
     for (name, count) in resent {
         delete(&url(name));
         create(&url(name), "");
@@ -436,7 +534,7 @@ fn stream_whose_producer_may_resend_returns_under_another_name() {
     }
     let undo = ["restore-streams", series, "--prefix", "", "--deleted-since", &since];
     let said = command(&cluster, 0, &undo).unwrap_err();
-    assert!(said.contains("3 different") && said.contains("Producer-Id"), "{said}");
+    assert!(said.contains("4 different") && said.contains("Producer-Id"), "{said}");
     follow(&said).unwrap();
     for (name, count) in resent {
         send(name, count..3);

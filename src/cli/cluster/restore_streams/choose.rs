@@ -14,8 +14,9 @@ use super::args::{RestoreStreamsArgs, Time};
 use super::decide::is_deleted_since;
 use super::jobs;
 use super::mark::{is_mark, mark_name};
+use super::retention::retention_of;
 use super::target::{Found, Target, affects_all, created_at};
-use crate::client::{ClientError, earliest, print_stderr};
+use crate::client::{ClientError, FullResponse, earliest, print_stderr};
 use crate::format::count;
 use crate::progress::Progress;
 
@@ -89,8 +90,14 @@ fn is_fixed(time: Time, backup: &LatestBackup) -> bool {
 }
 
 impl Choice {
-    fn new(scan: &Scan<'_>, backup: LatestBackup, flag: String, times: Vec<SystemTime>) -> Result<Self, ClientError> {
-        let mut streams = scan.untrimmed_streams()?;
+    fn new(
+        target: &Target<'_>,
+        scan: &Scan<'_>,
+        backup: LatestBackup,
+        flag: String,
+        times: Vec<SystemTime>,
+    ) -> Result<Self, ClientError> {
+        let mut streams = scan.untrimmed_streams(|stream| target.retention_for(stream, stream.name()))?;
         let marks = Vec::from_iter(streams.extract_if(.., |seen| is_mark(name_of(seen).as_str())));
         Ok(Self {
             backup,
@@ -113,7 +120,7 @@ impl Choice {
         scan.add(&backup.folder)?;
         let is_fixed = backup.folder.path() == args.backup || args.at.is_some_and(|at| is_fixed(at, &backup));
         let time = time_of(&backup);
-        let choice = Self::new(scan, backup, format!("--at {}", show(time)), vec![time])?;
+        let choice = Self::new(target, scan, backup, format!("--at {}", show(time)), vec![time])?;
         // After an interruption, the same command would take a point from after the delete, and find nothing missing.
         if !args.dry_run && !is_fixed && !choice.streams.is_empty() {
             return Err(ClientError::Argument(format!(
@@ -171,7 +178,7 @@ impl Choice {
         let mut gaps = Vec::from_iter(timeline.gaps.iter().map(ToString::to_string));
         gaps.extend(timeline.unreadable);
         let times = add_all(scan, &timeline.backups, &mut gaps)?;
-        let mut choice = Self::new(scan, first, flag, times)?;
+        let mut choice = Self::new(target, scan, first, flag, times)?;
         let mut streams = Vec::new();
         for (mut seen, loss) in losses(target, &choice.streams, since, |_| true).await? {
             seen.may_have_expired &= loss == Loss::Deleted && !is_policy_corrected(target, &seen);
@@ -280,6 +287,13 @@ enum Loss {
     Trimmed,
 }
 
+/// Whether a stream that still exists has lost more of the backups' messages than its limits trim routinely.
+fn has_lost_messages(seen: &LastSeen, head: &FullResponse) -> Result<bool, ClientError> {
+    let routine_start = seen.routine_start(retention_of(head), head.next_position()?);
+    let positions = seen.positions();
+    Ok(positions.start.max(routine_start) < positions.end.min(earliest(head).position()))
+}
+
 /// Those of the wanted streams that were deleted or trimmed since a time, in the same order.
 async fn losses(
     target: &Target<'_>,
@@ -290,12 +304,13 @@ async fn losses(
     let lost = RefCell::new(BTreeMap::new());
     let look = async |index: usize| {
         let seen = &streams[index];
-        let (current, start) = match target.find(name_of(seen)).await {
-            Ok(Found::Stream(head)) => (created_at(&head), earliest(&head).position()),
+        let head = match target.find(name_of(seen)).await {
+            Ok(Found::Stream(head)) => Some(head),
             Err(error) if affects_all(&error) => return Err(error),
             // The stream's transfer reports an error.
-            Ok(Found::Nothing | Found::Held) | Err(_) => (None, 0),
+            Ok(Found::Nothing | Found::Held) | Err(_) => None,
         };
+        let current = head.as_deref().and_then(created_at);
         let own = creation_of(seen);
         let same_name = streams[index..]
             .iter()
@@ -303,7 +318,10 @@ async fn losses(
         let successor = same_name.map(creation_of).find(|next| *next != own);
         let loss = if is_deleted_since(timestamp(since), own, successor, current) {
             Loss::Deleted
-        } else if current == Some(own) && seen.positions().start < start.min(seen.positions().end) {
+        } else if current == Some(own)
+            && let Some(head) = &head
+            && has_lost_messages(seen, head)?
+        {
             Loss::Trimmed
         } else {
             return Ok(());

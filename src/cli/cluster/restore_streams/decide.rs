@@ -89,6 +89,8 @@ pub(super) struct Shape {
 pub(super) struct Facts {
     pub(super) wanted: Shape,
     pub(super) existing: Shape,
+    /// Trims up to this position are no loss.
+    pub(super) routine_start: u64,
     pub(super) has_other_type: bool,
     /// Whether it is the very stream that the backup has, by the time of its creation.
     pub(super) is_original: bool,
@@ -181,7 +183,7 @@ fn compare_ends(facts: &Facts, shift: u64) -> Step {
         Outcome::Diverged(format!("it is closed, and lacks the last {}", size(wanted.end - end)))
     } else if end > wanted.end && facts.wanted.is_closed {
         Outcome::Diverged("it continues past the offset at which the backup's stream is closed".to_owned())
-    } else if trimmed_bytes > 0 {
+    } else if trimmed_bytes > facts.routine_start.saturating_sub(wanted.start) {
         Outcome::Trimmed(format!("it is trimmed, and lacks the first {}", size(trimmed_bytes)))
     } else if end < wanted.end && shift > 0 && !facts.is_marked {
         // An application's new stream may begin alike. Completing it would give readers' saved offsets other messages.
@@ -214,6 +216,7 @@ mod tests {
         let mut facts = Facts {
             wanted: shape(wanted),
             existing: shape(existing),
+            routine_start: 0,
             has_other_type: flags.contains("type"),
             is_original: flags.contains("original"),
             has_same_bytes: flags.contains("same"),

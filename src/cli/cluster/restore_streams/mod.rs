@@ -147,10 +147,11 @@ fn merge<'a>(transfers: &mut Vec<Transfer<'a>>, mut next: Transfer<'a>, spools: 
             continue;
         }
         if continues(spools, next.source, earlier.source)? {
-            earlier.source = next.source;
+            earlier.absorb(&next, next.source);
             return Ok(());
         }
         if continues(spools, earlier.source, next.source)? {
+            earlier.absorb(&next, earlier.source);
             return Ok(());
         }
         next.is_displaced = true;

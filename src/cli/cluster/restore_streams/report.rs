@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
+use weir_cluster::points::LastSeen;
 use weir_protocol::{Lifetime, StreamName};
 use weir_server::exit::Exit;
 use weir_server::text::shown_lines;
@@ -236,7 +237,8 @@ impl Report<'_> {
         };
         let mut lines = vec![format!("{}; from {origin}", self.totals())];
         lines.extend(self.reach());
-        lines.extend(self.possibly_deleted_earlier());
+        lines.extend(self.possibly_earlier("deleted", |source| Some(source)));
+        lines.extend(self.possibly_earlier("trimmed", |source| source.parts().nth(1).map(|_| source.first())));
         if let Some(streams) = self.written_such_as(|transfer| transfer.source.positions().start > 0) {
             lines.push(format!(
                 "{streams}, had been trimmed before; an earlier point may have the trimmed messages"
@@ -297,12 +299,15 @@ impl Report<'_> {
         ))
     }
 
-    /// Points show only between which two of them a stream was deleted. An earlier delete may have been intended.
-    fn possibly_deleted_earlier(&self) -> Option<String> {
+    /// Points show only between which two of them a stream was deleted or trimmed. Before the given time, that may have been
+    /// intended. `last_before` gives the stream in the last point before that event.
+    fn possibly_earlier(&self, verb: &str, last_before: fn(&LastSeen) -> Option<&LastSeen>) -> Option<String> {
         let since = self.args.deleted_since?.time;
-        let streams = self.written_such_as(|transfer| self.choice.times[transfer.source.backup] <= since)?;
+        let streams = self.written_such_as(|transfer| {
+            last_before(transfer.source).is_some_and(|seen| self.choice.times[seen.backup] <= since)
+        })?;
         Some(format!(
-            "{streams}, may have been deleted just before {}, as the points do not show the exact time",
+            "{streams}, may have been {verb} just before {}, as the points do not show the exact time",
             show(since)
         ))
     }

@@ -73,15 +73,20 @@ pub(super) fn retention_of(head: &FullResponse) -> Retention {
 }
 
 /// Why the `present` limits undo a restore. A size limit keeps whole messages, so it goes by the bytes after the first one.
-/// Restored messages count as new, so an age limit that they already had in the backup takes nothing from them.
+/// A limit that the stream already had in the backup only goes on with its routine.
 pub(super) fn threat(present: Retention, backed_up: Retention, bytes_after_first: u64) -> Option<String> {
-    if let Some(limit) = present.bytes.filter(|limit| bytes_after_first >= *limit) {
+    if let Some(limit) = stricter(present.bytes, backed_up.bytes).filter(|limit| bytes_after_first >= *limit) {
         return Some(format!("a retention limit trims it to {}", size(limit)));
     }
-    let seconds = present.seconds?;
-    let is_stricter = backed_up.seconds.is_none_or(|earlier| seconds < earlier);
-    let age = duration(Duration::from_secs(seconds));
-    is_stricter.then(|| format!("a retention limit that it did not have drops its messages after {age}"))
+    let age = duration(Duration::from_secs(stricter(present.seconds, backed_up.seconds)?));
+    Some(format!(
+        "a retention limit that it did not have drops its messages after {age}"
+    ))
+}
+
+/// The present limit, if it is new or lower.
+fn stricter(present: Option<u64>, earlier: Option<u64>) -> Option<u64> {
+    present.filter(|present| earlier.is_none_or(|earlier| *present < earlier))
 }
 
 #[cfg(test)]

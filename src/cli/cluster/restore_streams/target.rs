@@ -8,7 +8,7 @@ use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::Value;
 use weir_cluster::LatestBackup;
 use weir_cluster::points::Stream;
-use weir_protocol::{Feature, Incarnation, StreamName, Timestamp};
+use weir_protocol::{Feature, Incarnation, Retention, StreamName, Timestamp};
 use weir_server::config;
 
 use super::super::api::{self, Status};
@@ -103,6 +103,18 @@ impl<'a> Target<'a> {
 
     pub(super) fn policy_of(&self, name: &StreamName) -> Option<&Policy> {
         self.policies.as_ref().ok()?.of(name)
+    }
+
+    /// The limits that a backup's stream gets if it is created under a name.
+    pub(super) fn retention_for(&self, stream: &Stream, name: &StreamName) -> Retention {
+        let own = stream.own_retention();
+        if own.is_limited() {
+            return own;
+        }
+        if self.policies.is_err() {
+            return stream.retention();
+        }
+        self.policy_of(name).map_or(own, Policy::retention)
     }
 
     pub(super) async fn send(&self, request: impl Fn() -> RequestBuilder) -> Result<FullResponse, ClientError> {

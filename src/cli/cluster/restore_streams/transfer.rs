@@ -11,7 +11,7 @@ use super::RestoreStreamsArgs;
 use super::choose::timestamp;
 use super::compare::Messages;
 use super::decide::{Facts, Outcome, Shape, Step, decide};
-use super::retention::{Policy, retention_of, threat};
+use super::retention::{retention_of, threat};
 use super::target::{Found, Target, affects_all, created_at};
 use super::write::{Write, other_limits};
 use crate::client::{ClientError, FullResponse, ImportError, earliest};
@@ -42,6 +42,10 @@ pub(super) struct Transfer<'a> {
     pub(super) retention: Retention,
     /// See [`threat`].
     pub(super) threat: Option<String>,
+    /// The limits from before the mistake.
+    first_retention: Retention,
+    /// See [`Facts::has_sequence_numbers`].
+    has_sequence_numbers: bool,
     /// Saves a second look after the download.
     is_missing: bool,
     /// The outcome of a write whose response may have been lost.
@@ -67,6 +71,8 @@ impl<'a> Transfer<'a> {
             other_limits: Vec::new(),
             retention: Retention::default(),
             threat: None,
+            first_retention: source.first_retention,
+            has_sequence_numbers: stream.has_sequence_numbers(),
             is_missing: false,
             attempted: None,
         };
@@ -84,6 +90,12 @@ impl<'a> Transfer<'a> {
     /// Whether it competes with other deleted streams of its name.
     pub(super) fn wants_name(&self) -> bool {
         self.outcome.is_none() && !self.source.is_cut_off
+    }
+
+    /// Takes the place of a later stream of its name too. A restored stream has no sequence numbers, but the same writers.
+    pub(super) fn absorb(&mut self, later: &Self, longer: &'a LastSeen) {
+        self.source = longer;
+        self.has_sequence_numbers |= later.has_sequence_numbers;
     }
 
     fn expired(&self) -> Option<Outcome> {
@@ -136,22 +148,12 @@ impl<'a> Transfer<'a> {
                 None if self.retention.bytes.is_some_and(|limit| self.bytes() >= limit) => return Ok(None),
                 None => 0,
             };
-            let backed_up = self.source.first().backed_up.stream.retention();
-            self.threat = threat(self.retention, backed_up, self.bytes() - first_bytes);
+            self.threat = threat(self.retention, self.first_retention, self.bytes() - first_bytes);
         }
         if !self.args.dry_run {
             self.target.unmark(&self.name).await?;
         }
         Ok(outcome)
-    }
-
-    /// The limits that the stream gets if it is created.
-    fn new_retention(&self) -> Retention {
-        let own = self.source.backed_up.stream.own_retention();
-        if own.is_limited() {
-            return own;
-        }
-        self.target.policy_of(&self.name).map_or(own, Policy::retention)
     }
 
     fn use_diverged_name(&mut self, prefix: &str) -> Result<(), ClientError> {
@@ -213,7 +215,7 @@ impl<'a> Transfer<'a> {
             Found::Nothing if self.expired().is_some() => Ok(self.expired()),
             Found::Nothing => {
                 self.is_missing = spools.is_none();
-                self.retention = self.new_retention();
+                self.retention = self.target.retention_for(&self.source.backed_up.stream, &self.name);
                 self.write(None, self.source.positions().start, spools).await
             }
             Found::Held => match self.target.wait_for_release(&self.name).await? {
@@ -250,7 +252,7 @@ impl<'a> Transfer<'a> {
                 Step::Done { outcome, shift } => {
                     self.shift = shift;
                     // An earlier run may have restored it, and a repetition must not hide its limits.
-                    if outcome == Outcome::Unchanged && !facts.is_original {
+                    if matches!(outcome, Outcome::Unchanged | Outcome::Grown(_)) && !facts.is_original {
                         self.retention = retention_of(head);
                     }
                     return Ok(Some(outcome));
@@ -278,11 +280,15 @@ impl<'a> Transfer<'a> {
                 readable: earliest(head).position()..head.next_position()?,
                 is_closed: head.closed(),
             },
+            routine_start: match self.args.deleted_since {
+                Some(_) => self.source.routine_start(retention_of(head), head.next_position()?),
+                None => 0,
+            },
             has_other_type: !content_type.is_some_and(|own| own.same_media_type(stream.content_type())),
             is_original,
             has_same_bytes: is_same_incarnation && !self.target.may_have_lost_data(stream),
             is_marked: self.target.mark_of(&self.name).is_some(),
-            has_sequence_numbers: self.name == *stream.name() && stream.has_sequence_numbers(),
+            has_sequence_numbers: self.name == *stream.name() && self.has_sequence_numbers,
             differences: Vec::new(),
         })
     }

@@ -40,7 +40,7 @@ impl Write<'_> {
             Ok(())
         } else if self.from - self.shift != self.tail {
             Err(needs_importer("it was trimmed"))
-        } else if stream.snapshot().is_some_and(needs_part) {
+        } else if self.source.snapshot().is_some_and(needs_part) {
             Err(needs_importer("it has a snapshot"))
         } else if (stream.readable().end - self.from).saturating_sub(1) > self.target.max_body_bytes as u64 {
             Err(needs_importer("it is larger than max_body_bytes"))
@@ -76,7 +76,10 @@ impl Write<'_> {
         if self.target.has_importer && !self.is_irrevocable() {
             max_body_bytes = max_body_bytes.min(PART_BYTES);
         }
-        let snapshot = stream.snapshot().and_then(|position| position.checked_sub(self.shift));
+        let snapshot = self
+            .source
+            .snapshot()
+            .and_then(|position| position.checked_sub(self.shift));
         Import {
             client: self.target.client,
             name: self.name,

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use weir_protocol::{ContentType, Incarnation, Lifetime, Retention, StreamName};
+use weir_protocol::{ContentType, Incarnation, Lifetime, Retention, StreamName, Timestamp};
 
 use crate::moment::Moment;
 use crate::record::StreamRecord;
@@ -93,6 +93,13 @@ impl Stream {
     #[must_use]
     pub fn retention(&self) -> Retention {
         self.record.history.window().retention
+    }
+
+    /// The position before which all bytes were written by a time of the steady clock, as far as the record tells.
+    #[must_use]
+    pub fn written_by(&self, steady: Timestamp) -> u64 {
+        let position = self.record.history.written_by(self.record.tail, steady.as_millis());
+        position.unwrap_or(0)
     }
 
     /// Whether a writer has used producer headers or `Stream-Seq`. Producers from before version 4 of the rules do not count.
