@@ -120,6 +120,10 @@ impl Extractor {
         Ok(true)
     }
 
+    pub(super) fn is_point(&self) -> bool {
+        self.point.is_some()
+    }
+
     pub(super) fn begun_at(&self) -> SystemTime {
         humantime::parse_rfc3339(&self.manifest.begun_at).unwrap_or(UNIX_EPOCH)
     }

@@ -1,7 +1,7 @@
 //! The records of the streams in one backup. A point shares with the one before it whatever has not changed.
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -9,9 +9,10 @@ use bytes::BytesMut;
 use prost::Message as _;
 use weir_bucket::Folder;
 use weir_proto::raft as pb;
-use weir_protocol::Timestamp;
+use weir_protocol::{Retention, Timestamp};
 use weir_storage::Moment;
 use weir_storage::catalog::{Content, Record};
+use weir_storage::retention::{Limits, pattern_of, prefixes};
 
 use super::manifest::GroupReader;
 use super::points::{Point, Sorted, SortedBuilder, WholeCatalogs};
@@ -116,6 +117,43 @@ impl GroupRecords {
             steady: self.difference.steady.or(self.whole.steady).unwrap_or_default(),
             ..Moment::default()
         }
+    }
+}
+
+/// The limits of a point's policies, by their prefixes and by whether they apply to each child.
+pub(super) struct Policies(BTreeMap<(String, bool), Limits>);
+
+impl Policies {
+    /// Every group has all policies. They are not among the records that are read of a full backup.
+    pub(super) fn of(group: &GroupRecords) -> Self {
+        let mut states = BTreeMap::new();
+        for record in group
+            .whole
+            .compressed
+            .records()
+            .chain(group.difference.compressed.records())
+        {
+            let place = || (record.sort_key().0, key(&record).to_vec());
+            if let Some(state) = record.policy() {
+                states.insert(place(), state);
+            } else if record.is_removal() {
+                states.remove(&place());
+            }
+        }
+        let limits = states
+            .into_values()
+            .filter_map(|state| Some(((state.policy.prefix, state.each_child), state.policy.retention?)));
+        Self(limits.collect())
+    }
+
+    /// The limits for a stream without its own.
+    pub(super) fn retention(&self, name: &str) -> Retention {
+        let found = prefixes(name).find_map(|prefix| {
+            let exact = self.0.get(&(prefix.to_owned(), false));
+            exact.or_else(|| self.0.get(&(pattern_of(prefix)?, true)))
+        });
+        let Limits { bytes, seconds } = found.copied().unwrap_or_default();
+        Retention { bytes, seconds }
     }
 }
 

@@ -12,7 +12,7 @@ use weir_protocol::{Retention, StreamName, Timestamp};
 use weir_storage::Moment;
 use weir_storage::catalog::{Record, Stream};
 
-use super::records::{GroupRecords, Records, Selector};
+use super::records::{GroupRecords, Policies, Records, Selector};
 use super::{BackedUpStream, BackupError, Extractor};
 use crate::limits::STEADY_LOG_INTERVAL;
 
@@ -37,7 +37,7 @@ pub struct LastSeen {
     pub due_by_policy: Option<Retention>,
     /// Whether a later backup has the same stream, with messages that cannot be joined to these.
     pub is_cut_off: bool,
-    /// The limits that it had in the first backup that has it.
+    /// Its limits in the first point, even if it was created later. Of full backups, the first one that has it counts.
     pub first_retention: Retention,
     /// Its group's steady clock in the backup.
     steady: Timestamp,
@@ -168,6 +168,8 @@ pub struct Scan<'a> {
     earlier: Records,
     /// The streams that have left a group, were trimmed, or got other limits.
     ended: Streams,
+    /// Of the first backup, if that is a point.
+    first_policies: Option<Policies>,
     read_bytes: u64,
 }
 
@@ -180,6 +182,7 @@ impl<'a> Scan<'a> {
             last: None,
             earlier: Records::default(),
             ended: Streams::new(),
+            first_policies: None,
             read_bytes: 0,
         }
     }
@@ -219,6 +222,9 @@ impl<'a> Scan<'a> {
             begun_at: self.extractors[extractor].begun_at(),
             extractor,
         };
+        if self.last.is_none() && self.extractors[extractor].is_point() {
+            self.first_policies = next.records.groups.first().map(Policies::of);
+        }
         self.read_bytes += next.records.read_bytes;
         let ended = self.missing_in(&next.records, next.begun_at)?;
         extend(&mut self.ended, ended);
@@ -282,7 +288,12 @@ impl<'a> Scan<'a> {
                     due_by_policy: (stream.is_visible(later) && stream.is_due_for_deletion(later))
                         .then(|| stream.retention()),
                     is_cut_off: false,
-                    first_retention: stream.retention(),
+                    first_retention: match &self.first_policies {
+                        Some(policies) if !stream.own_retention().is_limited() => {
+                            policies.retention(stream.name().as_str())
+                        }
+                        _ => stream.retention(),
+                    },
                     steady: then.steady,
                     trimmed: Vec::new(),
                     backed_up: extractor.describe(index as u64 + 1, stream, &[&last.records, &self.earlier])?,

@@ -454,6 +454,7 @@ fn only_trims_by_unchanged_limits_are_routine() {
     eventually("the policy applies", || {
         header("wrong", "weir-retain-seconds").is_some()
     });
+    create(&url("wrong/new"), "one ");
     trim(&url("manual"), 8);
     for text in ["two ", "six "] {
         sized.iter().for_each(|name| append(&url(name), text));
@@ -466,7 +467,7 @@ fn only_trims_by_unchanged_limits_are_routine() {
     assert!(said.contains("1 different"), "{said}");
 
     add_point(&cluster, series);
-    for name in ["usual/size/deleted", "usual/age", "manual", "wrong"] {
+    for name in ["usual/size/deleted", "usual/age", "manual", "wrong", "wrong/new"] {
         delete(&url(name));
     }
     let said = undo("usual/").unwrap();
@@ -479,10 +480,10 @@ fn only_trims_by_unchanged_limits_are_routine() {
     assert_eq!(header("manual", "stream-snapshot-offset"), Some(offset(4)));
 
     // The last point has the new limit, which has trimmed nothing yet.
-    for result in ["created 1 stream", "1 grown"] {
+    for result in ["created 2 streams", "1 grown"] {
         let said = undo("wrong").unwrap_err();
         assert!(
-            said.contains(result) && said.contains("will be trimmed again"),
+            said.contains(result) && said.contains("2 streams will be trimmed again"),
             "{said}"
         );
         append(&url("wrong"), "more");

@@ -63,6 +63,11 @@ impl Key<'_> {
     }
 }
 
+/// Whether it is a [`Key::Policy`].
+pub(crate) fn is_of_policy(key: &[u8]) -> bool {
+    key.starts_with(Key::Policy("").encode().as_bytes())
+}
+
 /// All keys with a prefix that ends in a letter or digit.
 fn starting_with(prefix: String) -> KeyRange {
     let mut until = prefix.clone();

@@ -19,7 +19,7 @@
 //! - A stream with something to drop or free is in the queue, or ahead of a scan. No other stream costs anything.
 
 pub(crate) mod history;
-mod key;
+pub(crate) mod key;
 pub(crate) mod pins;
 pub(crate) mod policy;
 pub(crate) mod quota;

@@ -14,7 +14,7 @@ use super::args::{RestoreStreamsArgs, Time};
 use super::decide::is_deleted_since;
 use super::jobs;
 use super::mark::{is_mark, mark_name};
-use super::retention::retention_of;
+use super::retention::{retention_of, stricter};
 use super::target::{Found, Target, affects_all, created_at};
 use crate::client::{ClientError, FullResponse, earliest, print_stderr};
 use crate::format::count;
@@ -181,7 +181,7 @@ impl Choice {
         let mut choice = Self::new(target, scan, first, flag, times)?;
         let mut streams = Vec::new();
         for (mut seen, loss) in losses(target, &choice.streams, since, |_| true).await? {
-            seen.may_have_expired &= loss == Loss::Deleted && !is_policy_corrected(target, &seen);
+            seen.may_have_expired &= loss == Loss::Deleted && !was_policy_wrong(target, &seen);
             streams.push(seen);
         }
         let is_left =
@@ -233,7 +233,7 @@ impl Choice {
         };
         let chosen = BTreeMap::from_iter(self.streams.iter().map(|seen| (name_of(seen), state(seen))));
         let has_more = |seen: &LastSeen| match chosen.get(name_of(seen)) {
-            _ if seen.may_have_expired && !is_policy_corrected(target, seen) => false,
+            _ if seen.may_have_expired && !was_policy_wrong(target, seen) => false,
             Some(chosen) => *chosen != state(seen) && !seen.backed_up.stream.readable().is_empty(),
             None => !is_mark(name_of(seen).as_str()),
         };
@@ -274,11 +274,13 @@ fn add_all(
     Ok(times)
 }
 
-/// Whether a policy was due to delete the stream, and the present one would not be. That delete was a mistake, not an expiry.
-fn is_policy_corrected(target: &Target<'_>, seen: &LastSeen) -> bool {
+/// Whether a policy was due to delete the stream, and the first or the present one would not be. That delete was a mistake,
+/// not an expiry.
+fn was_policy_wrong(target: &Target<'_>, seen: &LastSeen) -> bool {
     let Some(limits) = seen.due_by_policy else { return false };
     let present = target.policy_of(name_of(seen));
-    target.policies.is_ok() && !present.is_some_and(|policy| policy.still_deletes(limits))
+    let is_new = stricter(limits.seconds, seen.first_retention.seconds).is_some();
+    is_new || (target.policies.is_ok() && !present.is_some_and(|policy| policy.still_deletes(limits)))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -154,7 +154,11 @@ impl Report<'_> {
                 let mut points = vec![self.first_point_of(transfer), self.point_of(transfer)];
                 points.dedup();
                 let points = points.join(" (before a trim) or --at ");
-                format!("{name}: {reason}; use --at {points} to bring it back anyway")
+                let advice = match transfer.source.due_by_policy {
+                    Some(_) => ", but first relax the policy, or it deletes the stream again",
+                    None => "",
+                };
+                format!("{name}: {reason}; use --at {points} to bring it back anyway{advice}")
             }
             _ if !outcome.is_written() && transfer.shift == 0 => return None,
             (_, Some(divergence)) => format!("{} goes to {name}, as {divergence}", source.name()),

@@ -85,7 +85,7 @@ pub(super) fn threat(present: Retention, backed_up: Retention, bytes_after_first
 }
 
 /// The present limit, if it is new or lower.
-fn stricter(present: Option<u64>, earlier: Option<u64>) -> Option<u64> {
+pub(super) fn stricter(present: Option<u64>, earlier: Option<u64>) -> Option<u64> {
     present.filter(|present| earlier.is_none_or(|earlier| *present < earlier))
 }
 

@@ -24,6 +24,8 @@ use super::chunk::{self, ENTRIES_TABLE, GARBAGE_TABLE, META_TABLE, ROWS_TABLE, S
 use super::tables::{APPLIED_KEY, OWNERSHIP_KEY, decode_entry, decode_record, encode_entry};
 use crate::entry;
 use crate::error::StorageError;
+use crate::retention::PolicyState;
+use crate::retention::key::is_of_policy;
 pub use crate::retention::ranges::{normalized, size, without};
 use crate::split::Ownership;
 use crate::tier::{Extent, Key, State};
@@ -109,6 +111,15 @@ impl Record {
     #[must_use]
     pub fn is_of_tier(&self) -> bool {
         self.table == ENTRIES_TABLE && self.key.starts_with(Key::PREFIX.as_bytes())
+    }
+
+    /// The policy, if it is an intact record of one.
+    #[must_use]
+    pub fn policy(&self) -> Option<PolicyState> {
+        if self.table != ENTRIES_TABLE || !is_of_policy(&self.key) {
+            return None;
+        }
+        self.decode_entry().ok()
     }
 
     /// Verifies its checksum and its format.
