@@ -17,7 +17,7 @@ use weir_meta::{ClusterId, NodeUuid};
 use weir_proto::peer::SeenPositions;
 
 use super::runs::Runs;
-use super::site::Arrival;
+use super::site::Claim;
 use super::{Phase, Standing, Verdict};
 use crate::disk::{read, seal, unseal, write_atomically};
 
@@ -42,9 +42,7 @@ struct Record {
     interrupted_in: Option<u64>,
     marked_history: u64,
     #[serde(default)]
-    arrival: Option<Arrival>,
-    #[serde(default)]
-    intruders: Vec<String>,
+    claim: Claim,
 }
 
 /// Where a node keeps its standing.
@@ -112,8 +110,7 @@ impl Standing {
                 state.evidence.led_in_run = record.led_in_run;
                 state.evidence.has_own_writes = record.has_own_writes;
                 state.marked_history = record.marked_history;
-                state.site.arrival = record.arrival;
-                state.site.intruders = record.intruders;
+                state.site.claim = record.claim;
                 state.phase = Phase::of(record.verdict, None, record.interrupted_in);
             }
         });
@@ -161,8 +158,7 @@ impl Standing {
                 interrupted_in: phase.interrupted_in(),
                 verdict: phase.verdict().cloned(),
                 marked_history: state.marked_history,
-                arrival: state.site.arrival.clone(),
-                intruders: state.site.intruders.clone(),
+                claim: state.site.claim.clone(),
             }
         };
         if saved.as_ref() != Some(&record) {

@@ -49,8 +49,8 @@ pub(crate) const RECOVER: &str = "run `weir cluster recover --dry-run`";
 const MAX_CALLERS: usize = 64;
 
 const RECOVERING: &str = "the cluster is being recovered";
-const GIVES_WAY: &str =
-    "this node was restored at an address of a cluster that still runs; `weir cluster status` shows the details";
+const GIVES_WAY: &str = "this restored node has given way to the cluster that had its address. To replace that cluster, \
+                         stop it if it still runs, and run `weir cluster recover` here";
 pub(crate) const LACKS_AUTH: &str =
     "this node has no authentication, but its cluster requires it: give this node the other nodes' auth settings";
 
@@ -61,11 +61,13 @@ pub(crate) struct Standing {
     /// These two sum up `state` for every request.
     is_idle: AtomicBool,
     refuses_clients: AtomicBool,
+    /// Spares all writes but the first the lock in [`Self::note_use`].
+    has_noted_use: AtomicBool,
     /// Signalled when the summaries, the verdict or the history may have changed.
     changed: watch::Sender<()>,
     /// Notified when a node of a later history has been heard of.
     pub(crate) met_later: Notify,
-    /// Notified when `seen` has changed.
+    /// Notified when `seen` or the claim has changed.
     unsaved: Notify,
     /// Unset on a node that keeps everything in memory.
     files: OnceLock<Files>,
@@ -142,6 +144,9 @@ impl State {
             }
             None => {
                 self.evidence.has_own_writes = false;
+                if let Some(overruled) = before.verdict().and_then(|verdict| verdict.successor.as_ref()) {
+                    self.site.note_intruder(overruled);
+                }
                 false
             }
         }
@@ -190,7 +195,7 @@ impl Standing {
         let is_idle = state.is_isolated() || state.rules.is_recovering;
         self.is_idle.store(is_idle, Ordering::Release);
         self.refuses_clients.store(
-            is_idle || state.rules.lacks_auth || state.site.has_incumbent(),
+            is_idle || state.rules.lacks_auth || state.site.has_given_way(),
             Ordering::Release,
         );
         self.guards.set_leader_tag(state.leader_tag());
@@ -216,7 +221,7 @@ impl Standing {
         Some(match state.phase.verdict() {
             _ if state.rules.lacks_auth => LACKS_AUTH,
             Some(verdict) => verdict.reason(),
-            None if state.site.has_incumbent() => GIVES_WAY,
+            None if state.site.has_given_way() => GIVES_WAY,
             None => RECOVERING,
         })
     }

@@ -16,8 +16,6 @@ pub(crate) struct Facts<'a> {
     /// That cluster's nodes at the addresses of members, and at other addresses.
     pub(crate) occupants: Vec<&'a HelloReply>,
     pub(crate) outsiders: Vec<&'a HelloReply>,
-    /// The result of the last round.
-    pub(crate) last: Option<Relation>,
 }
 
 /// What another cluster is to this one.
@@ -25,9 +23,9 @@ pub(crate) struct Facts<'a> {
 pub(crate) enum Relation {
     /// It was restored in place of this one, so this node stops.
     Successor,
-    /// It took a member's address while this one was working, so this one goes on.
+    /// This one has the later claim to the address that it took, so this one goes on.
     Intruder,
-    /// This one is its intruder, so this node refuses clients.
+    /// This one is its intruder, so this node refuses clients until a recovery.
     Incumbent,
     /// Its nodes have stopped.
     Stopped,
@@ -40,7 +38,9 @@ pub(crate) fn relation(facts: &Facts<'_>) -> Relation {
     let age_ms = tenures().map(|tenure| tenure.age_ms).max().unwrap_or_default();
     let may_succeed = tenures().any(|tenure| tenure.is_restored) && age_ms < facts.own.age_ms;
     let has_taken_over = facts.occupants.len() * 2 >= facts.size;
-    let is_intruder = is_known_intruder(facts) || (!facts.occupants.is_empty() && working_ms(facts) > age_ms);
+    let is_in_use = tenures().any(|tenure| tenure.is_in_use);
+    let is_outlasted = !facts.occupants.is_empty() && has_cluster_outlasted(facts, age_ms);
+    let is_intruder = is_outlasted || (!is_in_use && is_known_intruder(facts));
     let mut nodes = facts.occupants.iter().chain(&facts.outsiders);
     if may_succeed && (has_taken_over || !is_intruder) {
         Relation::Successor
@@ -66,23 +66,25 @@ fn is_known_intruder(facts: &Facts<'_>) -> bool {
         .any(|tenure| names_intruder(tenure, facts.other))
 }
 
-/// How long this cluster has been working, by its longest witness. An older release reports only its uptime.
-fn working_ms(facts: &Facts<'_>) -> u64 {
-    let witnessed = |hello: &HelloReply| {
-        hello
-            .tenure
-            .as_ref()
-            .map_or(hello.running_ms, |tenure| tenure.working_ms)
+/// Whether a node's cluster has held its addresses at or after an arrival that was `age_ms` ago.
+fn has_outlasted(tenure: &Tenure, age_ms: u64) -> bool {
+    tenure.working_ms > age_ms || tenure.confirmed_ms.is_some_and(|confirmed_ms| confirmed_ms < age_ms)
+}
+
+/// One witness is enough. An older release reports only its uptime.
+fn has_cluster_outlasted(facts: &Facts<'_>, age_ms: u64) -> bool {
+    let is_witness = |hello: &HelloReply| match &hello.tenure {
+        Some(tenure) => has_outlasted(tenure, age_ms),
+        None => hello.running_ms > age_ms,
     };
-    facts.members.iter().map(witnessed).fold(facts.own.working_ms, u64::max)
+    has_outlasted(facts.own, age_ms) || facts.members.iter().any(is_witness)
 }
 
 fn is_incumbent(facts: &Facts<'_>, hello: &HelloReply) -> bool {
     let Some(tenure) = &hello.tenure else { return false };
     let is_working = tenure.working_ms > 0 && !hello.starting;
-    // An incumbent lacks a member, so a rolling restart may cost it its majority for a moment.
-    let was_working = facts.last == Some(Relation::Incumbent);
-    names_intruder(tenure, facts.cluster) && (is_working || was_working)
+    let prevails = has_outlasted(tenure, facts.own.age_ms) || !facts.own.is_in_use;
+    names_intruder(tenure, facts.cluster) && is_working && prevails
 }
 
 /// Another cluster, as a node found it in its last round.
@@ -110,8 +112,8 @@ impl Neighbour {
             ),
             Relation::Incumbent => format!(
                 "this restored node refuses clients, because it took an address of the cluster {other}, which was \
-                 working and still runs. To replace that cluster, stop its nodes. If the restore was a mistake, start \
-                 this node with an empty data directory"
+                 working and still runs. To replace that cluster, stop its nodes, and run `weir cluster recover` \
+                 here. If the restore was a mistake, start this node with an empty data directory"
             ),
             Relation::Stopped => format!(
                 "old nodes of the cluster {other} have stopped serving. To add them to this cluster, move their data \
@@ -137,11 +139,22 @@ mod tests {
             age_ms,
             working_ms,
             intruders,
+            ..Tenure::default()
         });
         HelloReply {
             tenure,
             ..HelloReply::default()
         }
+    }
+
+    fn confirmed(mut hello: HelloReply, confirmed_ms: u64) -> HelloReply {
+        hello.tenure.as_mut().unwrap().confirmed_ms = Some(confirmed_ms);
+        hello
+    }
+
+    fn in_use(mut hello: HelloReply) -> HelloReply {
+        hello.tenure.as_mut().unwrap().is_in_use = true;
+        hello
     }
 
     fn old_release(running_ms: u64) -> HelloReply {
@@ -161,7 +174,6 @@ mod tests {
             other: "other",
             occupants: Vec::new(),
             outsiders: Vec::new(),
-            last: None,
         }
     }
 
@@ -171,6 +183,7 @@ mod tests {
         let witness = || node(900, 0, &["other"], false);
         let restored = |age_ms| node(age_ms, 0, &[], true);
         let new = &restored(50);
+        let used = &in_use(restored(50));
         let older = &restored(999);
         let empty = &node(50, 0, &[], false);
         let waiting = &node(0, 0, &[], false);
@@ -188,6 +201,14 @@ mod tests {
             ("it has yet to serve", vec![old(60)], vec![waiting], Intruder),
             ("the others went on", vec![old(0), old(60)], vec![new], Intruder),
             ("full restart", vec![witness()], vec![new], Intruder),
+            ("used since", vec![confirmed(witness(), 60)], vec![used], Successor),
+            ("an earlier trial", vec![confirmed(old(0), 40)], vec![used], Intruder),
+            (
+                "a member knows",
+                vec![old(0), confirmed(old(0), 40)],
+                vec![used],
+                Intruder,
+            ),
             ("this node missed it", vec![old(0), witness()], vec![new], Intruder),
             ("and it is gone", vec![old(0), witness()], vec![], Intruder),
             ("a successor is gone", vec![old(0), old(60)], vec![], Stopped),
@@ -208,23 +229,23 @@ mod tests {
 
     #[test]
     fn relation_of_a_restored_node_to_a_cluster_at_other_addresses() {
-        let nodes = [node(50, 50, &[], true)];
+        let nodes = [in_use(node(50, 50, &[], true))];
         let witness = |working_ms| node(900, working_ms, &["own"], false);
         let stopped = HelloReply {
             is_isolated: true,
             ..node(900, 0, &[], false)
         };
-        for (case, outsider, last, expected) in [
-            ("it went on", witness(60), None, Incumbent),
-            ("its rolling restart", witness(0), Some(Incumbent), Incumbent),
-            ("a minority returns", witness(0), None, Undecided),
-            ("it has stopped", stopped, Some(Incumbent), Stopped),
-            ("it cannot stop", old_release(10), None, Undecided),
-            ("a trial restore", node(10, 10, &[], true), None, Undecided),
+        for (case, outsider, expected) in [
+            ("it went on", witness(60), Incumbent),
+            ("it was recovered", confirmed(witness(10), 10), Incumbent),
+            ("its claim is earlier", confirmed(witness(10), 60), Undecided),
+            ("a minority returns", confirmed(witness(0), 10), Undecided),
+            ("it has stopped", stopped, Stopped),
+            ("it cannot stop", old_release(10), Undecided),
+            ("a trial restore", node(10, 10, &[], true), Undecided),
         ] {
             let facts = Facts {
                 outsiders: vec![&outsider],
-                last,
                 ..facts(&nodes)
             };
             assert_eq!(relation(&facts), expected, "{case}");

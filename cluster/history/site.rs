@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use weir_meta::is_later;
 use weir_proto::control::Tenure;
 use weir_protocol::Timestamp;
 
-use super::{Event, Isolation, MAX_CALLERS, Neighbour, Relation, Standing, Verdict};
+use super::{Event, GIVES_WAY, Isolation, MAX_CALLERS, Neighbour, Relation, Standing, Verdict};
 
 /// A node that has not noted its majority for this long was suspended, and is no witness of that time.
 const LAPSE: Duration = Duration::from_secs(3);
@@ -19,17 +21,32 @@ const MAX_INTRUDERS: usize = 16;
 
 /// When a node first ran at its peer address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Arrival {
+struct Arrival {
     address: String,
     /// By the machine's clock. `None` if an older release ran then.
     at_ms: Option<u64>,
 }
 
+/// The part of [`Site`] that outlives the process.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Claim {
+    arrival: Option<Arrival>,
+    /// See [`Standing::confirm`]. By the machine's clock.
+    confirmed_at_ms: Option<u64>,
+    /// See [`Tenure::is_in_use`].
+    is_in_use: bool,
+    /// The history in which the node has met a [`Relation::Incumbent`].
+    gave_way_in: Option<u64>,
+    /// See [`Relation::Intruder`]. The latest is last.
+    intruders: Vec<String>,
+    /// Where the node has met other clusters.
+    met_at: BTreeSet<String>,
+}
+
 #[derive(Default)]
 pub(super) struct Site {
-    pub(super) arrival: Option<Arrival>,
-    /// See [`Relation::Intruder`]. The latest is last.
-    pub(super) intruders: Vec<String>,
+    pub(super) claim: Claim,
     /// The time for which the node has had a majority without a break.
     working: Option<Range<Instant>>,
     /// The addresses of nodes that have called without naming a cluster since the last round.
@@ -43,17 +60,15 @@ impl Site {
         (working.end.elapsed() < LAPSE).then_some(working.start)
     }
 
-    pub(super) fn has_incumbent(&self) -> bool {
-        self.neighbours
-            .iter()
-            .any(|neighbour| neighbour.relation == Relation::Incumbent)
+    pub(super) fn has_given_way(&self) -> bool {
+        self.claim.gave_way_in.is_some()
     }
 
-    fn note_intruder(&mut self, cluster: &String) {
-        if !self.intruders.contains(cluster) {
-            self.intruders.push(cluster.clone());
-            self.intruders
-                .drain(..self.intruders.len().saturating_sub(MAX_INTRUDERS));
+    pub(super) fn note_intruder(&mut self, cluster: &String) {
+        let intruders = &mut self.claim.intruders;
+        if !intruders.contains(cluster) {
+            intruders.push(cluster.clone());
+            intruders.drain(..intruders.len().saturating_sub(MAX_INTRUDERS));
         }
     }
 }
@@ -63,12 +78,43 @@ impl Standing {
     pub(crate) fn arrive(&self, now: Timestamp, has_run_before: bool) {
         let mut state = self.state.lock();
         let address = state.address.clone();
-        let at_ms = match &state.site.arrival {
+        let at_ms = match &state.site.claim.arrival {
             Some(arrival) if arrival.address == address => arrival.at_ms,
             None if has_run_before => None,
             _ => Some(now.as_millis()),
         };
-        state.site.arrival = Some(Arrival { address, at_ms });
+        state.site.claim.arrival = Some(Arrival { address, at_ms });
+    }
+
+    /// A recovery ends giving way, and counts as a new arrival.
+    pub(crate) fn reclaim(&self, history: u64, now: Timestamp) {
+        let gave_way_in = self.state.lock().site.claim.gave_way_in;
+        if gave_way_in.is_some_and(|earlier| is_later(history, earlier)) {
+            self.change(|state| {
+                let claim = &mut state.site.claim;
+                claim.gave_way_in = None;
+                claim.is_in_use = true;
+                claim.arrival = Some(Arrival {
+                    address: state.address.clone(),
+                    at_ms: Some(now.as_millis()),
+                });
+            });
+        }
+    }
+
+    /// Notes that the cluster held its addresses at this time: all members responded, or it worked beside an intruder.
+    pub(crate) fn confirm(&self, at: Timestamp) {
+        self.state.lock().site.claim.confirmed_at_ms = Some(at.as_millis());
+        self.unsaved.notify_one();
+    }
+
+    /// Notes that a client writes through this node.
+    pub(crate) fn note_use(&self) {
+        if !self.has_noted_use.load(Ordering::Relaxed) {
+            self.state.lock().site.claim.is_in_use = true;
+            self.has_noted_use.store(true, Ordering::Relaxed);
+            self.unsaved.notify_one();
+        }
     }
 
     /// Notes whether most voters of the meta group respond.
@@ -83,17 +129,16 @@ impl Standing {
     pub(crate) fn tenure(&self, now: Timestamp) -> Tenure {
         let state = self.state.lock();
         let site = &state.site;
-        let age_ms = |arrival: &Arrival| {
-            arrival
-                .at_ms
-                .map_or(u64::MAX, |at_ms| now.as_millis().saturating_sub(at_ms))
-        };
+        let since = |at_ms: u64| now.as_millis().saturating_sub(at_ms);
+        let age_ms = |arrival: &Arrival| arrival.at_ms.map_or(u64::MAX, since);
         let working = site.working_since().map(|since| since.elapsed()).unwrap_or_default();
         Tenure {
-            is_restored: state.rules.is_restored && site.arrival.is_some(),
-            age_ms: site.arrival.as_ref().map_or(0, age_ms),
+            is_restored: state.rules.is_restored && site.claim.arrival.is_some(),
+            age_ms: site.claim.arrival.as_ref().map_or(0, age_ms),
             working_ms: u64::try_from(working.as_millis()).unwrap_or(u64::MAX),
-            intruders: site.intruders.clone(),
+            intruders: site.claim.intruders.clone(),
+            confirmed_ms: site.claim.confirmed_at_ms.map(since),
+            is_in_use: site.claim.is_in_use,
         }
     }
 
@@ -104,8 +149,10 @@ impl Standing {
         }
     }
 
-    pub(crate) fn take_visitors(&self) -> BTreeSet<String> {
-        std::mem::take(&mut self.state.lock().site.visitors)
+    /// The addresses of new visitors, and those at which the node has met other clusters.
+    pub(crate) fn take_leads(&self) -> BTreeSet<String> {
+        let site = &mut self.state.lock().site;
+        &std::mem::take(&mut site.visitors) | &site.claim.met_at
     }
 
     pub(crate) fn neighbours(&self) -> Vec<Neighbour> {
@@ -114,7 +161,12 @@ impl Standing {
 
     /// What the status says about other clusters. A successor is a verdict instead.
     pub(crate) fn neighbour_warnings(&self) -> Vec<String> {
-        self.neighbours().iter().filter_map(warning).collect()
+        let site = &self.state.lock().site;
+        let mut warnings = Vec::from_iter(site.neighbours.iter().filter_map(warning));
+        if warnings.is_empty() && site.has_given_way() {
+            warnings.push(GIVES_WAY.to_owned());
+        }
+        warnings
     }
 
     /// Acts on the result of a round that began in `history`.
@@ -133,9 +185,12 @@ impl Standing {
         self.change(|state| {
             for neighbour in &neighbours {
                 let cluster = &neighbour.cluster;
+                let met_at = &mut state.site.claim.met_at;
+                let room = MAX_CALLERS.saturating_sub(met_at.len());
+                met_at.extend(neighbour.addresses.iter().take(room).cloned());
                 match neighbour.relation {
                     Relation::Successor => {
-                        state.site.intruders.retain(|intruder| intruder != cluster);
+                        state.site.claim.intruders.retain(|intruder| intruder != cluster);
                         state.step(Event::Isolate(Verdict {
                             isolation: Isolation::Superseded,
                             history,
@@ -147,7 +202,8 @@ impl Standing {
                         state.site.note_intruder(cluster);
                         state.step(Event::Acquit(cluster.clone()));
                     }
-                    Relation::Incumbent | Relation::Stopped | Relation::Undecided => {}
+                    Relation::Incumbent => state.site.claim.gave_way_in = Some(history),
+                    Relation::Stopped | Relation::Undecided => {}
                 }
             }
             state.site.neighbours = neighbours;

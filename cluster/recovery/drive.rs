@@ -65,7 +65,7 @@ impl Recoverer {
 
     async fn drive(self: &Arc<Self>, request: &RecoveryRequest) -> Result<RecoveryReport, RecoveryError> {
         if !request.as_copy {
-            self.check_successor().await?;
+            self.check_neighbours().await?;
         }
         let options = self.options(request);
         let (attempt, survivors, plan) = self.wait_for_survivors(request, options).await?;

@@ -1,7 +1,9 @@
 //! Looks for other clusters at this one's addresses. `history/neighbours` decides what follows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use weir_consensus::raft::rest;
@@ -12,6 +14,9 @@ use super::{Recoverer, RecoveryError};
 use crate::control::{in_use, is_majority};
 use crate::history::{Facts, Neighbour, Relation, relation};
 use crate::limits::PING_INTERVAL;
+
+/// How long a working cluster may take to call at the address of a silent member.
+const VISIT_TIME: Duration = PING_INTERVAL.saturating_mul(2);
 
 impl Recoverer {
     /// Keeps track of how long the cluster has been working.
@@ -24,7 +29,7 @@ impl Recoverer {
         }
     }
 
-    /// Looks at the addresses of silent members. A node of another cluster refuses pings, so it counts as silent.
+    /// Looks at the members' addresses while one is silent. A node of another cluster refuses pings, so it counts as silent.
     pub(super) async fn keep_lookout(self: Arc<Self>) {
         let reachability = self.discovery.peers.reachability();
         loop {
@@ -35,57 +40,69 @@ impl Recoverer {
 
     /// Looks at the addresses of all members. A node does that before it opens its replicas.
     pub(crate) async fn look_around(&self) {
+        if self.tenure().is_restored && in_use(&self.state()).count() == 1 {
+            // It needs nobody's vote to accept writes, and may learn of an incumbent only from that one's call.
+            tokio::time::sleep(VISIT_TIME).await;
+        }
         self.look(|_| true).await;
         self.standing().save().await;
     }
 
-    /// Fails if a recovery would make this cluster serve beside its successor.
-    pub(super) async fn check_successor(&self) -> Result<(), RecoveryError> {
+    /// Fails if a recovery would make this cluster serve beside one that it has lost to.
+    pub(super) async fn check_neighbours(&self) -> Result<(), RecoveryError> {
         if !self.standing().neighbours().is_empty() {
             // The operator may just have stopped it.
-            self.look_around().await;
+            self.look(|_| true).await;
         }
-        let mut neighbours = self.standing().neighbours().into_iter();
-        match neighbours.find(|neighbour| neighbour.relation == Relation::Successor) {
-            None => Ok(()),
-            Some(successor) => Err(RecoveryError::Refused(format!(
-                "a restored cluster has replaced this one, and runs at {}. If the restore was a mistake, stop its \
-                 nodes first. To access this node's writes, add --as-copy",
-                successor.addresses.join(", ")
-            ))),
+        for neighbour in self.standing().neighbours() {
+            let addresses = neighbour.addresses.join(", ");
+            let reason = match neighbour.relation {
+                Relation::Successor => format!(
+                    "a restored cluster has replaced this one, and runs at {addresses}. If the restore was a mistake, \
+                     stop its nodes first. To access this node's writes, add --as-copy"
+                ),
+                Relation::Incumbent => format!(
+                    "the cluster that had this node's address runs at {addresses}. To replace it, stop its nodes first"
+                ),
+                Relation::Intruder | Relation::Stopped | Relation::Undecided => continue,
+            };
+            return Err(RecoveryError::Refused(reason));
         }
+        Ok(())
     }
 
     async fn look(&self, is_suspect: impl Fn(u64) -> bool) {
-        let _looking = self.looking.lock().await;
+        let mut was_whole = self.looking.lock().await;
         let state = self.state();
         let standing = self.standing();
+        let began = self.manager.context().time.system_time();
+        standing.reclaim(state.history(), began);
+        let own = standing.tenure(began);
         let others = Vec::from_iter(in_use(&state).filter(|(node, _)| *node != self.discovery.node.0));
         let addresses = BTreeSet::from_iter(others.iter().map(|(_, address)| address.clone()));
-        let last = standing.neighbours();
-        let mut suspects = &self.former_addresses(&last) - &addresses;
-        for (node, address) in others {
-            if is_suspect(node) {
-                suspects.insert(address);
-            }
+        let is_settled = *was_whole && !others.iter().any(|(node, _)| is_suspect(*node));
+        let mut suspects = &self.former_addresses() - &addresses;
+        if !is_settled {
+            suspects.extend(addresses.iter().cloned());
         }
-        let mut strangers = self.visit(&suspects).await;
+        let responses = self.visit(&suspects).await.into_iter();
+        let (members, mut strangers): (Vec<_>, Vec<_>) =
+            responses.partition(|hello| hello.cluster == self.discovery.cluster);
+        let takes_part = |node: u64| members.iter().any(|hello| hello.node == node && !hello.is_isolated);
+        let is_whole = standing.refusal().is_none() && (is_settled || others.iter().all(|(node, _)| takes_part(*node)));
+        if is_whole && !is_settled {
+            standing.confirm(began);
+        }
+        *was_whole = is_whole;
         strangers.retain(|hello| self.is_stranger(hello, &state));
         let mut clusters = BTreeSet::from_iter(strangers.iter().map(|hello| hello.cluster.clone()));
         clusters.extend(standing.verdict().and_then(|verdict| verdict.successor));
-        let mut members = Vec::new();
-        if !clusters.is_empty() {
-            members = self.visit(&addresses).await;
-            members.retain(|hello| hello.cluster == self.discovery.cluster);
-        }
-        let own = self.tenure();
         let mut neighbours = Vec::new();
         for cluster in clusters {
             let nodes = strangers.iter().filter(|hello| hello.cluster == cluster);
             let (occupants, outsiders) = nodes
                 .clone()
                 .partition(|hello| addresses.contains(&hello.peer_address.to_ascii_lowercase()));
-            let known = last.iter().find(|known| known.cluster == cluster);
             let facts = Facts {
                 cluster: &self.discovery.cluster,
                 own: &own,
@@ -94,10 +111,18 @@ impl Recoverer {
                 other: &cluster,
                 occupants,
                 outsiders,
-                last: known.map(|known| known.relation),
             };
+            let relation = relation(&facts);
+            let has_arrived = facts
+                .occupants
+                .iter()
+                .flat_map(|hello| &hello.tenure)
+                .any(|tenure| tenure.is_restored);
+            if relation == Relation::Intruder && has_arrived && own.working_ms > 0 {
+                standing.confirm(began);
+            }
             neighbours.push(Neighbour {
-                relation: relation(&facts),
+                relation,
                 addresses: nodes.map(|hello| hello.peer_address.clone()).collect(),
                 cluster,
             });
@@ -110,24 +135,27 @@ impl Recoverer {
     }
 
     /// Where a restored node may find the cluster that had its address before.
-    fn former_addresses(&self, last: &[Neighbour]) -> BTreeSet<String> {
+    fn former_addresses(&self) -> BTreeSet<String> {
         if !self.tenure().is_restored {
             return BTreeSet::new();
         }
-        let mut addresses = self.standing().take_visitors();
+        let mut addresses = self.standing().take_leads();
         addresses.extend(self.discovery.listed.iter().cloned());
-        addresses.extend(last.iter().flat_map(|neighbour| neighbour.addresses.clone()));
         addresses.remove(&self.standing().address());
         addresses.iter().map(|address| address.to_ascii_lowercase()).collect()
     }
 
-    /// The nodes that have these addresses as their own. A stale DNS record may lead to any other node.
+    /// The nodes that respond, by address. A stale DNS record may lead to any node, so behind a name its own word counts.
     async fn visit(&self, addresses: &BTreeSet<String>) -> Vec<HelloReply> {
         let calls = addresses.iter().map(|address| async move {
-            let hello = self.discovery.call_with(&self.anonymous, address).await.ok()?;
-            hello.peer_address.eq_ignore_ascii_case(address).then_some(hello)
+            let mut hello = self.discovery.call_with(&self.anonymous, address).await.ok()?;
+            if address.parse::<SocketAddr>().is_ok() || address.starts_with("localhost:") {
+                hello.peer_address.clone_from(address);
+            }
+            Some((hello.peer_address.clone(), hello))
         });
-        join_all(calls).await.into_iter().flatten().collect()
+        let responses = join_all(calls).await.into_iter().flatten();
+        BTreeMap::from_iter(responses).into_values().collect()
     }
 
     /// The members of a copy take their new id one after the other, and are no strangers meanwhile.

@@ -113,8 +113,8 @@ pub(crate) struct Recoverer {
     adopting: tokio::sync::Mutex<()>,
     /// Links that nodes of other clusters accept.
     anonymous: Peers,
-    /// Held while the node looks for other clusters.
-    looking: tokio::sync::Mutex<()>,
+    /// Held while the node looks for other clusters. Says whether all members responded in the last round.
+    looking: tokio::sync::Mutex<bool>,
     pub(crate) rejoins: Rejoins,
 }
 

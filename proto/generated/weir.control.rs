@@ -134,6 +134,12 @@ pub struct Tenure {
     /// The clusters that took a member's address while its own was working.
     #[prost(string, repeated, tag = "4")]
     pub intruders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The time since its cluster was last confirmed at its addresses.
+    #[prost(uint64, optional, tag = "5")]
+    pub confirmed_ms: ::core::option::Option<u64>,
+    /// Whether a client has written through it, or an operator has chosen its cluster.
+    #[prost(bool, tag = "6")]
+    pub is_in_use: bool,
 }
 /// A node's judgement of itself.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -34,6 +34,14 @@ fn replace(cluster: &mut Cluster) {
     assert_eq!(cluster.start_with(0, &[]), None);
 }
 
+/// Starts the first node without the others' addresses.
+fn start_unlisted(cluster: &mut Cluster, more: &[&str]) {
+    let own = cluster.ports().peer(0);
+    cluster.set_flags(&["--join", &own]);
+    assert_eq!(cluster.start_with(0, more), None);
+    cluster.set_flags(&[]);
+}
+
 fn wait_for_status(cluster: &Cluster, node: usize, field: &str, text: &str) {
     eventually(text, || status(cluster, node)[field].to_string().contains(text));
 }
@@ -72,6 +80,41 @@ fn old_nodes_stop_from_their_start_until_they_are_recovered() {
     }
     command(&cluster, 1, &["recover", "--lost", "1", "--yes"]).unwrap();
     assert_holds(&stream(&cluster, 1, "log"), "early late");
+
+    cluster.start_all();
+    assert_refuses(&cluster, 0, "has given way");
+}
+
+#[test]
+fn restored_node_that_waited_keeps_its_writes_when_the_old_nodes_return() {
+    let mut cluster = start();
+    restore_on_first(&mut cluster);
+    cluster.spawn(0);
+    for node in [1, 2] {
+        wait_for_status(&cluster, node, "warnings", "so this cluster goes on");
+    }
+    [1, 2].into_iter().for_each(|node| cluster.stop(node));
+    cluster.wait_until_serving(0);
+    append(&stream(&cluster, 0, "log"), " new");
+
+    // Another spelling of its address changes nothing.
+    let alias = cluster.ports().peer(0).replace("127.0.0.1", "localhost");
+    cluster.stop(0);
+    start_unlisted(&mut cluster, &["--peer-advertise", &alias]);
+    cluster.start_all();
+    assert_refuses(&cluster, 1, "replaced");
+    assert_holds(&stream(&cluster, 0, "log"), "early new");
+}
+
+#[test]
+fn mistaken_restore_that_knows_no_other_address_accepts_no_write() {
+    let mut cluster = start();
+    restore_on_first(&mut cluster);
+    start_unlisted(&mut cluster, &[]);
+    assert_refuses(&cluster, 0, "has given way");
+    assert_holds(&stream(&cluster, 1, "log"), "early late");
+    let saved = scratch();
+    command(&cluster, 0, &["backup", saved.path().to_str().unwrap(), "--survivors"]).unwrap();
 }
 
 #[test]
@@ -108,6 +151,14 @@ fn mistaken_restore_gives_way_even_after_a_full_restart() {
         assert_holds(&stream(&cluster, node, "log"), "early late");
     }
 
-    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    let refusal = command(&cluster, 0, &["recover", "--yes"]).unwrap_err();
+    assert!(refusal.contains("stop its nodes first"), "{refusal}");
+    cluster.stop_all();
+    assert_eq!(cluster.start_with(0, &[]), None);
+    assert_refuses(&cluster, 0, "has given way");
+    command(&cluster, 0, &["recover", "--yes"]).unwrap();
     eventually("the restored node serves", || admin(&cluster, 0, "/readyz").0 == 200);
+    cluster.start_all();
+    assert_refuses(&cluster, 1, "replaced");
+    assert_holds(&stream(&cluster, 0, "log"), "early");
 }
