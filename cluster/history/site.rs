@@ -86,6 +86,10 @@ impl Standing {
         state.site.claim.arrival = Some(Arrival { address, at_ms });
     }
 
+    pub(crate) fn has_given_way(&self) -> bool {
+        self.state.lock().site.has_given_way()
+    }
+
     /// A recovery ends giving way, and counts as a new arrival.
     pub(crate) fn reclaim(&self, history: u64, now: Timestamp) {
         let gave_way_in = self.state.lock().site.claim.gave_way_in;

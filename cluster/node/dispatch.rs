@@ -445,6 +445,10 @@ impl Dispatcher {
         let Some(parts) = self.member.get() else {
             return (Status::Unavailable, EMPTY_BODY);
         };
+        // New nodes would serve in its place, and take the incumbent's addresses.
+        if self.standing.has_given_way() {
+            return (Status::Unavailable, EMPTY_BODY);
+        }
         if !parts.can_replicate {
             let reply = pb::JoinReply {
                 refused: "its backend cannot be replicated: only redb can".to_owned(),
