@@ -29,6 +29,7 @@ pub(crate) fn assess(state: &MetaState, manager: &ReplicaManager) -> Verdict {
         is_version_refused: context.versions.is_refused(),
         is_clock_wrong: context.time.is_wrong(),
         is_disk_full: !manager.has_space(),
+        refuses_entries: !groups.iter().all(|group| group.has_space_to_follow()),
         replicas: worst_replica(state, manager, node),
         placements: state.groups().values().map(nodes_of).collect(),
         has_followers: !leads_all,

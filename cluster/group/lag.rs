@@ -93,11 +93,19 @@ impl Group {
         self.context.peers.reachability().is_majority_full(nodes)
     }
 
-    /// Whether the local follower accepts these entries.
-    pub(crate) fn admits_entries(&self, request: &raft::AppendRequest) -> bool {
+    /// Whether the local replica, if there is one, has the space for a leader's writes.
+    pub(crate) fn has_space_to_follow(&self) -> bool {
+        let Some(local) = self.local() else {
+            return true;
+        };
         // An append to a full journal would block the replica's Raft task.
         let is_journal_full = self.context.journal.space() == SpaceStatus::Full;
-        if !is_journal_full && self.context.disk.has_room_to_follow() {
+        !is_journal_full && (self.context.disk.has_room_to_follow() || local.can_reuse_space())
+    }
+
+    /// Whether the local follower accepts these entries.
+    pub(crate) fn admits_entries(&self, request: &raft::AppendRequest) -> bool {
+        if self.has_space_to_follow() {
             return true;
         }
         let needs_room = |entry: &&raft::Entry| {
@@ -107,9 +115,6 @@ impl Group {
         let Some(local) = self.local() else {
             return true;
         };
-        if !is_journal_full && local.can_reuse_space() {
-            return true;
-        }
         let Some(first) = request.entries.iter().find(needs_room) else {
             return true;
         };

@@ -55,6 +55,8 @@ pub(crate) struct LocalFacts {
     pub(crate) is_version_refused: bool,
     pub(crate) is_clock_wrong: bool,
     pub(crate) is_disk_full: bool,
+    /// Whether its disk is so full that it refuses its leaders' writes.
+    pub(crate) refuses_entries: bool,
     /// The worst state among the replicas that it should have.
     pub(crate) replicas: ReplicaState,
     /// For each group, the nodes of its replicas.

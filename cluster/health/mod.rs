@@ -204,6 +204,7 @@ impl HealthState {
             may_lead: inner.has_started && verdict.may_lead(),
             fitness: verdict.fitness() as u32,
             progress: inner.has_pinged.then(progress),
+            refuses_entries: inner.facts.local.refuses_entries,
         }
     }
 }

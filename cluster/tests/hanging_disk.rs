@@ -1,4 +1,4 @@
-//! A disk whose syncs take no time, or hang.
+//! A disk whose syncs take no time, or hang. It can also report itself as full.
 
 use std::io;
 use std::path::Path;
@@ -6,23 +6,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use weir_journal::{Disk, DiskFile, RealDisk};
+use weir_journal::{Capacity, Disk, DiskFile, RealDisk};
 
 #[derive(Clone, Default)]
-pub(crate) struct HangingDisk(Arc<AtomicBool>);
+pub(crate) struct HangingDisk {
+    hangs: Arc<AtomicBool>,
+    pub(crate) is_full: Arc<AtomicBool>,
+}
 
 /// Ends the hang when it is dropped, so that a failed test can close its nodes.
 pub(crate) struct Hang(HangingDisk);
 
 impl Drop for Hang {
     fn drop(&mut self) {
-        self.0.0.store(false, Ordering::Relaxed);
+        self.0.hangs.store(false, Ordering::Relaxed);
     }
 }
 
 impl HangingDisk {
     pub(crate) fn hang(&self) -> Hang {
-        self.0.store(true, Ordering::Relaxed);
+        self.hangs.store(true, Ordering::Relaxed);
         Hang(self.clone())
     }
 }
@@ -52,6 +55,14 @@ impl Disk for HangingDisk {
         RealDisk.remove(path)
     }
 
+    fn capacity(&self, dir: &Path) -> io::Result<Capacity> {
+        let mut capacity = RealDisk.capacity(dir)?;
+        if self.is_full.load(Ordering::Relaxed) {
+            capacity.free_bytes = 0;
+        }
+        Ok(capacity)
+    }
+
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
         Ok(())
     }
@@ -77,7 +88,7 @@ impl DiskFile for File {
     }
 
     fn sync(&self) -> io::Result<()> {
-        while self.1.0.load(Ordering::Relaxed) {
+        while self.1.hangs.load(Ordering::Relaxed) {
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(())

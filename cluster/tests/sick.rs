@@ -1,9 +1,10 @@
 //! Nodes that respond to pings, but cannot do their work. The simulation checks how soon service resumes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use weir_cluster::Node;
-use weir_protocol::{Consistency, TailEvent};
+use weir_protocol::{AppendError, Consistency, Fault, TailEvent};
 use weir_test_kit::wait::{IN_PROCESS_PATIENCE, eventually_async};
 
 use crate::blocked_port::{three, three_with, until_handed_over};
@@ -119,4 +120,43 @@ async fn isolated_node_ends_its_watches_and_is_not_ready() {
     })
     .await;
     replicas_are_equal(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_follower_is_no_part_of_a_majority() {
+    let disk = HangingDisk::default();
+    let (places, mut nodes, _) = three_with(|index, options| {
+        if index == 1 {
+            options.platform.disk = Arc::new(disk.clone());
+        }
+    })
+    .await;
+    disk.is_full.store(true, Ordering::Relaxed);
+    let full = nodes[1].admin().node_health().node;
+    eventually_async("the full node leads nothing", || async {
+        nodes[0]
+            .admin()
+            .status()
+            .await
+            .meta_leader
+            .is_some_and(|leader| leader != full)
+    })
+    .await;
+    until_warned(&nodes[0], "its disk is full").await;
+
+    append(&nodes[0], "a", "kept").await;
+    places[2].expect_errors();
+    nodes.remove(2).close().await.unwrap();
+    let streams = nodes[0].streams();
+    eventually_async("appends are refused", || async {
+        let stream = name("a");
+        // Those that come before the leader misses the third node wait for it.
+        let response = tokio::time::timeout(
+            std::time::Duration::from_secs(1),
+            streams.append(&stream, append_text("x")),
+        )
+        .await;
+        response == Ok(Err(AppendError::Fault(Fault::StorageFull)))
+    })
+    .await;
 }

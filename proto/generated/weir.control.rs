@@ -160,6 +160,9 @@ pub struct HealthReport {
     /// Absent until it has pinged the other nodes.
     #[prost(message, optional, tag = "7")]
     pub progress: ::core::option::Option<Progress>,
+    /// Whether its disk is so full that it refuses its leaders' writes.
+    #[prost(bool, tag = "8")]
+    pub refuses_entries: bool,
 }
 /// What the asking node needs to judge itself.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

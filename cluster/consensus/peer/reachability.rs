@@ -125,9 +125,10 @@ impl Reachability {
         self.full.lock().insert(node, Instant::now());
     }
 
-    /// Whether so many of `nodes` have lately refused entries for lack of space that the rest are no majority.
-    pub fn is_majority_full(&self, nodes: impl IntoIterator<Item = u64>) -> bool {
-        lacks_majority(nodes, |node| self.is_full(node))
+    /// Whether some of `nodes` have lately refused entries for lack of space, and the others that respond are no majority.
+    pub fn is_majority_full(&self, nodes: impl Iterator<Item = u64> + Clone) -> bool {
+        let is_any_full = nodes.clone().any(|node| self.is_full(node));
+        is_any_full && lacks_majority(nodes, |node| self.is_full(node) || self.is_silent(node))
     }
 
     /// Whether the node has lately refused entries for lack of space.
