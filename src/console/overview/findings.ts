@@ -183,7 +183,10 @@ const REPLICA_PROBLEMS = {
   diverged: ["has diverged", "Keep the node’s files. `weir cluster recover --dry-run` shows what each side has."],
   stopped: ["has stopped", "This is a bug in Weir. Keep the node’s log and a copy of its files, then restart it."],
   "rolled-back": ["went back in time", "Start the nodes that are down, so that it can rejoin."],
-  superseded: ["was left out of a recovery or a restore", "Unless it has more than the cluster, empty its data directory."],
+  superseded: [
+    "was left out of a recovery or a restore",
+    "Unless it has more than the cluster, empty its data directory.",
+  ],
   interrupted: ["waits for an interrupted recovery", "Start all nodes, or repeat `weir cluster recover`."],
 } as const
 
