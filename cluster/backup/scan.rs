@@ -37,6 +37,8 @@ pub struct LastSeen {
     pub due_by_policy: Option<Retention>,
     /// Whether a later backup has the same stream, with messages that cannot be joined to these.
     pub is_cut_off: bool,
+    /// The first backup with messages that are not among its parts, because its limits have trimmed them routinely.
+    pub routinely_trimmed_after: Option<usize>,
     /// Its limits in the first point, even if it was created later. Of full backups, the first one that has it counts.
     pub first_retention: Retention,
     /// Its group's steady clock in the backup.
@@ -118,10 +120,12 @@ impl Versions {
         let present = present_limits(&last.backed_up.stream);
         let tail = last.positions().end;
         let steady = last.steady;
+        let first_backup = self.0.first().map(|first| first.backup);
         for mut earlier in self.0.into_iter().rev() {
             if let Some(later) = joined.last_mut() {
                 let lost_until = earlier.positions().end.min(later.positions().start);
                 if lost_until <= earlier.routine_start_at(present, tail, steady) {
+                    later.routinely_trimmed_after = first_backup;
                     break;
                 }
                 if lost_until == later.positions().start {
@@ -288,6 +292,7 @@ impl<'a> Scan<'a> {
                     due_by_policy: (stream.is_visible(later) && stream.is_due_for_deletion(later))
                         .then(|| stream.retention()),
                     is_cut_off: false,
+                    routinely_trimmed_after: None,
                     first_retention: match &self.first_policies {
                         Some(policies) if !stream.own_retention().is_limited() => {
                             policies.retention(stream.name().as_str())

@@ -428,6 +428,12 @@ fn only_trims_by_unchanged_limits_are_routine() {
     policy(&cluster, &["set", "usual/age", "--retain-age", "2s"]);
     policy(&cluster, &["set", "manual", "--retain-age", "1d"]);
     let sized = ["usual/size/live", "usual/size/deleted"];
+    let assert_names_trims = |said: &str| {
+        for name in sized {
+            let note = format!("{name}: what its unchanged retention limits have trimmed is left out; --at 2");
+            assert!(said.contains(&note), "{said}");
+        }
+    };
     for name in sized.into_iter().chain(["manual", "wrong", "usual/age"]) {
         create(&url(name), "one ");
     }
@@ -463,6 +469,7 @@ fn only_trims_by_unchanged_limits_are_routine() {
     wait_for_trim("usual/age", 4);
     let said = undo("usual/").unwrap();
     assert!(said.contains("3 not deleted"), "{said}");
+    assert_names_trims(&said);
     let said = undo("manual").unwrap_err();
     assert!(said.contains("1 different"), "{said}");
 
@@ -472,6 +479,7 @@ fn only_trims_by_unchanged_limits_are_routine() {
     }
     let said = undo("usual/").unwrap();
     assert!(said.contains("created 2 streams with 8 B"), "{said}");
+    assert_names_trims(&said);
     append(&url("usual/size/deleted"), "ten ");
     wait_for_trim("usual/size/deleted", 8);
     undo("usual/").unwrap();

@@ -44,6 +44,8 @@ pub(super) struct Choice {
     pub(super) gaps: Vec<String>,
     /// The streams that were not deleted, but that an earlier release has left unfinished.
     pub(super) marked: BTreeSet<StreamName>,
+    /// The streams whose routine trims are not undone, each with the first backup that has such messages.
+    pub(super) routinely_trimmed: BTreeMap<StreamName, usize>,
     /// The points after `--at`, or why they are unknown.
     later: Option<Result<Timeline, ClientError>>,
 }
@@ -108,6 +110,7 @@ impl Choice {
             marks,
             gaps: Vec::new(),
             marked: BTreeSet::new(),
+            routinely_trimmed: BTreeMap::new(),
             later: None,
         })
     }
@@ -181,6 +184,14 @@ impl Choice {
         let mut choice = Self::new(target, scan, first, flag, times)?;
         let mut streams = Vec::new();
         for (mut seen, loss) in losses(target, &choice.streams, since, |_| true).await? {
+            let is_routine = loss == Loss::RoutinelyTrimmed;
+            if is_routine || seen.routinely_trimmed_after.is_some() {
+                let backup = seen.routinely_trimmed_after.unwrap_or(seen.first().backup);
+                choice.routinely_trimmed.entry(name_of(&seen).clone()).or_insert(backup);
+            }
+            if is_routine {
+                continue;
+            }
             seen.may_have_expired &= loss == Loss::Deleted && !was_policy_wrong(target, &seen);
             streams.push(seen);
         }
@@ -287,13 +298,20 @@ fn was_policy_wrong(target: &Target<'_>, seen: &LastSeen) -> bool {
 enum Loss {
     Deleted,
     Trimmed,
+    /// It is reported, but not undone.
+    RoutinelyTrimmed,
 }
 
-/// Whether a stream that still exists has lost more of the backups' messages than its limits trim routinely.
-fn has_lost_messages(seen: &LastSeen, head: &FullResponse) -> Result<bool, ClientError> {
+/// What a stream that still exists has lost of the backups' messages.
+fn loss_by_trims(seen: &LastSeen, head: &FullResponse) -> Result<Option<Loss>, ClientError> {
     let routine_start = seen.routine_start(retention_of(head), head.next_position()?);
     let positions = seen.positions();
-    Ok(positions.start.max(routine_start) < positions.end.min(earliest(head).position()))
+    let lost_until = positions.end.min(earliest(head).position());
+    if positions.start.max(routine_start) < lost_until {
+        return Ok(Some(Loss::Trimmed));
+    }
+    let is_trimmed = positions.start < lost_until || seen.routinely_trimmed_after.is_some();
+    Ok(is_trimmed.then_some(Loss::RoutinelyTrimmed))
 }
 
 /// Those of the wanted streams that were deleted or trimmed since a time, in the same order.
@@ -322,9 +340,9 @@ async fn losses(
             Loss::Deleted
         } else if current == Some(own)
             && let Some(head) = &head
-            && has_lost_messages(seen, head)?
+            && let Some(loss) = loss_by_trims(seen, head)?
         {
-            Loss::Trimmed
+            loss
         } else {
             return Ok(());
         };

@@ -103,6 +103,12 @@ impl Report<'_> {
         show(self.choice.times[transfer.source.first().backup])
     }
 
+    /// Each stream whose routine trims are not undone, with the point that has the first of those messages.
+    fn routinely_trimmed(&self) -> impl Iterator<Item = (&str, String)> {
+        let streams = self.choice.routinely_trimmed.iter();
+        streams.map(|(name, backup)| (name.as_str(), show(self.choice.times[*backup])))
+    }
+
     fn json(&self) -> Value {
         let describe = |(transfer, outcome): (&Transfer<'_>, &Outcome)| {
             json!({
@@ -125,6 +131,10 @@ impl Report<'_> {
         });
         if self.args.deleted_since.is_some() {
             value["not_deleted"] = json!(self.not_deleted());
+            let trimmed = self
+                .routinely_trimmed()
+                .map(|(stream, at)| json!({ "stream": stream, "at": at }));
+            value["routinely_trimmed"] = trimmed.collect();
             value["gaps"] = json!(self.choice.gaps);
             value["last_point"] = json!(self.choice.times.last().copied().map(show));
         } else {
@@ -187,6 +197,9 @@ impl Report<'_> {
             ));
         }
         lines.extend(truncated(self.threats()));
+        lines.extend(truncated(self.routinely_trimmed().map(|(name, at)| {
+            format!("{name}: what its unchanged retention limits have trimmed is left out; --at {at} has more")
+        })));
         lines.extend(truncated(
             self.not_found.iter().map(|name| format!("{name}: not in the backup")),
         ));
