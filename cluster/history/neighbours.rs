@@ -108,7 +108,7 @@ impl Neighbour {
             Relation::Intruder => format!(
                 "another cluster, {other}, took a member's address while this cluster was working, so this cluster \
                  goes on. If that node was restored by mistake, start it with an empty data directory. If it should \
-                 replace this cluster, stop this cluster's nodes"
+                 replace this cluster, stop this cluster's nodes, and follow the status of that node"
             ),
             Relation::Incumbent => format!(
                 "this restored node refuses clients, because it took an address of the cluster {other}, which was \
