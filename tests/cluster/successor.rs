@@ -4,9 +4,10 @@ use std::fs;
 
 use weir_test_kit::cluster::Cluster;
 use weir_test_kit::paths::scratch;
+use weir_test_kit::printed::Printed;
 use weir_test_kit::wait::eventually;
 
-use super::operator::{admin, append, assert_holds, client, command, create, status, stream};
+use super::operator::{admin, append, assert_holds, client, command, create, follow, status, stream};
 
 fn start() -> Cluster {
     let cluster = Cluster::start(&["--groups", "1"]);
@@ -68,7 +69,11 @@ fn old_nodes_stop_from_their_start_until_they_are_recovered() {
     }
     wait_for_status(&cluster, 0, "warnings", "have stopped serving");
     assert_holds(&stream(&cluster, 0, "log"), "early");
-    let refusal = command(&cluster, 1, &["recover", "--yes"]).unwrap_err();
+    let advice = Printed::find(&admin(&cluster, 1, "/readyz").1, "weir cluster status");
+    let (Ok(details) | Err(details)) = follow(&cluster, 1, &advice);
+    let (_, way_back) = details.split_once("If the restore was a mistake").expect(&details);
+    let advice = Printed::find(way_back, "weir cluster recover");
+    let refusal = follow(&cluster, 1, &advice.with(&["--yes"])).unwrap_err();
     assert!(refusal.contains("stop its nodes first"), "{refusal}");
     let saved = scratch();
     command(&cluster, 1, &["backup", saved.path().to_str().unwrap(), "--survivors"]).unwrap();
@@ -151,12 +156,14 @@ fn mistaken_restore_gives_way_even_after_a_full_restart() {
         assert_holds(&stream(&cluster, node, "log"), "early late");
     }
 
-    let refusal = command(&cluster, 0, &["recover", "--yes"]).unwrap_err();
+    let advice = Printed::find(&status(&cluster, 0)["warnings"].to_string(), "weir cluster recover");
+    let refusal = follow(&cluster, 0, &advice.with(&["--yes"])).unwrap_err();
     assert!(refusal.contains("stop its nodes first"), "{refusal}");
     cluster.stop_all();
     assert_eq!(cluster.start_with(0, &[]), None);
     assert_refuses(&cluster, 0, "has given way");
-    command(&cluster, 0, &["recover", "--yes"]).unwrap();
+    let advice = Printed::find(&admin(&cluster, 0, "/readyz").1, "weir cluster recover");
+    follow(&cluster, 0, &advice.with(&["--yes"])).unwrap();
     eventually("the restored node serves", || admin(&cluster, 0, "/readyz").0 == 200);
     cluster.start_all();
     assert_refuses(&cluster, 1, "replaced");
