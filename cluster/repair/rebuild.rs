@@ -27,7 +27,7 @@ use crate::limits::LEADER_PAUSE;
 
 const CACHE_BYTES: usize = 4 << 20;
 
-/// Timeout for closing a replica. Its last checkpoint may be waiting for disk space.
+/// Timeout for closing a replica. Its last checkpoint may be waiting for a full journal.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long requests in flight may keep a closed replica's store open.
