@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use weir_bucket::Folder;
+use weir_protocol::time::format_duration;
 
 use super::{BackupError, Manifest, points};
 
@@ -53,10 +54,11 @@ impl Latest {
     /// The backup's start time and age, as in `2026-12-25T03:00:00Z, 5h 12m ago`.
     #[must_use]
     pub fn when(&self) -> String {
-        let age = self
-            .age
-            .map_or_else(|| "in the future".to_owned(), |age| format!("{} ago", rounded(age)));
-        format!("{}, {age}", self.manifest.begun_at)
+        let begun_at = &self.manifest.begun_at;
+        match self.age {
+            Some(age) => format!("{begun_at}, {} ago", format_duration(rounded(age))),
+            None => format!("{begun_at}, in the future"),
+        }
     }
 }
 
@@ -77,13 +79,14 @@ fn age(begun_at: &str, now: SystemTime) -> Option<Duration> {
     (begun_at <= now + CLOCK_TOLERANCE).then(|| now.duration_since(begun_at).unwrap_or_default())
 }
 
-fn rounded(age: Duration) -> String {
-    match age.as_secs() {
-        seconds @ ..60 => format!("{seconds}s"),
-        seconds @ ..3600 => format!("{}m", seconds / 60),
-        seconds @ ..86_400 => format!("{}h {}m", seconds / 3600, seconds / 60 % 60),
-        seconds => format!("{}d {}h", seconds / 86_400, seconds / 3600 % 24),
-    }
+/// Rounds an age down to seconds, minutes or hours, depending on its length.
+fn rounded(age: Duration) -> Duration {
+    let step = match age.as_secs() {
+        ..60 => 1,
+        60..86_400 => 60,
+        _ => 3600,
+    };
+    Duration::from_secs(age.as_secs() / step * step)
 }
 
 #[cfg(test)]
@@ -101,7 +104,10 @@ mod tests {
             ("2026-12-25T12:01:00Z", Some("0s")),
             ("2026-12-25T13:00:00Z", None),
         ] {
-            assert_eq!(age(begun_at, now).map(rounded).as_deref(), expected);
+            assert_eq!(
+                age(begun_at, now).map(rounded).map(format_duration).as_deref(),
+                expected
+            );
         }
     }
 }

@@ -1,28 +1,11 @@
 //! How every command writes sizes, durations, counts and tables.
 
-use std::time::Duration;
-
 use bytesize::ByteSize;
+pub(crate) use weir_protocol::time::format_duration as duration;
 
 /// A size in decimal units, as the console shows it.
 pub(crate) fn size(bytes: u64) -> String {
     ByteSize(bytes).display().si().to_string()
-}
-
-/// A duration as flags accept it, such as `6d 12h`.
-///
-/// The largest unit is the day, because `humantime` would show 90 days as months of 30.44 days and a remainder.
-pub(crate) fn duration(time: Duration) -> String {
-    const DAY_SECONDS: u64 = 24 * 3600;
-    let days = time.as_secs() / DAY_SECONDS;
-    let rest = Duration::new(time.as_secs() % DAY_SECONDS, time.subsec_nanos());
-    if days == 0 {
-        humantime::format_duration(rest).to_string()
-    } else if rest.is_zero() {
-        format!("{days}d")
-    } else {
-        format!("{days}d {}", humantime::format_duration(rest))
-    }
 }
 
 /// A number with its noun, whose plural must end in a plain `s`.
@@ -109,6 +92,7 @@ mod tests {
         for text in ["0s", "1s 500ms", "23h 59m", "1d", "6d", "90d 12h", "400d"] {
             assert_eq!(duration(humantime::parse_duration(text).unwrap()), text);
         }
+        assert_eq!(duration(std::time::Duration::from_micros(137_900)), "137ms");
     }
 
     #[test]

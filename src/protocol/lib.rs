@@ -29,7 +29,7 @@
 //! | `cursor` | CDN cursors (section 10.1) |
 //! | `etag` | Entity tags (section 10.1) |
 //! | `sse` | Server-Sent Events framing (section 5.8) |
-//! | `time` | Timestamps, and the trait [`Clock`] |
+//! | `time` | Timestamps, durations as text, and the trait [`Clock`] |
 //! | `headers` | The protocol's header names |
 //! | `compat/` | released items that the product itself does not use, such as the trait [`Streams`] |
 //!

@@ -1,4 +1,6 @@
-//! Timestamps, and the clock that the other crates read them from.
+//! Timestamps, the clock that the other crates read them from, and durations as text.
+
+use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde::{Deserialize, Serialize};
@@ -60,6 +62,28 @@ impl Timestamp {
             .and_then(DateTime::<Utc>::from_timestamp_millis)
             .unwrap_or(DateTime::<Utc>::MAX_UTC)
             .to_rfc3339_opts(SecondsFormat::Millis, true)
+    }
+}
+
+/// Formats a duration for people, such as `6d 12h`, and cuts off fractions of a millisecond. Flags and settings accept the
+/// result. The largest unit is the day, because months and years have no fixed length.
+#[doc(hidden)]
+#[must_use]
+pub fn format_duration(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    let terms = [
+        (seconds / 86_400, "d"),
+        (seconds / 3600 % 24, "h"),
+        (seconds / 60 % 60, "m"),
+        (seconds % 60, "s"),
+        (u64::from(duration.subsec_millis()), "ms"),
+    ];
+    let shown = terms.into_iter().filter(|(count, _)| *count > 0);
+    let shown: Vec<String> = shown.map(|(count, unit)| format!("{count}{unit}")).collect();
+    if shown.is_empty() {
+        "0s".to_owned()
+    } else {
+        shown.join(" ")
     }
 }
 

@@ -104,7 +104,7 @@ pub enum RunError {
     #[error("the storage could not be closed: {0}")]
     Close(String),
     /// The graceful shutdown took too long.
-    #[error("the graceful shutdown took longer than {0:?} and was aborted")]
+    #[error("the graceful shutdown took longer than {} and was aborted", weir_protocol::time::format_duration(*.0))]
     TooSlow(Duration),
 }
 

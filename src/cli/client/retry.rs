@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::client::error::ClientError;
 use crate::client::http::{ApiClient, FullResponse};
 use crate::client::output;
+use crate::format::duration;
 
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// Jitter can double this. It is short because a user is waiting, and a server restarts in seconds.
@@ -106,7 +107,7 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
         && is_retryable(error)
         && let Some(delay) = retries.next_delay(error.retry_after().unwrap_or_default())
     {
-        output::print_stderr(format!("weir: {error}; retrying in {}", show(delay)));
+        output::print_stderr(format!("weir: {error}; retrying in {}", duration(delay)));
         sleep(delay).await;
         match timeout(retries.time_left().saturating_add(LAST_RETRY_GRACE), attempt()).await {
             Ok(next) => result = next,
@@ -114,11 +115,6 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
         }
     }
     result
-}
-
-/// Formats a delay.
-pub(crate) fn show(delay: Duration) -> String {
-    format!("{:.1} s", delay.as_secs_f64())
 }
 
 #[cfg(test)]

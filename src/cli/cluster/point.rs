@@ -18,7 +18,7 @@ use super::backup::{self, Destination};
 use super::download::Download;
 use super::sources::Sources;
 use crate::client::{ApiClient, ClientError};
-use crate::format::size;
+use crate::format::{duration, size};
 use crate::progress::ProgressLine;
 
 /// A node that takes longer for its status is passed over.
@@ -53,7 +53,7 @@ impl Contact {
     async fn ask(client: ApiClient) -> Result<Self, ClientError> {
         let silent = |_| ClientError::Unreachable {
             url: client.url().to_owned(),
-            cause: format!("no status within {} s", STATUS_TIMEOUT.as_secs()),
+            cause: format!("no status within {}", duration(STATUS_TIMEOUT)),
         };
         let (_, status) = timeout(STATUS_TIMEOUT, api::get(&client, routes::GetCluster))
             .await

@@ -110,7 +110,7 @@ impl Job {
                 Err(error) if !has_succeeded && is_misconfiguration(&error) => return error,
                 Err(error) => {
                     let pause = began.elapsed().clamp(MIN_PAUSE.min(every), MAX_PAUSE);
-                    print_stderr(format_args!("weir: {error}; retrying in {} s", pause.as_secs().max(1)));
+                    print_stderr(format_args!("weir: {error}; retrying in {}", duration(pause)));
                     // The token or the certificates may have been replaced.
                     if !error.is_transient()
                         && let Ok(client) = self.admin.client()

@@ -13,6 +13,7 @@ use weir_server::exit::Exit;
 use weir_server::signals::{Parent, Signals};
 
 use crate::client::print_stderr;
+use crate::format::duration;
 
 use super::child::{Event, Node, NodeUrls};
 use super::first_steps::{self, Access};
@@ -186,7 +187,7 @@ impl Supervisor {
                 Ok(None) => break,
                 Err(_) => {
                     self.nodes.iter().for_each(Node::kill);
-                    failures.push(format!("it took longer than {bound:?} and was aborted"));
+                    failures.push(format!("it took longer than {} and was aborted", duration(bound)));
                     break;
                 }
             }

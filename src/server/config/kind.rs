@@ -11,6 +11,7 @@ use weir_auth::Grants;
 use weir_auth::jwt::GrantTemplate;
 use weir_bucket::BucketUrl;
 use weir_cluster::meta::{Address, Zone};
+use weir_protocol::time::format_duration;
 
 use crate::config::{directory, log_filter, units};
 
@@ -118,8 +119,8 @@ impl Kind {
             ),
             Self::Duration { min, max } => format!(
                 "a duration from {} to {}, such as 500ms, 1s or 2m",
-                units::format_duration(*min),
-                units::format_duration(*max)
+                format_duration(*min),
+                format_duration(*max)
             ),
             Self::Origins => {
                 "'*' or an origin, such as https://example.org or https://*.example.org; comma-separated".to_owned()

@@ -25,6 +25,7 @@ fn comparable(kind: &Kind, text: &str) -> String {
         Kind::FileOrUrl if !text.contains("://") => "a file".to_owned(),
         Kind::Bucket => text.trim_end_matches('/').to_owned(),
         Kind::Grants | Kind::GrantTemplates | Kind::Roots => Vec::from_iter(BTreeSet::from_iter(items(text))).join(","),
+        // Nodes of earlier releases compare this text with their own, so its spelling must not change.
         Kind::Duration { .. } => units::duration(text).map_or_else(
             |_| text.to_owned(),
             |duration| humantime::format_duration(duration).to_string(),

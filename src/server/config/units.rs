@@ -56,15 +56,6 @@ pub(super) fn format_bytes(bytes: u64) -> String {
     }
 }
 
-/// Formats a duration for a help text, such as `500ms` or `30 days`. [`duration`] accepts the result.
-pub(super) fn format_duration(duration: Duration) -> String {
-    let mut text = humantime::format_duration(duration).to_string();
-    for unit in ["day", "month", "year"] {
-        text = text.replace(unit, &format!(" {unit}"));
-    }
-    text
-}
-
 /// Parses a duration, such as `1m 30s`.
 ///
 /// # Errors

@@ -18,8 +18,8 @@ use super::whole;
 use crate::client::error::ClientError;
 use crate::client::http::{FullResponse, in_incarnation};
 use crate::client::output;
-use crate::client::retry::{self, Retries};
-use crate::format::size;
+use crate::client::retry::Retries;
+use crate::format::{duration, size};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
@@ -116,7 +116,7 @@ impl Transfer {
             let Some(delay) = retries.next_delay(error.retry_after()) else {
                 return Err(error);
             };
-            context.note(&format!("{}: {error}; retrying in {}", self.name, retry::show(delay)));
+            context.note(&format!("{}: {error}; retrying in {}", self.name, duration(delay)));
             sleep(delay).await;
         }
     }
