@@ -6,10 +6,14 @@ use weir_test_kit::packages;
 use weir_test_kit::paths::{binary, tests_dir};
 use weir_test_kit::process::command;
 use weir_test_kit::program::run;
+use weir_test_kit::s3::S3;
 
 /// Runs one of the programs beside this file, which compares the binary with a recording.
 fn check(program: &str, arguments: &[&str]) {
+    let s3 = S3::start();
+    s3.bucket().name = Some("recorded".to_owned());
     run(command(packages::require_python())
+        .env("WEIR_TEST_BUCKET_ENDPOINT", &s3.endpoint)
         .arg("-B")
         .arg(tests_dir().join("upgrade").join(program))
         .arg("check")

@@ -17,7 +17,7 @@
 //! | `requests` | HTTP requests |
 //! | `wire` | HTTP as raw bytes on a socket |
 //! | `raft_log` | Tells from a node's log how far it has purged a Raft log |
-//! | `s3` | An S3 server with faults |
+//! | `s3` | An S3 server with faults. The example `s3-server` runs it for scripts |
 //! | `proxy` | An HTTP proxy that breaks, stalls and loses responses |
 //! | `disk` | A small separate file system |
 //! | `certificates` | A CA, and certificates that it signs |

@@ -16,7 +16,7 @@ use crate::proxy::{Decide, Proxy};
 
 /// The running server.
 pub struct S3 {
-    endpoint: String,
+    pub endpoint: String,
     /// A folder that no other test uses.
     root: String,
     bucket: Arc<Mutex<Bucket>>,

@@ -55,6 +55,8 @@ pub enum Fault {
 
 #[derive(Default)]
 pub struct Bucket {
+    /// A name instead of [`BUCKET`]. Such a bucket ignores `WEIR_TEST_S3`.
+    pub name: Option<String>,
     pub fault: Fault,
     pub requests: u64,
     /// Those of the requests that read a cluster's marker.
@@ -156,15 +158,16 @@ async fn serve(State(bucket): State<Arc<Mutex<Bucket>>>, request: Request) -> Re
         }
         return error(StatusCode::GATEWAY_TIMEOUT, "RequestTimeout");
     }
+    let may_forward = bucket.lock().unwrap().name.is_none();
     let response = match std::env::var("WEIR_TEST_S3") {
-        Ok(server) => {
+        Ok(server) if may_forward => {
             let response = forward(&server, &parts, body.clone()).await;
             if response.status().is_success() && parts.method != Method::GET {
                 bucket.lock().unwrap().respond(&parts, &query, body);
             }
             response
         }
-        Err(_) => {
+        _ => {
             let mut bucket = bucket.lock().unwrap();
             if parts.method == Method::POST && query.contains_key("uploadId") && !bucket.has_tags(&parts, &body) {
                 return error(StatusCode::BAD_REQUEST, "InvalidPart");
@@ -201,14 +204,20 @@ async fn forward(server: &str, parts: &Parts, body: Bytes) -> Response {
 }
 
 impl Bucket {
+    /// The key in a request's path. `None` if the path names another bucket.
+    fn key_of<'a>(&self, parts: &'a Parts) -> Option<&'a str> {
+        let path = &parts.uri.path()[1..];
+        let (name, key) = path.split_once('/').unwrap_or((path, ""));
+        (name == self.name.as_deref().unwrap_or(BUCKET)).then_some(key)
+    }
+
     fn respond(&mut self, parts: &Parts, query: &BTreeMap<String, String>, body: Bytes) -> Response {
         let header = |name: &str| parts.headers.get(name).map(|value| value.to_str().unwrap());
         let credential = header("authorization").or(query.get("X-Amz-Credential").map(String::as_str));
         if !credential.is_some_and(|credential| credential.split(['=', '/']).any(|part| part == ACCESS_KEY)) {
             return error(StatusCode::FORBIDDEN, "InvalidAccessKeyId");
         }
-        let path = &parts.uri.path()[1..];
-        let (BUCKET, key) = path.split_once('/').unwrap_or((path, "")) else {
+        let Some(key) = self.key_of(parts) else {
             return error(StatusCode::NOT_FOUND, "NoSuchBucket");
         };
         let (key, id) = (key.to_owned(), header(UPLOAD_ID).unwrap_or_default().to_owned());
@@ -264,7 +273,7 @@ impl Bucket {
 
     /// Whether a completion names the current tags of the parts.
     fn has_tags(&mut self, parts: &Parts, body: &[u8]) -> bool {
-        let key = parts.uri.path().trim_start_matches(&format!("/{BUCKET}/"));
+        let key = self.key_of(parts).unwrap_or_default();
         let Some(tags) = self.part_tags.get_mut(key) else {
             return true;
         };
