@@ -14,18 +14,21 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use reqwest::blocking::Client;
+use weir_protocol::StreamName;
+use weir_storage::{Moment, RedbOptions, RedbStorage, Storage as _};
 use weir_test_kit::announce;
 use weir_test_kit::paths::scratch;
 use weir_test_kit::process::{Process, program};
 use weir_test_kit::requests::http;
 use weir_test_kit::server::{Server, Storage};
+use weir_test_kit::wait::eventually;
+
+use super::operator::stores;
 
 /// Number of streams; every group has some.
 const STREAMS: usize = 12;
 /// Number of appends to each stream before the checkpoint, and after it.
 const MESSAGES: usize = 40;
-/// Time until a checkpoint includes everything that was written. It takes 5 s, and longer on a busy machine.
-const CHECKPOINT: Duration = Duration::from_secs(11);
 /// Time limit for a start, and for a response.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -181,7 +184,7 @@ fn lost_store_is_not_served_from_purged_log() {
             assert_eq!(appended.send().unwrap().status(), 204);
             thread::sleep(Duration::from_millis(300));
         }
-        thread::sleep(CHECKPOINT);
+        wait_for_checkpoint(&weir, &Contents::from([("damage/big".to_owned(), contents.clone())]));
         weir.kill();
         match start_without_store(&weir, &contents) {
             Came::Refused(line) if line.contains("the state was lost") => return,
@@ -212,7 +215,7 @@ fn prepare() -> (tempfile::TempDir, Contents) {
     let mut weir = Server::start(Storage::Redb);
     let client = http().build().unwrap();
     let mut contents = Contents::new();
-    let mut append = |weir: &Server, from: usize| {
+    let append = |weir: &Server, contents: &mut Contents, from: usize| {
         for stream in 0..STREAMS {
             let name = format!("damage/{stream}");
             let url = weir.stream_url(&name);
@@ -234,19 +237,48 @@ fn prepare() -> (tempfile::TempDir, Contents) {
             }
         }
     };
-    append(&weir, 0);
-    thread::sleep(CHECKPOINT);
+    append(&weir, &mut contents, 0);
+    wait_for_checkpoint(&weir, &contents);
     weir.kill();
     copy(&weir.data_dir(), &home.path().join("old"));
     weir.restart();
-    append(&weir, MESSAGES);
-    // The pause allows one checkpoint of everything, so that stores are ahead of old journals. The later writes are only in
-    // the journal.
-    thread::sleep(CHECKPOINT);
-    append(&weir, 2 * MESSAGES);
+    append(&weir, &mut contents, MESSAGES);
+    // This puts the stores ahead of the old journal. The later writes are only in the journal.
+    wait_for_checkpoint(&weir, &contents);
+    append(&weir, &mut contents, 2 * MESSAGES);
     weir.kill();
     copy(&weir.data_dir(), &home.path().join("new"));
     (home, contents)
+}
+
+/// Waits until the node has written its meta state, and its stores have all of `contents` without the journal.
+fn wait_for_checkpoint(weir: &Server, contents: &Contents) {
+    let data_dir = weir.data_dir();
+    eventually("the meta state is written", || data_dir.join("meta/1.state").exists());
+    eventually("the stores have all streams", || {
+        // A copy that overlaps a checkpoint may be torn, and redb may panic at that.
+        let count = |store: &PathBuf| catch_unwind(|| count_whole_streams(store, contents)).unwrap_or(0);
+        stores(&data_dir).iter().map(count).sum::<usize>() == contents.len()
+    });
+}
+
+/// How many of the streams have their full length in a copy of the store.
+fn count_whole_streams(store: &Path, contents: &Contents) -> usize {
+    let home = scratch();
+    let options = RedbOptions {
+        path: home.path().join("streams.redb"),
+        cache_bytes: 1 << 20,
+        waits_for_space: true,
+    };
+    copy(store, &options.path);
+    let Ok(copied) = RedbStorage::open(&options) else {
+        return 0;
+    };
+    let whole = contents.iter().filter(|(name, data)| {
+        let head = copied.head(&StreamName::new(name.as_str()).unwrap(), Moment::default());
+        head.is_ok_and(|head| head.total_bytes == data.len() as u64)
+    });
+    whole.count()
 }
 
 /// Segments consist mostly of zeros.

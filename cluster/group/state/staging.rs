@@ -165,9 +165,15 @@ mod tests {
         let target = machine(here.path(), 3);
         let source = machine(from.path(), 7);
         let (staged, position) = send(&source, target.receive().unwrap());
+        let begun = std::sync::Barrier::new(2);
         std::thread::scope(|scope| {
             target.replace_file(|store| {
-                scope.spawn(|| target.install(staged, position).unwrap());
+                scope.spawn(|| {
+                    begun.wait();
+                    target.install(staged, position).unwrap();
+                });
+                begun.wait();
+                // The copy is slow, so an install that did not wait would overtake it.
                 std::thread::sleep(std::time::Duration::from_millis(300));
                 assert_eq!(store.replica().unwrap().rewrite(), Ok(true));
             });

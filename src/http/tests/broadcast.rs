@@ -162,11 +162,13 @@ async fn changes_before_broadcast_start_are_not_missed() {
             client.control().await;
             clients.push(client);
         }
-        while watches.available_permits() > 0 {
-            sleep(Duration::from_millis(1)).await;
-        }
-        // The task is waiting for its watch.
-        sleep(Duration::from_millis(50)).await;
+        // The test and the fake have a reference each, and the task has a third while it waits for its watch.
+        let waiting = async {
+            while Arc::strong_count(&watches) < 3 {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        timeout(PATIENCE, waiting).await.unwrap();
         match ends {
             "append" => server.front.append("s", "text/plain", "news").await,
             "close" => server.front.close("s").await,

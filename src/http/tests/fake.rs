@@ -148,6 +148,11 @@ impl Fake {
         old.send_replace(TailEvent::Gone);
     }
 
+    /// Whether a live read watches the stream.
+    pub(crate) fn is_watched(&self, name: &str) -> bool {
+        self.entries.lock()[name].tail.receiver_count() > 0
+    }
+
     /// Ends a stream without notifying its watches.
     pub(crate) fn end_silently(&self, name: &str) {
         self.entries.lock().get_mut(name).unwrap().is_gone = true;

@@ -191,7 +191,7 @@ async fn cache_control_private_limits_caching_to_browser() {
     assert_eq!(front.get(&path("s")).await.header("cache-control"), "no-store");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn binary_message_is_never_sent_partially() {
     let front = Front::new();
     let large = "x".repeat(10_000);

@@ -27,6 +27,14 @@ async fn shutdown_finishes_requests_and_ends_live_reads() {
     let mut poll = server.connect().await;
     poll.request("GET", &(path("s") + "?offset=now&live=long-poll"), "", "")
         .await;
+    let waiting = async {
+        while !server.front.fake.is_watched("s") {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    timeout(PATIENCE, waiting).await.unwrap();
+    // The responses on the later connections show that this one was accepted.
+    let mut silent = server.connect().await;
     let mut sse = server.connect().await;
     sse.request("GET", &(path("s") + "?offset=now&live=sse"), "", "").await;
     assert_eq!(sse.head().await.status, 200);
@@ -35,9 +43,6 @@ async fn shutdown_finishes_requests_and_ends_live_reads() {
     let mut idle = server.connect().await;
     idle.request("GET", &path("s"), "", "").await;
     assert_eq!(idle.response().await.text(), "old");
-    let mut silent = server.connect().await;
-    // The poll has to be waiting, not only sent.
-    sleep(Duration::from_millis(100)).await;
 
     server.front.trigger.fire();
     assert_eq!(poll.response().await.status, 204);

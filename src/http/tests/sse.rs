@@ -241,7 +241,7 @@ async fn busy_response_ends_at_deadline() {
     assert_eq!(events.retry.as_deref(), Some("500"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn shutdown_ends_response() {
     let front = Front::new();
     front.create("s", "text/plain", "x").await;

@@ -28,6 +28,8 @@ const ANSWER_BYTES: usize = 4 << 20;
 #[derive(Clone, Default)]
 struct Generous {
     made: Arc<AtomicUsize>,
+    /// How often a request has waited for memory in vain.
+    timeouts: Arc<AtomicUsize>,
 }
 
 impl Dispatch for Generous {
@@ -39,9 +41,11 @@ impl Dispatch for Generous {
 impl Incoming for Generous {
     fn take(&mut self, _method: Method, _frame: Frame, mut reply: Reply) {
         let made = Arc::clone(&self.made);
+        let timeouts = Arc::clone(&self.timeouts);
         tokio::spawn(async move {
-            // A slow machine may take longer than a request waits for its permit.
-            while reply.permit().acquire(ANSWER_BYTES as u64).await.is_err() {}
+            while reply.permit().acquire(ANSWER_BYTES as u64).await.is_err() {
+                timeouts.fetch_add(1, Ordering::SeqCst);
+            }
             made.fetch_add(1, Ordering::SeqCst);
             let response = Bytes::from(vec![0; ANSWER_BYTES]);
             assert!(reply.permit().resize(response.len() as u64));
@@ -92,13 +96,13 @@ async fn unread_responses_are_bounded() {
     let made = || generous.made.load(Ordering::SeqCst);
     // What the connection has buffered does not count against this limit.
     let fit = MAX_RESPONSE_BYTES as usize / ANSWER_BYTES + 3;
-    let some = async {
-        while made() < 2 {
+    let is_stuck = || made() >= 2 && generous.timeouts.load(Ordering::SeqCst) > 0;
+    let decided = async {
+        while !is_stuck() && made() <= fit {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, some).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    timeout(PATIENCE, decided).await.unwrap();
     assert!(made() <= fit, "{} were made", made());
     let mut taken = 0;
     while taken < count {

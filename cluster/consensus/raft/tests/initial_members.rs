@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use prost::Message as _;
@@ -88,7 +87,8 @@ async fn later_member_writes_no_first_entry() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open_journal(&dir);
     let replica = open(&journal, false).await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    // openraft responds only after its start, and after all that it was asked before.
+    assert!(!replica.handle.raft.is_initialized().await.unwrap());
     assert_eq!(replica.observer.status().members, BTreeMap::new());
     replica.close().await.unwrap();
     assert_eq!(journal.state(KEY).last, None);

@@ -222,15 +222,22 @@ fn create_and_revoke_reach_all_nodes_within_one_second() {
     let file = token_file(home.path());
     let auth = ["--auth", "on", "--auth-token-file", file.to_str().unwrap()];
     let _nodes = dev_nodes(&ports, &home.path().join("data"), &auth);
+    // Returns when the last request was sent that missed the change. The test's own delays do not add to that.
     let until = |token: &str, expected: StatusCode| {
         let since = Instant::now();
+        let mut stale_for = Duration::ZERO;
         for node in 1..=3 {
             let list = format!("{}/v1/streams", ports.client(node));
             within(LONG, &format!("node {node} answers {expected}"), || {
-                get(&list, token) == expected
+                let sent_after = since.elapsed();
+                let has_changed = get(&list, token) == expected;
+                if !has_changed {
+                    stale_for = sent_after;
+                }
+                has_changed
             });
         }
-        since.elapsed()
+        stale_for
     };
     let mut times = Vec::new();
     let is_fast = |time: &&Duration| **time < Duration::from_secs(1);

@@ -2,11 +2,10 @@
 
 use std::io::{Read as _, Write as _};
 use std::process::Stdio;
-use std::thread;
-use std::time::Duration;
 
 use weir_test_kit::commands::{Done, Running};
 use weir_test_kit::process::Signal;
+use weir_test_kit::requests::http;
 use weir_test_kit::server::{Server, Storage};
 use weir_test_kit::wait::{LONG, eventually};
 
@@ -162,10 +161,17 @@ fn append_file_during_kills() -> usize {
         "5m",
     ];
     let mut append = Running::start(server.command(&args));
-    eventually("it has begun", || !server.stream(&["read", "log"]).ok().is_empty());
     let mut interruptions = 0;
-    for pause_ms in [0, 150, 150] {
-        thread::sleep(Duration::from_millis(pause_ms));
+    for _ in 0..3 {
+        let client = http().build().unwrap();
+        let tail = || {
+            let response = client.head(server.stream_url("log")).send().unwrap();
+            response.headers().get("stream-next-offset").cloned()
+        };
+        let before = eventually("the stream is served", tail);
+        eventually("the append goes on, or has ended", || {
+            tail().is_some_and(|now| now != before) || !append.is_running()
+        });
         server.kill();
         interruptions += usize::from(append.is_running());
         server.restart();
