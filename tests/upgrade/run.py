@@ -2,7 +2,8 @@
 """Replaces the program of a cluster's three nodes one by one under load: forth, back, and forth again.
 
 Nothing that was acknowledged may be lost, doubled or reordered, requests must be served in every step, and the replicas must
-be equal at the end; then the cluster version is raised, where the new program has one, and all is compared again."""
+be equal at the end; then the cluster version is raised, where the new program has one, and all is compared again.
+Applications on the older commit's client packages run throughout, and must see no error."""
 
 from __future__ import annotations
 
@@ -14,8 +15,9 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
@@ -24,6 +26,7 @@ from weir_kit import Failure, Node, cluster_of, free_addresses, run, running, se
 from weir_kit.bucket import Bucket, serving
 
 import tier
+from applications import Application, running_applications
 from load import Load, during
 from nodes import compare_replicas, has_upgrade, upgrade
 
@@ -68,17 +71,18 @@ def replace(node: Node, program: Path, is_killed: bool) -> None:
     node.wait_until_ready()
 
 
-def keep_serving(load: Load, pause_s: float) -> None:
+def keep_serving(load: Load, applications: Sequence[Application], pause_s: float) -> None:
     """Lets the load run. Requests that were served before a replacement say nothing about the new mix of programs."""
     counts = load.tally.counts[load.tally.step]
     before = counts["served"]
     time.sleep(pause_s)
+    wait_until(lambda: counts["served"] > before or load.failures, f"{load.tally.step}: a request to be served")
     load.check()
-    if counts["served"] == before:
-        raise Failure(f"{load.tally.step}: nothing was served after the replacement")
+    for application in applications:
+        application.wait_for_progress()
 
 
-def roll(nodes: Sequence[Node], load: Load, program: Path, name: str, pause_s: float) -> None:
+def roll(nodes: Sequence[Node], load: Load, program: Path, name: str, serve: Callable[[], None]) -> None:
     """Replaces one node after the other; the one in the middle is not asked to end, but killed."""
     for number, node in enumerate(nodes, 1):
         is_killed = number == 2
@@ -86,7 +90,7 @@ def roll(nodes: Sequence[Node], load: Load, program: Path, name: str, pause_s: f
 
         def step(node: Node = node, is_killed: bool = is_killed) -> None:
             replace(node, program, is_killed)
-            keep_serving(load, pause_s)
+            serve()
 
         during(step, load, f"{name}, node {number} {how} and replaced")
 
@@ -121,7 +125,7 @@ def split_while_mixed(nodes: Sequence[Node], load: Load, old: Path, new: Path, g
     during(lambda: replace(nodes[-1], old, is_killed=False), load, "that node goes back")
 
 
-def rehearse(old: Path, new: Path, groups: int, pause_s: float, seed: int) -> None:
+def rehearse(commit: str, old: Path, new: Path, groups: int, pause_s: float, seed: int) -> None:
     """All of it."""
     # Trims and the cold tier came with the same release.
     has_tier = run(old, ["cluster", "tier", "--help"]).returncode == 0
@@ -132,14 +136,16 @@ def rehearse(old: Path, new: Path, groups: int, pause_s: float, seed: int) -> No
             tier.connect(nodes, bucket, tier.AT_ONCE)
         with running(nodes):
             settle(nodes)
+            applications = stack.enter_context(running_applications(commit, Path(directory, "applications"), nodes))
             clients = [node.client for node in nodes]
             load = Load(clients, seed, has_trims=has_tier)
-            during(lambda: time.sleep(pause_s), load, "before")
+            serve = partial(keep_serving, load, applications, pause_s)
+            during(serve, load, "before")
             wait_for_upload(bucket)
             if run(old, ["cluster", "split", "--help"]).returncode == 0:
                 split_while_mixed(nodes, load, old, new, groups)
             for program, name in ((new, "forth"), (old, "back"), (new, "forth again")):
-                roll(nodes, load, program, name, pause_s)
+                roll(nodes, load, program, name, serve)
                 wait_for_upload(bucket)
             finish(nodes, load, "after the nodes were replaced")
             if not has_upgrade(new):
@@ -147,8 +153,10 @@ def rehearse(old: Path, new: Path, groups: int, pause_s: float, seed: int) -> No
                 return
             load.go_on()
             during(lambda: upgrade(nodes[0]), load, "the cluster version is raised")
-            during(lambda: time.sleep(pause_s), load, "after that")
+            during(serve, load, "after that")
             wait_for_upload(bucket)
+            for application in applications:
+                application.finish(nodes)
             finish(nodes, load, "after the upgrade")
             if bucket:
                 tier.recall(nodes[0])
@@ -165,7 +173,7 @@ def programs(options: argparse.Namespace) -> Sequence[Path]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("commit", nargs="?", default="33582a75", help="what to upgrade from (default: %(default)s)")
-    parser.add_argument("--old", type=Path, metavar="PROGRAM", help="instead of building the commit")
+    parser.add_argument("--old", type=Path, metavar="PROGRAM", help="instead of building the commit's program")
     parser.add_argument("--new", type=Path, metavar="PROGRAM", help="instead of building this work tree")
     parser.add_argument("--groups", type=int, default=4, help="how many groups the cluster has (default: %(default)s)")
     parser.add_argument(
@@ -179,7 +187,7 @@ def main() -> int:
     print(f"from {old} to {new}, seed {options.seed}", flush=True)
     started = time.monotonic()
     try:
-        rehearse(old, new, options.groups, options.pause, options.seed)
+        rehearse(options.commit, old, new, options.groups, options.pause, options.seed)
     except Failure as failure:
         print(f"FAILED: {failure}", file=sys.stderr)
         return 1
