@@ -6,6 +6,9 @@ import sys
 
 import yaml
 
+# The parser in C is much faster, but not every build of PyYAML has it.
+LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+
 
 def render(directory):
     """The text of an overlay. Warnings are errors."""
@@ -17,4 +20,4 @@ def render(directory):
 
 
 def parse(text):
-    return [item for item in yaml.safe_load_all(text) if item]
+    return [item for item in yaml.load_all(text, LOADER) if item]

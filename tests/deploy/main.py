@@ -28,7 +28,8 @@ FOR_COMMANDS = {"WEIR_ADMIN_URL", "WEIR_CA", "WEIR_TOKEN_FILE"}
 # From the first with everything that the manifests use (preStop's sleep) to the newest that the validator knows.
 KUBERNETES = [f"1.{minor}" for minor in range(30, 38)]
 CUSTOM_RESOURCES = {"Certificate", "Issuer", "PrometheusRule", "ServiceMonitor"}
-# The validator would parse a version's whole schema again for every object.
+# The validator would list the versions, and parse a version's whole schema, again for every object.
+kubernetes_validate.utils.all_versions = functools.cache(kubernetes_validate.utils.all_versions)
 kubernetes_validate.utils.schema_contents = functools.cache(kubernetes_validate.utils.schema_contents)
 
 

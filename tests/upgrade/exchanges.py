@@ -6,12 +6,14 @@ import hashlib
 import json
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
 from itertools import groupby
 from typing import Any
 
 from weir_kit import Failure, Node, attempts
 
-from nodes import Answer, Request, send
+from nodes import Answer, Connections, Request, send
 
 # Headers that depend on the stored data: if one of these appears or disappears, the stream has changed. All other headers
 # belong to the interface, which interface.txt describes.
@@ -139,7 +141,7 @@ def _has(answer: Answer, wanted: int | bytes | None) -> bool:
 def compare(nodes: Sequence[Node], exchanges: Iterable[Recorded]) -> list[str]:
     """Asks the same again: a write of one node after the other, a read of all. Returns what differs."""
     differences: list[str | None] = []
-    with ThreadPoolExecutor(READS_AT_A_TIME) as pool:
+    with closing(Connections()) as connections, ThreadPoolExecutor(READS_AT_A_TIME) as pool:
         # Reads that follow each other do not depend on their order, unless one waits for something.
         for is_free, group in groupby(enumerate(exchanges), lambda each: _is_free(each[1])):
             asked = [
@@ -147,7 +149,7 @@ def compare(nodes: Sequence[Node], exchanges: Iterable[Recorded]) -> list[str]:
                 for turn, exchange in group
                 for node in (nodes if _is_read(exchange) else [nodes[turn % len(nodes)]])
             ]
-            differences += (pool.map if is_free else map)(_difference, asked)
+            differences += (pool.map if is_free else map)(partial(_difference, connections), asked)
     return [difference for difference in differences if difference is not None]
 
 
@@ -159,22 +161,24 @@ def _is_read(exchange: Recorded) -> bool:
     return str(exchange["ask"]).startswith(("GET ", "HEAD "))
 
 
-def _difference(asked: tuple[Node, Recorded]) -> str | None:
+def _difference(connections: Connections, asked: tuple[Node, Recorded]) -> str | None:
     node, exchange = asked
     method, target = exchange["ask"].split(" ", 1)
     request = Request(method, target, exchange.get("with", {}), exchange.get("send", "").encode())
     port = address(node, target)
-    found = _ask(port, request, exchange)
+    found = _ask(connections, port, request, exchange)
     if is_same(found, exchange["answer"]):
         return None
     wanted = json.dumps(exchange["answer"])
     return f"{exchange['ask'][:100]} on {port}\n  was {wanted}\n  is  {json.dumps(found)}"
 
 
-def _ask(address: str, request: Request, exchange: Recorded) -> Recorded:
+def _ask(connections: Connections, address: str, request: Request, exchange: Recorded) -> Recorded:
     """The answer, or the last one where it may take a while to be the right one."""
+    # A node may close the connection of a write that it refuses without reading the body.
+    send_request = connections.send if _is_read(exchange) else send
     for _ in attempts(PATIENCE_S):
-        found = describe(send(address, request), request)
+        found = describe(send_request(address, request), request)
         before_restore = exchange.get("before_restore", {})
         for name, old in before_restore.items():
             if found["headers"].get(name, old) != old:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import http.client
 import json
+import select
+import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -12,6 +14,8 @@ from typing import Any
 from weir_kit import Failure, Node, attempts, run, settle, wait_until
 
 ANSWER_TIMEOUT_S = 60
+# For conditions that start a process each time.
+COMMAND_POLL_S = 0.2
 
 
 @dataclass(frozen=True)
@@ -50,9 +54,28 @@ def send_on(connection: http.client.HTTPConnection, request: Request) -> Answer:
     return Answer(answer.status, headers, answer.read())
 
 
+class Connections:
+    """Keeps a connection open for each thread and address."""
+
+    def __init__(self) -> None:
+        self._open: dict[tuple[int, str], http.client.HTTPConnection] = {}
+
+    def send(self, address: str, request: Request) -> Answer:
+        key = (threading.get_ident(), address)
+        connection = self._open.setdefault(key, http.client.HTTPConnection(address, timeout=ANSWER_TIMEOUT_S))
+        # An idle connection is readable once the node has closed it. The request then opens another.
+        if connection.sock and select.select([connection.sock], [], [], 0)[0]:
+            connection.close()
+        return send_on(connection, request)
+
+    def close(self) -> None:
+        for connection in self._open.values():
+            connection.close()
+
+
 def compare_replicas(node: Node) -> None:
     """Checks that all replicas are equal. If nodes have new ports, waits until the cluster knows them."""
-    for _ in attempts():
+    for _ in attempts(poll_s=COMMAND_POLL_S):
         done = node.operate("cluster", "groups", "--hash")
         if done.returncode == 0:
             return
@@ -91,5 +114,5 @@ def upgrade(node: Node) -> int:
         newest = min(each["cluster_versions"]["newest"] for each in status["nodes"])
         return bool(status["cluster_version"] == newest)
 
-    wait_until(is_upgraded, "the cluster version to be raised")
+    wait_until(is_upgraded, "the cluster version to be raised", poll_s=COMMAND_POLL_S)
     return int(status["cluster_version"])

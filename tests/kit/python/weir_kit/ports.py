@@ -72,7 +72,7 @@ def free_base_port(offsets: Iterable[int]) -> int:
 def claimed(port: int) -> Iterator[socket.socket]:
     """Waits for a port that serves as a lock, and holds it. Until the socket listens, it refuses connections."""
     what = f"port {port}, which another run of these tests may hold"
-    with wait_until(lambda: _bound(port), what, CLAIM_TIMEOUT_S, tolerate=(OSError,)) as claim:
+    with wait_until(lambda: _bound(port), what, CLAIM_TIMEOUT_S, poll_s=0.2, tolerate=(OSError,)) as claim:
         yield claim
 
 
