@@ -234,6 +234,7 @@ test("the page keeps reading after many tab switches, and follows only its reply
       Object.defineProperty(document, "hidden", { value, configurable: true })
       document.dispatchEvent(new Event("visibilitychange"))
     }, step % 2 === 1)
+    // Spreads the switches over the reply.
     await page.waitForTimeout(300)
     // Each switch must take effect, or the next one has no live read to end or to resume.
     await until(() => (step % 2 === 1 ? live.size === 0 : live.size > 0))

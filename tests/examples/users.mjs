@@ -4,7 +4,6 @@ import { randomUUID } from "node:crypto"
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { before, test } from "node:test"
-import { setTimeout as sleep } from "node:timers/promises"
 import { startModel } from "./model.mjs"
 import { ask, basePort, blocks, click, home, openChat, openTab, replyGrows, run, shows, start, texts, until } from "./reader.mjs"
 import { startService } from "./service.mjs"
@@ -67,7 +66,8 @@ test("the sidebar has the user's chats by last activity, in pages", async () => 
   for (const title of titles) {
     await seed(1, title)
     // Times of update are in milliseconds.
-    await sleep(2)
+    const seededAt = Date.now()
+    await until(() => Date.now() > seededAt + 1)
   }
   await switchTo("1")
   await shows(page, titles.toReversed().slice(0, 20), "nav a")

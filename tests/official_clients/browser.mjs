@@ -1,7 +1,7 @@
 // A page that reads through its browser's cache, straight from the server and through a caching proxy. Arguments: the server's
 // base URL, the proxy's, and the browser.
 import assert from "node:assert/strict"
-import { setTimeout as sleep } from "node:timers/promises"
+import { until } from "../kit/node/waiting.mjs"
 import { openPage } from "./page.mjs"
 import { done } from "./talk.mjs"
 
@@ -83,19 +83,21 @@ await write("PUT", url, "[0]")
 const following = page.run(
   (url) =>
     new Promise((resolve) => {
-      const source = new EventSource(`${url}?offset=-1&live=sse`)
-      const seen = []
-      let connections = 0
-      source.onopen = () => (connections += 1)
+      const source = (window.source = new EventSource(`${url}?offset=-1&live=sse`))
+      const seen = (window.seen = [])
+      window.connections = 0
+      source.onopen = () => (window.connections += 1)
       source.addEventListener("data", (event) => seen.push(...JSON.parse(event.data)))
       source.onerror = () => {
-        if (source.readyState === EventSource.CLOSED) resolve({ seen, connections })
+        if (source.readyState === EventSource.CLOSED) resolve({ seen, connections: window.connections })
       }
     }),
   url
 )
 for (let n = 1; n < 20; n += 1) {
-  await sleep(400)
+  // Some messages arrive during a response, and others between two.
+  if (n % 4 === 1) await until(() => page.run((n) => window.seen?.length >= n, n), { pollMs: 100 })
+  if (n % 4 === 3) await until(() => page.run(() => window.source.readyState !== EventSource.OPEN), { pollMs: 100 })
   await write("POST", url, String(n))
 }
 await write("POST", url, undefined, { "Stream-Closed": "true" })

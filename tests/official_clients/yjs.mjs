@@ -1,7 +1,6 @@
 // The official Yjs server over the server whose base URL is the first argument, and its provider: a document that is
 // compacted again and again, and people who open it later.
 import assert from "node:assert/strict"
-import { setTimeout as sleep } from "node:timers/promises"
 import { YjsProvider } from "@durable-streams/y-durable-streams"
 import { YjsServer } from "@durable-streams/y-durable-streams/server"
 import * as Y from "yjs"
@@ -34,14 +33,16 @@ const snapshot = async () => {
 const first = await open()
 const snapshots = new Set([await snapshot()])
 let written = ""
-for (let round = 0; snapshots.size < 5; round += 1) {
+let round = 0
+async function editAndCountSnapshots() {
   assert.ok(round < 200, `${snapshots.size} snapshots`)
-  const line = `line ${round}: ${"word ".repeat(10)}\n`
+  const line = `line ${round++}: ${"word ".repeat(10)}\n`
   first.text.insert(first.text.length, line)
   written += line
-  await sleep(50)
-  snapshots.add(await snapshot())
+  await first.provider.flush()
+  return snapshots.add(await snapshot()).size
 }
+await until(async () => (await editAndCountSnapshots()) >= 5, { pollMs: 50 })
 done("a document is compacted")
 
 const second = await open()
