@@ -14,8 +14,13 @@ use crate::paths::{build_dir, tests_dir};
 use crate::process::{command, require};
 use crate::program::run;
 
-/// Names of Chromium on different systems.
-const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
+/// Names of Chromium on different systems. The headless shell needs far less CPU time, as it has no windows to set up.
+const BROWSERS: [&str; 4] = [
+    "chromium-headless-shell",
+    "chromium",
+    "chromium-browser",
+    "google-chrome",
+];
 
 /// A directory with the files of `tests/{set}` and their npm packages, as pinned by the lock file.
 pub fn npm(set: &str) -> PathBuf {
