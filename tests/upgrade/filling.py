@@ -191,7 +191,7 @@ def fill_one(recording: Recording, weir: Path, home: Path, bucket: Bucket | None
     if recording.is_backup:
         shutil.rmtree(home / "node-1")
         if bucket:
-            shutil.rmtree(bucket.directory)
+            bucket.clear()
     return clients
 
 

@@ -1,7 +1,7 @@
 """Starts, kills and restarts nodes for the Python tests and benchmarks, finds ports, and waits for conditions.
 
 The kit needs only the standard library. A script that is run directly appends `tests/kit/python` to `sys.path`.
-The module `bucket` has an S3 server for cold tiers.
+The module `bucket` gives cold tiers a bucket on the Rust kit's S3 server.
 """
 
 from .cluster import DevCluster, cluster_of, running, settle
