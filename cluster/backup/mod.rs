@@ -102,7 +102,7 @@ pub enum BackupError {
         what: String,
     },
     /// A file has a newer format than this program supports.
-    #[error("{} was written by a newer Weir: {what}. Use that version to restore it", path.display())]
+    #[error("{} was written by a newer Weir: {what}. Run this command with that version", path.display())]
     Newer {
         /// The file.
         path: PathBuf,

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use weir_bucket::Folder;
+use weir_storage::StorageError;
 use weir_storage::catalog::{self, Content, Record};
 
 use super::super::BackupError;
@@ -103,11 +104,12 @@ impl Coverage {
         }
     }
 
-    /// Whether the packs have all bytes that a record needs.
-    fn has(&self, group: u64, record: &Record) -> bool {
+    /// Whether the packs have all bytes that a record needs. Fails if only a newer Weir can tell.
+    fn has(&self, group: u64, record: &Record) -> Result<bool, StorageError> {
         let stream = match record.verify().and_then(|()| record.content()) {
             Ok(Content::Stream(stream)) => stream,
-            other => return other.is_ok(),
+            Err(newer @ StorageError::Newer(_)) => return Err(newer),
+            other => return Ok(other.is_ok()),
         };
         let key = (group, stream.incarnation().id);
         let intact = self.intact.get(&key).map_or(&[][..], Vec::as_slice);
@@ -115,7 +117,7 @@ impl Coverage {
         let has_range = |range: Range<u64>| {
             catalog::without(range.clone(), intact).is_empty() && catalog::without(range.clone(), damaged) == [range]
         };
-        stream.stored().into_iter().all(has_range)
+        Ok(stream.stored().into_iter().all(has_range))
     }
 }
 
@@ -204,17 +206,48 @@ impl Verifier<'_> {
     fn has_group(&mut self, id: u64, group: &GroupPoint) -> Result<bool, BackupError> {
         if self.wholes.get(&id).is_none_or(|(span, _)| *span != group.whole) {
             let whole = self.packs.read_sorted(&group.whole)?;
-            let lacking = whole
-                .records()
-                .filter(|record| !self.coverage.has(id, record))
-                .collect();
+            let lacking = self.lacking(id, whole.records())?;
             self.wholes.insert(id, (group.whole.clone(), lacking));
         }
         let changes = Vec::from_iter(read_difference(&self.packs, group)?.records());
         let changed: HashSet<_> = changes.iter().map(Record::sort_key).collect();
         let lacking = self.wholes.get(&id).into_iter().flat_map(|(_, lacking)| lacking);
         let unchanged = lacking.filter(|record| !changed.contains(&record.sort_key()));
-        let mut doubtful = unchanged.chain(changes.iter().filter(|record| !record.is_removal()));
-        Ok(doubtful.all(|record| self.coverage.has(id, record)))
+        let doubtful = unchanged.chain(changes.iter().filter(|record| !record.is_removal()));
+        Ok(self.lacking(id, doubtful.cloned())?.is_empty())
+    }
+
+    /// Those of a group's records whose bytes are not all in the packs.
+    fn lacking(&self, id: u64, records: impl Iterator<Item = Record>) -> Result<Vec<Record>, BackupError> {
+        let folder = self.packs.folder.path();
+        let mut lacking = Vec::new();
+        for record in records {
+            let is_covered = self.coverage.has(id, &record);
+            if !is_covered.map_err(|newer| BackupError::of_import(newer, folder, folder))? {
+                lacking.push(record);
+            }
+        }
+        Ok(lacking)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether empty packs cover the record that names a store's format.
+    fn has_format(version: &str) -> Result<bool, StorageError> {
+        let value = format!("weir-storage {version}");
+        let header = [0, 6, 0, 0, 0, value.len() as u8, 0, 0, 0];
+        let chunk = [&header[..], b"format", value.as_bytes()].concat();
+        let record = Record::take(&mut chunk.into()).unwrap().unwrap();
+        Coverage::default().has(1, &record)
+    }
+
+    #[test]
+    fn newer_record_is_not_taken_for_damage() {
+        assert!(matches!(has_format("8"), Ok(true)));
+        assert!(matches!(has_format("?"), Ok(false)));
+        assert!(matches!(has_format("99"), Err(StorageError::Newer(99))));
     }
 }
