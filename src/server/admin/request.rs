@@ -62,8 +62,20 @@ impl<T: DeserializeOwned + Send> Receive for Json<T> {
     type Value = T;
 
     async fn receive(parts: &Parts, body: Body) -> Result<T, Problem> {
+        refuse_dry_run_in_query(parts)?;
         parse(&parts.headers, body).await
     }
+}
+
+/// A route with a body ignores its query, and so would make a change that the caller only wants to preview.
+fn refuse_dry_run_in_query(parts: &Parts) -> Result<(), Problem> {
+    let query = parts.uri.query().unwrap_or_default();
+    let mut names = query.split('&').filter_map(|pair| pair.split('=').next());
+    if names.any(|name| name.replace(['_', '-'], "").eq_ignore_ascii_case("dryrun")) {
+        let text = "dry_run belongs in the JSON body, on the routes that have a dry run; nothing was changed";
+        return Err(Problem::new(Code::InvalidRequest, text));
+    }
+    Ok(())
 }
 
 /// Checks and parses a request's body. An empty body counts as an empty object.
