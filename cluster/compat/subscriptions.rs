@@ -14,7 +14,7 @@ use weir_subscription::{
 
 use crate::admin::Admin;
 use crate::node::Node;
-use crate::subscription::{Service, time_of_day};
+use crate::subscription::time_of_day;
 
 impl Node {
     /// Subscriptions, for the front end.
@@ -28,16 +28,25 @@ impl Admin {
     /// Subscriptions, for operators: no login limits what they see.
     #[must_use]
     pub fn subscriptions(&self) -> Arc<dyn Subscriptions> {
-        Arc::new(NodeSubscriptions(Arc::clone(&self.subscriptions)))
+        let service = Arc::clone(&self.subscriptions);
+        Arc::new(NodeSubscriptions {
+            api: self.subscriptions.clone(),
+            time_of_day: Box::new(move |steady_ms| time_of_day(service.router().context().time.now(), steady_ms)),
+        })
     }
 }
 
-struct NodeSubscriptions(Arc<Service>);
+/// It holds only trait objects. Otherwise the compiler would prove for each method that the whole node is `Sync`, which takes
+/// a fifth of this crate's unoptimised build.
+struct NodeSubscriptions {
+    api: Arc<dyn SubscriptionApi>,
+    time_of_day: Box<dyn Fn(u64) -> Option<Timestamp> + Send + Sync>,
+}
 
 #[async_trait]
 impl Subscriptions for NodeSubscriptions {
     fn into_api(self: Arc<Self>) -> Arc<dyn SubscriptionApi> {
-        Arc::<Service>::clone(&self.0)
+        Arc::clone(&self.api)
     }
 
     async fn claim(&self, id: &str, worker: String) -> Result<Claimed, Refusal> {
@@ -49,7 +58,7 @@ impl Subscriptions for NodeSubscriptions {
     }
 
     fn time_of_day(&self, steady_ms: u64) -> Option<Timestamp> {
-        time_of_day(self.0.router().context().time.now(), steady_ms)
+        (self.time_of_day)(steady_ms)
     }
 
     async fn create_for(
@@ -59,38 +68,38 @@ impl Subscriptions for NodeSubscriptions {
         config: Config,
         base_url: &str,
     ) -> Result<Created, Refusal> {
-        self.0
+        self.api
             .create(&begin_call(), owner, id, config, base_url)
             .await
             .map(keep)
     }
 
     async fn get(&self, id: &str) -> Result<Subscription, Refusal> {
-        self.0.get(&begin_call(), id).await.map(keep)
+        self.api.get(&begin_call(), id).await.map(keep)
     }
 
     async fn pending(&self, id: &str) -> Result<Option<Pending>, Refusal> {
-        self.0.pending(&begin_call(), id).await
+        self.api.pending(&begin_call(), id).await
     }
 
     async fn page_of_links(&self, id: &str, after: &str) -> Result<Subscription, Refusal> {
-        self.0.page_of_links(&begin_call(), id, after).await.map(keep)
+        self.api.page_of_links(&begin_call(), id, after).await.map(keep)
     }
 
     async fn update(&self, id: &str, update: Update) -> Result<Subscription, Refusal> {
-        self.0.update(&begin_call(), id, update).await.map(keep)
+        self.api.update(&begin_call(), id, update).await.map(keep)
     }
 
     async fn delete(&self, id: &str) -> Result<(), Refusal> {
-        self.0.delete(&begin_call(), id).await
+        self.api.delete(&begin_call(), id).await
     }
 
     async fn link(&self, id: &str, named: StreamPositions) -> Result<(), Refusal> {
-        self.0.link(&begin_call(), id, named).await
+        self.api.link(&begin_call(), id, named).await
     }
 
     async fn unlink(&self, id: &str, stream: &StreamName) -> Result<(), Refusal> {
-        self.0.unlink(&begin_call(), id, stream).await
+        self.api.unlink(&begin_call(), id, stream).await
     }
 
     async fn claim_for(
@@ -100,14 +109,14 @@ impl Subscriptions for NodeSubscriptions {
         id: &str,
         worker: String,
     ) -> Result<Claimed, Refusal> {
-        self.0
+        self.api
             .claim(&begin_call(), login, expires_at, id, worker)
             .await
             .map(keep)
     }
 
     async fn authenticate(&self, id: &str, token: &str) -> Result<Option<Owner>, Refusal> {
-        self.0.authenticate(id, token).await
+        self.api.authenticate(id, token).await
     }
 
     async fn acknowledge(
@@ -117,11 +126,13 @@ impl Subscriptions for NodeSubscriptions {
         report: Acknowledgement,
         is_callback: bool,
     ) -> Result<bool, Refusal> {
-        self.0.acknowledge(&begin_call(), id, token, report, is_callback).await
+        self.api
+            .acknowledge(&begin_call(), id, token, report, is_callback)
+            .await
     }
 
     async fn release(&self, id: &str, token: &str, report: Acknowledgement) -> Result<(), Refusal> {
-        self.0.release(&begin_call(), id, token, report).await
+        self.api.release(&begin_call(), id, token, report).await
     }
 
     async fn list_with(
@@ -131,21 +142,21 @@ impl Subscriptions for NodeSubscriptions {
         limit: usize,
         options: &ListOptions,
     ) -> Result<Page, Refusal> {
-        self.0
+        self.api
             .list(&begin_call(), prefix, after, limit, options)
             .await
             .map(keep)
     }
 
     fn time_of_day_for(&self, id: &str, steady_ms: u64) -> Option<Timestamp> {
-        self.0.time_of_day(id, steady_ms)
+        self.api.time_of_day(id, steady_ms)
     }
 
     async fn answers(&self, id: &str) -> Result<Vec<Answer>, Refusal> {
-        self.0.answers(&begin_call(), id).await
+        self.api.answers(&begin_call(), id).await
     }
 
     async fn keys(&self) -> Result<Vec<Value>, Refusal> {
-        self.0.keys(&begin_call()).await
+        self.api.keys(&begin_call()).await
     }
 }
