@@ -114,6 +114,17 @@ impl Cluster {
         }
     }
 
+    /// Waits until every node gives this answer to whether all nodes respond.
+    async fn until_all_respond(&self, expected: bool) {
+        for at in 0..3 {
+            eventually_async("the failure detector has noticed", || async {
+                let nodes = self.node(at).admin().status().await.nodes;
+                nodes.iter().all(|node| node.answers) == expected
+            })
+            .await;
+        }
+    }
+
     /// Starts a TTL, an age limit and a lease.
     async fn begin_durations(&self) {
         let node = self.node(0);
@@ -267,7 +278,10 @@ async fn groups_work_with_clocks_one_hour_apart() {
     let own = cluster.node(2).admin().report().replicas[1].group;
     let ttl = in_group(own, "ttl/");
     cluster.node(2).streams().create(&name(&ttl), with_ttl()).await.unwrap();
+    // Otherwise a ping from the partition could fail only later, and make a node refuse requests for a moment.
+    cluster.until_all_respond(false).await;
     cluster.partition.heal();
+    cluster.until_all_respond(true).await;
     for at in 0..3 {
         until_led(cluster.node(at)).await;
         for group in 1..=3 {
