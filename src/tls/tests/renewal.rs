@@ -169,18 +169,26 @@ fn pem_accepts_editor_encodings_and_white_space() {
     }
 }
 
+/// Made for this test with `openssl ecparam -genkey -name secp521r1`.
+const P521_KEY: &str = "\
+-----BEGIN EC PARAMETERS-----
+BgUrgQQAIw==
+-----END EC PARAMETERS-----
+-----BEGIN EC PRIVATE KEY-----
+MIHcAgEBBEIAxv8abVg9w0/l8hGLUp0WZvJYj438GZIwicCytyi3pEyLAOHM8F24
+iyuDeAT4l9htEJkoqPRswvFMLjiFxLcCdiOgBwYFK4EEACOhgYkDgYYABAAGkxWs
+g6DFMH+GeOKf/lGsfMGlZgUByiwYYw4zaHoA8dbFZP9CumeAjDeYD0FS317nQJwE
+rxET/MJ2tx8ChhALiQGF3KXFEvlVJVanXgytcXFjvXzU2ckEKpchogtloBpr6InW
+68JWDB0p4UhB8uKANZM1Km7UBEdYJq9vLFk4MoyUGQ==
+-----END EC PRIVATE KEY-----
+";
+
 #[test]
 fn parse_error_names_faulty_file() {
     let dir = tempfile::tempdir().unwrap();
     let files = Authority::new().write(dir.path(), NAME, LATER);
-    let p521 = std::process::Command::new("openssl")
-        .args(["ecparam", "-genkey", "-name", "secp521r1"])
-        .output();
     for (key, reason) in [
-        (
-            p521.expect("missing prerequisite: openssl").stdout,
-            "node.key cannot be used: its type of key",
-        ),
+        (Vec::from(P521_KEY), "node.key cannot be used: its type of key"),
         (
             KeyPair::generate().unwrap().serialize_pem().into(),
             "does not belong to the key",

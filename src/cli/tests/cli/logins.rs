@@ -1,21 +1,20 @@
 //! Logins: the operator's token, simple tokens, links and JWTs, on one node and on three.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use reqwest::StatusCode;
 use reqwest::blocking::Client;
+use ring::hmac;
 use weir_auth::token::SecretHash;
 use weir_test_kit::alarms::{Injected, declare};
 use weir_test_kit::commands::{Done, Running, run, weir};
 use weir_test_kit::dev_cluster::{DevPorts, dev_node_pid, dev_nodes};
 use weir_test_kit::ports::{ANY, own_address};
 use weir_test_kit::printed::Printed;
-use weir_test_kit::process::{Signal, command, kill};
+use weir_test_kit::process::{Signal, kill};
 use weir_test_kit::server::Server;
 use weir_test_kit::wait::{LONG, eventually, within};
 
@@ -284,22 +283,9 @@ fn jwt(secret: &str) -> String {
 }
 
 pub(crate) fn sign(secret: &[u8], claims: &str) -> String {
-    let key: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
     let parts = [r#"{"alg":"HS256"}"#, claims];
     let message = parts.map(|part| BASE64.encode(part)).join(".");
-    let mut sign = command("openssl");
-    sign.args([
-        "dgst",
-        "-sha256",
-        "-binary",
-        "-mac",
-        "HMAC",
-        "-macopt",
-        &format!("hexkey:{key}"),
-    ]);
-    let mut sign = sign.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    sign.stdin.take().unwrap().write_all(message.as_bytes()).unwrap();
-    let signature = sign.wait_with_output().unwrap().stdout;
+    let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), message.as_bytes());
     format!("{message}.{}", BASE64.encode(signature))
 }
 
