@@ -6,7 +6,7 @@ use std::{fmt, io};
 
 use thiserror::Error;
 
-/// Whether the costly checks run. The profile of the tests and the simulation turns this on, for this crate alone.
+/// Whether the costly checks run. They do in the tests and in the simulation.
 pub const IS_THOROUGH: bool = cfg!(debug_assertions);
 
 /// How the text of every violation begins.

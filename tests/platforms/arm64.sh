@@ -5,9 +5,9 @@ source /src/tests/platforms/checks.sh
 
 triple=aarch64-unknown-linux-gnu
 export CARGO_TARGET_DIR=/var/cache/weir-arm64 CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc
-env -C /src cargo build --frozen --profile local --no-default-features --target $triple \
+env -C /src cargo build --frozen --no-default-features --target $triple \
     --config 'source.crates-io.replace-with="vendor"' --config 'source.vendor.directory="/var/cache/weir-crates"'
-weir=(qemu-aarch64 "$CARGO_TARGET_DIR/$triple/local/weir")
+weir=(qemu-aarch64 "$CARGO_TARGET_DIR/$triple/debug/weir")
 "${weir[@]}" --version
 
 start() {

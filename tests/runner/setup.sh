@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Installs the programs that tests and lints need: system packages by apt, the others into the target directory.
 # The tests install their npm and PyPI packages themselves (tests/kit/rust/packages.rs).
-# A program that cannot be installed is no error here: the tests that need it are listed as skipped.
+# A program that cannot be installed is no error here: the tests that need it fail, and name it.
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 runtimes=$target/tools/runtimes
@@ -10,6 +10,8 @@ PATH=$PATH:/usr/sbin:/sbin:${CARGO_HOME:-$HOME/.cargo}/bin:$runtimes
 machine=$(uname -m)
 go_arch=${machine/x86_64/amd64}
 go_arch=${go_arch/aarch64/arm64}
+nextest_url=https://github.com/nextest-rs/nextest/releases/download/cargo-nextest-@
+nextest_url+=/cargo-nextest-@-$machine-unknown-linux-gnu.tar.gz
 node_url=https://nodejs.org/dist/v@/node-v@-linux-${go_arch/amd64/x64}.tar.gz
 python_url=https://releases.astral.sh/github/python-build-standalone/releases/download/20261021
 python_url+=/cpython-@%2B20261021-$machine-unknown-linux-gnu-install_only_stripped.tar.gz
@@ -31,7 +33,12 @@ fail() {
 missing_system_packages() {
     local packages=()
     { has cc && has make; } || packages+=(build-essential)
-    has chromium || has chromium-browser || has google-chrome || packages+=(chromium)
+    # Debian has a browser without windows, which needs a quarter of the CPU time.
+    if grep -qsx ID=debian /etc/os-release; then
+        has chromium-headless-shell || packages+=(chromium-headless-shell)
+    else
+        has chromium || has chromium-browser || has google-chrome || packages+=(chromium)
+    fi
     has curl || packages+=(ca-certificates curl)
     if has dpkg; then
         { has dh && dpkg-checkbuilddeps deploy/package/debian/control 2>/dev/null; } || packages+=(build-essential debhelper)
@@ -136,6 +143,7 @@ set_up_tests() {
     if has python3; then check_python; fi
     has cargo || fail "install Rust 1.95 or later first: https://rustup.rs"
     local packages tool words missing=() tools=(
+        "cargo-nextest cargo-nextest 0.9.132 $nextest_url"
         "helm kubernetes-helm 4.2.0 https://get.helm.sh/helm-v@-linux-$go_arch.tar.gz"
         "kubectl kubernetes-client 1.34.3 https://dl.k8s.io/release/v@/bin/linux/$go_arch/kubectl"
         "docker-compose docker-compose 5.5.1 https://github.com/docker/compose/releases/download/v@/docker-compose-linux-$machine"
@@ -157,17 +165,17 @@ set_up_tests() {
     echo "tools, into $target/tools: ${missing[*]:-none}"
     echo "pinned npm and PyPI packages, into $target/tmp: when a test first needs them"
     if ((${#packages[@]})) && ! install_system_packages "${packages[@]}"; then
-        echo "warning: cannot install the Debian packages ${packages[*]}; tests that need them will be skipped" >&2
+        echo "warning: cannot install the Debian packages ${packages[*]}; tests that need them will fail" >&2
     fi
     for tool in "${tools[@]}"; do
         read -ra words <<<"$tool"
-        install_tool "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will be skipped" >&2
+        install_tool "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will fail" >&2
     done
     for tool in "${client_runtimes[@]}"; do
         read -ra words <<<"$tool"
-        install_runtime "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will be skipped" >&2
+        install_runtime "${words[@]}" || echo "warning: cannot install ${words[0]}; tests that need it will fail" >&2
     done
-    has_haproxy || unpack_haproxy || echo "warning: cannot install haproxy; tests that need it will be skipped" >&2
+    has_haproxy || unpack_haproxy || echo "warning: cannot install haproxy; tests that need it will fail" >&2
     has cc || fail "the build needs a C compiler"
     check_python
 }

@@ -12,9 +12,6 @@ fn broken_rule(line: &str) -> Option<&'static str> {
     if line.contains(".filter(|_|") {
         return Some("use `if` for a condition");
     }
-    if line.contains("debug_assert!") || line.contains("debug_assert_") {
-        return Some("use `assert!`, as debug assertions are off in tests too");
-    }
     if is_tuple_binding(line) {
         return Some("bind one value per statement");
     }

@@ -117,5 +117,5 @@ impl Variant {
 #[must_use]
 pub fn command(seed: u64, variant: Variant) -> String {
     let arguments = [vec![seed.to_string()], variant.arguments()].concat();
-    format!("cargo run -p weir-sim -- run {}", arguments.join(" "))
+    format!("cargo run --profile sim -p weir-sim -- run {}", arguments.join(" "))
 }

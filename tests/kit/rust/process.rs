@@ -72,13 +72,17 @@ fn catch_ignored_signals() {
     thread::spawn(catch).join().unwrap();
 }
 
-/// Finds a program by any of its names or paths. `tests/all` lists a test that panics here as skipped.
-pub fn require(names: &[&str]) -> PathBuf {
+/// Finds a program by any of its names or paths.
+pub fn find(names: &[&str]) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut candidates =
         std::env::split_paths(&path).flat_map(|directory| names.iter().map(move |name| directory.join(name)));
-    let found = candidates.find(|candidate| candidate.is_file());
-    found.unwrap_or_else(|| panic!("missing prerequisite: {}\ntests/all installs it", names[0]))
+    candidates.find(|candidate| candidate.is_file())
+}
+
+/// Like [`find`], for a program without which the test fails.
+pub fn require(names: &[&str]) -> PathBuf {
+    find(names).unwrap_or_else(|| panic!("missing prerequisite: {}\ntests/all installs it", names[0]))
 }
 
 /// The base URLs that a node prints once it serves.

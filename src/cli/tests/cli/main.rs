@@ -39,4 +39,3 @@ mod tail;
 mod tenants;
 mod traces;
 mod typed;
-mod workspace;

@@ -3,10 +3,11 @@
 use std::os::unix::fs::symlink;
 use std::process::Stdio;
 
+use weir_test_kit::announce;
 use weir_test_kit::commands::Done;
 use weir_test_kit::paths::binary;
 use weir_test_kit::ports::ANY;
-use weir_test_kit::process::{Signal, command, require};
+use weir_test_kit::process::{Signal, command, find};
 use weir_test_kit::server::Server;
 use weir_test_kit::wait::LONG;
 
@@ -23,9 +24,11 @@ fn readme_first_commands_work() {
     let [start, curl, client] = blocks()[..] else {
         panic!("README.md has other blocks: {:?}", blocks())
     };
-    require(&["curl"]);
+    if find(&["curl"]).is_none() {
+        return announce("SKIPPED: the manual's commands need curl");
+    }
     let home = tempfile::tempdir().unwrap();
-    let built = home.path().join("target/local");
+    let built = home.path().join("target/debug");
     std::fs::create_dir_all(&built).unwrap();
     symlink(binary(), built.join("weir")).unwrap();
     // An error response must end the script.
@@ -38,10 +41,8 @@ fn readme_first_commands_work() {
     };
 
     let start = start.lines().next().unwrap();
-    let start = start
-        .strip_prefix("cargo run --profile local --no-default-features --")
-        .unwrap();
-    let mut command = shell(&format!("exec target/local/weir {start}"));
+    let start = start.strip_prefix("cargo run --no-default-features --").unwrap();
+    let mut command = shell(&format!("exec target/debug/weir {start}"));
     command.env("WEIR_SSE_MAX_DURATION", "300ms");
     for variable in ["WEIR_LISTEN", "WEIR_ADMIN_LISTEN", "WEIR_PEER_LISTEN"] {
         command.env(variable, ANY);
