@@ -320,9 +320,18 @@ fn limits_follow_precedence_and_survive_loss_and_restore() {
         &json!({"prefix": "logs", "retain_bytes": 4, "dry_run": true}),
     );
     assert_eq!(document(preview)["drops"], json!({"bytes": 14, "streams": 1}));
-    for query in ["?dry_run=true", "?a=1&dryRun=All", "?dry-run"] {
+    for query in ["?dry_run=true", "?a=1&dryRun=All", "?dry-run", "?dry%5Frun=1"] {
         let policy = json!({"prefix": "logs", "retain_bytes": 4});
         assert_problem(post_policy(&cluster, query, &policy), "invalid-order");
+    }
+    for (query, policy) in [
+        (
+            "?dry_run=true",
+            json!({"prefix": "logs", "retain_bytes": 4, "dry_run": true}),
+        ),
+        ("?dry_run=false", json!({"prefix": "logs/audit", "retain_all": true})),
+    ] {
+        assert_eq!(post_policy(&cluster, query, &policy).status(), 200);
     }
     assert_eq!(
         report(&cluster, "/v1/policies")["policies"].as_array().unwrap().len(),

@@ -16,7 +16,7 @@ use weir_auth::secret::{HIDDEN, redact_path};
 use weir_http::bearer_token;
 
 use super::problem::Problem;
-use super::request::receive;
+use super::request::{receive, refuse_dry_run_in_query};
 use super::routing;
 
 /// The log target of audit lines.
@@ -93,6 +93,9 @@ pub(super) async fn record(
     };
     let is_poll = erasure.is_some_and(|id| erasures.0.lock().contains(&id));
     let is_dry_run = audit == Audit::UnlessDryRun && arguments.get("dry_run") == Some(&Value::Bool(true));
+    if !is_dry_run {
+        refuse_dry_run_in_query(&parts)?;
+    }
     arguments.retain(|name, _| !SECRETS.contains(&name.as_str()));
     // The operator's token has no form by which the log could recognize it.
     if let Some(token) = bearer_token(&parts.headers) {

@@ -62,16 +62,18 @@ impl<T: DeserializeOwned + Send> Receive for Json<T> {
     type Value = T;
 
     async fn receive(parts: &Parts, body: Body) -> Result<T, Problem> {
-        refuse_dry_run_in_query(parts)?;
         parse(&parts.headers, body).await
     }
 }
 
-/// A route with a body ignores its query, and so would make a change that the caller only wants to preview.
-fn refuse_dry_run_in_query(parts: &Parts) -> Result<(), Problem> {
-    let query = parts.uri.query().unwrap_or_default();
-    let mut names = query.split('&').filter_map(|pair| pair.split('=').next());
-    if names.any(|name| name.replace(['_', '-'], "").eq_ignore_ascii_case("dryrun")) {
+/// Changes ignore their query, and so would be made for a caller who asks there for a preview.
+pub(super) fn refuse_dry_run_in_query(parts: &Parts) -> Result<(), Problem> {
+    let pairs = axum::extract::Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
+    let asks = |(name, value): &(String, String)| {
+        let is_off = value == "0" || value.eq_ignore_ascii_case("false");
+        name.replace(['_', '-'], "").eq_ignore_ascii_case("dryrun") && !is_off
+    };
+    if !parts.method.is_safe() && pairs.is_ok_and(|pairs| pairs.iter().any(asks)) {
         let text = "dry_run belongs in the JSON body, on the routes that have a dry run; nothing was changed";
         return Err(Problem::new(Code::InvalidRequest, text));
     }
