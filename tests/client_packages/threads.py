@@ -280,7 +280,9 @@ with contextlib.suppress(ValueError):
                 self.assertFalse(writer.aborted.is_set())
             aborted = writer.aborted
             weir.close(name)
-            writer.append(1)
+            # The idle writer's own check may have found the close already.
+            with contextlib.suppress(WeirError):
+                writer.append(1)
             await aborted.wait()
             self.assert_fails("stream-closed", lambda: writer.append(2))
 
