@@ -19,8 +19,8 @@ fn blocks() -> Vec<&'static str> {
 
 #[test]
 fn tls_page_commands_work() {
-    if find(&["curl"]).is_none() {
-        return announce("SKIPPED: the manual's commands need curl");
+    if find(&["curl"]).is_none() || find(&["openssl"]).is_none() {
+        return announce("SKIPPED: the manual's commands need curl and openssl");
     }
     let home = tempfile::tempdir().unwrap();
     let bin = home.path().join("bin");
