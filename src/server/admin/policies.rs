@@ -95,11 +95,11 @@ async fn set(call: Call<routes::SetPolicy>, request: Set) -> Result<PolicyChange
         }
     }
     if literal.advice.is_some() && call.node()?.usage(&literal.value, 1).await?.total.streams == 0 {
-        if literal.value.contains('*') {
-            let before = literal.value.split('*').next().unwrap_or_default();
+        if let Some((before, _)) = literal.value.split_once(['*', '{']) {
+            let path = before.trim_end_matches('/');
             let text = format!(
-                "a policy takes * only as the last segment, as in 'users/*'; for all names that begin with \
-                 '{before}', omit the *"
+                "a policy takes no placeholders, and * only as the last segment, as in 'users/*'. It matches whole \
+                 segments: '{before}' covers '{path}/1', but not '{path}-1'"
             );
             return Err(Problem::new(Code::InvalidRequest, text));
         }

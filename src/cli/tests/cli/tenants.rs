@@ -28,6 +28,7 @@ fn tenants_are_isolated_and_admin_changes_are_audited() {
     assert!(own.ok().contains("This ends --max-streams"));
     let refused = on_admin(OPERATOR, &["policy", "set", "users/*/chats", "--max-streams", "7"]);
     assert!(refused.err.contains("only as the last segment"), "{}", refused.err);
+    assert!(refused.err.contains("matches whole segments"), "{}", refused.err);
 
     let subscription = |args: &[&str]| on_client(&ann, &[&["subscription"], args].concat());
     subscription(&[
