@@ -5,6 +5,7 @@ use std::sync::Arc;
 use weir_admin_api::backup::BackupTokens;
 use weir_admin_api::tokens::{self, Create, Revoked, Token, Tokens};
 use weir_admin_api::{NoArguments, routes};
+use weir_auth::token::{PREFIX, SecretHash};
 use weir_auth::{Grant, Grants, OwnLimits, check_expiry};
 use weir_cluster::BackupToken;
 use weir_cluster::meta::internal::Command;
@@ -101,6 +102,10 @@ async fn create(call: Call<routes::CreateToken>, request: Create) -> Result<Toke
         return Err(invalid("a token cannot be named '.' or '..'".to_owned()));
     }
     let hash = unhex(&request.hash).ok_or_else(|| invalid("hash must have 64 hexadecimal digits".to_owned()))?;
+    // A script with an unset variable sends this, and anyone who knows the name would have the token.
+    if SecretHash::from_bytes(hash) == SecretHash::of(&format!("{PREFIX}{}_", request.name)) {
+        return Err(invalid("hash belongs to a token with an empty secret".to_owned()));
+    }
     check_expiry(request.expires_at.unwrap_or(0)).map_err(|error| invalid(error.to_string()))?;
     if !request.limits.is_empty() {
         // An older node would not enforce them.

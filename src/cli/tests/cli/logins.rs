@@ -500,6 +500,20 @@ fn link_is_printed_unless_server_refuses() {
 }
 
 #[test]
+fn create_refuses_token_with_empty_secret() {
+    let home = tempfile::tempdir().unwrap();
+    let server = start_with_auth(home.path());
+    for (token, status) in [("weir_web_", 400), ("weir_web_secret", 200)] {
+        let digest = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
+        let hash: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let body = serde_json::json!({"name": "web", "hash": hash, "grants": ["all:/"]});
+        let request = client().post(format!("{}/v1/tokens", server.admin_url));
+        let request = request.bearer_auth(OPERATOR).header("content-type", "application/json");
+        assert_eq!(request.body(body.to_string()).send().unwrap().status(), status);
+    }
+}
+
+#[test]
 fn link_for_the_empty_name_opens_no_route() {
     let home = tempfile::tempdir().unwrap();
     let server = start_with_auth(home.path());
