@@ -148,12 +148,11 @@ impl Admin {
         }
     }
 
-    /// Surveys the nodes, and returns why `group` cannot be split. Ignores a brief obstacle if all nodes respond.
+    /// Surveys the nodes, and returns why `group` cannot be split. Ignores a brief obstacle.
     async fn survey_obstacle(&self, state: &MetaState, group: GroupId) -> Option<String> {
         let responses = self.reconciler.survey.round(in_use(state)).await;
-        let is_any_silent = in_use(state).any(|(node, _)| node != self.node.0 && !responses.contains_key(&node));
         let obstacle = self.reconciler.obstacle(state, group, &responses)?;
-        (is_any_silent || !obstacle.is_brief).then_some(obstacle.text)
+        (!obstacle.is_brief()).then_some(obstacle.text)
     }
 
     /// Whether a split is in progress or wanted.

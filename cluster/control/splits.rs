@@ -49,12 +49,32 @@ impl Default for SplitOptions {
 #[derive(Debug, Clone)]
 pub(crate) struct Obstacle {
     pub(crate) text: String,
-    /// Whether it goes away soon, without an operator.
-    pub(crate) is_brief: bool,
+    severity: Severity,
+}
+
+/// The most severe first, which is the one to report: a node may be unable to start because another is down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Severity {
+    /// It needs an operator.
+    Lasting,
+    /// A node has missed a survey. It may be down, or may only just have joined.
+    Uncertain,
+    /// It goes away soon.
+    Brief,
+}
+
+impl Obstacle {
+    /// Whether it is known to go away soon, without an operator.
+    pub(crate) fn is_brief(&self) -> bool {
+        self.severity == Severity::Brief
+    }
 }
 
 fn lasting(text: String) -> Option<Obstacle> {
-    Some(Obstacle { text, is_brief: false })
+    Some(Obstacle {
+        text,
+        severity: Severity::Lasting,
+    })
 }
 
 /// The backoff after aborted splits, on this leader of the meta group.
@@ -128,7 +148,7 @@ impl Reconciler {
     /// Whether a split is wanted, and needs no operator to begin.
     pub(crate) fn is_split_near(&self, state: &MetaState) -> bool {
         let next = self.next_split(state, &self.survey.latest());
-        next.is_some_and(|(_, obstacle)| obstacle.is_none_or(|obstacle| obstacle.is_brief))
+        next.is_some_and(|(_, obstacle)| obstacle.is_none_or(|obstacle| obstacle.severity != Severity::Lasting))
     }
 
     /// The first wanted split that can begin, or else the first one and its obstacle.
@@ -169,7 +189,7 @@ impl Reconciler {
         let reports = responses.values().filter_map(|response| response.tier.as_ref());
         let tier = tier_obstacle(group, &Vec::from_iter(reports.chain(&own_report))).and_then(lasting);
         let nodes = in_use(state).filter_map(|(node, _)| self.node_obstacle(state, node, responses.get(&node)));
-        nodes.chain(tier).min_by_key(|obstacle| obstacle.is_brief)
+        nodes.chain(tier).min_by_key(|obstacle| obstacle.severity)
     }
 
     fn node_obstacle(&self, state: &MetaState, node: u64, response: Option<&Surveyed>) -> Option<Obstacle> {
@@ -185,10 +205,13 @@ impl Reconciler {
                 other.versions.newest,
             ),
             None => {
-                // A node that has just joined may not have been surveyed yet.
-                let is_brief = !self.peers.reachability().is_silent(node);
+                let severity = if self.peers.reachability().is_silent(node) {
+                    Severity::Lasting
+                } else {
+                    Severity::Uncertain
+                };
                 let text = format!("node {node} does not respond");
-                return Some(Obstacle { text, is_brief });
+                return Some(Obstacle { text, severity });
             }
         };
         if newest != state.cluster_version() {
@@ -199,7 +222,10 @@ impl Reconciler {
             lasting(format!("node {node} is not healthy: see `weir cluster status`"))
         } else {
             let text = format!("node {node} is starting");
-            is_starting.then_some(Obstacle { text, is_brief: true })
+            is_starting.then_some(Obstacle {
+                text,
+                severity: Severity::Brief,
+            })
         }
     }
 }

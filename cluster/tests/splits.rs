@@ -212,7 +212,8 @@ async fn refused_split_gives_reason_and_changes_nothing() {
     assert!(refusal(admin.split_to(2).await).contains("cannot be merged"));
     assert!(refusal(admin.split_to(5000).await).contains("at most 1024"));
     nodes.pop().unwrap().close().await.unwrap();
-    assert!(refusal(admin.split(1).await).contains("does not respond"));
+    let cause = refusal(admin.split(1).await);
+    assert!(cause.contains("does not respond"), "{cause}");
     assert_eq!(admin.splits().await.next, None);
 
     let mut place = Place::new().await;
