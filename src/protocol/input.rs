@@ -39,14 +39,23 @@ pub enum InputError {
     Slash(String),
 }
 
+/// Which names a prefix selects.
+#[derive(Clone, Copy)]
+enum Matching {
+    Characters,
+    Segments,
+}
+
 /// Parses a stream.
 pub fn stream(text: &str) -> Result<Input<StreamName>, InputError> {
-    parse(text, |name, is_encoded| Ok(decode(name, is_encoded)?))
+    parse(text, Matching::Characters, |name, is_encoded| {
+        Ok(decode(name, is_encoded)?)
+    })
 }
 
 /// Parses the beginning of names, as lists use it: `chat` also selects `chatter`, and the empty text all streams.
 pub fn prefix(text: &str) -> Result<Input<String>, InputError> {
-    parse(text, |prefix, is_encoded| {
+    parse(text, Matching::Characters, |prefix, is_encoded| {
         let complete_name = decode(prefix, is_encoded).map(|name| name.to_string());
         Ok(complete_name.or_else(|_| decode_beginning(prefix, is_encoded))?)
     })
@@ -61,7 +70,7 @@ pub fn path(text: &str) -> Result<Input<String>, InputError> {
     } else {
         text.strip_prefix('/').unwrap_or(text)
     };
-    parse(text, |path, is_encoded| match path {
+    parse(text, Matching::Segments, |path, is_encoded| match path {
         "" => Ok(String::new()),
         path => Ok(decode(path.strip_suffix('/').unwrap_or(path), is_encoded)?.to_string()),
     })
@@ -96,7 +105,7 @@ pub fn url_advice(name: &str) -> Option<String> {
 }
 
 /// What was probably meant by a pattern, or by a template such as `users/{sub}`.
-fn pattern_advice(text: &str) -> Option<String> {
+fn pattern_advice(text: &str, matching: Matching) -> Option<String> {
     let placeholder = text.find('{').filter(|at| text[*at..].contains('}'));
     let at = text.find('*').into_iter().chain(placeholder).min()?;
     let kind = if Some(at) == placeholder {
@@ -104,12 +113,20 @@ fn pattern_advice(text: &str) -> Option<String> {
     } else {
         "wildcards"
     };
-    Some(match &text[..at] {
-        "" => format!("{kind} are not supported here"),
-        before => {
-            format!("{kind} are not supported here: the prefix '{before}' already selects all names that begin with it")
+    let before = &text[..at];
+    if before.is_empty() {
+        return Some(format!("{kind} are not supported here"));
+    }
+    let selection = match matching {
+        Matching::Characters => "already selects all names that begin with it".to_owned(),
+        Matching::Segments => {
+            let path = before.trim_end_matches('/');
+            format!("matches whole segments, so it covers '{path}/1', but not '{path}-1'")
         }
-    })
+    };
+    Some(format!(
+        "{kind} are not supported here: the prefix '{before}' {selection}"
+    ))
 }
 
 fn decode(name: &str, is_encoded: bool) -> Result<StreamName, NameError> {
@@ -128,7 +145,11 @@ fn decode_beginning(text: &str, is_encoded: bool) -> Result<String, NameError> {
 }
 
 /// `value` gets what follows the stream root, and whether that is percent-encoded.
-fn parse<T>(text: &str, value: impl Fn(&str, bool) -> Result<T, InputError>) -> Result<Input<T>, InputError> {
+fn parse<T>(
+    text: &str,
+    matching: Matching,
+    value: impl Fn(&str, bool) -> Result<T, InputError>,
+) -> Result<Input<T>, InputError> {
     let (server, path) = split_server(text)?;
     let Some(encoded) = below_root(path) else {
         if let Some(rest) = text.strip_prefix('/') {
@@ -137,7 +158,7 @@ fn parse<T>(text: &str, value: impl Fn(&str, bool) -> Result<T, InputError>) -> 
         return Ok(Input {
             value: value(text, false)?,
             server,
-            advice: url_advice(text).or_else(|| pattern_advice(text)),
+            advice: url_advice(text).or_else(|| pattern_advice(text, matching)),
         });
     };
     if text.contains(['?', '#']) {
@@ -146,7 +167,7 @@ fn parse<T>(text: &str, value: impl Fn(&str, bool) -> Result<T, InputError>) -> 
     Ok(Input {
         value: value(encoded, true)?,
         server,
-        advice: pattern_advice(encoded),
+        advice: pattern_advice(encoded, matching),
     })
 }
 
