@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use parking_lot::Mutex;
 use serde_json::Value;
 use weir_admin_api::Audit;
@@ -93,9 +93,6 @@ pub(super) async fn record(
     };
     let is_poll = erasure.is_some_and(|id| erasures.0.lock().contains(&id));
     let is_dry_run = audit == Audit::UnlessDryRun && arguments.get("dry_run") == Some(&Value::Bool(true));
-    if !is_dry_run {
-        refuse_dry_run_in_query(&parts)?;
-    }
     arguments.retain(|name, _| !SECRETS.contains(&name.as_str()));
     // The operator's token has no form by which the log could recognize it.
     if let Some(token) = bearer_token(&parts.headers) {
@@ -117,7 +114,10 @@ pub(super) async fn record(
             status: None,
         })
     };
-    let response = next.run(Request::from_parts(parts, body)).await;
+    let response = match refuse_dry_run_in_query(&parts) {
+        Err(refusal) if !is_dry_run => refusal.into_response(),
+        _ => next.run(Request::from_parts(parts, body)).await,
+    };
     if let Some(id) = erasure
         && response.status().is_success()
     {

@@ -105,6 +105,9 @@ fn tenants_are_isolated_and_admin_changes_are_audited() {
         assert_eq!(response.unwrap().status(), status);
     }
 
+    let preview = client().post(format!("{admin}/v1/policies/delete?dry_run=true"));
+    assert_eq!(preview.bearer_auth(OPERATOR).send().unwrap().status(), 400);
+
     let backup = client().get(format!("{admin}/v1/cluster/groups/1/backup"));
     // A route without dry runs is audited whatever its body says.
     let backup = backup.body(r#"{"dry_run": true}"#);
@@ -119,5 +122,6 @@ fn tenants_are_isolated_and_admin_changes_are_audited() {
     assert!(has(&["/v1/cluster/erase", "7", "202"]), "{log}");
     assert!(has(&["GET", "/v1/cluster/groups/1/backup", "200"]), "{log}");
     assert!(has(&["/v1/cluster/erase", "dry_run", "400"]), "{log}");
-    assert!(lines.len() == 6 && !has(&["hash"]) && !log.contains(&ann), "{log}");
+    assert!(has(&["/v1/policies/delete", "400"]), "{log}");
+    assert!(lines.len() == 7 && !has(&["hash"]) && !log.contains(&ann), "{log}");
 }
