@@ -118,11 +118,8 @@ fn pattern_advice(text: &str, matching: Matching) -> Option<String> {
         return Some(format!("{kind} are not supported here"));
     }
     let selection = match matching {
-        Matching::Characters => "already selects all names that begin with it".to_owned(),
-        Matching::Segments => {
-            let path = before.trim_end_matches('/');
-            format!("matches whole segments, so it covers '{path}/1', but not '{path}-1'")
-        }
+        Matching::Characters => "already selects all names that begin with it",
+        Matching::Segments => "matches whole segments, as 'chat' covers 'chat/1' but not 'chat-1'",
     };
     Some(format!(
         "{kind} are not supported here: the prefix '{before}' {selection}"

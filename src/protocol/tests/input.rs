@@ -87,7 +87,7 @@ fn likely_mistakes_parse_literally_with_advice() {
     }
     assert!(input::path("/v1/stream/chat/*").unwrap().advice.is_some());
     let advice = input::path("chat*").unwrap().advice.unwrap();
-    assert!(advice.contains("covers 'chat/1', but not 'chat-1'"), "{advice}");
+    assert!(advice.contains("'chat' matches whole segments"), "{advice}");
     let escaped = input::path("/v1/stream/users/%7Bsub%7D").unwrap();
     assert_eq!((escaped.value.as_str(), escaped.advice), ("users/{sub}", None));
 }

@@ -94,13 +94,11 @@ async fn set(call: Call<routes::SetPolicy>, request: Set) -> Result<PolicyChange
             literal = parse_prefix(parent)?;
         }
     }
-    if literal.advice.is_some() && call.node()?.usage(&literal.value, 1).await?.total.streams == 0 {
-        if let Some((before, _)) = literal.value.split_once(['*', '{']) {
-            let path = before.trim_end_matches('/');
-            let text = format!(
-                "a policy takes no placeholders, and * only as the last segment, as in 'users/*'. It matches whole \
-                 segments: '{before}' covers '{path}/1', but not '{path}-1'"
-            );
+    if let Some(advice) = &literal.advice
+        && call.node()?.usage(&literal.value, 1).await?.total.streams == 0
+    {
+        if literal.value.contains('*') {
+            let text = format!("{advice}. A policy takes * only as the last segment, as in 'users/*'");
             return Err(Problem::new(Code::InvalidRequest, text));
         }
         refuse_mistake(&prefix)?;
