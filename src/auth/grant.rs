@@ -115,7 +115,9 @@ impl FromStr for Grant {
             };
         }
         let bare = path.trim().trim_matches('/');
-        if path.trim().is_empty() || (!bare.is_empty() && !is_stream_name(bare)) {
+        // An unset variable turns `/$TENANT/` into `//`, which must not stand for all streams.
+        let has_empty_segment = path.trim().is_empty() || path.contains("//");
+        if has_empty_segment || (!bare.is_empty() && !is_stream_name(bare)) {
             return Err(GrantError::Path(path.to_owned()));
         }
         if rights.has(Right::Administer) && !bare.is_empty() {
@@ -314,6 +316,9 @@ mod tests {
             "write:a",
             ":a",
             "read:a//b",
+            "all://",
+            "read:users//",
+            "read://chats",
             "read:..",
             "administer:a",
             "Read:a",
