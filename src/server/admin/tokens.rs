@@ -102,9 +102,10 @@ async fn create(call: Call<routes::CreateToken>, request: Create) -> Result<Toke
         return Err(invalid("a token cannot be named '.' or '..'".to_owned()));
     }
     let hash = unhex(&request.hash).ok_or_else(|| invalid("hash must have 64 hexadecimal digits".to_owned()))?;
-    // A script with an unset variable sends this, and anyone who knows the name would have the token.
-    if SecretHash::from_bytes(hash) == SecretHash::of(&format!("{PREFIX}{}_", request.name)) {
-        return Err(invalid("hash belongs to a token with an empty secret".to_owned()));
+    if lacks_secret(&request.name, hash) {
+        return Err(invalid(
+            "hash belongs to a token with an empty or undefined secret".to_owned(),
+        ));
     }
     check_expiry(request.expires_at.unwrap_or(0)).map_err(|error| invalid(error.to_string()))?;
     if !request.limits.is_empty() {
@@ -124,6 +125,18 @@ async fn create(call: Call<routes::CreateToken>, request: Create) -> Result<Toke
     call.node()?.execute(command).await?;
     tracing::info!(name = request.name, grants = ?grants.to_texts(), "token created");
     Ok(created)
+}
+
+/// Whether this is the hash that a script sends if its variable for the token or the secret is unset.
+///
+/// The hash also signs links, so one that anybody can guess gives access even if no valid token has it.
+fn lacks_secret(name: &str, hash: [u8; 32]) -> bool {
+    let hash = SecretHash::from_bytes(hash);
+    let unset = ["", "\n", "undefined", "null", "None"];
+    let mut guesses = unset
+        .into_iter()
+        .flat_map(|text| [text.to_owned(), format!("{PREFIX}{name}_{text}")]);
+    guesses.any(|guess| SecretHash::of(&guess) == hash)
 }
 
 /// Replaces all limits of a token.

@@ -503,7 +503,14 @@ fn link_is_printed_unless_server_refuses() {
 fn create_refuses_token_with_empty_secret() {
     let home = tempfile::tempdir().unwrap();
     let server = start_with_auth(home.path());
-    for (token, status) in [("weir_web_", 400), ("weir_web_secret", 200)] {
+    for (token, status) in [
+        ("", 400),
+        ("\n", 400),
+        ("weir_web_", 400),
+        ("weir_web_\n", 400),
+        ("weir_web_undefined", 400),
+        ("weir_web_secret", 200),
+    ] {
         let digest = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
         let hash: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         let body = serde_json::json!({"name": "web", "hash": hash, "grants": ["all:/"]});
