@@ -114,7 +114,8 @@ async fn set(call: Call<routes::SetPolicy>, request: Set) -> Result<PolicyChange
 
 async fn delete(call: Call<routes::DeletePolicy>, request: Delete) -> Result<PolicyChange, Problem> {
     // Earlier releases stored `/v1/stream/x` as `v1/stream/x`. Deleting that must not remove the policy of `x`.
-    let literal = request.prefix.trim_matches('/');
+    let literal = request.prefix.strip_prefix('/').unwrap_or(&request.prefix);
+    let literal = literal.strip_suffix('/').unwrap_or(literal);
     let policies = call.node()?.policies().await?;
     let has_literal_policy = !literal.is_empty() && policies.iter().any(|state| state.policy.prefix == literal);
     let prefix = if has_literal_policy {

@@ -95,6 +95,8 @@ fn dropping_messages_requires_confirmation() {
     let delete = format!("policy delete chat/legal --admin-url {}", server.admin_url);
     assert_eq!(on_terminal("n", &delete).code, 1);
     assert_eq!(server.text("chat/legal/1"), "[1,2,3,4,5]");
+    admin(&server, "policy delete chat/legal// --yes").refused(6);
+    admin(&server, "policy delete //chat/legal --yes").refused(6);
     admin(&server, "policy delete chat/legal --yes").ok();
     eventually("the shorter prefix applies", || server.text("chat/legal/1") == "[5]");
     admin(&server, "policy delete chat/legal").refused(4);
