@@ -132,11 +132,11 @@ async fn create(call: Call<routes::CreateToken>, request: Create) -> Result<Toke
 /// The hash also signs links, so one that anybody can guess gives access even if no valid token has it.
 fn lacks_secret(name: &str, hash: [u8; 32]) -> bool {
     let hash = SecretHash::from_bytes(hash);
-    let unset = ["", "\n", "undefined", "null", "None"];
-    let mut guesses = unset
+    let is_hash_of = |text: &str| SecretHash::of(text) == hash || SecretHash::of(&format!("{text}\n")) == hash;
+    let unset = ["", "undefined", "null", "None"];
+    unset
         .into_iter()
-        .flat_map(|text| [text.to_owned(), format!("{PREFIX}{name}_{text}")]);
-    guesses.any(|guess| SecretHash::of(&guess) == hash)
+        .any(|text| is_hash_of(text) || is_hash_of(&format!("{PREFIX}{name}_{text}")))
 }
 
 /// Replaces all limits of a token.

@@ -509,6 +509,7 @@ fn create_refuses_token_with_empty_secret() {
         ("weir_web_", 400),
         ("weir_web_\n", 400),
         ("weir_web_undefined", 400),
+        ("null\n", 400),
         ("weir_web_secret", 200),
     ] {
         let digest = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
