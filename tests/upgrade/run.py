@@ -32,6 +32,7 @@ from nodes import compare_replicas, has_upgrade, upgrade
 
 ROOT = Path(__file__).parents[2]
 NODES = 3
+EXIT_SERVER_FAILED = 7
 # Live answers end soon enough for their readers to be told to stop.
 FLAGS = ("--long-poll-timeout", "2s", "--sse-max-duration", "2s")
 
@@ -110,6 +111,18 @@ def finish(nodes: Sequence[Node], load: Load, when: str) -> None:
     print(f"{when}: {count} messages are there, once and in order; all replicas are equal", flush=True)
 
 
+def refuse_early_upgrade(nodes: Sequence[Node], new: Path) -> None:
+    """While the programs support different cluster versions, an upgrade must fail at whichever node it arrives."""
+    status = json.loads(nodes[0].require("cluster", "status", "--json"))
+    if len({node["cluster_versions"]["newest"] for node in status["nodes"]}) == 1:
+        return
+    for node in nodes:
+        done = run(new, ["cluster", "upgrade", "--admin-url", node.admin_url])
+        if done.returncode != EXIT_SERVER_FAILED:
+            raise Failure(f"an early upgrade ended with {done.returncode}: {done.stdout}{done.stderr}")
+    print("every node refuses an early upgrade", flush=True)
+
+
 def split_while_mixed(nodes: Sequence[Node], load: Load, old: Path, new: Path, groups: int) -> None:
     """A cluster with two programs begins no split, so a node gets the new program while one is under way."""
 
@@ -121,6 +134,7 @@ def split_while_mixed(nodes: Sequence[Node], load: Load, old: Path, new: Path, g
 
     during(split, load, "a node is replaced during a split")
     finish(nodes, load, "after a split with both programs")
+    refuse_early_upgrade(nodes, new)
     load.go_on()
     during(lambda: replace(nodes[-1], old, is_killed=False), load, "that node goes back")
 

@@ -8,10 +8,12 @@ use weir_admin_api::cluster::SetAuth;
 use weir_admin_api::groups::{Group, MoveReplica, Transfer};
 use weir_admin_api::nodes::{Node, Replace};
 use weir_admin_api::{NoArguments, routes};
+use weir_server::exit::Exit;
 
 use crate::client::{ApiClient, ClientError, print_stderr, report};
 
 use super::api;
+use super::show::newest_versions;
 use super::wait;
 
 /// Transfer a group's leadership to another node.
@@ -94,8 +96,19 @@ pub(super) async fn auth(client: &ApiClient, args: &AuthArgs, json: bool) -> Res
 
 /// Raises the cluster version.
 pub(super) async fn upgrade(client: &ApiClient, json: bool) -> Result<(), ClientError> {
+    let (_, before) = api::get(client, routes::GetCluster).await?;
     let (response, upgraded) = api::post(client, routes::UpgradeCluster, &NoArguments {}).await?;
     let version = upgraded.cluster_version;
+    let newest = newest_versions(&before).into_iter().flatten().max().unwrap_or(version);
+    // A node with the old binary knows of no newer version, and so reports success.
+    if version == before.cluster_version && newest > version {
+        return Err(ClientError::Incomplete {
+            summary: format!(
+                "the cluster still has version {version}: upgrade every node's binary to get version {newest}"
+            ),
+            exit: Exit::ServerFailed,
+        });
+    }
     report(json, &response, &format!("the cluster has version {version}"))
 }
 

@@ -245,15 +245,20 @@ fn health_cell(node: &Node, health: &Health) -> String {
     parts.join(", ")
 }
 
-/// The current version, and a newer one that may follow.
-fn version(status: &Status) -> String {
-    let current = status.cluster_version;
+/// The newest cluster version of each node in use. `None` if the node has not reported it.
+pub(super) fn newest_versions(status: &Status) -> Vec<Option<u32>> {
     let in_use = status
         .nodes
         .iter()
         .filter(|node| matches!(node.state.as_str(), "active" | "draining"));
     let newest = in_use.map(|node| node.cluster_versions.as_ref().map(|versions| versions.newest));
-    let newest: Vec<Option<u32>> = newest.collect();
+    newest.collect()
+}
+
+/// The current version, and a newer one that may follow.
+fn version(status: &Status) -> String {
+    let current = status.cluster_version;
+    let newest = newest_versions(status);
     let best = newest.iter().flatten().max().copied().unwrap_or(current);
     match newest.iter().copied().min().flatten() {
         Some(common) if common > current => {
