@@ -165,7 +165,8 @@ impl Worker {
         let pause = self.load.options.interval.mul_f64(0.5 + self.rng.f64());
         // Operations missed during a fault are not made up for: that would cause a burst when it ends.
         self.next_at = (self.next_at + pause).max(Instant::now());
-        true
+        // For a late client both branches are ready, and `select!` takes either.
+        !self.is_stopped()
     }
 
     /// Whether the clients are to stop.
