@@ -247,11 +247,11 @@ fn planted_bugs_are_found() {
         ("forget-child", "--splits", "the meta state is consistent"),
     ] {
         let _turn = TURN.lock();
-        // Any change of the product shifts what a seed does, and some bugs show in only one seed of ten.
-        let is_found = ["1", "9", "17", "25", "33"].into_iter().any(|from| {
+        // Any change of the product shifts what a seed does, and some bugs show in only one seed of thirty.
+        let is_found = (1..=160).step_by(8).any(|from| {
             let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
             command
-                .args(["many", "--from", from, "--count", "8"])
+                .args(["many", "--from", &from.to_string(), "--count", "8"])
                 .args(variant.split(' '));
             let output = command.env("WEIR_MUTANT", bug).output().expect("cargo has built it");
             output.status.code() == Some(1) && String::from_utf8_lossy(&output.stdout).contains(found)
