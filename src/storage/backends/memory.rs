@@ -13,6 +13,7 @@ use crate::backends::meta::Meta;
 use crate::contract::Maintenance;
 use crate::types::command::{Applied, Batch};
 use crate::types::entry::Entry;
+use crate::types::erasure::{self, Erasure};
 use crate::types::error::StorageError;
 use crate::types::record::StreamRecord;
 use crate::types::row::Row;
@@ -65,7 +66,13 @@ impl Backend for MemoryStorage {
     }
 }
 
-impl Maintenance for MemoryStorage {}
+impl Maintenance for MemoryStorage {
+    /// There are no files.
+    fn erase(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
+        erasure.phase = erasure::Phase::Done;
+        Ok(())
+    }
+}
 
 impl Tables {
     fn commit(&mut self, mut mutations: Mutations) {

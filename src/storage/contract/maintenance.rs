@@ -1,10 +1,10 @@
 //! The work that a store's owner schedules.
 
 use crate::types::damage::{self, Damage, ScrubCursor, Scrubbed};
-use crate::types::erasure::{self, Erasure};
+use crate::types::erasure::Erasure;
 use crate::types::error::StorageError;
 
-/// Reads and writes go on meanwhile. The defaults suit a backend that keeps nothing on a disk.
+/// Reads and writes go on meanwhile. The defaults do nothing, which suits a backend that leaves this work to a database.
 pub trait Maintenance {
     /// Makes everything durable that was applied before the call. Dropping a store does not.
     fn checkpoint(&self) -> Result<(), StorageError> {
@@ -18,9 +18,10 @@ pub trait Maintenance {
 
     /// Does a bounded step of removing from the files all payload that was dropped before the first step. Repeat it, with
     /// checkpoints in between, until there is an [`Erasure::result`]. After an error, begin a new erasure.
-    fn erase(&self, erasure: &mut Erasure) -> Result<(), StorageError> {
-        erasure.phase = erasure::Phase::Done;
-        Ok(())
+    ///
+    /// The default fails, as only a backend knows where dropped bytes remain.
+    fn erase(&self, _erasure: &mut Erasure) -> Result<(), StorageError> {
+        Err(StorageError::Io("this backend cannot erase".to_owned()))
     }
 
     /// Verifies about `max_bytes` of the store, and advances `cursor`. Damage is a result, not an error.

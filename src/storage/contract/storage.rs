@@ -17,12 +17,13 @@ use crate::types::moment::Moment;
 /// Every backend guarantees:
 /// - A stream's offsets only grow, and the bytes before an offset never change.
 /// - Writes are atomic. A write to one stream is durable when it returns.
-/// - A producer's repeated append stores nothing, and succeeds with the stream's current tail.
+/// - A producer's repeated append stores nothing. It succeeds with the current tail, unless a later write has closed the stream.
 /// - A read is a coherent snapshot, and reports correctly whether it reached the tail.
 /// - From its deadline on, an expired stream behaves as if it did not exist.
 /// - A deleted stream with forks is kept as a tombstone until its last fork is removed.
 ///
-/// Methods are synchronous and may block on the disk. Threads can share a store. Time is always an argument.
+/// Methods are synchronous and may block on the disk. Threads can share a store. Time is always an argument. Each write but
+/// `apply` raises the store to the newest version of the rules, which earlier releases then refuse to open.
 pub trait Storage: Queries + Maintenance + Send + Sync {
     /// Commits a batch of Weir's internal commands. One that is refused does not undo the others. Raft groups call this, and so
     /// does every write below.

@@ -1,14 +1,18 @@
 //! Turns each write of [`Storage`] into a command.
+//!
+//! A program gets what a client of an upgraded node gets: its input is checked first, and the newest rules apply.
 
+use weir_protocol::producer::{MAX_PRODUCER_ID_BYTES, MAX_SAFE_INTEGER, ProducerHeadersError};
 use weir_protocol::{
     Append, AppendError, Appended, ContentType, Create, CreateError, Created, DeleteError, Fault, ForkRequest,
     Lifetime, Payload, ProducerHeaders, StreamName, StreamSeq, WriteResult, json,
 };
 
 use super::Storage;
-use crate::types::command::{self, Batch, Expired, Operation, Reply, unconditional};
+use crate::types::command::{self, Batch, Command, Expired, Operation, Reply, unconditional};
 use crate::types::error::StorageError;
 use crate::types::moment::Moment;
+use crate::types::version::RulesVersion;
 
 /// How many streams one command of [`expire_in_steps`] examines.
 const EXPIRED_PER_COMMAND: usize = 1000;
@@ -100,6 +104,9 @@ pub(super) fn append(
     at: Moment,
 ) -> Result<Appended, AppendError> {
     check_framing(append.content_type.as_ref(), &append.payload)?;
+    if let Some(producer) = &append.producer {
+        check_producer(producer).map_err(|error| Fault::Storage(error.to_string()))?;
+    }
     write(storage, command::Append::new(name.clone(), append), at)
 }
 
@@ -114,6 +121,20 @@ fn check_framing(content_type: Option<&ContentType>, payload: &Payload) -> Resul
     }
     let cause = "the messages of a JSON stream must come from weir_protocol::json::split";
     Err(Fault::Storage(cause.to_owned()))
+}
+
+/// Its fields are public, so it need not come from [`ProducerHeaders::parse`]. The stored forms rely on these limits.
+fn check_producer(producer: &ProducerHeaders) -> Result<(), ProducerHeadersError> {
+    if !(1..=MAX_PRODUCER_ID_BYTES).contains(&producer.id.len()) {
+        return Err(ProducerHeadersError::Id);
+    }
+    if producer.epoch > MAX_SAFE_INTEGER {
+        return Err(ProducerHeadersError::Epoch);
+    }
+    if producer.seq > MAX_SAFE_INTEGER {
+        return Err(ProducerHeadersError::Seq);
+    }
+    Ok(())
 }
 
 pub(super) fn delete(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Result<(), DeleteError> {
@@ -149,7 +170,9 @@ where
 }
 
 fn apply(storage: &(impl Storage + ?Sized), operation: impl Operation, at: Moment) -> Result<Reply, StorageError> {
-    let mut batch = Batch::of([operation], at);
+    // Earlier rules exist for replicas that must agree with earlier releases, and they have those releases' faults.
+    let upgrade = Command::from(command::Upgrade::new(RulesVersion::NEWEST));
+    let mut batch = Batch::of([upgrade, operation.into()], at);
     batch.durable = true;
     let reply = storage.apply(batch)?.replies.pop();
     reply.ok_or_else(|| StorageError::Failed("a command had no reply".to_owned()))

@@ -2,10 +2,13 @@
 
 use tokio::sync::broadcast::error::TryRecvError;
 use weir_protocol::CreateStreamResult::{AlreadyExists, Created};
-use weir_protocol::{AppendError, CreateError, DeleteError, Lifetime, ListRequest, StreamSeq};
+use weir_protocol::producer::{MAX_PRODUCER_ID_BYTES, MAX_SAFE_INTEGER};
+use weir_protocol::{
+    AppendError, CreateError, DeleteError, Lifetime, ListRequest, ProducerHeaders, StreamSeq, Timestamp,
+};
 use weir_storage::backends::{Backend, Notifying};
-use weir_storage::contract::{Messages, Storage, StreamConfig};
-use weir_storage::{FileOptions, FileStorage, MemoryStorage, Moment, RedbOptions, RedbStorage};
+use weir_storage::contract::{Maintenance as _, Messages, Storage, StreamConfig};
+use weir_storage::{Erasure, FileOptions, FileStorage, MemoryStorage, Moment, RedbOptions, RedbStorage};
 
 use crate::example_backend::MapStorage;
 use crate::support::{ALL, AppendWords as _, BEGIN, at, content_type, fork, message, name, offset, text, texts};
@@ -31,7 +34,33 @@ fn check(backend: impl Backend) {
     check_appends(&backend);
     check_forks(&backend);
     check_expiry(&backend);
+    check_producer_limits(&backend);
+    check_wrong_wall_clock(&backend);
     check_subscribe(&Notifying::new(backend));
+}
+
+#[test]
+fn cleanup_keeps_live_streams_if_the_clocks_differ() {
+    let store = MemoryStorage::new();
+    let now = Moment {
+        steady: Timestamp::from_millis(5_000),
+        ..now()
+    };
+    let mut brief = config();
+    brief.lifetime = Lifetime::Ttl(60);
+    store.create_stream(&name("brief"), brief, now).unwrap();
+    // A live stream that counts as due is examined again and again, and a thousand of them never let the cleanup end.
+    assert_eq!(weir_storage::Storage::has_due(&store, now), Ok(false));
+    assert_eq!(store.cleanup_expired_streams(now), Ok(0));
+}
+
+#[test]
+fn only_a_backend_that_knows_its_files_reports_an_erasure() {
+    let mut erasure = Erasure::default();
+    assert!(MapStorage::default().erase(&mut erasure).is_err());
+    assert_eq!(erasure.result(), None);
+    MemoryStorage::new().erase(&mut erasure).unwrap();
+    assert!(erasure.result().is_some());
 }
 
 fn now() -> Moment {
@@ -114,6 +143,41 @@ fn check_expiry(store: &dyn Storage) {
         assert_eq!(store.list_streams(&all, time.into()).unwrap().streams.len(), listed);
         assert_eq!(store.cleanup_expired_streams(time.into()), Ok(2 - listed));
     }
+}
+
+fn check_producer_limits(store: &dyn Storage) {
+    let limits = &name("limits");
+    store.create_stream(limits, config(), now()).unwrap();
+    let append = |id_bytes: usize, epoch, seq| {
+        let id = "p".repeat(id_bytes).into();
+        store.append_with_producer(limits, words("a"), ProducerHeaders { id, epoch, seq }, now())
+    };
+    let beyond = MAX_SAFE_INTEGER + 1;
+    for (id_bytes, epoch, seq) in [
+        (0, 0, 0),
+        (MAX_PRODUCER_ID_BYTES + 1, 0, 0),
+        (1, beyond, 0),
+        (1, 0, beyond),
+    ] {
+        assert!(matches!(append(id_bytes, epoch, seq), Err(AppendError::Fault(_))));
+    }
+    let appended = append(MAX_PRODUCER_ID_BYTES, MAX_SAFE_INTEGER, 0).unwrap();
+    assert_eq!(appended.next_offset, offset(1));
+}
+
+fn check_wrong_wall_clock(store: &dyn Storage) {
+    let dated = &name("dated");
+    let mut config = config();
+    config.lifetime = Lifetime::ExpiresAt(BEGIN.plus_seconds(60));
+    store
+        .create_stream_with_data(dated, config.clone(), message("kept"), now())
+        .unwrap();
+    let ahead = Moment {
+        wall: BEGIN.plus_seconds(120),
+        ..now()
+    };
+    assert_eq!(store.create_stream(dated, config, ahead).unwrap().status, AlreadyExists);
+    assert_eq!(texts(&store.read(dated, at(0), ALL, now()).unwrap().value), ["kept"]);
 }
 
 fn check_subscribe(store: &Notifying<impl Backend>) {

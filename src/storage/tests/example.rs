@@ -39,9 +39,9 @@ fn write_and_read(storage: &dyn Storage) -> Result<(), Box<dyn Error>> {
     let second = storage.append(&name, message(" world")?, now)?;
     storage.close_stream(&name, now)?;
 
-    // A reader resumes at any offset that it was given.
+    // A reader resumes at any offset that it was given. It has everything so far `at_tail`, and for good `at_end`.
     let rest = storage.read(&name, ReadFrom::At(second), 1 << 20, now)?.value;
-    assert!(rest.at_end());
+    assert!(rest.at_tail && rest.at_end());
     assert_eq!(rest.into_chunks().concat(), b" world");
 
     // A fork shares the messages before its offset, and outlives its source.
