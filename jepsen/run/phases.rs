@@ -189,7 +189,7 @@ async fn drive(
     large_appends.shutdown().await;
     clients.end().await;
     let points = match points {
-        Some(points) => Some(points.end().await?),
+        Some(points) => Some(points.end(&stage).await?),
         None => None,
     };
     finish::converge(cluster, recorder).await;

@@ -30,6 +30,9 @@ const LEDGERS: u64 = 2;
 const POINTS_PER_CHAIN: u32 = 4;
 const KEEP_ALL: &str = "--keep=1000";
 
+/// How long the job may need for its first point once the cluster is healed.
+const FIRST_POINT_LIMIT: Duration = Duration::from_secs(60);
+
 /// A series of points, and the streams by which they are judged.
 pub(super) struct Points {
     series: String,
@@ -64,7 +67,10 @@ impl Points {
     }
 
     /// Ends the job and the ledgers' writes, in a healed cluster.
-    pub(super) async fn end(mut self) -> Result<EndedPoints, Error> {
+    pub(super) async fn end(mut self, stage: &Stage) -> Result<EndedPoints, Error> {
+        // The faults and the kills may have left the job no time. The check fails if this time does not suffice either.
+        let has_point = async || list(stage, &self.series).await.is_ok_and(|points| !points.is_empty());
+        stage.until(FIRST_POINT_LIMIT, has_point).await;
         self.end.send_replace(true);
         let mut ledgers = Vec::new();
         for ledger in self.ledgers {
@@ -88,17 +94,7 @@ impl EndedPoints {
     /// Adds a last point, and restores every point. Returns their number.
     pub(super) async fn check(self, stage: &Stage, setup: &Setup) -> Result<usize, Error> {
         operator::demand(stage, 1, &["backup", &self.series, "--point", KEEP_ALL]).await;
-        let listed = stage
-            .cluster
-            .node(1)
-            .operate(&["backups", &self.series, "--json"])
-            .await?;
-        let listed: Value = serde_json::from_str(&listed).map_err(Error::state)?;
-        let backups = listed["backups"].as_array().into_iter().flatten();
-        let points = backups.flat_map(|backup| backup["points"].as_array()).flatten();
-        let points = Vec::from_iter(
-            points.filter_map(|point| Some((point["location"].as_str()?, time(&point["completed_at"])?))),
-        );
+        let points = list(stage, &self.series).await?;
         if points.len() < 2 {
             return Err(Error::state("the job has completed no point"));
         }
@@ -117,6 +113,16 @@ impl EndedPoints {
         println!("jepsen: {} points were restored", points.len());
         Ok(points.len())
     }
+}
+
+/// The location of each point of a series, and when it was completed.
+async fn list(stage: &Stage, series: &str) -> Result<Vec<(String, SystemTime)>, Error> {
+    let listed = stage.cluster.node(1).operate(&["backups", series, "--json"]).await?;
+    let listed: Value = serde_json::from_str(&listed).map_err(Error::state)?;
+    let backups = listed["backups"].as_array().into_iter().flatten();
+    let points = backups.flat_map(|backup| backup["points"].as_array()).flatten();
+    let parse = |point: &Value| Some((point["location"].as_str()?.to_owned(), time(&point["completed_at"])?));
+    Ok(points.filter_map(parse).collect())
 }
 
 fn time(text: &Value) -> Option<SystemTime> {

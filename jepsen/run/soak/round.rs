@@ -213,7 +213,7 @@ impl Rounds {
         }
         join_all(all.iter_mut().map(Clients::end)).await;
         let points = match points {
-            Some(points) => Some(points.end().await?),
+            Some(points) => Some(points.end(&stage).await?),
             None => None,
         };
         writers.check(&stage).await;
