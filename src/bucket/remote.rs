@@ -24,15 +24,18 @@ static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         .build()
 });
 
+pub(crate) fn runtime() -> io::Result<&'static Runtime> {
+    RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))
+}
+
 /// A request in flight.
 pub(crate) struct Pending<T>(mpsc::Receiver<Result<T, Failure>>);
 
 pub(crate) fn start<T: Send + 'static>(
     request: impl Future<Output = Result<T, Failure>> + Send + 'static,
 ) -> io::Result<Pending<T>> {
-    let runtime = RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))?;
     let (sender, receiver) = mpsc::channel();
-    runtime.spawn(async move {
+    runtime()?.spawn(async move {
         let result = request.await;
         // The caller may have dropped the receiver.
         let _ = sender.send(result);

@@ -11,12 +11,14 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::{GetOptions, ObjectStore as _, ObjectStoreExt as _};
+use tokio::task::JoinSet;
 
 use crate::client::{Settings, Stores};
 use crate::error::{Failure, Kind};
 use crate::hedge::{STALL_TIMEOUT, Stalled, hedged};
+use crate::progress::RequestProgress;
 use crate::retry::attempt;
-use crate::{Bucket, BucketError, BucketUrl};
+use crate::{Bucket, BucketError, BucketUrl, remote};
 
 const MAX_RETRIES: usize = 2;
 const FIRST_UPLOAD_MS_PER_MIB: u64 = 250;
@@ -92,20 +94,16 @@ impl Bucket for S3 {
     }
 
     async fn put(&self, key: &str, data: Bytes) -> Result<(), BucketError> {
-        let path = &self.url.key(key)?;
-        let data = &data;
-        let mib = data.len() as u64 >> 20;
-        let began = Instant::now();
-        let speed = &self.shared.upload_ms_per_mib;
-        let expected = Duration::from_millis(mib * speed.load(Ordering::Relaxed));
-        self.send(expected, |stores| {
-            stores.put(move |store| store.put(path, data.clone().into()))
-        })
-        .await?;
-        if let Some(ms_per_mib) = (began.elapsed().as_millis() as u64).checked_div(mib) {
-            speed.store(ms_per_mib, Ordering::Relaxed);
+        // Its signature has a hash of all the data, which would hold up the other tasks of the caller's thread.
+        let runtime = remote::runtime().map_err(|error| BucketError::Failed(error.to_string()))?;
+        let upload = RequestProgress::current().scope(self.clone().upload(key.to_owned(), data));
+        // Dropping the set ends the upload.
+        let mut task = JoinSet::new();
+        task.spawn_on(upload, runtime.handle());
+        match task.join_next().await {
+            Some(Ok(result)) => result,
+            _ => Err(BucketError::Failed("a request to the bucket panicked".to_owned())),
         }
-        Ok(())
     }
 
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
@@ -162,6 +160,23 @@ impl Bucket for S3 {
 }
 
 impl S3 {
+    async fn upload(self, key: String, data: Bytes) -> Result<(), BucketError> {
+        let path = &self.url.key(&key)?;
+        let data = &data;
+        let mib = data.len() as u64 >> 20;
+        let began = Instant::now();
+        let speed = &self.shared.upload_ms_per_mib;
+        let expected = Duration::from_millis(mib * speed.load(Ordering::Relaxed));
+        self.send(expected, |stores| {
+            stores.put(move |store| store.put(path, data.clone().into()))
+        })
+        .await?;
+        if let Some(ms_per_mib) = (began.elapsed().as_millis() as u64).checked_div(mib) {
+            speed.store(ms_per_mib, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
     /// A page of keys without their prefix, and the token of the next one.
     async fn list_page(
         &self,
