@@ -1,5 +1,7 @@
 //! Bulk requests. The tests of the `weir` program compare random items with single requests.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +65,20 @@ fn statuses(lines: &[u8]) -> Vec<(u64, u64)> {
 
 async fn next_statuses(body: &mut Body) -> Vec<(u64, u64)> {
     statuses(body.frame().await.unwrap().unwrap().data_ref().unwrap())
+}
+
+#[tokio::test]
+async fn items_that_never_wait_let_other_tasks_run() {
+    let front = Front::new();
+    let check = |number| json!({"stream": format!("s{number}"), "method": "HEAD"});
+    let mut request = pin!(send(&front, Value::from_iter((0..1000).map(check))));
+    let mut polls = 0;
+    let counted = poll_fn(|context| {
+        polls += 1;
+        request.as_mut().poll(context)
+    });
+    assert_eq!(statuses(&counted.await.body).len(), 1000);
+    assert!(polls > 5, "{polls}");
 }
 
 #[tokio::test]

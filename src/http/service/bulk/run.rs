@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use http::request::Parts;
 use http::{Method, Uri};
+use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use weir_auth::Login;
 use weir_budget::{Client, OverBudget, Reservation};
@@ -97,6 +98,8 @@ impl Run {
         let origin = Arc::clone(&self.origin);
         let bytes = memory_bytes(&item);
         self.running.push(Box::pin(async move {
+            // Items that never wait, such as checks, would keep the worker until the last one has its result.
+            consume_budget().await;
             let response = origin.serve(item).await;
             Finished { index, response, bytes }
         }));
