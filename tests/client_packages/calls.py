@@ -12,7 +12,7 @@ from unittest import mock
 
 from gateway import Gateway
 from support import NODES, Case, new_name, weir
-from weir_client import AsyncWeir, RestartError, Weir
+from weir_client import AsyncWeir, RestartError, Weir, WeirError
 
 
 def all_pages(**options):
@@ -29,6 +29,17 @@ class Calls(Case):
             return {name: inspect.signature(method).parameters for name, method in methods if name[0] != "_"}
 
         self.assertEqual(calls(Weir), calls(AsyncWeir))
+
+    def test_a_page_is_no_acknowledgement(self):
+        with Gateway(NODES[0]) as gateway, Weir(gateway.url) as client:
+            gateway.rule = lambda exchange: exchange.respond(200, {"content-type": "text/html"}, [b"<html>"])
+            with self.assertRaisesRegex(WeirError, "points to Weir"):
+                client.trim("a", "now")
+            with self.assertRaisesRegex(WeirError, "points to Weir"):
+                client.delete("a", incarnation="1")
+            self.assertEqual(client.request("POST", "/other").text, "<html>")
+            gateway.rule = lambda exchange: exchange.respond(200, {"stream-next-offset": "1"}, [b"OK"])
+            self.assertEqual(client.append("a", [1], incarnation="1").offset, "1")
 
     def test_lists_have_each_name_once_and_usage_adds_up(self):
         root = new_name()

@@ -187,6 +187,36 @@ describe("the requests", { concurrency: true }, () => {
     }
   })
 
+  test("neither a page nor a read acknowledges a write, but a gateway may add a body", async () => {
+    async function program({ Weir, page, node }) {
+      for (const weir of [new Weir({ nodes: page }), new Weir({ nodes: node, fetch: (url) => fetch(url) })]) {
+        await assert.rejects(weir.trim("a", "now", { incarnation: "1" }), /points to Weir/)
+        await assert.rejects(weir.delete("a", { incarnation: "1" }), /points to Weir/)
+      }
+      assert.equal(await (await new Weir({ nodes: page }).fetch(`${page}/other`, { method: "POST" })).text(), "<html>")
+      assert.equal((await new Weir({ nodes: node }).append("a", [1], { incarnation: "1" })).offset, "1")
+    }
+    const page = await startStandIn((_, response) => response.writeHead(200, { "content-type": "text/html" }).end("<html>"))
+    const node = await startStandIn(({ method }, response) => {
+      if (method === "GET") response.setHeader("stream-up-to-date", "true")
+      return response.writeHead(200, { "stream-next-offset": "1" }).end("OK")
+    })
+    await run(program, { page: page.url, node: node.url })
+  })
+
+  test("a write keeps its conditions if a custom fetch spreads the headers or sets one", async () => {
+    async function program({ Weir, url }) {
+      const set = (headers) => (headers.set("authorization", "user"), headers)
+      for (const add of [set, (headers) => ({ ...headers, Authorization: "user" })]) {
+        const asUser = (target, init) => fetch(target, { ...init, headers: add(init.headers) })
+        await new Weir({ nodes: url, token: "backend", fetch: asUser }).delete("a", { incarnation: "1" })
+      }
+    }
+    const { url, requests } = await startStandIn()
+    await run(program, { url })
+    assert.deepEqual(requests.map(({ headers }) => `${headers.authorization} ${headers["stream-incarnation"]}`), ["user 1", "user 1"])
+  })
+
   test("an aborted write frees its connection, so that the process can exit", async () => {
     async function program({ Weir, url }) {
       const stop = new AbortController()

@@ -72,6 +72,8 @@ class Call:
     # The caller reads and closes the body of a success. Otherwise it arrives first, so that a broken one is repeated.
     is_streamed: bool = False
     is_bulk: bool = False
+    # The application's own request, which may go to any route.
+    is_raw: bool = False
     # Shortens the timeout.
     timeout: float = math.inf
 
@@ -243,6 +245,9 @@ class Connection:
         except httpx.RequestError as cause:
             progress.note(cause, is_write)
             raise unanswered(what, cause, progress) from cause
+        if response.is_success and is_foreign(response, call):
+            message = f"{what}: the response is no acknowledgement: check that the URL points to Weir"
+            raise WeirError(message, response=response, is_outcome_unknown=True)
         if response.is_success or response.status_code == httpx.codes.NOT_MODIFIED:
             return response
         raise refused(what, response, is_write, progress)
@@ -269,6 +274,13 @@ class Connection:
 def describe(node: str, call: Call) -> str:
     # The query may have a link.
     return f"{call.method} {node}{call.path.partition('?')[0]}"
+
+
+def is_foreign(response: httpx.Response, call: Call) -> bool:
+    """Whether a write got some server's page. Weir acknowledges without a body, but a gateway may add one."""
+    if call.method in READS or call.is_raw or call.is_bulk:
+        return False
+    return bool(response.content) and "stream-next-offset" not in response.headers
 
 
 def refused(what: str, response: httpx.Response, is_write: bool, progress: Progress) -> WeirError:

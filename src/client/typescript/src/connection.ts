@@ -20,6 +20,7 @@ const TIMEOUTS_PER_DOUBLING = 3
 const STORE_INTERVAL_MS = 100
 /** With these statuses, a proxy has not passed the request on, and `fetch` does not simply return its response. */
 const STATUSES_OF_FETCH = [407, 421]
+const PROTOCOL_HEADER = /^(stream|producer|weir)-/
 
 export interface ConnectionOptions {
   /** The URLs of the nodes, or that of a load balancer. */
@@ -253,6 +254,7 @@ export class Connection {
     try {
       const dispatcher = this.#dispatcher(node, call)
       const response = await (dispatcher ? this.#dispatch(dispatcher, attempt) : this.#fetch(attempt))
+      if (response?.ok && isForeign(response, call)) return { response, error: foreign(response, nameOf(call, node)) }
       if (!response || isSuccess(response)) return { response }
       const problem: Problem = parseProblem(await response.clone().text())
       progress.isOutcomeUnknown ||= !isRead(call.method) && leavesOutcomeUnknown(response.status, problem.type)
@@ -304,7 +306,7 @@ export class Connection {
   /** Returns nothing if the call's receiver has taken the response. */
   async #fetch({ node, call, path, headers, watchdog, timeoutMs }: Attempt): Promise<Response | undefined> {
     const { method, body, receiver } = call
-    const init = { ...this.#protocol(node), ...call.init, ...redirectsOf(call), method, headers: new Headers(headers), body, signal: watchdog.signal }
+    const init = { ...this.#protocol(node), ...call.init, ...redirectsOf(call), method, headers: spreadable(headers), body, signal: watchdog.signal }
     const response = await watchdog.limit(timeoutMs + extraTimeMs(call), (this.#options.fetch ?? fetch)(node + path, init))
     if (receiver && response.ok && response.body) {
       const reader = response.body.getReader()
@@ -372,6 +374,15 @@ function headersOf(call: Call, secret: string | undefined): Record<string, strin
   return headers
 }
 
+/**
+ * `{ ...init.headers }` finds nothing in plain `Headers`, so a custom `fetch` would make a write unconditional. The token and the
+ * content type stay out, as such a `fetch` may set them in another spelling, and would then send both.
+ */
+function spreadable(fields: Record<string, string>): Headers {
+  const ofProtocol = Object.entries(fields).filter(([name]) => PROTOCOL_HEADER.test(name))
+  return Object.assign(new Headers(fields), Object.fromEntries(ofProtocol))
+}
+
 /** After a 301 or 302, `fetch` would turn a POST into a GET, whose success looks like the append's. */
 function redirectsOf({ method, receiver }: Call): RequestInit {
   if (isRead(method)) return {}
@@ -387,6 +398,21 @@ function isSuccess({ ok, status }: Response): boolean {
   return ok || status === 304
 }
 
+/** Whether a write got some server's page, or the response to a read. Weir acknowledges without a body, but a gateway may add one. */
+function isForeign(response: Response, { method, init, receiver }: Call): boolean {
+  if (isRead(method) || init || receiver || !hasBody(response)) return false
+  return !response.headers.has("stream-next-offset") || response.headers.has("stream-up-to-date")
+}
+
+function foreign({ status, headers }: Response, what: string): WeirError {
+  const message = `${what}: the response is no acknowledgement: check that the URL points to Weir, and that a custom fetch passes its options on`
+  return new WeirError("unknown", message, { status, headers, isOutcomeUnknown: true })
+}
+
+function hasBody({ body, headers }: Response): boolean {
+  return Boolean(body) && headers.get("content-length") !== "0"
+}
+
 function extraTimeMs(call: Call): number {
   return /[?&]live=long-poll\b/.test(call.path) ? LONG_POLL_MS : uploadMs(call)
 }
@@ -396,7 +422,7 @@ function uploadMs({ body, hasStrictTimeout }: Call): number {
 }
 
 async function buffered(response: Response): Promise<Response> {
-  if (!response.body || response.headers.get("content-length") === "0") return response
+  if (!hasBody(response)) return response
   const bytes = await response.arrayBuffer()
   return withBody(response, bytes.byteLength > 0 ? bytes : null)
 }
