@@ -97,13 +97,21 @@ def check_dockerfile(root, text, workspace, work):
 def validate(world):
     """What the strict schemas of each version say. They do not cover custom resources."""
     for item in world.objects:
-        if item["kind"] in CUSTOM_RESOURCES:
-            continue
-        for version in KUBERNETES:
-            try:
-                kubernetes_validate.validate(item, version, strict=True)
-            except kubernetes_validate.ValidationError as error:
-                yield f"{item['kind']} is not valid for Kubernetes {version}: {list(error.path)}: {error.message}"
+        if item["kind"] not in CUSTOM_RESOURCES:
+            yield from violations(json.dumps(item, sort_keys=True))
+
+
+@functools.cache
+def violations(text):
+    """Most objects are the same in many releases and mutations, and validating one is slow."""
+    item = json.loads(text)
+    found = []
+    for version in KUBERNETES:
+        try:
+            kubernetes_validate.validate(item, version, strict=True)
+        except kubernetes_validate.ValidationError as error:
+            found.append(f"{item['kind']} is not valid for Kubernetes {version}: {list(error.path)}: {error.message}")
+    return found
 
 
 def refused(world, weir):
