@@ -17,7 +17,7 @@ WEIR, HOME, CASE = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
 LIBRARY = HOME / "machine.so"
 BUSY_FILE = HOME / "busy"
 
-# The numbers of src/docs/memory.md.
+# The numbers of src/budget/README.md.
 OTHER_THREADS = 16
 POOL_THREADS_AT_256_MIB = 80
 WORKERS = {"256MiB": 8, "64GiB": 96}
