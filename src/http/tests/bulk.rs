@@ -67,7 +67,8 @@ async fn next_statuses(body: &mut Body) -> Vec<(u64, u64)> {
     statuses(body.frame().await.unwrap().unwrap().data_ref().unwrap())
 }
 
-#[tokio::test]
+/// The clock is paused, as another task would take over the items once the first results are due.
+#[tokio::test(start_paused = true)]
 async fn items_that_never_wait_let_other_tasks_run() {
     let front = Front::new();
     let check = |number| json!({"stream": format!("s{number}"), "method": "HEAD"});
