@@ -1,5 +1,12 @@
-//! The replicated state machine of a group: its streams and the deduplication table. Log entries become batches of
-//! storage commands.
+//! The replicated state machine of a group: its streams and the deduplication table.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `apply` | log entries become batches of storage commands |
+//! | `replicated` | the state besides the streams, and its stored form |
+
+mod apply;
+mod replicated;
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -7,42 +14,31 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use prost::Message as _;
 use weir_consensus::raft::{
     ApplyResult, LogEntry, PendingCheckpoint, PendingHash, Position, ReplicatedState, SnapshotSink, SnapshotSource,
     Staged, StateHash, Topics,
 };
 use weir_consensus::version::Versions;
-use weir_journal::Leader;
-use weir_mutant::Breach;
-use weir_proto::entry::{self as pb, proposal};
-use weir_proto::raft;
-use weir_protocol::invariant::APPLIED_ONCE;
 use weir_protocol::{Feature, Timestamp};
-use weir_storage::command::{Applied, Batch, Command, Reply};
+use weir_storage::command::{Batch, Reply};
 use weir_storage::contract::{Replication, Storage};
-use weir_storage::{Export, MemtableBudget, Moment, ProducerTable, RulesVersion, StorageError};
+use weir_storage::{Export, MemtableBudget, ProducerTable, RulesVersion, StorageError};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::cascades::{Cascades, Release};
-use super::dedup_table::{DedupTable, Lookup};
+use self::replicated::{Replicated, encode_with_sessions, load};
+use super::cascades::Cascades;
 use super::snapshot::{Outgoing, Sink, UnsupportedSnapshot, io_error};
 use super::staging::{StagedFile, Staging};
 use super::store_kind::StoreKind;
 use super::watch::Watchers;
 use crate::background::Trigger;
-use crate::codec::{Malformed, proposal_from_pb};
 use crate::disk::{SnapshotMark, StoreFile};
 use crate::group::clock::Stamp;
-use crate::group::trace::{Commits, Spans};
+use crate::group::trace::Commits;
 use crate::time::ClusterTime;
 
 /// Operators name it in `log_filter`, so it does not follow the module's path.
 const LOG_TARGET: &str = "weir_cluster::group::streams_state";
-
-/// Estimates the number of proposals in an entry: one per `USUAL_PROPOSAL_BYTES`, and at most `USUAL_PROPOSALS`.
-const USUAL_PROPOSAL_BYTES: usize = 256;
-const USUAL_PROPOSALS: usize = 64;
 
 /// The result of an entry: one reply for each of its proposals. `None` if the reply is lost, or no caller waits for it.
 pub(crate) type Replies = Vec<Option<Reply>>;
@@ -77,52 +73,6 @@ pub(crate) struct StreamsState {
     rules: AtomicU32,
     last_stamp: Mutex<Option<Stamp>>,
     pub(crate) commits: Commits,
-}
-
-/// Replicated state besides the streams.
-#[derive(Debug, Clone, Default)]
-struct Replicated {
-    position: Position,
-    dedup_table: DedupTable,
-    rules: RulesVersion,
-    /// See [`Stamp::leader`] and [`Stamp::is_stored`]. Replicas differ in these, and do not store them.
-    stamped_by: Option<Leader>,
-    is_stamp_stored: bool,
-    cascades: Cascades,
-}
-
-/// Entries that are being written to the store.
-#[derive(Default)]
-struct PendingCommands {
-    commands: Vec<(Moment, Command)>,
-    /// The result of each proposal, by entry. `None` for Raft's own entries.
-    results: Vec<Option<Vec<ProposalResult>>>,
-    /// Proposals that are not applied yet, by client and request id, with the number of their command.
-    pending: indexmap::IndexMap<(u64, u64), usize, foldhash::fast::FixedState>,
-    /// The `apply` spans, which end with the chunk.
-    spans: Spans,
-}
-
-/// The result of one proposal.
-enum ProposalResult {
-    /// The reply of the command with this number in the batch.
-    Command(usize),
-    /// The reply from the deduplication table.
-    Deduplicated(Option<Reply>),
-}
-
-/// Whether a command may have deleted a stream that was a fork from another group.
-fn may_release(reply: &Reply) -> bool {
-    match reply {
-        Reply::Delete(write) => write.result.is_ok(),
-        Reply::Release(()) | Reply::Retention(_) | Reply::Install(_) => true,
-        Reply::Expire(expired) => expired.removed > 0,
-        _ => false,
-    }
-}
-
-fn malformed(_: Malformed) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "a log entry cannot be decoded")
 }
 
 impl StreamsState {
@@ -228,20 +178,6 @@ impl StreamsState {
         self.rules.store(replicated.rules.number(), Ordering::Relaxed);
     }
 
-    /// Switches to the rules of `version` for all later commands. `at` is the batch's time.
-    fn upgrade(&self, replicated: &mut Replicated, version: u32, at: u64) -> io::Result<()> {
-        let rules = RulesVersion::new(version).map_err(io_error)?;
-        if rules > self.newest {
-            return Err(io_error(StorageError::Newer(version)));
-        }
-        if rules.has(Feature::SteadyClock) && !replicated.rules.has(Feature::SteadyClock) {
-            // The time so far came from a wall clock, which may have been wrong.
-            replicated.dedup_table.change_clock(at);
-        }
-        replicated.rules = replicated.rules.max(rules);
-        Ok(())
-    }
-
     /// The current store. A caller that holds it while a snapshot is installed goes on reading the old one.
     pub(crate) fn store(&self) -> Arc<dyn Storage> {
         Arc::clone(&self.store.read())
@@ -300,169 +236,6 @@ impl StreamsState {
             export.ok_or_else(|| io::Error::other("this backend serves one node only: there is nothing to compare"))?;
         Ok((export, replicated.clone()))
     }
-
-    /// Applies the commands and records their replies. Returns the result of each entry.
-    fn commit(
-        &self,
-        replicated: &mut Replicated,
-        chunk: PendingCommands,
-        position: &Position,
-    ) -> io::Result<Vec<ApplyResult>> {
-        // A store that snapshots cannot replace has a log of its own, and after a crash its state is used as it is. So
-        // each of its batches includes the whole deduplication table.
-        let dedup_table = match self.mark {
-            Some(_) => Vec::new(),
-            None => replicated
-                .dedup_table
-                .sessions_to_pb(chunk.pending.keys().copied(), replicated.rules),
-        };
-        let is_append = |(_, command): &(Moment, Command)| matches!(command, Command::Append(_));
-        if chunk.results.iter().any(Option::is_none) || !chunk.commands.iter().all(is_append) {
-            // Followers act on other entries without a watch.
-            self.watchers.changed.insert(Topics::ALL);
-        }
-        let mut batch = Batch::default();
-        batch.commands = chunk.commands;
-        batch.is_divisible = self.mark.is_some();
-        batch.applied = Some(encode(position, replicated.dedup_table.last_at(), dedup_table));
-        let store = self.store();
-        let has_split = batch
-            .commands
-            .iter()
-            .any(|(_, command)| matches!(command, Command::Split(_)));
-        let ownership_before = has_split.then(|| store.ownership());
-        let releases = Vec::from_iter(
-            batch
-                .commands
-                .iter()
-                .filter_map(|(_, command)| Release::of(command, &*store)),
-        );
-        let Applied {
-            mut replies,
-            changes,
-            has_work,
-            ..
-        } = store.apply(batch).map_err(io_error)?;
-        self.watchers.notify(changes);
-        for release in &releases {
-            replicated.cascades.note(release, &*store, position.index());
-        }
-        if let Some(before) = ownership_before {
-            let after = store.ownership();
-            if after.foreign != before.foreign {
-                self.watchers.end_unless(&|name| after.owns(name.as_str()));
-            }
-        }
-        if let Some(triggers) = self.triggers.get() {
-            if replies.iter().any(may_release) {
-                triggers.releases.raise(triggers.group);
-            }
-            if has_work {
-                triggers.subscription_work.raise(triggers.group);
-            }
-        }
-        let reply = |result| match result {
-            ProposalResult::Command(number) => replies.get(number).cloned(),
-            ProposalResult::Deduplicated(reply) => reply,
-        };
-        let entry_result = |proposals: Vec<_>| ApplyResult::new(proposals.into_iter().map(reply).collect::<Replies>());
-        let results = chunk
-            .results
-            .into_iter()
-            .map(|proposals| proposals.map_or_else(ApplyResult::nothing, entry_result))
-            .collect();
-        // The map keeps the order of the log, which is the cheapest for the table. Each reply is moved out once.
-        for ((client, id), number) in chunk.pending {
-            if let Some(reply) = replies.get_mut(number) {
-                let reply = std::mem::replace(reply, Reply::Acknowledge(()));
-                replicated.dedup_table.record_result(client, id, reply);
-            }
-        }
-        Ok(results)
-    }
-
-    /// Adds an entry's proposals to the chunk.
-    fn add(&self, replicated: &mut Replicated, chunk: &mut PendingCommands, entry: Bytes) -> io::Result<()> {
-        // Proposals are large, so a list that grows from empty would copy them several times.
-        let mut batch = pb::Batch::default();
-        batch
-            .proposals
-            .reserve((entry.len() / USUAL_PROPOSAL_BYTES).min(USUAL_PROPOSALS));
-        batch.merge(entry).map_err(|error| malformed(error.into()))?;
-        chunk.spans.add(self.commits.apply(&batch));
-        let at = replicated.dedup_table.advance(batch.at);
-        let client = batch.client;
-        if client != 0 && replicated.dedup_table.touch_session(client) {
-            // Its pending proposals belong to a session that has expired, so the new one must not get their results.
-            chunk.pending.retain(|(proposer, _), _| *proposer != client);
-        }
-        let mut results = Vec::with_capacity(batch.proposals.len());
-        chunk.commands.reserve(batch.proposals.len());
-        chunk.pending.reserve(batch.proposals.len());
-        for proposal in batch.proposals {
-            let id = proposal.id;
-            let lookup = match client {
-                0 => Lookup::New,
-                client => Breach::ApplyRetry.instead(replicated.dedup_table.lookup(client, id), || Lookup::New),
-            };
-            let pending_number = chunk.pending.get(&(client, id)).copied();
-            let result = match (lookup, pending_number) {
-                (Lookup::Answered(reply), _) => ProposalResult::Deduplicated(Some(reply)),
-                (Lookup::Forgotten, _) => ProposalResult::Deduplicated(None),
-                // A retry within the same chunk. It gets the same result.
-                (Lookup::New, Some(number)) => ProposalResult::Command(number),
-                (Lookup::New, None) => {
-                    if let Some(proposal::Op::Upgrade(upgrade)) = &proposal.op {
-                        self.upgrade(replicated, upgrade.version, batch.at)?;
-                    }
-                    let steady = proposal.at.unwrap_or(at).min(at);
-                    let wall = batch.wall.unwrap_or(steady);
-                    let at = Moment {
-                        steady: Timestamp::from_millis(steady),
-                        wall: Timestamp::from_millis(wall),
-                        settled: Timestamp::from_millis(batch.settled.unwrap_or(wall)),
-                    };
-                    let command = proposal_from_pb(proposal).map_err(malformed)?;
-                    chunk.commands.push((at, command));
-                    let number = chunk.commands.len() - 1;
-                    if client != 0 {
-                        let earlier = chunk.pending.insert((client, id), number);
-                        let is_first = earlier.is_none() && !replicated.dedup_table.has_result(client, id);
-                        APPLIED_ONCE.check(is_first, || format!("proposal {id} of client {client} came again"))?;
-                    }
-                    ProposalResult::Command(number)
-                }
-            };
-            results.push(result);
-        }
-        chunk.results.push(Some(results));
-        if client != 0 {
-            replicated.dedup_table.raise_low_watermark(client, batch.low_watermark);
-        }
-        Ok(())
-    }
-}
-
-/// Encodes the state that the store keeps for Raft. The deduplication table is large, so redb gets it only with
-/// checkpoints. Between them, nothing in redb is durable, so a crash never leaves the store without the matching table.
-fn encode(position: &Position, last_at: u64, sessions: Vec<raft::ClientSession>) -> Bytes {
-    let applied = raft::Applied {
-        log_id: position.log_id,
-        membership: Some(position.membership.clone()),
-        last_at,
-        sessions,
-    };
-    applied.encode_to_vec().into()
-}
-
-/// Encodes all of the state, with the deduplication table. No command may be pending.
-fn encode_with_sessions(replicated: &Replicated) -> Bytes {
-    let dedup_table = &replicated.dedup_table;
-    encode(
-        &replicated.position,
-        dedup_table.last_at(),
-        dedup_table.sessions_to_pb([], replicated.rules),
-    )
 }
 
 /// A backend without memtables makes the whole checkpoint in the first step.
@@ -475,32 +248,6 @@ fn begin_checkpoint(store: &dyn Storage, applied: Bytes) -> Result<weir_storage:
     batch.durable = true;
     store.apply(batch)?;
     Ok(Box::new(|| Ok(())))
-}
-
-fn load(store: &dyn Storage) -> io::Result<Replicated> {
-    let rules = store.rules().map_err(io_error)?;
-    let Some(bytes) = store.applied().map_err(io_error)? else {
-        return Ok(Replicated {
-            rules,
-            ..Replicated::default()
-        });
-    };
-    let applied = raft::Applied::decode(bytes).map_err(|error| malformed(error.into()))?;
-    let leader = applied.log_id.and_then(|id| id.leader).unwrap_or_default();
-    Ok(Replicated {
-        position: Position {
-            log_id: applied.log_id,
-            membership: applied.membership.unwrap_or_default(),
-        },
-        dedup_table: DedupTable::from_pb(applied.last_at, applied.sessions).map_err(malformed)?,
-        rules,
-        stamped_by: Some(Leader {
-            term: leader.term,
-            node: leader.replica,
-        }),
-        is_stamp_stored: true,
-        cascades: Cascades::unknown_until(applied.log_id.map_or(0, |id| id.index)),
-    })
 }
 
 impl ReplicatedState for StreamsState {
@@ -537,22 +284,7 @@ impl ReplicatedState for StreamsState {
         let entries = weir_mutant::instead_of(weir_mutant::Mutant::SwitchLate, entries, |entries| {
             super::mutant::switch_late(entries, &self.kind)
         });
-        let mut replicated = self.replicated();
-        let mut chunk = PendingCommands::default();
-        for entry in entries {
-            match entry.command {
-                Some(command) => {
-                    self.add(&mut replicated, &mut chunk, command)?;
-                    replicated.stamped_by = Some(entry.leader);
-                    replicated.is_stamp_stored = false;
-                }
-                None => chunk.results.push(None),
-            }
-        }
-        let results = self.commit(&mut replicated, chunk, &position)?;
-        replicated.position = position;
-        self.publish(&replicated);
-        Ok(results)
+        self.apply_entries(entries, position)
     }
 
     fn is_in_place(&self) -> bool {
