@@ -1,0 +1,199 @@
+//! An open file on the simulated disk.
+
+use std::io;
+use std::path::Path;
+
+use parking_lot::MutexGuard;
+use weir_journal::DiskFile;
+
+use crate::{SECTOR, SimDisk, State, stopped};
+
+/// An open file. It becomes invalid when its process ends.
+#[derive(Clone)]
+pub struct SimFile {
+    pub(crate) disk: SimDisk,
+    pub(crate) inode: usize,
+    pub(crate) epoch: u64,
+}
+
+impl std::fmt::Debug for SimFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SimFile")
+            .field("inode", &self.inode)
+            .finish_non_exhaustive()
+    }
+}
+
+impl SimFile {
+    fn state(&self) -> io::Result<MutexGuard<'_, State>> {
+        let state = self.disk.lock();
+        if state.epoch == self.epoch {
+            Ok(state)
+        } else {
+            Err(io::Error::other("a file of a process that has ended"))
+        }
+    }
+
+    /// Writes to a sparse file, in which a range of zeros has no space yet.
+    ///
+    /// # Errors
+    /// When the machine has stopped or the disk is full.
+    pub fn write_sparse(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let mut state = self.state()?;
+        let inode = state.inodes.get(&self.inode).ok_or_else(stopped)?;
+        let mut old = inode.current.iter().skip(offset as usize).take(bytes.len());
+        if old.all(|byte| *byte == 0) {
+            state.check_room(bytes.len() as u64)?;
+        }
+        drop(state);
+        self.write_at(bytes, offset)
+    }
+
+    /// Truncates the file, or extends it with zeros.
+    ///
+    /// # Errors
+    /// When the machine has stopped or the disk is full.
+    pub fn set_size(&self, bytes: u64) -> io::Result<()> {
+        let state = &mut *self.state()?;
+        let stops = state.tick()?;
+        let (used, capacity) = (state.used(), state.limit());
+        let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
+        let size = inode.current.len() as u64;
+        if bytes > size && used + (bytes - size) > capacity {
+            state.counters.refused += 1;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        (state.trace)(state.node, b"size", bytes);
+        let length = usize::try_from(bytes).map_err(|_| io::ErrorKind::FileTooLarge)?;
+        // The space beyond the old end reads as zeros, even if the file was longer before.
+        inode.dirty.retain(|sector| sector * SECTOR < length);
+        let old = inode.current.len();
+        inode.current.resize(length, 0);
+        if length > old {
+            inode.dirty.extend(old / SECTOR..=(length - 1) / SECTOR);
+        }
+        if stops { Err(stopped()) } else { Ok(()) }
+    }
+}
+
+impl DiskFile for SimFile {
+    fn size(&self) -> io::Result<u64> {
+        let state = self.state()?;
+        let inode = state.inodes.get(&self.inode).ok_or_else(stopped)?;
+        Ok(inode.current.len() as u64)
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let mut state = self.state()?;
+        state.tick_read()?;
+        if state.stopped {
+            return Err(stopped());
+        }
+        let bytes = &state.inodes.get(&self.inode).ok_or_else(stopped)?.current;
+        let start = usize::try_from(offset).map_err(|_| io::ErrorKind::UnexpectedEof)?;
+        let found = bytes.get(start..start.saturating_add(buffer.len()));
+        buffer.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        if state.is_stale {
+            buffer.fill(0);
+        }
+        Ok(())
+    }
+
+    fn is_at(&self, path: &Path) -> bool {
+        self.disk.lock().names.get(path) == Some(&self.inode)
+    }
+
+    fn forget_cached(&self) {
+        if let Ok(mut state) = self.state() {
+            state.is_stale = false;
+        }
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let state = &mut *self.state()?;
+        let stops = state.tick()?;
+        let (used, capacity) = (state.used(), state.limit());
+        let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
+        let start = usize::try_from(offset).map_err(|_| io::ErrorKind::FileTooLarge)?;
+        let mut end = start + bytes.len();
+        let mut is_full = false;
+        let grows = end.saturating_sub(inode.current.len()) as u64;
+        if grows > 0 && used + grows > capacity {
+            is_full = true;
+            state.counters.refused += 1;
+            let free = usize::try_from(capacity.saturating_sub(used)).unwrap_or(usize::MAX);
+            end = (inode.current.len() + free).clamp(start, end);
+        }
+        if stops {
+            end = start + state.rng.below((end - start) as u64 + 1) as usize;
+        }
+        (state.trace)(state.node, &bytes[..end - start], offset);
+        if end > inode.current.len() {
+            inode.current.resize(end, 0);
+        }
+        if end > start {
+            inode.version += 1;
+            inode.current[start..end].copy_from_slice(&bytes[..end - start]);
+            inode.dirty.extend(start / SECTOR..=(end - 1) / SECTOR);
+        }
+        match (stops, is_full) {
+            (true, _) => Err(stopped()),
+            (false, true) => Err(io::ErrorKind::StorageFull.into()),
+            (false, false) => Ok(()),
+        }
+    }
+
+    fn allocate(&self, bytes: u64) -> io::Result<bool> {
+        if !self.state()?.has_direct_io {
+            return Ok(false);
+        }
+        let size = self.size()?;
+        if bytes > size {
+            self.write_at(&vec![0; (bytes - size) as usize], size)?;
+        }
+        Ok(true)
+    }
+
+    fn write_through(&self, pages: &[u8], offset: u64) -> io::Result<bool> {
+        if !self.state()?.has_direct_io {
+            return Ok(false);
+        }
+        let misalignment = (pages.as_ptr().addr() % 4096, pages.len() % 4096, offset % 4096);
+        assert_eq!(misalignment, (0, 0, 0), "direct I/O needs whole pages");
+        // The machine can also stop between these two changes.
+        self.write_at(pages, offset)?;
+        self.sync().map(|()| true)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let state = &mut *self.state()?;
+        let stops = state.tick()?;
+        state.counters.syncs += 1;
+        let fails = match &mut state.sync_fuse {
+            Some(0) => true,
+            Some(left) => {
+                *left -= 1;
+                false
+            }
+            None => false,
+        };
+        let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
+        (state.trace)(state.node, b"sync", inode.dirty.len() as u64);
+        if state.lies && !stops && !fails {
+            return Ok(());
+        }
+        let chance = if stops || fails { 50 } else { 100 };
+        // A failed sync marks its pages as clean, so the next sync does not write them.
+        inode.sync(&mut state.rng, chance, stops);
+        match (stops, fails) {
+            (true, _) => Err(stopped()),
+            (false, true) => {
+                state.sync_fuse = None;
+                state.failed = true;
+                state.counters.failed_syncs += 1;
+                Err(io::Error::other("the disk failed"))
+            }
+            (false, false) => Ok(()),
+        }
+    }
+}
