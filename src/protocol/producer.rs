@@ -50,7 +50,7 @@ impl ProducerHeaders {
             (Some(id), Some(epoch), Some(seq)) => (id, epoch, seq),
             _ => return Err(ProducerHeadersError::Incomplete),
         };
-        if id.is_empty() || id.len() > MAX_PRODUCER_ID_BYTES {
+        if !is_valid_id(id) {
             return Err(ProducerHeadersError::Id);
         }
         let epoch = safe_integer(epoch).ok_or(ProducerHeadersError::Epoch)?;
@@ -61,14 +61,31 @@ impl ProducerHeaders {
             seq,
         }))
     }
+
+    /// Checks headers that were not parsed against the same limits.
+    pub fn check(&self) -> Result<(), ProducerHeadersError> {
+        if !is_valid_id(&self.id) {
+            return Err(ProducerHeadersError::Id);
+        }
+        within_safe_range(self.epoch).ok_or(ProducerHeadersError::Epoch)?;
+        within_safe_range(self.seq).ok_or(ProducerHeadersError::Seq)?;
+        Ok(())
+    }
+}
+
+fn is_valid_id(id: &str) -> bool {
+    (1..=MAX_PRODUCER_ID_BYTES).contains(&id.len())
+}
+
+fn within_safe_range(value: u64) -> Option<u64> {
+    (value <= MAX_SAFE_INTEGER).then_some(value)
 }
 
 fn safe_integer(text: &str) -> Option<u64> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let value: u64 = text.parse().ok()?;
-    (value <= MAX_SAFE_INTEGER).then_some(value)
+    within_safe_range(text.parse().ok()?)
 }
 
 /// A stream's deduplication state for one producer.

@@ -2,7 +2,6 @@
 //!
 //! A program gets what a client of an upgraded node gets: its input is checked first, and the newest rules apply.
 
-use weir_protocol::producer::{MAX_PRODUCER_ID_BYTES, MAX_SAFE_INTEGER, ProducerHeadersError};
 use weir_protocol::{
     Append, AppendError, Appended, ContentType, Create, CreateError, Created, DeleteError, Fault, ForkRequest,
     Lifetime, Payload, ProducerHeaders, StreamName, StreamSeq, WriteResult, json,
@@ -105,7 +104,8 @@ pub(super) fn append(
 ) -> Result<Appended, AppendError> {
     check_framing(append.content_type.as_ref(), &append.payload)?;
     if let Some(producer) = &append.producer {
-        check_producer(producer).map_err(|error| Fault::Storage(error.to_string()))?;
+        // Its fields are public, and the stored forms rely on its limits.
+        producer.check().map_err(|error| Fault::Storage(error.to_string()))?;
     }
     write(storage, command::Append::new(name.clone(), append), at)
 }
@@ -121,20 +121,6 @@ fn check_framing(content_type: Option<&ContentType>, payload: &Payload) -> Resul
     }
     let cause = "the messages of a JSON stream must come from weir_protocol::json::split";
     Err(Fault::Storage(cause.to_owned()))
-}
-
-/// Its fields are public, so it need not come from [`ProducerHeaders::parse`]. The stored forms rely on these limits.
-fn check_producer(producer: &ProducerHeaders) -> Result<(), ProducerHeadersError> {
-    if !(1..=MAX_PRODUCER_ID_BYTES).contains(&producer.id.len()) {
-        return Err(ProducerHeadersError::Id);
-    }
-    if producer.epoch > MAX_SAFE_INTEGER {
-        return Err(ProducerHeadersError::Epoch);
-    }
-    if producer.seq > MAX_SAFE_INTEGER {
-        return Err(ProducerHeadersError::Seq);
-    }
-    Ok(())
 }
 
 pub(super) fn delete(storage: &(impl Storage + ?Sized), name: &StreamName, at: Moment) -> Result<(), DeleteError> {
