@@ -9,6 +9,7 @@ use std::time::Duration;
 use object_store::ObjectStoreExt as _;
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinSet;
 
 use crate::client::{Settings, Stores};
 use crate::error::Failure;
@@ -24,8 +25,18 @@ static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         .build()
 });
 
-pub(crate) fn runtime() -> io::Result<&'static Runtime> {
+const PANICKED: &str = "a request to the bucket panicked";
+
+fn runtime() -> io::Result<&'static Runtime> {
     RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))
+}
+
+/// Runs a request on the buckets' thread. Dropping the future ends it.
+pub(crate) async fn run<T: Send + 'static>(request: impl Future<Output = T> + Send + 'static) -> io::Result<T> {
+    let mut task = JoinSet::new();
+    task.spawn_on(request, runtime()?.handle());
+    let output = task.join_next().await.and_then(Result::ok);
+    output.ok_or_else(|| io::Error::other(PANICKED))
 }
 
 /// A request in flight.
@@ -45,10 +56,7 @@ pub(crate) fn start<T: Send + 'static>(
 
 impl<T> Pending<T> {
     pub(crate) fn wait(self) -> io::Result<T> {
-        let result = self
-            .0
-            .recv()
-            .map_err(|_| io::Error::other("a request to the bucket panicked"))?;
+        let result = self.0.recv().map_err(|_| io::Error::other(PANICKED))?;
         Ok(result?)
     }
 }

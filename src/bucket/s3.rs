@@ -11,7 +11,6 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::{GetOptions, ObjectStore as _, ObjectStoreExt as _};
-use tokio::task::JoinSet;
 
 use crate::client::{Settings, Stores};
 use crate::error::{Failure, Kind};
@@ -95,15 +94,9 @@ impl Bucket for S3 {
 
     async fn put(&self, key: &str, data: Bytes) -> Result<(), BucketError> {
         // Its signature has a hash of all the data, which would hold up the other tasks of the caller's thread.
-        let runtime = remote::runtime().map_err(|error| BucketError::Failed(error.to_string()))?;
         let upload = RequestProgress::current().scope(self.clone().upload(key.to_owned(), data));
-        // Dropping the set ends the upload.
-        let mut task = JoinSet::new();
-        task.spawn_on(upload, runtime.handle());
-        match task.join_next().await {
-            Some(Ok(result)) => result,
-            _ => Err(BucketError::Failed("a request to the bucket panicked".to_owned())),
-        }
+        let ended = remote::run(upload).await;
+        ended.map_err(|error| BucketError::Failed(error.to_string()))?
     }
 
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
