@@ -6,6 +6,9 @@ use crate::digits;
 use crate::offset::Offset;
 use crate::time::Timestamp;
 
+/// An incarnation, two positions, and the punctuation.
+const MAX_ETAG_BYTES: usize = 33 + 2 * 20 + 6;
+
 /// Identifies one life of a stream, from its creation to its deletion. The creation time distinguishes it even from a
 /// stream with the same name and id on a disk that was since wiped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,21 +83,35 @@ impl ETag {
                 .map(str::trim)
                 .any(|tag| tag.strip_prefix("W/").unwrap_or(tag) == expected)
     }
+
+    /// Calls `use_text` with the same text as `Display` writes, at a fraction of the cost.
+    pub fn with_ascii<T>(self, use_text: impl FnOnce(&[u8]) -> T) -> T {
+        let reach: &[u8] = match self.reach {
+            Reach::Partial => b":p\"",
+            Reach::Tail => b"\"",
+            Reach::End => b":c\"",
+        };
+        let mut text = [0; MAX_ETAG_BYTES];
+        let rest = prepend(&mut text, reach);
+        let rest = digits::prepend::<10>(rest, self.end.position());
+        let rest = prepend(rest, b":");
+        let rest = digits::prepend::<10>(rest, self.start.position());
+        let rest = prepend(rest, b":");
+        let rest = self.incarnation.with_ascii(|incarnation| prepend(rest, incarnation));
+        let start = prepend(rest, b"\"").len();
+        use_text(&text[start..])
+    }
+}
+
+/// Writes `part` at the end of `text`. Returns what is left before it.
+fn prepend<'a>(text: &'a mut [u8], part: &[u8]) -> &'a mut [u8] {
+    let (rest, end) = text.split_at_mut(text.len() - part.len());
+    end.copy_from_slice(part);
+    rest
 }
 
 impl fmt::Display for ETag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "\"{}:{}:{}",
-            self.incarnation,
-            self.start.position(),
-            self.end.position()
-        )?;
-        f.write_str(match self.reach {
-            Reach::Partial => ":p\"",
-            Reach::Tail => "\"",
-            Reach::End => ":c\"",
-        })
+        self.with_ascii(|text| digits::write(text, f))
     }
 }

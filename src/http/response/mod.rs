@@ -224,7 +224,11 @@ pub(crate) fn data(
         } else {
             ""
         };
-        insert(headers, ETAG, &format_args!("{weak}{etag}"));
+        insert_written(headers, ETAG, |texts| {
+            texts.extend_from_slice(weak.as_bytes());
+            etag.with_ascii(|text| texts.extend_from_slice(text));
+            Ok(())
+        });
         if matches_if_none_match(request, etag) {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
             return response;

@@ -70,3 +70,18 @@ fn reach_changes_tag() {
     assert!(tail.matches("*") && tail.matches(" * "));
     assert!(!tail.matches("\"x\", *") && !tail.matches("") && !tail.matches("a.ff:0:12"));
 }
+
+#[test]
+fn longest_tag_is_written_whole() {
+    let tag = ETag {
+        incarnation: Incarnation {
+            id: u64::MAX,
+            created_at: Timestamp::from_millis(u64::MAX),
+        },
+        start: Offset::MAX,
+        end: Offset::MAX,
+        reach: Reach::End,
+    };
+    let expected = "\"ffffffffffffffff.ffffffffffffffff:9999999999999999:9999999999999999:c\"";
+    assert_eq!(tag.to_string(), expected);
+}
