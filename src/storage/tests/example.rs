@@ -4,7 +4,8 @@
 
 use std::error::Error;
 
-use weir_protocol::{ContentType, ForkRequest, Payload, ReadFrom, StreamName, Timestamp, json};
+use weir_protocol::{ContentType, ForkRequest, Payload, ProducerHeaders, ReadFrom, StreamName, Timestamp, json};
+use weir_storage::backends::Notifying;
 use weir_storage::contract::{Messages, Storage, StreamConfig};
 use weir_storage::{FileOptions, FileStorage, MemoryStorage, Moment, RedbOptions, RedbStorage};
 
@@ -22,6 +23,34 @@ fn backends_are_interchangeable() -> Result<(), Box<dyn Error>> {
     write_and_read(&MemoryStorage::new())?;
     write_and_read(&FileStorage::open(&file)?)?;
     write_and_read(&RedbStorage::open(&redb)?)
+}
+
+#[test]
+fn subscriber_hears_of_a_write_that_is_stored_once() -> Result<(), Box<dyn Error>> {
+    // The wrapper adds `subscribe` to any backend.
+    let storage = Notifying::new(MemoryStorage::new());
+    let now = Moment::from(Timestamp::from_millis(1_700_000_000_000));
+    let name = StreamName::new("orders")?;
+    let text = ContentType::parse("text/plain")?;
+    storage.create_stream(&name, StreamConfig::new(text.clone()), now)?;
+    let mut changes = storage.subscribe(&name, now)?.ok_or("no such stream")?;
+
+    // A producer numbers its writes, so it may repeat one whose outcome it does not know.
+    for _ in 0..2 {
+        let producer = ProducerHeaders {
+            id: "shop".into(),
+            epoch: 0,
+            seq: 0,
+        };
+        let payload = Payload::single("one book".into()).ok_or("too long")?;
+        storage.append_with_producer(&name, Messages::new(text.clone(), payload), producer, now)?;
+    }
+
+    // A notification carries no data: the subscriber reads on from its offset.
+    changes.try_recv()?;
+    let all = storage.read(&name, ReadFrom::Start, 1 << 20, now)?.value;
+    assert_eq!(all.into_chunks().concat(), b"one book");
+    Ok(())
 }
 
 fn write_and_read(storage: &dyn Storage) -> Result<(), Box<dyn Error>> {
