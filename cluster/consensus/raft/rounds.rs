@@ -3,7 +3,7 @@
 //! Replicating entries costs about the same for one as for many, and several times as much as the rest of a small write.
 //! So a busy node proposes in rounds: commands wait for the previous round, and then share its successor's append requests,
 //! packets and syncs. The writers that got their responses in a round send again a moment later, so the next round also waits
-//! for them, half as long as the last one took at most. Otherwise they would split into two rounds of half the size.
+//! for them, twice as long as the last one took at most. Otherwise they would split into two rounds of half the size.
 //!
 //! Waiting only helps while CPU time is short. It is therefore limited in proportion to the scheduling delay: how long a ready
 //! task waits to be run. A node with CPU time to spare does not wait, however slow its disk or network is.
@@ -178,7 +178,7 @@ async fn run(mut queue: mpsc::UnboundedReceiver<Queued>, is_dense: Arc<AtomicBoo
             };
             let has_ended = timeout(limit, all_done).await.is_ok();
             if has_ended && should_fill {
-                fill_until = Some(Instant::now() + began.elapsed() / 2);
+                fill_until = Some(Instant::now() + fill_time(began.elapsed(), limit));
             }
         }
     }
@@ -200,6 +200,12 @@ async fn fill<T>(round: &mut Vec<T>, queue: &mut mpsc::UnboundedReceiver<T>, wan
     }
 }
 
+/// How long the next round may wait for the writers of one that `took` so long. On a busy node, their responses and next
+/// requests take longer than the round itself: waiting half a round cost three saturated nodes an eighth of their appends.
+fn fill_time(took: Duration, limit: Duration) -> Duration {
+    (took * 2).min(limit)
+}
+
 /// How long the next round may wait for the current one.
 fn wait_limit(scheduling_delay: Duration) -> Option<Duration> {
     let max_wait = (scheduling_delay * DELAYS_PER_STARVED_ROUND).clamp(MAX_WAIT, MAX_STARVED_WAIT);
@@ -216,6 +222,12 @@ mod tests {
         assert_eq!(wait_limit(Duration::from_micros(300)), Some(MAX_WAIT));
         assert_eq!(wait_limit(Duration::from_millis(1)), Some(2 * MAX_WAIT));
         assert_eq!(wait_limit(Duration::from_millis(10)), Some(MAX_STARVED_WAIT));
+    }
+
+    #[test]
+    fn writers_get_longer_than_their_round_but_only_up_to_the_limit() {
+        assert_eq!(fill_time(Duration::from_millis(3), MAX_WAIT), Duration::from_millis(6));
+        assert_eq!(fill_time(Duration::from_millis(15), MAX_WAIT), MAX_WAIT);
     }
 
     #[tokio::test(start_paused = true)]
