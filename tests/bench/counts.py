@@ -48,7 +48,8 @@ class Line(NamedTuple):
 LINES = {
     "append": Line("An append of 256 B, one node", 1, APPEND.load, 20_000),
     "cluster-append": Line("The same, three nodes together", 3, APPEND.load, 10_000),
-    "read": Line("A read of 8 KiB, one node", 1, READ.load, 20_000),
+    # Each run first writes 8 MiB, and a checkpoint of them may fall into either. Many reads keep that error small.
+    "read": Line("A read of 8 KiB, one node", 1, READ.load, 100_000),
     "token": Line("A token from append to SSE, three nodes together", 3, "tokens --streams 5 --size 64", 2_000),
     "catch-up": Line(
         "A MiB of catch-up, one node", 1, "catch-up --connections 4 --streams 4 --stream-bytes 4194304", 256, 4
