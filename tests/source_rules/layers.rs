@@ -88,25 +88,37 @@ fn the_files_of_each_part_of_a_group_form_no_circle() {
     for entry in fs::read_dir(group).expect("a folder") {
         let part = entry.expect("an entry").path();
         if part.is_dir() && !part.ends_with("tests") {
-            assert_no_circle(&part);
+            assert_no_circle(&part, "crate::group::");
         }
     }
 }
 
-fn assert_no_circle(folder: &Path) {
-    let file_of = |name: String| {
-        let file = folder.join(name).with_extension("rs");
-        if file.exists() { file } else { folder.join("mod.rs") }
+/// `parent` is the path of the module that has `folder`. A subfolder counts as one file, and is also checked by itself.
+fn assert_no_circle(folder: &Path, parent: &str) {
+    let own = format!("{parent}{}::", folder.file_name().expect("a name").display());
+    let sibling = |name: &str| {
+        let paths = [folder.join(name).with_extension("rs"), folder.join(name)];
+        paths.into_iter().find(|path| path.exists())
     };
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(folder).expect("a folder") {
         let file = entry.expect("an entry").path();
-        let source = fs::read_to_string(&file).expect("a source");
-        let within_folder = source.replace("crate::", "").replace("self::", "super::");
-        files.insert(
-            file,
-            Vec::from_iter(imports(&within_folder, 1).into_iter().map(file_of)),
-        );
+        let used = if file.is_dir() {
+            assert_no_circle(&file, &own);
+            let mut found = Vec::new();
+            collect(&file, &own, 1, &mut found);
+            Vec::from_iter(found.iter().filter_map(|(_, name)| sibling(name)))
+        } else {
+            let mut source = fs::read_to_string(&file).expect("a source");
+            if file.ends_with("mod.rs") {
+                // There, it leads out of the folder.
+                source = source.replace("super::", "");
+            }
+            let within_folder = source.replace("crate::", "").replace("self::", "super::");
+            let file_of = |name: &String| sibling(name).unwrap_or_else(|| folder.join("mod.rs"));
+            Vec::from_iter(imports(&within_folder, 1).iter().map(file_of))
+        };
+        files.insert(file, used);
     }
     while !files.is_empty() {
         let lowest = files
