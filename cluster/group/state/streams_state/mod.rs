@@ -226,15 +226,18 @@ impl StreamsState {
     fn export(&self) -> io::Result<(Box<dyn Export>, Replicated)> {
         // Nothing is applied while the lock is held, so the two belong together.
         let replicated = self.replicated();
-        let export = self
-            .store()
-            .replica()
-            .map(Replication::export)
-            .transpose()
-            .map_err(io_error)?;
-        let export =
-            export.ok_or_else(|| io::Error::other("this backend serves one node only: there is nothing to compare"))?;
+        let Some(export) = self.export_store()? else {
+            return Err(io::Error::other(
+                "this backend serves one node only: there is nothing to compare",
+            ));
+        };
         Ok((export, replicated.clone()))
+    }
+
+    /// A consistent view of the store, or `None` if its backend cannot be replicated.
+    fn export_store(&self) -> io::Result<Option<Box<dyn Export>>> {
+        let export = self.store().replica().map(Replication::export);
+        export.transpose().map_err(io_error)
     }
 }
 
@@ -317,17 +320,13 @@ impl ReplicatedState for StreamsState {
     }
 
     fn snapshot(&self) -> io::Result<(Position, Arc<dyn SnapshotSource>)> {
-        let export = self
-            .store()
-            .replica()
-            .map(Replication::export)
-            .transpose()
-            .map_err(io_error)?;
-        let export = export.ok_or_else(|| io::Error::other("this backend cannot send its streams to another node"));
+        let export = self.export_store()?;
         let position = self.replicated().position.clone();
         let source: Arc<dyn SnapshotSource> = match export {
-            Ok(export) => Arc::new(Outgoing(export)),
-            Err(reason) => Arc::new(UnsupportedSnapshot(reason.to_string())),
+            Some(export) => Arc::new(Outgoing(export)),
+            None => Arc::new(UnsupportedSnapshot(
+                "this backend cannot send its streams to another node".to_owned(),
+            )),
         };
         Ok((position, source))
     }
