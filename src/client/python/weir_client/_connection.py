@@ -13,7 +13,7 @@ from typing import TypedDict, TypeVar, cast
 import httpx
 
 from ._credential import Credential, Secret
-from ._errors import WeirError, parse_problem, type_of_status
+from ._errors import TYPE_OF_STATUS, WeirError, parse_problem
 from ._nodes import Detour, Nodes
 from ._pool import PoolingClient
 from ._repeat import (
@@ -35,6 +35,7 @@ LONG_POLL_SECONDS = 60
 # The timeout doubles after so many in a row: the cluster may be slow instead of silent.
 TIMEOUTS_PER_DOUBLING = 3
 STORE_INTERVAL_SECONDS = 0.1
+STATUSES_OF_MISSING = (httpx.codes.NOT_FOUND, httpx.codes.GONE)
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 # Parsing it for each request would be a large part of the cost.
@@ -153,6 +154,26 @@ class Connection:
 
     async def call(self, call: Call) -> httpx.Response:
         """Returns only a success."""
+        try:
+            return await self._repeat(call)
+        except WeirError as error:
+            if call.method != "HEAD" or error.status not in STATUSES_OF_MISSING:
+                raise
+            raise await self._explain(call, error) from None
+
+    async def _explain(self, head: Call, error: WeirError) -> WeirError:
+        """Asks again with GET, as only the problem in a response's body tells a missing stream from a wrong URL."""
+        try:
+            read = await self._repeat(replace(head, method="GET", query={"offset": "now"}))
+        except WeirError as explained:
+            return explained
+        was_created_since = "stream-next-offset" in read.headers
+        if not was_created_since:
+            return error
+        message = f"{describe('', head)}: the stream did not exist yet"
+        return WeirError(message, "stream-not-found", httpx.Response(error.status, headers=error.headers))
+
+    async def _repeat(self, call: Call) -> httpx.Response:
         headers = httpx.Headers(defined(call.headers))
         if needs_incarnation(call.method, headers, bool(call.body)):
             headers.update(defined({"stream-incarnation": await self._incarnation(call.path, headers)}))
@@ -200,7 +221,7 @@ class Connection:
     async def _incarnation(self, path: str, headers: httpx.Headers) -> str | None:
         """If the HEAD is refused, the write goes without, and gets its own response."""
         try:
-            response = await self.call(Call("HEAD", path, headers={"authorization": headers.get("authorization")}))
+            response = await self._repeat(Call("HEAD", path, headers={"authorization": headers.get("authorization")}))
         except WeirError as error:
             if not error.status or is_worth_repeating(error.status, error.type):
                 raise
@@ -288,7 +309,7 @@ def refused(what: str, response: httpx.Response, is_write: bool, progress: Progr
         return WeirError(f"{what} is redirected: set nodes to URLs that do not redirect", "redirected", response)
     named, detail = parse_problem(response)
     progress.is_outcome_unknown |= is_write and leaves_outcome_unknown(response.status_code, named)
-    type = named or type_of_status(response)
+    type = named or TYPE_OF_STATUS.get(response.status_code, "unknown")
     message = f"{what}: {response.status_code} {type}: {detail}".removesuffix(": ")
     return WeirError(message, type, response, is_outcome_unknown=progress.is_outcome_unknown)
 

@@ -20,6 +20,7 @@ const TIMEOUTS_PER_DOUBLING = 3
 const STORE_INTERVAL_MS = 100
 /** With these statuses, a proxy has not passed the request on, and `fetch` does not simply return its response. */
 const STATUSES_OF_FETCH = [407, 421]
+const STATUSES_OF_MISSING = [404, 410]
 const PROTOCOL_HEADER = /^(stream|producer|weir)-/
 
 export interface ConnectionOptions {
@@ -134,8 +135,18 @@ export class Connection {
   /** Returns only a success. */
   async call(call: Call): Promise<Response> {
     const outcome = await this.send(call)
-    if (outcome.error) throw outcome.error
-    return outcome.response as Response
+    if (!outcome.error) return outcome.response as Response
+    const needsBody = call.method === "HEAD" && STATUSES_OF_MISSING.includes(outcome.error.status)
+    throw needsBody ? await this.#explain(call, outcome.error) : outcome.error
+  }
+
+  /** Asks again with GET, as only the problem in a response's body tells a missing stream from a wrong URL. */
+  async #explain(head: Call, error: WeirError): Promise<WeirError> {
+    const read = await this.send({ ...head, method: "GET", path: withQuery(head.path, { offset: "now" }) })
+    if (read.error) return read.error
+    const wasCreatedSince = read.response?.headers.has("stream-next-offset")
+    if (!wasCreatedSince) return error
+    return new WeirError("stream-not-found", `${nameOf(head, "")}: the stream did not exist yet`, error)
   }
 
   /** A producer's appends wait for its first one. In a new epoch, one that overtook it would be refused for good. */
