@@ -50,7 +50,8 @@ fn non_empty_prefix(text: &str) -> Result<Prefix, String> {
 
 pub(crate) async fn run(client: &ApiClient, args: &DeleteArgs) -> Result<(), ClientError> {
     if let Some(name) = &args.name {
-        client.send(client.stream(Method::DELETE, name)).await?;
+        let response = client.send(client.stream(Method::DELETE, name)).await?;
+        response.confirm_delete()?;
         report(name, args.json)?;
     } else if let Some(prefix) = &args.prefix {
         let names = list::names(client, &prefix.value).await?;
@@ -84,7 +85,8 @@ fn ask(client: &ApiClient, names: &[StreamName]) -> Result<(), ClientError> {
 async fn delete_all(client: &ApiClient, names: &[StreamName], json: bool) -> Result<(), ClientError> {
     let delete = async |name| {
         let request = || client.stream(Method::DELETE, name);
-        (name, retry::send(client, retry::READ_RETRY_TIME, request).await)
+        let response = retry::send(client, retry::READ_RETRY_TIME, request).await;
+        (name, response.and_then(|response| response.confirm_delete()))
     };
     let mut results = stream::iter(names).map(delete).buffered(CONCURRENT_DELETES);
     let mut left = names.len();

@@ -365,6 +365,17 @@ impl FullResponse {
         }
     }
 
+    /// Checks that this acknowledges a DELETE.
+    ///
+    /// # Errors
+    /// When it is another success, such as a web server's page at a wrong URL.
+    pub(crate) fn confirm_delete(&self) -> Result<(), ClientError> {
+        match self.status {
+            StatusCode::NO_CONTENT => Ok(()),
+            _ => Err(ClientError::NoStreamServer("status 204")),
+        }
+    }
+
     /// The stream's incarnation, which only Weir reports.
     pub(crate) fn incarnation(&self) -> Option<&str> {
         self.header(headers::STREAM_INCARNATION)

@@ -124,10 +124,10 @@ pub(super) async fn compare(client: &ApiClient, json: bool) -> Result<(), Client
         None if unequal.is_empty() => Ok(()),
         None => {
             let (_, status) = api::get(client, routes::GetCluster).await?;
-            let advice = status
-                .problems
-                .first()
-                .map_or("try again while there are no writes".to_owned(), ToString::to_string);
+            let advice = match status.problems.first() {
+                Some(problem) => problem.to_string(),
+                None => "try again while all nodes respond and there are no writes".to_owned(),
+            };
             Err(ClientError::NotEqual(format!(
                 "not all groups could be compared; {advice}"
             )))

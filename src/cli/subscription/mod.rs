@@ -77,7 +77,8 @@ async fn delete(client: &ApiClient, args: &IdArgs) -> Result<(), ClientError> {
     let id = &args.id;
     // Deleting a missing subscription succeeds, so check first to report a mistyped id.
     client.send(client.subscription(Method::GET, &[id])).await?;
-    client.send(client.subscription(Method::DELETE, &[id])).await?;
+    let response = client.send(client.subscription(Method::DELETE, &[id])).await?;
+    response.confirm_delete()?;
     report(
         args.json,
         &json!({"id": id, "deleted": true}),

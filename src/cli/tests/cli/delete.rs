@@ -1,7 +1,8 @@
-//! `weir stream delete --prefix`.
+//! `weir stream delete`, and `weir subscription delete`.
 
-use weir_test_kit::commands::on_terminal;
+use weir_test_kit::commands::{on_terminal, run};
 use weir_test_kit::printed::Printed;
+use weir_test_kit::proxy::{Fate, Proxy};
 use weir_test_kit::server::{Server, Storage};
 
 #[test]
@@ -34,4 +35,25 @@ fn delete_prefix_requires_confirmation() {
     let confirmed = Printed::flag(&piped, "--yes", 0).after(&["delete", "--prefix", "chat"]);
     assert_eq!(server.stream(&confirmed.args()).ok(), "chatter: deleted\n");
     assert_eq!(server.stream(&["read", "fork"]).ok(), "kept");
+}
+
+#[test]
+fn page_of_another_server_acknowledges_no_delete() {
+    let server = Server::start(Storage::Memory);
+    server.stream(&["create", "chat/1"]).ok();
+    let other = Proxy::start(&server.url, |head: &str| {
+        if head.starts_with("GET /v1/streams") {
+            Fate::Passes
+        } else {
+            Fate::Refused(200, "a page")
+        }
+    });
+    for command in [
+        &["stream", "delete", "chat/1"][..],
+        &["stream", "delete", "--prefix", "chat/", "--yes"],
+        &["subscription", "delete", "billing"],
+    ] {
+        let refusal = run(&[command, &["--url", &other.url]].concat()).refused(1);
+        assert!(refusal.contains("status 204"), "{refusal}");
+    }
 }
