@@ -54,6 +54,14 @@ class Calls(Case):
                             call(new_name())
                         self.assertEqual((raised.exception.status, raised.exception.type), (404, type))
 
+    def test_token_that_only_writes_finds_a_stream_missing(self):
+        def refuse_reads(exchange):
+            if exchange.command == "GET":
+                exchange.refuse(403, "forbidden")
+
+        with Gateway(NODES[0], refuse_reads) as gateway, Weir(gateway.url, **UNHURRIED) as client:
+            self.assertIsNone(client.head(new_name()))
+
     def test_stream_that_is_created_just_after_a_head_was_missing(self):
         name = new_name()
 

@@ -480,6 +480,18 @@ await describe("the client", () => {
     }
   })
 
+  test("a token that only writes finds a stream missing", async () => {
+    assert.equal(await new Weir({ nodes, token: jwt(600, "append:tests") }).head(newName()), undefined)
+  })
+
+  test("a writer with its own requests finds its stream missing", async () => {
+    const name = newName()
+    const { signal } = await new Weir({ nodes, token, shareRequests: false }).writer(name, { create: {} })
+    await weir.delete(name)
+    await until(() => signal.aborted)
+    assert.equal(signal.reason.type, "stream-not-found")
+  })
+
   test("a stream that is created just after a HEAD was missing", async () => {
     const name = newName()
     const createAfterHead = async (url, init) => {

@@ -395,6 +395,13 @@ class Sender(UnhurriedCase):
         sent = {(item["stream"], item["method"]) for items in self.gateway.bulks for item in items}
         self.assertEqual(sent, {(name, "HEAD") for name in names[:3]})
 
+    def test_check_without_the_route_finds_the_stream_missing(self):
+        self.gateway.rule = lambda exchange: exchange.respond(404) if exchange.items else None
+        [name], [writer] = self.open_async(1)
+        weir.delete(name)
+        self.finish(writer.aborted.wait())
+        self.assert_fails("stream-not-found", lambda: writer.append(1))
+
     def test_idle_writer_survives_a_full_disk(self):
         self.on_item(name := new_name(), lambda: None if len(self.gateway.bulks) > 1 else refusal(507, "storage-full"))
         with self.connect().writer(name, create={"writer_timeout_seconds": 300}):

@@ -13,7 +13,7 @@ from typing import TypedDict, TypeVar, cast
 import httpx
 
 from ._credential import Credential, Secret
-from ._errors import TYPE_OF_STATUS, WeirError, parse_problem
+from ._errors import TYPE_OF_STATUS, WeirError, is_problem, parse_problem
 from ._nodes import Detour, Nodes
 from ._pool import PoolingClient
 from ._repeat import (
@@ -35,7 +35,7 @@ LONG_POLL_SECONDS = 60
 # The timeout doubles after so many in a row: the cluster may be slow instead of silent.
 TIMEOUTS_PER_DOUBLING = 3
 STORE_INTERVAL_SECONDS = 0.1
-STATUSES_OF_MISSING = (httpx.codes.NOT_FOUND, httpx.codes.GONE)
+MISSING_OF_STATUS = {404: "stream-not-found", 410: "stream-gone"}
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 # Parsing it for each request would be a large part of the cost.
@@ -154,26 +154,6 @@ class Connection:
 
     async def call(self, call: Call) -> httpx.Response:
         """Returns only a success."""
-        try:
-            return await self._repeat(call)
-        except WeirError as error:
-            if call.method != "HEAD" or error.status not in STATUSES_OF_MISSING:
-                raise
-            raise await self._explain(call, error) from None
-
-    async def _explain(self, head: Call, error: WeirError) -> WeirError:
-        """Asks again with GET, as only the problem in a response's body tells a missing stream from a wrong URL."""
-        try:
-            read = await self._repeat(replace(head, method="GET", query={"offset": "now"}))
-        except WeirError as explained:
-            return explained
-        was_created_since = "stream-next-offset" in read.headers
-        if not was_created_since:
-            return error
-        message = f"{describe('', head)}: the stream did not exist yet"
-        return WeirError(message, "stream-not-found", httpx.Response(error.status, headers=error.headers))
-
-    async def _repeat(self, call: Call) -> httpx.Response:
         headers = httpx.Headers(defined(call.headers))
         if needs_incarnation(call.method, headers, bool(call.body)):
             headers.update(defined({"stream-incarnation": await self._incarnation(call.path, headers)}))
@@ -221,7 +201,7 @@ class Connection:
     async def _incarnation(self, path: str, headers: httpx.Headers) -> str | None:
         """If the HEAD is refused, the write goes without, and gets its own response."""
         try:
-            response = await self._repeat(Call("HEAD", path, headers={"authorization": headers.get("authorization")}))
+            response = await self.call(Call("HEAD", path, headers={"authorization": headers.get("authorization")}))
         except WeirError as error:
             if not error.status or is_worth_repeating(error.status, error.type):
                 raise
@@ -271,7 +251,21 @@ class Connection:
             raise WeirError(message, response=response, is_outcome_unknown=True)
         if response.is_success or response.status_code == httpx.codes.NOT_MODIFIED:
             return response
+        missing = MISSING_OF_STATUS.get(response.status_code)
+        if missing and call.method == "HEAD" and await self._is_stream(node, call, progress):
+            raise WeirError(f"{what}: {response.status_code} {missing}", missing, response)
         raise refused(what, response, is_write, progress)
+
+    async def _is_stream(self, node: str, head: Call, progress: Progress) -> bool:
+        """Whether the URL is a stream's. Any server at a wrong URL responds with 404, and only the body of a GET tells who has."""
+        try:
+            read = await self.attempt(node, replace(head, method="GET", query={"offset": "now"}), progress)
+        except WeirError as error:
+            # A token that only writes may send a HEAD, but no GET.
+            if error.type != "forbidden":
+                raise
+            return is_problem(error.headers)
+        return "stream-next-offset" in read.headers
 
     def _request(self, node: str, call: Call, secret: str | None, patience: int) -> httpx.Request:
         url = bulk_url(node + call.path) if call.is_bulk else httpx.URL(node + call.path)
