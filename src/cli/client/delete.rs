@@ -57,7 +57,11 @@ pub(crate) async fn run(client: &ApiClient, args: &DeleteArgs) -> Result<(), Cli
         let names = list::names(client, &prefix.value).await?;
         if names.is_empty() {
             stream_name::refuse_mistake(prefix)?;
-            output::print_stderr(format!("weir: no stream's name begins with '{}'", prefix.value));
+            // A list leaves out what the client may not see, so a wrong token also leads here.
+            output::print_stderr(format!(
+                "weir: no stream's name begins with '{}', among the streams that you have permission to see",
+                prefix.value
+            ));
         } else if !args.yes {
             ask(client, &names)?;
         }

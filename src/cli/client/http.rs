@@ -372,7 +372,7 @@ impl FullResponse {
     pub(crate) fn confirm_delete(&self) -> Result<(), ClientError> {
         match self.status {
             StatusCode::NO_CONTENT => Ok(()),
-            _ => Err(ClientError::NoStreamServer("status 204")),
+            _ => Err(ClientError::NoStreamServer("acknowledgement (status 204)")),
         }
     }
 
