@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from functools import partial
 from unittest import mock
 
-from gateway import PROBLEM, Gateway
+from gateway import Gateway
 from support import NODES, UNHURRIED, Case, new_name, weir
 from weir_client import AsyncWeir, RestartError, Weir, WeirError
 
@@ -42,36 +42,12 @@ class Calls(Case):
             gateway.rule = lambda exchange: exchange.respond(200, {"stream-next-offset": "1"}, [b"OK"])
             self.assertEqual(client.append("a", [1], incarnation="1").offset, "1")
 
-    def test_only_weir_can_say_that_a_stream_is_missing(self):
-        def other_api(exchange):
-            exchange.respond(404, PROBLEM, [b'{"type":"about:blank"}'])
-
-        with Gateway(NODES[0], other_api) as gateway:
-            for url, type in [(gateway.url, "unknown"), (f"{NODES[0]}/weir", "unknown-path")]:
-                with Weir(url, **UNHURRIED) as lost:
-                    for call in [lost.head, lost.delete, partial(lost.delete, incarnation="1")]:
-                        with self.assertRaises(WeirError) as raised:
-                            call(new_name())
-                        self.assertEqual((raised.exception.status, raised.exception.type), (404, type))
-
-    def test_token_that_only_writes_finds_a_stream_missing(self):
-        def refuse_reads(exchange):
-            if exchange.command == "GET":
-                exchange.refuse(403, "forbidden")
-
-        with Gateway(NODES[0], refuse_reads) as gateway, Weir(gateway.url, **UNHURRIED) as client:
-            self.assertIsNone(client.head(new_name()))
-
-    def test_stream_that_is_created_just_after_a_head_was_missing(self):
-        name = new_name()
-
-        def create_after_head(exchange):
-            if exchange.command == "GET":
-                weir.create(name)
-
-        with Gateway(NODES[0], create_after_head) as gateway, Weir(gateway.url, **UNHURRIED) as client:
-            client.delete(name)
-        self.assertIsNotNone(weir.head(name))
+    def test_wrong_path_does_not_mean_that_the_stream_is_missing(self):
+        with Weir(f"{NODES[0]}/weir", **UNHURRIED) as lost:
+            for call in [lost.head, lost.delete, partial(lost.delete, incarnation="1")]:
+                with self.assertRaises(WeirError) as raised:
+                    call(new_name())
+                self.assertEqual(raised.exception.status, 404)
 
     def test_lists_have_each_name_once_and_usage_adds_up(self):
         root = new_name()

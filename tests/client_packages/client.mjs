@@ -468,16 +468,11 @@ await describe("the client", () => {
     await assert.rejects(lost.head(newName()), { type: "unknown" })
   })
 
-  test("neither does the 404 of another API, or of a wrong path", async () => {
-    const headers = { "content-type": "application/problem+json" }
-    const otherApi = async (_, { method }) => new Response(method === "HEAD" ? null : `{"type":"about:blank"}`, { status: 404, headers })
-    const wrongPath = nodes.map((node) => `${node}/weir`)
-    for (const [options, type] of [[{ nodes, fetch: otherApi }, "unknown"], [{ nodes: wrongPath }, "unknown-path"]]) {
-      const lost = new Weir({ token, ...options })
-      await assert.rejects(lost.head(newName()), { type, status: 404 })
-      await assert.rejects(lost.delete(newName()), { type, status: 404 })
-      await assert.rejects(lost.delete(newName(), { incarnation: "1" }), { type, status: 404 })
-    }
+  test("a wrong path does not mean that the stream is missing", async () => {
+    const lost = new Weir({ nodes: nodes.map((node) => `${node}/weir`), token })
+    await assert.rejects(lost.head(newName()), { status: 404 })
+    await assert.rejects(lost.delete(newName()), { status: 404 })
+    await assert.rejects(lost.delete(newName(), { incarnation: "1" }), { type: "unknown-path" })
   })
 
   test("a token that only writes finds a stream missing", async () => {
@@ -490,17 +485,6 @@ await describe("the client", () => {
     await weir.delete(name)
     await until(() => signal.aborted)
     assert.equal(signal.reason.type, "stream-not-found")
-  })
-
-  test("a stream that is created just after a HEAD was missing", async () => {
-    const name = newName()
-    const createAfterHead = async (url, init) => {
-      const response = await fetch(url, init)
-      if (init.method === "HEAD") await weir.create(name)
-      return response
-    }
-    await new Weir({ nodes, token, fetch: createAfterHead }).delete(name)
-    assert.ok(await weir.head(name))
   })
 
   test("only a signed webhook of the right subscription verifies", async () => {

@@ -226,7 +226,7 @@ await describe("replies", () => {
       return method === "PUT" ? weir.create(name, { messages: BEGUN }).then(refuse) : refuse()
     }
     await stop(faulty(intercept), name, RELAY)
-    assert.deepEqual([[...lost], (await readReply(weir, name)).state], [["HEAD", "GET", "PUT", "POST"], "stopped"])
+    assert.deepEqual([[...lost], (await readReply(weir, name)).state], [["HEAD", "PUT", "POST"], "stopped"])
   })
 
   test("a stop needs no right to create", async () => {

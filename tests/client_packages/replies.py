@@ -583,7 +583,7 @@ class Outages(ReplyCase):
         lost = []
         async with AsyncWeir(self.enterContext(Gateway(NODES[0], lose_first)).url, **UNHURRIED) as client:
             await ai.stop(client, self.name, mode="relay")
-        self.assertEqual((lost, weir.head(self.name).closed), (["HEAD", "GET", "PUT", "POST"], True))
+        self.assertEqual((lost, weir.head(self.name).closed), (["HEAD", "PUT", "POST"], True))
 
     @with_client
     async def test_unstored_reply_stops_if_nobody_reads_its_response(self):

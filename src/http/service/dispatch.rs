@@ -3,7 +3,8 @@
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse as _, Response};
 use http::Method;
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::request::Parts;
 use weir_protocol::name::{NameError, STREAM_ROOT};
 
 use super::bulk;
@@ -54,16 +55,24 @@ pub(super) async fn dispatch(front_end: &FrontEnd, app: &App, call: &mut Call) -
             Problem::new(Code::InvalidName, "the segment __ds is reserved").into_response()
         }
         Route::InvalidName(error) => Problem::from(*error).into_response(),
-        Route::UnknownPath => {
-            let detail = format!("no resource at {}; streams are under {STREAM_ROOT}/", parts.uri.path());
-            Problem::new(Code::UnknownPath, detail).into_response()
-        }
+        Route::UnknownPath => unknown_path(parts),
     };
     if let Some(bytes) = response.body().size_hint().exact() {
         response
             .headers_mut()
             .entry(CONTENT_LENGTH)
             .or_insert_with(|| bytes.into());
+    }
+    response
+}
+
+fn unknown_path(request: &Parts) -> Response {
+    let path = request.uri.path();
+    let detail = format!("no resource at {path}; streams are under {STREAM_ROOT}/");
+    let mut response = Problem::new(Code::UnknownPath, detail).into_response();
+    if request.method == Method::HEAD {
+        // Without a body, clients take a 404 with the problems' type for a missing stream, and their delete for done.
+        response.headers_mut().remove(CONTENT_TYPE);
     }
     response
 }

@@ -189,6 +189,17 @@ async fn invalid_names_are_refused_by_every_method() {
 }
 
 #[tokio::test]
+async fn head_tells_a_wrong_path_from_a_missing_stream() {
+    let front = Front::new();
+    let missing = front.send("HEAD", "/v1/stream/s", &[], "").await;
+    assert_eq!(missing.status, 404);
+    assert_eq!(missing.header("content-type"), "application/problem+json");
+    let elsewhere = front.send("HEAD", "/weir/v1/stream/s", &[], "").await;
+    assert_eq!(elsewhere.status, 404);
+    assert!(!elsewhere.headers.contains_key("content-type"));
+}
+
+#[tokio::test]
 async fn control_paths_are_reserved() {
     let front = Front::new();
     for target in [

@@ -13,7 +13,7 @@ from typing import TypedDict, TypeVar, cast
 import httpx
 
 from ._credential import Credential, Secret
-from ._errors import TYPE_OF_STATUS, WeirError, is_problem, parse_problem
+from ._errors import WeirError, parse_problem, type_of_status
 from ._nodes import Detour, Nodes
 from ._pool import PoolingClient
 from ._repeat import (
@@ -35,7 +35,6 @@ LONG_POLL_SECONDS = 60
 # The timeout doubles after so many in a row: the cluster may be slow instead of silent.
 TIMEOUTS_PER_DOUBLING = 3
 STORE_INTERVAL_SECONDS = 0.1
-MISSING_OF_STATUS = {404: "stream-not-found", 410: "stream-gone"}
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 # Parsing it for each request would be a large part of the cost.
@@ -251,21 +250,7 @@ class Connection:
             raise WeirError(message, response=response, is_outcome_unknown=True)
         if response.is_success or response.status_code == httpx.codes.NOT_MODIFIED:
             return response
-        missing = MISSING_OF_STATUS.get(response.status_code)
-        if missing and call.method == "HEAD" and await self._is_stream(node, call, progress):
-            raise WeirError(f"{what}: {response.status_code} {missing}", missing, response)
         raise refused(what, response, is_write, progress)
-
-    async def _is_stream(self, node: str, head: Call, progress: Progress) -> bool:
-        """Whether the URL is a stream's. Any server at a wrong URL responds with 404, and only the body of a GET tells who has."""
-        try:
-            read = await self.attempt(node, replace(head, method="GET", query={"offset": "now"}), progress)
-        except WeirError as error:
-            # A token that only writes may send a HEAD, but no GET.
-            if error.type != "forbidden":
-                raise
-            return is_problem(error.headers)
-        return "stream-next-offset" in read.headers
 
     def _request(self, node: str, call: Call, secret: str | None, patience: int) -> httpx.Request:
         url = bulk_url(node + call.path) if call.is_bulk else httpx.URL(node + call.path)
@@ -303,7 +288,7 @@ def refused(what: str, response: httpx.Response, is_write: bool, progress: Progr
         return WeirError(f"{what} is redirected: set nodes to URLs that do not redirect", "redirected", response)
     named, detail = parse_problem(response)
     progress.is_outcome_unknown |= is_write and leaves_outcome_unknown(response.status_code, named)
-    type = named or TYPE_OF_STATUS.get(response.status_code, "unknown")
+    type = named or type_of_status(response)
     message = f"{what}: {response.status_code} {type}: {detail}".removesuffix(": ")
     return WeirError(message, type, response, is_outcome_unknown=progress.is_outcome_unknown)
 

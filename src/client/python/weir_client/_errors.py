@@ -10,11 +10,12 @@ from ._repeat import GATEWAY_ERRORS, is_worth_repeating
 PROBLEM_TYPE = "application/problem+json"
 PROBLEM_PREFIX = "urn:weir:problem:"
 
-# The type of a response without a problem in its body: one to HEAD, or a proxy's. No status means that a stream is
-# missing, as any server at a wrong URL responds with 404.
+# The type of a response without a problem in its body: one to HEAD, or a proxy's.
 TYPE_OF_STATUS = {
     401: "login-needed",
     403: "forbidden",
+    404: "stream-not-found",
+    410: "stream-gone",
     412: "incarnation-mismatch",
     429: "overloaded",
     **dict.fromkeys(GATEWAY_ERRORS, "unavailable"),
@@ -103,6 +104,12 @@ def as_restart(error: WeirError, name: str) -> WeirError:
     if error.type in ("incarnation-mismatch", "offset-beyond-tail"):
         return restart_error(name, "replaced", error.type)
     return error
+
+
+def type_of_status(response: httpx.Response) -> str:
+    type = TYPE_OF_STATUS.get(response.status_code, "unknown")
+    # A proxy that has lost its route says nothing about the stream.
+    return "unknown" if type in MISSING and not is_problem(response.headers) else type
 
 
 def parse_problem(response: httpx.Response) -> tuple[str | None, str]:

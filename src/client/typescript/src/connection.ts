@@ -1,7 +1,7 @@
 // Sends a request to one node after the other, until it has a response.
 import { Credential, type Secret } from "./credential.ts"
 import { Exchange, STATUSES_WITHOUT_BODY, type Receiver } from "./dispatch.ts"
-import { errorOf, isProblem, parseProblem, WeirError, type Problem } from "./errors.ts"
+import { errorOf, parseProblem, WeirError, type Problem } from "./errors.ts"
 import { defined, withQuery } from "./names.ts"
 import { Nodes } from "./nodes.ts"
 import { Pacer } from "./pacer.ts"
@@ -20,7 +20,6 @@ const TIMEOUTS_PER_DOUBLING = 3
 const STORE_INTERVAL_MS = 100
 /** With these statuses, a proxy has not passed the request on, and `fetch` does not simply return its response. */
 const STATUSES_OF_FETCH = [407, 421]
-const MISSING_OF_STATUS: Record<number, string> = { 404: "stream-not-found", 410: "stream-gone" }
 const PROTOCOL_HEADER = /^(stream|producer|weir)-/
 
 export interface ConnectionOptions {
@@ -257,7 +256,6 @@ export class Connection {
       const response = await (dispatcher ? this.#dispatch(dispatcher, attempt) : this.#fetch(attempt))
       if (response?.ok && isForeign(response, call)) return { response, error: foreign(response, nameOf(call, node)) }
       if (!response || isSuccess(response)) return { response }
-      if (call.method === "HEAD" && response.status in MISSING_OF_STATUS) return this.#confirmMissing(response, target, call, progress)
       const problem: Problem = parseProblem(await response.clone().text())
       progress.isOutcomeUnknown ||= !isRead(call.method) && leavesOutcomeUnknown(response.status, problem.type)
       return { response, error: errorOf(response, problem, nameOf(call, node), progress.isOutcomeUnknown) }
@@ -268,16 +266,6 @@ export class Connection {
       progress.isOutcomeUnknown ||= !isRead(call.method) && !wasNotSent(cause)
       return { error: unanswered(nameOf(call, node), cause, progress) }
     }
-  }
-
-  /** Any server at a wrong URL responds with 404, and only a body tells who has. So a GET must show that the URL is a stream's. */
-  async #confirmMissing(response: Response, target: Target, head: Call, progress: Progress): Promise<Outcome> {
-    const read = await this.attempt(target, { ...head, method: "GET", path: withQuery(head.path, { offset: "now" }) }, progress)
-    // A token that only writes may send a HEAD, but no GET.
-    if (read.error && read.error.type !== "forbidden") return { response, error: read.error }
-    const isStream = read.error ? isProblem(read.error.headers) : read.response?.headers.has("stream-next-offset")
-    const problem = { type: isStream ? MISSING_OF_STATUS[response.status] : undefined, detail: "" }
-    return { response, error: errorOf(response, problem, nameOf(head, target.node), progress.isOutcomeUnknown) }
   }
 
   #path(call: Call, secret: string | undefined): string {

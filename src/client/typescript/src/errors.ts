@@ -3,19 +3,20 @@ import { isWorthRepeating } from "./repeat.ts"
 export const PROBLEM_TYPE = "application/problem+json"
 const PROBLEM_PREFIX = "urn:weir:problem:"
 
-/**
- * The type of a response without a problem in its body: one to HEAD, or a proxy's. No status means that a stream is missing, as any
- * server at a wrong URL responds with 404.
- */
+/** The type of a response without a problem in its body: one to HEAD, or a proxy's. */
 const TYPE_OF_STATUS: Record<number, string> = {
   401: "login-needed",
   403: "forbidden",
+  404: "stream-not-found",
+  410: "stream-gone",
   412: "incarnation-mismatch",
   429: "overloaded",
   502: "unavailable",
   503: "unavailable",
   504: "unavailable",
 }
+
+const MISSING = ["stream-not-found", "stream-gone"]
 
 interface Details {
   status?: number
@@ -98,11 +99,17 @@ export function isProblem(headers: Headers): boolean {
   return Boolean(headers.get("content-type")?.startsWith(PROBLEM_TYPE))
 }
 
+function typeOfStatus({ status, headers }: ResponseHead): string {
+  const type = TYPE_OF_STATUS[status] ?? "unknown"
+  // A proxy that has lost its route says nothing about the stream.
+  return !isProblem(headers) && MISSING.includes(type) ? "unknown" : type
+}
+
 export function errorOf(response: ResponseHead, problem: Problem, what: string, isOutcomeUnknown: boolean): WeirError {
   const { status, headers } = response
   // A browser hides the status of a redirect.
   if (status < 400) return new WeirError("redirected", `${what} is redirected: set nodes to URLs that do not redirect`, { status, headers })
-  const type = problem.type ?? TYPE_OF_STATUS[status] ?? "unknown"
+  const type = problem.type ?? typeOfStatus(response)
   const message = `${what}: ${status} ${type}${problem.detail ? `: ${problem.detail}` : ""}`
   return new WeirError(type, message, { status, headers, isOutcomeUnknown })
 }
@@ -118,7 +125,7 @@ export function hasType(error: unknown, ...types: string[]): error is WeirError 
 }
 
 export function isMissing(error: unknown): error is WeirError {
-  return hasType(error, "stream-not-found", "stream-gone")
+  return hasType(error, ...MISSING)
 }
 
 /** Whether the same request may succeed later. */
