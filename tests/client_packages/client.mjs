@@ -481,10 +481,10 @@ await describe("the client", () => {
 
   test("a writer with its own requests finds its stream missing", async () => {
     const name = newName()
-    const { signal } = await new Weir({ nodes, token, shareRequests: false }).writer(name, { create: {} })
+    const writer = await new Weir({ nodes, token, shareRequests: false }).writer(name, { create: {} })
     await weir.delete(name)
-    await until(() => signal.aborted)
-    assert.equal(signal.reason.type, "stream-not-found")
+    await until(() => writer.signal.aborted)
+    assert.equal(writer.signal.reason.type, "stream-not-found")
   })
 
   test("only a signed webhook of the right subscription verifies", async () => {
