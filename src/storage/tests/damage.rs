@@ -400,3 +400,38 @@ fn trim_past_damaged_rows_clears_damage() {
     let rest = store.read(&name("long"), ReadFrom::Start, u64::MAX, Moment::default());
     assert_eq!(texts(&rest.unwrap()).len(), 8);
 }
+
+/// A store in which housekeeping has removed a damaged row. A trim had ended within that row, so the rest of it is missing.
+fn store_with_gap(path: &Path) -> RedbStorage {
+    let store = open(path);
+    apply(&store, [Op::Upgrade(RulesVersion::NEWEST)]);
+    fill_long(&store, 1);
+    drop(store);
+    flip_text(path, "message 03");
+    let store = open(path);
+    apply(&store, [Op::Trim(name("long"), offset(3 * 50_011 + 100))]);
+    while store.maintain().unwrap() {}
+    store.checkpoint().unwrap();
+    store
+}
+
+#[test]
+fn removal_of_damaged_row_records_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store_with_gap(&dir.path().join("store"));
+    assert!(store.damage().is_some());
+}
+
+/// A comparison may come before any scrub. With another hash, the replica would count as diverged, which nothing repairs.
+#[test]
+fn store_with_gap_has_no_hash() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    drop(store_with_gap(&path));
+    let store = open(&path);
+    assert_eq!(store.damage(), None);
+    let error = store.replica().unwrap().export().unwrap().digest().unwrap_err();
+    assert_eq!(error.damage(), Some("49911 bytes of payload are missing".to_owned()));
+    assert!(store.damage().is_some());
+    assert_eq!(scrub(&store)[0].stream, Some(name("long")));
+}

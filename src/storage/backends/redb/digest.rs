@@ -19,11 +19,12 @@ use super::tables::{
 };
 use crate::features::subscriptions::key::Kind;
 use crate::types::error::StorageError;
+use crate::types::ranges;
 use crate::types::row::RowRef;
 use crate::types::version::RulesVersion;
 
 /// # Errors
-/// [`StorageError`], also when a row is damaged.
+/// [`StorageError`], also when a row is damaged or missing. A hash of such a store would pass for that of another history.
 pub(super) fn digest(transaction: &ReadTransaction) -> Result<u128, StorageError> {
     let garbage = garbage(transaction)?;
     let mut hash = Xxh3::new();
@@ -63,19 +64,28 @@ fn garbage(transaction: &ReadTransaction) -> Result<BTreeSet<u64>, StorageError>
     ids.map(|entry| Ok(entry.map_err(fault)?.0.value())).collect()
 }
 
-/// The freed and tiered ranges of the streams that have any, by id.
-fn freed(transaction: &ReadTransaction) -> Result<BTreeMap<u64, Vec<Range<u64>>>, StorageError> {
+/// What the streams' records say of their rows.
+#[derive(Default)]
+struct ExpectedRows {
+    /// The freed and tiered ranges of the streams that have any, by id.
+    holes: BTreeMap<u64, Vec<Range<u64>>>,
+    /// The payload of all streams outside of those ranges.
+    bytes: u64,
+}
+
+fn expected_rows(transaction: &ReadTransaction) -> Result<ExpectedRows, StorageError> {
     let table = transaction.open_table(STREAMS).map_err(fault)?;
-    let mut freed = BTreeMap::new();
+    let mut expected = ExpectedRows::default();
     for entry in table.range::<&str>(..).map_err(fault)? {
         let (name, value) = entry.map_err(fault)?;
         let record = decode_record(name.value(), value.value())?;
+        expected.bytes += ranges::size(&record.local());
         let holes = record.history.holes();
         if !holes.is_empty() {
-            freed.insert(record.id, holes);
+            expected.holes.insert(record.id, holes);
         }
     }
-    Ok(freed)
+    Ok(expected)
 }
 
 /// The stream id at the beginning of a key.
@@ -93,7 +103,8 @@ fn put(hash: &mut Xxh3, table: u8, key: &[u8], value: &[u8]) {
 
 fn rows(transaction: &ReadTransaction, garbage: &BTreeSet<u64>, hash: &mut Xxh3) -> Result<(), StorageError> {
     let table = transaction.open_table(ROWS).map_err(fault)?;
-    let freed = freed(transaction)?;
+    let expected = expected_rows(transaction)?;
+    let mut bytes = 0;
     let mut stream: Option<StreamHasher> = None;
     for entry in table.range::<&[u8; 16]>(..).map_err(fault)? {
         let (key, value) = entry.map_err(fault)?;
@@ -109,18 +120,27 @@ fn rows(transaction: &ReadTransaction, garbage: &BTreeSet<u64>, hash: &mut Xxh3)
         }
         if let Some(stream) = &mut stream {
             let row = decode_row(key.value(), value.value())?;
-            match freed.get(&id).filter(|holes| row.overlaps(holes)) {
+            let mut add = |row: &RowRef<'_>| {
+                stream.add(row);
+                bytes += row.end() - row.start;
+            };
+            match expected.holes.get(&id).filter(|holes| row.overlaps(holes)) {
                 Some(holes) => {
                     for part in row.without(holes) {
-                        stream.add(&part.as_ref());
+                        add(&part.as_ref());
                     }
                 }
-                None => stream.add(&row),
+                None => add(&row),
             }
         }
     }
     if let Some(last) = stream {
         last.end(hash);
+    }
+    // A row's checksum covers its key, so damage can take rows away, but cannot add any.
+    if bytes < expected.bytes {
+        let missing = expected.bytes - bytes;
+        return Err(StorageError::Damaged(format!("{missing} bytes of payload are missing")));
     }
     Ok(())
 }

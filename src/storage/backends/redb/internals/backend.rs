@@ -20,7 +20,7 @@ use super::containment::{contain, reject};
 use super::deferred::DeferringFile;
 use super::page_format::{HEADER_BYTES, Header, PAGE_BYTES};
 use super::page_set::PageSet;
-use super::pages::{DamagedPage, Pages, ScrubbedPages};
+use super::pages::{Condition, DamagedPage, Pages, ScrubbedPages};
 use super::reclaim::ReclaimProgress;
 use crate::backends::redb::fault;
 use crate::backends::redb::files::{SparseFile, StoreFiles};
@@ -247,15 +247,21 @@ impl StorageBackend for Backend {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         cached_read::abort_attempt();
-        let verified = match self.file.read(offset, out) {
+        let condition = match self.file.read(offset, out) {
             Ok(()) => self.control.pages.verify(&*self.file, offset, out),
-            Err(error) if is_unreadable(&error) => Err(DamagedPage::at(offset)),
+            Err(error) if is_unreadable(&error) => Condition::Unusable,
             Err(error) => return Err(error),
         };
-        verified.map_err(|page| {
-            self.control.record_damage(Damage::new(page.to_string()));
-            reject(page)
-        })
+        if condition == Condition::Intact {
+            return Ok(());
+        }
+        // Damaged rows are recorded too. Housekeeping may remove one without reading it, and leave only a gap.
+        let page = DamagedPage::at(offset);
+        self.control.record_damage(Damage::new(page.to_string()));
+        if condition == Condition::Unusable {
+            return Err(reject(page));
+        }
+        Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

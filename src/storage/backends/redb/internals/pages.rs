@@ -46,6 +46,15 @@ impl DamagedPage {
     }
 }
 
+/// The result of [`Pages::verify`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    Intact,
+    /// The rows' own checksums cover the damage, so only the reads of these rows need to fail.
+    DamagedRows,
+    Unusable,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Expected {
     checksum: u32,
@@ -203,18 +212,20 @@ impl Pages {
         }
     }
 
-    /// Verifies a page that redb has read. Damage that rows' own checksums cover is left to the reads of these rows.
-    pub(super) fn verify(&self, file: &dyn StorageBackend, offset: u64, page: &[u8]) -> Result<(), DamagedPage> {
+    /// Verifies a page that redb has read.
+    pub(super) fn verify(&self, file: &dyn StorageBackend, offset: u64, page: &[u8]) -> Condition {
         let expected = self.state().expected.get(&offset).copied();
         let Some(expected) = expected.filter(|expected| expected.bytes() == page.len() as u64) else {
-            return Ok(());
+            return Condition::Intact;
         };
         if expected.matches(page) {
             self.accept(expected, offset, page);
-        } else if expected.damaged_rows(file, offset, page).is_none() {
-            return Err(DamagedPage::at(offset));
+            return Condition::Intact;
         }
-        Ok(())
+        match expected.damaged_rows(file, offset, page) {
+            Some(_) => Condition::DamagedRows,
+            None => Condition::Unusable,
+        }
     }
 
     /// Records that a page matches, along with the checksums of its children.
