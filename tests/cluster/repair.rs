@@ -127,7 +127,8 @@ fn damaged_leader_is_bypassed_and_rebuilt() {
     assert_holds(&stream(&cluster, 0, PATH), &data);
     wait_for_repairs(&cluster, 0, 1);
     let log = fs::read_to_string(cluster.log_path(0)).unwrap();
-    let line = log.lines().find(|line| line.contains("replica is damaged")).unwrap();
+    // The damaged page may be reported just before the read has named its stream.
+    let line = log.lines().rfind(|line| line.contains("replica is damaged")).unwrap();
     assert!(
         ["group", "streams.redb", "ledger"]
             .iter()
