@@ -435,3 +435,20 @@ fn store_with_gap_has_no_hash() {
     assert!(store.damage().is_some());
     assert_eq!(scrub(&store)[0].stream, Some(name("long")));
 }
+
+#[test]
+fn store_that_housekeeping_has_failed_names_the_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    fill_long(&open(&path), 1);
+    let bytes = fs::read(&path).unwrap();
+    for at in positions(&bytes, "message 03") {
+        // The page begins with its type, the number of its rows, the end of its only row, and that row's key.
+        flip(&path, at / 4096 * 4096 + 8, 7);
+    }
+    let store = open(&path);
+    apply(&store, [Op::Delete(name("long"))]);
+    while store.maintain().unwrap() {}
+    let error = store.maintain().unwrap_err().to_string();
+    assert!(error.contains("damaged: the page at byte"), "{error}");
+}

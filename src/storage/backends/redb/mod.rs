@@ -203,7 +203,8 @@ impl RedbStorage {
         Ok(Some(damage))
     }
 
-    /// Runs optional work. If it hits damage, it is rolled back, and the store keeps serving.
+    /// Runs optional work. If it hits damage, it is rolled back. The store keeps serving, unless the work has written
+    /// and needed an unusable page.
     fn housekeeping<T: Default>(&self, work: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
         self.store.latch(|| match work() {
             Err(error) if error.damage().is_some() => {

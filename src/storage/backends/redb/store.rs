@@ -295,7 +295,7 @@ impl Store {
         if let Some(failure) = self.failure.get() {
             return Err(StorageError::Failed(failure.to_string()));
         }
-        let result = work();
+        let result = work().map_err(|error| self.with_cause(error));
         if let Err(error) = &result
             && *error != StorageError::Full
         {
@@ -303,6 +303,16 @@ impl Store {
             let _ = self.failure.set(error.clone());
         }
         result
+    }
+
+    /// After housekeeping has hit an unusable page, redb refuses all work, and does not say why.
+    fn with_cause(&self, error: StorageError) -> StorageError {
+        match (error, self.open().control.damage()) {
+            (StorageError::Failed(_), Some(damage)) => {
+                StorageError::Failed(StorageError::Damaged(damage.to_string()).to_string())
+            }
+            (error, _) => error,
+        }
     }
 
     /// The free space. There is none while writes wait for it, whatever the file system reports: it may not show a quota.
