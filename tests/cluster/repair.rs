@@ -187,7 +187,7 @@ fn new_nodes_do_not_inherit_leader_damage() {
 /// The stores cannot be opened, or cannot apply entries.
 #[test]
 fn unusable_stores_are_rebuilt_with_same_replica_ids() {
-    let (mut cluster, mut data) = stopped_cluster(&["--cache-bytes", "1048576"]);
+    let (mut cluster, mut data) = stopped_cluster(&[]);
     let before: Vec<_> = (0..NODES).map(|node| store(&cluster, node)).collect();
     cluster.declare(Injected::Damage);
     // Without these two, the group has no quorum.
@@ -201,13 +201,20 @@ fn unusable_stores_are_rebuilt_with_same_replica_ids() {
     cluster.start_all();
     assert_whole(&cluster, &data);
 
-    // A read of the whole stream pushes its record out of the cache.
+    // The leader may have the record in its cache. A write would then replace the damaged page, so the scrub comes first.
     lead(&cluster, 2);
-    assert_holds(&stream(&cluster, 2, PATH), &data);
     damage(&cluster, 2, NAME);
-    append(&stream(&cluster, 2, PATH), "once");
-    data += "once";
     command(&cluster, 0, &["scrub"]).unwrap();
+    wait_for_repairs(&cluster, 2, 1);
+    assert_whole(&cluster, &data);
+
+    // After a start the cache is empty, so the node cannot apply the append without the damaged page.
+    lead(&cluster, 0);
+    cluster.stop(2);
+    damage(&cluster, 2, NAME);
+    append(&stream(&cluster, 0, PATH), "once");
+    data += "once";
+    cluster.start_all();
     wait_for_repairs(&cluster, 2, 1);
     assert_whole(&cluster, &data);
     assert!((0..NODES).map(|node| store(&cluster, node)).eq(before));
