@@ -105,11 +105,12 @@ pub(super) fn judge(store: &Path) -> Result<Verdict, Error> {
     cli::conclude(store).map_err(Error::state)
 }
 
-/// Copies the nodes' files to the results, because the originals disappear with the run.
+/// Kills the nodes and copies their files to the results, because the originals disappear with the run.
 ///
 /// # Errors
 /// When they cannot be copied.
 pub(super) async fn keep_data(cluster: &Cluster, store: &Path) -> Result<(), Error> {
+    cluster.kill_all().await?;
     for node in cluster.nodes().iter().filter(|node| node.data_dir().exists()) {
         let folder = store.join("data").join(node.name());
         std::fs::create_dir_all(&folder).map_err(Error::io(folder.display()))?;

@@ -157,16 +157,14 @@ pub(super) async fn run(soak: &SoakOptions, place: Place, scratch: &Path) -> Res
     let (began, mut verdict) = (Instant::now(), Verdict::Valid);
     while began.elapsed() < time && verdict != Verdict::Invalid {
         let progress = began.elapsed().div_duration_f64(time);
-        let round = async {
-            let result = rounds.next(progress).await;
-            // A round that cannot be finished has often found a fault too.
-            if result.is_err() {
-                cluster.kill_all().await?;
-                finish::keep_data(&cluster, &store).await?;
-            }
-            result
-        };
-        let (judged, history) = phases::unless_stopped(&stop, round).await?;
+        let round = phases::unless_stopped(&stop, rounds.next(progress)).await;
+        // A round that cannot be finished has often found a fault too.
+        if round.is_err()
+            && let Err(error) = finish::keep_data(&cluster, &store).await
+        {
+            eprintln!("jepsen: the nodes' files could not be kept: {error}");
+        }
+        let (judged, history) = round?;
         gauges.add_latencies(&history);
         verdict = verdict.max(judged);
     }
