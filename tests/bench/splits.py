@@ -106,9 +106,8 @@ def pause(options: argparse.Namespace, streams: int) -> str:
     with Home(options.directory) as home, Cluster(options.weir, home, 3, ["--groups", "1"]) as cluster:
         cluster.start().fill(streams, options.total_mb)
         time.sleep(10)
-        before_mb, usage = cluster.disk_mb(0), Usage(cluster)
-        usage.start()
-        with loaded(cluster) as probes:
+        before_mb = cluster.disk_mb(0)
+        with Usage(cluster) as usage, loaded(cluster) as probes:
             time.sleep(10)
             usual_s, begun = max(probe.longest_s for probe in probes), time.monotonic()
             for probe in probes:
@@ -117,8 +116,6 @@ def pause(options: argparse.Namespace, streams: int) -> str:
             split_s, longest = time.monotonic() - begun, {probe: probe.longest_s for probe in probes}
             wait_until(lambda: cluster.disk_mb(0, "1") < 0.6 * before_mb, "the parent's space", 600, 1)
             return_s = time.monotonic() - begun - split_s
-        usage.done.set()
-        usage.join()
         leaving = {probe for probe in probes if cluster.group_of(probe) == 2}
         left_s, stayed_s = (max(longest[probe] for probe in some) for some in (leaving, set(probes) - leaving))
         return (

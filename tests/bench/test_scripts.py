@@ -4,6 +4,7 @@ import sys
 import unittest
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "kit/python"))
 
@@ -18,6 +19,7 @@ from readers import Reply
 from reply_figures import Received, figures_of
 from side_by_side import turns
 from tokens import runs_at, search
+from usage import Usage
 
 
 def run(streams: int = 1, p99_ms: int = 1, per_second: int = 1, lost: int = 0) -> Run:
@@ -161,6 +163,14 @@ class Scripts(unittest.TestCase):
         for name, value in ("quick", True), ("runs", 2), ("seconds", 7), ("default_groups", False):
             with self.assertRaises(Failure):
                 report.check(full | {"conditions": full["conditions"] | {name: value}})
+
+    def test_an_interrupted_measurement_leaves_no_thread_that_holds_the_script(self) -> None:
+        usage = Usage(Mock(pids=list))
+        self.addCleanup(usage.done.set)
+        with self.assertRaises(SystemExit), usage:
+            self.assertTrue(usage.is_alive())
+            sys.exit(1)
+        self.assertFalse(usage.is_alive())
 
     def test_the_own_cgroup_is_found_in_both_versions(self) -> None:
         mounts = "1 0 0:1 / /v2 rw shared:9 - cgroup2 cgroup2 rw\n2 0 0:2 /pod /v1 rw - cgroup cgroup rw,memory\n"

@@ -7,7 +7,7 @@ import threading
 import time
 from argparse import Namespace
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from figures import Run
 from processes import cpu_seconds
@@ -30,7 +30,7 @@ def machine_cpu_seconds() -> float:
 
 
 class Usage(threading.Thread):
-    """Samples a server's processes. One that dies keeps its last values."""
+    """Samples a server's processes during a `with` block. One that dies keeps its last values."""
 
     def __init__(self, server: Server) -> None:
         super().__init__()
@@ -38,6 +38,14 @@ class Usage(threading.Thread):
         self.peak_bytes = 0
         self.samples: list[Sample] = []
         self.done = threading.Event()
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.done.set()
+        self.join()
 
     def run(self) -> None:
         for pid in self.cpu_s:
@@ -64,13 +72,8 @@ class Usage(threading.Thread):
 def measure(options: Namespace, server: Server, load: str, may_fail: bool = False) -> Run:
     """Runs `weir bench LOAD`, and adds the usage to its report. CPU time leaves out preparation and warm-up."""
     work, *args = load.split()
-    usage = Usage(server)
-    usage.start()
-    try:
+    with Usage(server) as usage:
         run: Run = bench(options, work, server, *args, *time_args(options), may_fail=may_fail)
-    finally:
-        usage.done.set()
-        usage.join()
     # etcd's load generator reports no start, and exits when its measurement ends.
     start = run.get("started_at", time.time() - run["seconds"])
     first, last = usage.nearest(start), usage.nearest(start + run["seconds"])
