@@ -47,6 +47,7 @@ missing_system_packages() {
     has git || packages+=(git)
     has ip || packages+=(iproute2)
     has mkfs.ext4 || packages+=(e2fsprogs)
+    has mkfs.xfs || packages+=(xfsprogs)
     has nginx || packages+=(nginx-light)
     has openssl || packages+=(openssl)
     python3 -c 'import ensurepip, venv' 2>/dev/null || packages+=(python3 python3-venv)
