@@ -30,6 +30,7 @@
 //! | 1 | `text` | wording that messages share |
 //! | 1 | `recent` | short histories in each node's memory |
 //! | 1 | `time` | the cluster's clocks |
+//! | 1 | `work` | the progress of long work, such as copies and scrubs |
 //! | 0 | `limits` | fixed limits and timeouts |
 //!
 //! Three folders are crates below all of these: `consensus/` (Raft, and the transport between nodes), `journal/` (the node's
@@ -70,6 +71,7 @@ mod subscription;
 mod text;
 mod tier;
 mod time;
+mod work;
 
 pub use admin::{
     Admin, AdminError, ClusterStatus, CurrentSplit, DroppedGroup, ErasureProgress, GroupStatus, Health, LeaseWait,

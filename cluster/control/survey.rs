@@ -42,6 +42,8 @@ pub(crate) struct Surveyed {
     pub(crate) erasure: pb::ErasureReport,
     /// Its work that waits for a group's lease.
     pub(crate) waits: Vec<pb::LeaseWait>,
+    /// Its long work. An older release reports none.
+    pub(crate) work: Vec<pb::WorkBatch>,
     /// `None` if it does not report them.
     pub(crate) settings: Option<pb::SharedSettings>,
     /// The directories of replicas that have left it, and that it keeps.
@@ -82,6 +84,7 @@ impl Surveyed {
             tier: hello.tier,
             erasure: hello.erasure.unwrap_or_default(),
             waits: hello.waits,
+            work: hello.work,
             settings: hello.settings,
             kept_replicas: hello.kept_replicas,
             is_isolated: hello.is_isolated,

@@ -23,6 +23,7 @@ use crate::history::Standing;
 use crate::recent;
 use crate::recent::Recent;
 use crate::time::ClusterTime;
+use crate::work::WorkBoard;
 
 /// Shared by all groups of a node.
 pub(crate) struct NodeContext {
@@ -35,6 +36,8 @@ pub(crate) struct NodeContext {
     pub(crate) renewals: RenewalsByGroup,
     pub(crate) rounds: Rounds,
     pub(crate) recent: Recent,
+    /// The node's long work in progress.
+    pub(crate) work: Arc<WorkBoard>,
     pub(crate) journal: Arc<Journal>,
     pub(crate) disk: Arc<DiskSpace>,
     pub(crate) cold_tier: Arc<dyn ColdTier>,

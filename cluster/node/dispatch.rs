@@ -435,6 +435,7 @@ impl Dispatcher {
             tier: reporter.and_then(|parts| parts.tier.report()),
             erasure: reporter.map(|parts| parts.eraser.report()),
             waits: reporter.map_or_else(Vec::new, |parts| parts.leases.waits()),
+            work: surveyed.map_or_else(Vec::new, |parts| parts.manager.context().work.report()),
             settings: surveyed.and_then(|parts| self.settings.report(&parts.cluster)),
             kept_replicas: surveyed.map_or_else(Vec::new, |parts| parts.manager.kept.paths()),
             history: self.standing.history(),

@@ -343,6 +343,7 @@ impl Opening {
         self.supervisor.spawn_critical("group-commit", group_commit);
         let context = NodeContext {
             recent: Default::default(),
+            work: Arc::default(),
             rounds,
             time: Arc::clone(time),
             versions: Arc::clone(versions),

@@ -118,6 +118,50 @@ pub struct HelloReply {
     /// Absent from older programs.
     #[prost(message, optional, tag = "31")]
     pub tenure: ::core::option::Option<Tenure>,
+    /// The node's long work. Only members of the cluster are told, and only with the settings.
+    #[prost(message, repeated, tag = "32")]
+    pub work: ::prost::alloc::vec::Vec<WorkBatch>,
+}
+/// A node's long work of one kind, since it last had none.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkBatch {
+    /// By its name in the status.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub entries: ::prost::alloc::vec::Vec<WorkEntry>,
+    /// What was done in the entries and steps that have ended.
+    #[prost(uint64, tag = "3")]
+    pub ended_bytes: u64,
+    /// The recent speed of all entries together. 0 without recent progress.
+    #[prost(uint64, tag = "4")]
+    pub bytes_per_second: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkEntry {
+    #[prost(uint64, optional, tag = "1")]
+    pub group: ::core::option::Option<u64>,
+    #[prost(string, tag = "2")]
+    pub step: ::prost::alloc::string::String,
+    /// Of the present step. The total is an estimate.
+    #[prost(uint64, tag = "3")]
+    pub done_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub total_bytes: u64,
+    /// 0 without recent progress.
+    #[prost(uint64, tag = "5")]
+    pub bytes_per_second: u64,
+    /// By its name in the status. Empty if the work does not wait.
+    #[prost(string, tag = "6")]
+    pub waits_for: ::prost::alloc::string::String,
+    /// The free space that it lacks, if it waits for room.
+    #[prost(uint64, tag = "7")]
+    pub missing_bytes: u64,
+    /// How often it has started over, and why it last did.
+    #[prost(uint64, tag = "8")]
+    pub restarts: u64,
+    #[prost(string, tag = "9")]
+    pub restart_reason: ::prost::alloc::string::String,
 }
 /// A node's claim to its address, by which two clusters decide which one serves.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

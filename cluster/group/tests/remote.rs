@@ -122,6 +122,7 @@ pub(crate) fn context(journal: Arc<Journal>, addresses: Addresses) -> NodeContex
     NodeContext {
         health: Arc::default(),
         recent: Default::default(),
+        work: Arc::default(),
         rounds,
         cold_tier: Tier::new(None, String::new(), 0, Duration::ZERO),
         time: Arc::new(ClusterTime::new(Arc::new(SystemClock))),
