@@ -23,9 +23,10 @@ DATA = Path(__file__).parent / "data"
 # ephemeral range. The first one serves as a lock for all of them. It is also where a cluster's webhooks go; single nodes have
 # ports of their own for that, as several are read at a time.
 PORTS = range(31_400, 31_404)
-WEBHOOKS = range(31_404, 31_425)
-# The same as `PORTS`, for a cluster that need not wait until all earlier ones were read.
+WEBHOOKS = range(31_404, 31_428)
+# The same as `PORTS`, for clusters that need not wait until all earlier ones were read.
 VERSION_8_PORTS = range(31_430, 31_434)
+VERSION_9_PORTS = range(31_434, 31_438)
 NODES = 3
 # Of a cluster, before any split.
 GROUPS = 2
@@ -100,8 +101,8 @@ class Recording:
 
     @property
     def awaits_repack(self) -> bool:
-        """Whether its check waits a minute for a repack. Version 8 has the objects of version 7, so one recording is enough."""
-        return self.version < 8 or (self.nodes == 1 and not self.is_backup)
+        """Whether its check waits a minute for a repack. Later versions have the objects of version 7, so one of theirs is enough."""
+        return self.version < 8 or self == RECORDINGS["8/redb-killed"]
 
     @property
     def has_cordon(self) -> bool:
@@ -112,6 +113,11 @@ class Recording:
     def has_survivors(self) -> bool:
         """Whether it has a backup that its last node made without a majority."""
         return self.version >= 8 and self.nodes > 1
+
+    @property
+    def has_start_timeouts(self) -> bool:
+        """Whether it also has start timeouts, and the rest of version9.py."""
+        return self.version >= 9
 
 
 RECORDINGS = {
@@ -147,6 +153,10 @@ RECORDINGS = {
     "8/file-killed": Recording("file", 1, True, 8, WEBHOOKS[19]),
     "8/points": Recording("redb", 1, False, 8, WEBHOOKS[20], is_backup=True),
     "8/cluster": Recording("redb", NODES, True, 8, VERSION_8_PORTS[0]),
+    "9/redb-killed": Recording("redb", 1, True, 9, WEBHOOKS[21]),
+    "9/file-killed": Recording("file", 1, True, 9, WEBHOOKS[22]),
+    "9/points": Recording("redb", 1, False, 9, WEBHOOKS[23], is_backup=True),
+    "9/cluster": Recording("redb", NODES, True, 9, VERSION_9_PORTS[0]),
 }
 
 

@@ -21,6 +21,7 @@ import tokens
 import version6
 import version7
 import version8
+import version9
 from directories import GROUPS, Recording, servers, unpack
 from exchanges import address
 from nodes import send, split, upgrade
@@ -59,6 +60,8 @@ def first_chapter(recording: Recording) -> Iterator[story.Write]:
         yield from version7.first_chapter()
     if recording.has_imports:
         yield from version8.first_chapter()
+    if recording.has_start_timeouts:
+        yield from version9.first_chapter()
 
 
 def second_chapter(recording: Recording) -> Iterator[story.Write]:
@@ -76,12 +79,16 @@ def second_chapter(recording: Recording) -> Iterator[story.Write]:
         yield from version7.second_chapter()
     if recording.has_imports:
         yield from version8.second_chapter()
+    if recording.has_start_timeouts:
+        yield from version9.second_chapter()
 
 
 def settle_first_chapter(recording: Recording, nodes: Sequence[Node], bucket: Bucket | None) -> None:
     """Adds the writes that depend on responses, and waits until the nodes have enforced limits and filled the bucket."""
     if recording.has_imports:
         write(nodes, version8.into_existing(nodes[0]))
+    if recording.has_start_timeouts:
+        write(nodes, version9.into_existing(nodes[0]))
     if recording.has_retention:
         retention.wait_for_limits(nodes[0])
     if recording.has_snapshots:
@@ -137,6 +144,8 @@ def work(recording: Recording, node: Node) -> Clients:
     """Has workers take wakes, and returns what clients need to go on."""
     if not recording.has_logins:
         return Clients({})
+    if recording.has_start_timeouts:
+        version9.end_second_chapter(node)
     claims = subscriptions.work(node)
     time.sleep(QUIET_S)
     if recording.has_writers:

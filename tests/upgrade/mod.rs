@@ -173,6 +173,26 @@ fn version_8_points_are_restored_intact() {
 }
 
 #[test]
+fn version_9_store_opens_intact_and_keeps_its_start_timeouts() {
+    check("recordings.py", &["9/redb-killed"]);
+}
+
+#[test]
+fn version_9_files_open_intact() {
+    check("recordings.py", &["9/file-killed"]);
+}
+
+#[test]
+fn version_9_cluster_opens_intact() {
+    check("recordings.py", &["9/cluster"]);
+}
+
+#[test]
+fn version_9_points_are_restored_intact() {
+    check("recordings.py", &["9/points"]);
+}
+
+#[test]
 fn released_replies_are_read_unchanged() {
     // The tests of the packages install the same environment.
     let (_, python) = packages::python_on("python-oldest", "client_packages");

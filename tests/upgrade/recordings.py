@@ -138,6 +138,10 @@ def questions(recording: Recording, clients: Clients) -> Mapping[str, Sequence[P
         stored = [*version8.stored(), *stored]
         writes = [*version8.writes(), *writes]
         still += version8.stored_still()
+    if recording.has_start_timeouts:
+        stored += version9.stored()
+        writes += version9.writes()
+        still += version9.stored_still()
     return {"stored": stored, "writes": writes, "stored still": still}
 
 

@@ -50,6 +50,11 @@ class Import:
         }
         return Write(Request("POST", IMPORTS + self.name, headers, PARTS[number]), 200 if is_last else 202)
 
+    def first_part(self, node: Node) -> Write:
+        """Begins the import into an existing stream, whose incarnation it must name."""
+        incarnation = send(node.client, Request("HEAD", ROOT + self.name)).headers["stream-incarnation"]
+        return self.part(0, {"Stream-Incarnation": incarnation})
+
     def cancel(self, status: int = 204) -> Write:
         """Discards the parts."""
         return Write(Request("DELETE", IMPORTS + self.name, {"Weir-Import-Id": "recorded"}), status)
@@ -94,8 +99,7 @@ def first_chapter() -> Iterator[Write]:
 def into_existing(node: Node) -> Iterator[Write]:
     """Begins the imports that must name their stream's incarnation."""
     for each in (REFILLED, EXTENDED, ENDLESS):
-        incarnation = send(node.client, Request("HEAD", ROOT + each.name)).headers["stream-incarnation"]
-        yield each.part(0, {"Stream-Incarnation": incarnation})
+        yield each.first_part(node)
     yield REFILLED.part(1)
     yield ENDLESS.part(1)
     yield from _refused()
@@ -108,6 +112,8 @@ def second_chapter() -> Iterator[Write]:
     yield HIDDEN_LATE.part(0, SETTINGS)
     yield HIDDEN_LATE.part(1)
     yield EXTENDED.part(1)
+    # From version 9 on, the refused append would end an import that has stalled.
+    yield ENDLESS.part(0)
     yield from _refused()
 
 
