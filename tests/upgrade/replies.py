@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Replies of a model, as released AI adapters stored them on a released server, and what they read of them.
+"""Replies of a model, as released client packages stored them on a released server, and what they read of them.
 
 `replies.py make NAME` records them anew. `replies.py check` reads them with other packages and another program, and compares."""
 
@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Literal
@@ -48,14 +49,19 @@ EARLIER = {"id": "answer", "role": "assistant", "parts": [{"type": "text", "text
 
 @dataclass(frozen=True)
 class Plan:
-    """How a reply comes about. The adapters' scripts get these as JSON."""
+    """How a reply comes about. The scripts get these as JSON."""
 
     name: str
-    chunks: Sequence[Recorded]
+    chunks: Sequence[object]
     # What follows the chunks. With `stall` and `timeout`, the backend dies. With `mark`, a stop comes before the request.
-    end: Literal["finish", "error", "stop", "stall", "timeout", "mark"]
+    # Only replies of events have `drain`, and `reserve`, with which no worker has come yet.
+    end: Literal["finish", "error", "stop", "stall", "timeout", "mark", "drain", "reserve"]
     messages: Sequence[Recorded] = ()
     writer_timeout_s: int = 3600
+    # With this, a reply of events is reserved first, and then written by a worker.
+    start_timeout_s: int | None = None
+    # The language whose worker writes it after the upgrade.
+    worker: str | None = None
 
 
 REPLIES = (
@@ -70,13 +76,51 @@ REPLIES = (
 # A mark lives for six minutes. Its TTL counts only while a server runs, and each check begins with the recorded rest.
 MARK = Plan("marked", WHOLE, "mark", [EARLIER])
 
-# What each recording's adapters have written. Each of them reads all of it.
-RECORDINGS: Mapping[str, Mapping[str, Sequence[Plan]]] = {
-    "7/replies": {"typescript": REPLIES},
-    "8/replies": {
-        language: [replace(plan, name=f"{language}/{plan.name}") for plan in (MARK, *REPLIES)]
-        for language in ("python", "typescript")
-    },
+LANGUAGES = ("python", "typescript")
+# The two with `weir-reply` are stored in a wrapper, as they could be taken for messages of the packages.
+EVENTS = ({"text": "21 °C"}, {"weir-reply": "complete"}, "two\nlines", [1, [2.5]], None, ["weir-reply"], {"last": True})
+EVENT_REPLIES = (
+    Plan("marked", EVENTS, "mark"),
+    Plan("complete", EVENTS, "finish"),
+    Plan("failed", EVENTS, "error"),
+    Plan("stopped", EVENTS, "stop"),
+    # Before the replies that stall, which a drain would end too.
+    Plan("drained", EVENTS, "drain"),
+    Plan("streaming", EVENTS, "stall"),
+    Plan("interrupted", EVENTS, "timeout", writer_timeout_s=4),
+    Plan("written", EVENTS, "finish", start_timeout_s=3600),
+    Plan("withdrawn", EVENTS, "mark", start_timeout_s=3600),
+    Plan("missed", EVENTS, "reserve", writer_timeout_s=1, start_timeout_s=1),
+    *(Plan(f"for-{worker}", EVENTS, "reserve", start_timeout_s=3600, worker=worker) for worker in LANGUAGES),
+)
+
+
+@dataclass(frozen=True)
+class Kind:
+    """Replies of one stored format. Each language that has written some reads all of them."""
+
+    # Both by language.
+    scripts: Mapping[str, str]
+    written: Mapping[str, Sequence[Plan]]
+
+    @property
+    def plans(self) -> list[Plan]:
+        """The replies of all languages."""
+        return [plan for plans in self.written.values() for plan in plans]
+
+
+def in_both_languages(plans: Sequence[Plan], prefix: str = "") -> Mapping[str, Sequence[Plan]]:
+    """Gives each language the same replies, under names of its own."""
+    return {each: [replace(plan, name=f"{prefix}{each}/{plan.name}") for plan in plans] for each in LANGUAGES}
+
+
+AI_SCRIPTS = {"python": "reply_backend.py", "typescript": "replies.mjs"}
+EVENT_SCRIPTS = {"python": "event_backend.py", "typescript": "events.mjs"}
+OF_ADAPTERS = Kind(AI_SCRIPTS, in_both_languages((MARK, *REPLIES)))
+RECORDINGS: Mapping[str, Sequence[Kind]] = {
+    "7/replies": [Kind(AI_SCRIPTS, {"typescript": REPLIES})],
+    "8/replies": [OF_ADAPTERS],
+    "9/replies": [OF_ADAPTERS, Kind(EVENT_SCRIPTS, in_both_languages(EVENT_REPLIES, "events/"))],
 }
 
 
@@ -88,15 +132,14 @@ class Packages:
     python: Path
     site: Path
 
-    def run(self, language: str, work: str, node: Node, plans: Sequence[Plan]) -> str:
-        """Runs an adapter's script from stdin, so that it imports the packages of its working directory."""
+    def run(self, kind: Kind, language: str, work: str, node: Node, plans: Sequence[Plan]) -> str:
+        """Runs a script from stdin, so that it imports the packages of its working directory."""
+        script = HERE / kind.scripts[language]
         if language == "python":
             command = [str(self.python), "-B"]
-            script = HERE / "reply_backend.py"
             folder = self.site
         else:
             command = ["node", "--input-type=module"]
-            script = HERE / "replies.mjs"
             folder = self.project
         done = subprocess.run(
             [*command, "-", work, node.url, json.dumps([asdict(plan) for plan in plans])],
@@ -113,19 +156,15 @@ class Packages:
         return done.stdout
 
 
-def plans_of(name: str) -> list[Plan]:
-    """The replies of all adapters."""
-    return [plan for plans in RECORDINGS[name].values() for plan in plans]
-
-
 def read(name: str, weir: Path, packages: Packages) -> Iterator[str]:
-    """Opens the recording, and gives a line of JSON for each adapter and reply."""
+    """Opens the recording, and gives a line of JSON for each language and reply."""
     with tempfile.TemporaryDirectory(prefix="weir-") as home:
         unpack(name, Path(home))
         nodes = servers(SERVER, weir, Path(home))
         with running(nodes):
-            for language in RECORDINGS[name]:
-                yield from packages.run(language, "read", nodes[0], plans_of(name)).splitlines()
+            for kind in RECORDINGS[name]:
+                for language in kind.written:
+                    yield from packages.run(kind, language, "read", nodes[0], kind.plans).splitlines()
 
 
 def require_open(node: Node, name: str) -> None:
@@ -134,16 +173,29 @@ def require_open(node: Node, name: str) -> None:
         raise Failure(f"{name} has ended too early: record it on a machine that is less busy")
 
 
+def write(kinds: Sequence[Kind], packages: Packages, node: Node, is_timed: bool) -> None:
+    """Writes either the replies whose writer timeouts must outlast the server, or the others. All scripts run at once."""
+    with ThreadPoolExecutor() as pool:
+        runs = []
+        for kind in kinds:
+            for language, plans in kind.written.items():
+                chosen = [plan for plan in plans if (plan.end == "timeout") == is_timed]
+                runs.append(pool.submit(packages.run, kind, language, "write", node, chosen))
+        for each in runs:
+            each.result()
+
+
 def make(name: str, weir: Path, packages: Packages) -> None:
     """Writes the replies, kills the server, and records what the same packages read."""
     with tempfile.TemporaryDirectory(prefix="weir-") as home:
         nodes = in_the_past(servers(SERVER, weir, Path(home)))
         with running(nodes):
-            for language, plans in RECORDINGS[name].items():
-                packages.run(language, "write", nodes[0], plans)
-            for plan in plans_of(name):
-                if plan.end == "timeout":
-                    require_open(nodes[0], plan.name)
+            write(RECORDINGS[name], packages, nodes[0], is_timed=False)
+            write(RECORDINGS[name], packages, nodes[0], is_timed=True)
+            for kind in RECORDINGS[name]:
+                for plan in kind.plans:
+                    if plan.end == "timeout":
+                        require_open(nodes[0], plan.name)
         pack(name, Path(home))
     lines = [f"{line}\n" for line in read(name, weir, packages)]
     (DATA / f"{name}.jsonl").write_text("".join(lines), encoding="utf-8")
