@@ -260,6 +260,18 @@ VERSION_8_ADMIN_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
     ("POST", "/v1/cluster/nodes/3/uncordon", JSON, b"{}"),
 )
 
+# The same for cluster version 9, in the form of `REQUESTS`.
+CONDITIONAL = {**PRODUCER, "Producer-Epoch": "0", "Producer-Seq": "0", "Stream-Expected-Offset": "-1"}
+VERSION_9_REQUESTS: tuple[tuple[str, str, dict[str, str], bytes], ...] = (
+    ("PUT", "job", {**TEXT, "Weir-Writer-Timeout": "600", "Weir-Start-Timeout": "3600"}, b""),
+    ("POST", "job", CONDITIONAL, b"one "),
+    # The requests from here on have no effect.
+    ("POST", "job", CONDITIONAL, b"one "),
+    ("PUT", "job", {**TEXT, "Weir-Writer-Timeout": "600", "Weir-Start-Timeout": "9"}, b""),
+    ("PUT", "new", {**TEXT, "Weir-Start-Timeout": "3600"}, b""),
+    ("POST", "job", {**TEXT, "Weir-Start-Timeout": "3600"}, b"x"),
+)
+
 
 # The headers of every response, and the fields of every problem document. Lists of single responses omit them.
 ALWAYS = (
@@ -348,6 +360,12 @@ def version_8(node: Node) -> Iterator[Item]:
         yield item, str(result["status"])
         yield from ((item, field) for field in fields(result))
     yield from _single(_answered(node.admin, [Request(*request) for request in VERSION_8_ADMIN_REQUESTS], True))
+
+
+def version_9(node: Node) -> Iterator[Item]:
+    """Start timeouts, and the end of a repeated conditional append."""
+    requests = [Request(method, ROOT + name, headers, body) for method, name, headers, body in VERSION_9_REQUESTS]
+    yield from _single(_answered(node.client, requests))
 
 
 def splits(node: Node) -> Iterator[Item]:

@@ -82,6 +82,8 @@ def sections(weir: Path, home: Path) -> Iterator[Section]:
     nodes = cluster_of(weir, Path(tempfile.mkdtemp(dir=home)), free_addresses(NODES), ["--groups", 1])
     with running(nodes):
         settle(nodes)
+        # Before the cordons of version 8, which change leaders.
+        yield "version 9", "requests to the clients' port of a cluster's node", answers.version_9(nodes[0])
         yield "version 8", "requests to both ports of a cluster's node", answers.version_8(nodes[0])
         yield "printed JSON of version 8", "the fields of what --json prints", commands.printed_of_version_8(nodes[0])
     more = "the tables of the reference, which the program's own tests compare with it: not all can be had at will"
