@@ -56,7 +56,13 @@ def _is_own(item: object, package: ModuleType) -> bool:
 def _is_internal(function: Callable[..., object], package: ModuleType) -> bool:
     """Whether it needs a class that the package does not export, as the constructors of writers do."""
     hints = (hint for name, hint in get_type_hints(function).items() if name != "return")
-    return any(_is_own(hint, package) and hint.__name__ not in package.__all__ for hint in hints)
+    return any(_names_internal(hint, package) for hint in hints)
+
+
+def _names_internal(hint: Any, package: ModuleType) -> bool:
+    if _is_own(hint, package):
+        return hint.__name__ not in package.__all__
+    return any(_names_internal(inner, package) for inner in get_args(hint))
 
 
 def _function(path: str, function: Callable[..., object]) -> Iterator[Fact]:
