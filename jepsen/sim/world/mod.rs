@@ -2,6 +2,7 @@
 
 mod disaster;
 mod faults;
+mod operator;
 mod sick;
 mod upgrade;
 

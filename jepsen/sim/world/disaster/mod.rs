@@ -17,25 +17,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
-use tokio::sync::oneshot::{Receiver, error::TryRecvError};
-use weir_cluster::{Admin, Probe};
+use tokio::sync::oneshot::Receiver;
 
-use super::{END_LIMIT_MS, FORM_LIMIT_MS, HEAL_LIMIT_MS, Process, World};
+use super::operator::POLL_MS;
+use super::{END_LIMIT_MS, FORM_LIMIT_MS, HEAL_LIMIT_MS, World};
 use crate::disaster::clients::{self, Clients};
 use crate::disaster::ledger::{Progress, name};
 use crate::disaster::{Disaster, audit};
-use crate::invariant::{Checked, Violation, violated};
+use crate::invariant::{Checked, violated};
 use crate::script::{Phase, takes_writes};
 use crate::trace;
 
 /// How long clients continue once the cluster serves again.
 const AFTERGLOW_MS: u64 = 1_500;
-
-/// Time limit for the replicas that a recovery has left out to be rebuilt, and for splits to end.
-const SETTLE_LIMIT_MS: u64 = 90_000;
-
-/// How often an operator scrubs, and asks for the status.
-const POLL_MS: u64 = 500;
 
 /// A cluster with its clients.
 pub(super) struct Site {
@@ -132,28 +126,9 @@ impl World {
         }
     }
 
-    fn probe(&self, node: usize) -> Option<Probe> {
-        Some(self.machines[node - 1].node.borrow().as_ref()?.probe())
-    }
-
-    fn admin(&self, node: usize) -> Option<Admin> {
-        Some(self.machines[node - 1].node.borrow().as_ref()?.admin())
-    }
-
     /// Whether a node is open, and takes part in its cluster.
     fn serves(&self, node: usize) -> bool {
         self.admin(node).is_some_and(|admin| admin.refusal().is_none())
-    }
-
-    /// Ends a process until [`Self::start`].
-    fn stop(&mut self, node: usize, loses_power: bool) {
-        self.end(node - 1, loses_power);
-        self.processes[node - 1] = Process::Down(u64::MAX);
-    }
-
-    /// Starts a stopped node within a moment.
-    fn start(&mut self, node: usize) {
-        self.processes[node - 1] = Process::Down(self.now_ms + self.rng.between(1, 500));
     }
 
     /// Lets a time from `least_ms` to `most_ms` pass, in which one split follows the other.
@@ -165,28 +140,6 @@ impl World {
             self.step()?;
         }
         Ok(())
-    }
-
-    /// Starts an operator's command on a node. The receiver is closed if the node is down, or goes down.
-    fn command<T: 'static>(&self, node: usize, command: impl AsyncFnOnce(Admin) -> T + 'static) -> Receiver<T> {
-        let admin = self.admin(node);
-        let jobs = &self.machines[node - 1].jobs;
-        match admin {
-            Some(admin) => jobs.start(async move { command(admin).await }),
-            None => tokio::sync::oneshot::channel().1,
-        }
-    }
-
-    /// Waits for a job's result. `None` if its process has ended.
-    fn finish<T>(&mut self, what: &'static str, mut job: Receiver<T>) -> Result<Option<T>, Violation> {
-        let end_ms = self.now_ms + END_LIMIT_MS;
-        loop {
-            match job.try_recv() {
-                Err(TryRecvError::Empty) if self.now_ms < end_ms => self.step()?,
-                Err(TryRecvError::Empty) => return Err(self.overdue(what, END_LIMIT_MS)),
-                result => return Ok(result.ok()),
-            }
-        }
     }
 
     /// Starts the part of a node's scrub that compares its replicas with the others. The result says whether all took part.
@@ -205,23 +158,6 @@ impl World {
         let probes = Vec::from_iter(nodes.iter().copied().map(|node| takes_writes(move || node)));
         let job = self.script.jobs.start(join_all(probes));
         self.finish("all nodes take writes again", job).map(drop)
-    }
-
-    /// Waits until the status says that nothing is left to do.
-    pub(super) fn await_settled(&mut self, nodes: &[usize]) -> Checked {
-        let end_ms = self.now_ms + SETTLE_LIMIT_MS;
-        loop {
-            let job = self.command(nodes[0], async |admin| admin.status().await);
-            let status = self.finish("the status is shown", job)?;
-            if status.as_ref().is_some_and(|status| status.settled) {
-                return Ok(());
-            }
-            if self.now_ms >= end_ms {
-                trace::line(&format!("{status:?}"));
-                return Err(self.overdue("the cluster settles", SETTLE_LIMIT_MS));
-            }
-            self.pass(POLL_MS)?;
-        }
     }
 
     /// Whether these nodes serve, and their replicas have applied the same entries.
