@@ -18,8 +18,8 @@ const MAX_WRITES: usize = 16;
 
 static WRITE_TURNS: Semaphore = Semaphore::const_new(MAX_WRITES);
 
-/// A call that may block.
-pub type Call = Box<dyn FnOnce() + Send>;
+/// A call that may block. It returns what delivers its result, so that a simulation can let the call's time pass in between.
+pub type Call = Box<dyn FnOnce() -> Box<dyn FnOnce() + Send> + Send>;
 
 /// Runs each call once, now or later.
 pub type Executor = Rc<dyn Fn(Call)>;
@@ -44,8 +44,9 @@ fn executor() -> Option<Executor> {
 /// Separates a call from its result. tokio's code for a task is large, and would otherwise be compiled once per caller.
 fn prepare<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> (Call, impl Future<Output = io::Result<T>>) {
     let (done, result) = oneshot::channel();
-    let call = Box::new(move || {
-        let _ = done.send(run());
+    let call: Call = Box::new(move || {
+        let value = run();
+        Box::new(move || drop(done.send(value)))
     });
     let result = async move {
         result
@@ -105,7 +106,7 @@ pub fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> 
 fn start(call: Call) {
     match executor() {
         Some(executor) => executor(call),
-        None => drop(tokio::task::spawn_blocking(call)),
+        None => drop(tokio::task::spawn_blocking(move || call()())),
     }
 }
 
@@ -135,7 +136,7 @@ pub fn on_its_own_thread<T: Send + 'static>(
     let (call, result) = prepare(run);
     match executor() {
         Some(executor) => executor(call),
-        None => drop(std::thread::Builder::new().name(name.to_owned()).spawn(call)?),
+        None => drop(std::thread::Builder::new().name(name.to_owned()).spawn(move || call()())?),
     }
     Ok(result)
 }

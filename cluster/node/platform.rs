@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use weir_consensus::blocking::set_executor;
+use weir_consensus::blocking::{Call, set_executor};
 use weir_consensus::peer::Network;
 use weir_journal::{Disk, Journal, Options, RealDisk, Stepper};
 use weir_storage::{RealFiles, StoreFiles};
@@ -47,7 +47,7 @@ impl Threads {
     pub(super) fn enter(&self) {
         if let Self::None(steps) = self {
             let steps = Arc::clone(steps);
-            set_executor(Rc::new(move |call| steps.run_blocking(call)));
+            set_executor(Rc::new(move |call| steps.run_and_deliver(call)));
         }
     }
 
@@ -71,6 +71,12 @@ pub trait StepJournal: Send + Sync + 'static {
     /// Runs a blocking call, now or later, on the runtime's thread.
     fn run_blocking(&self, call: Box<dyn FnOnce() + Send>) {
         call();
+    }
+
+    /// As [`Self::run_blocking`], where calls take time: the call returns what delivers its result.
+    #[doc(hidden)]
+    fn run_and_deliver(&self, call: Call) {
+        self.run_blocking(Box::new(move || call()()));
     }
 
     /// How long a task that is ready would wait for a processor. The node cannot measure that where work takes no time.
