@@ -1,12 +1,13 @@
 //! An open file on the simulated disk.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use parking_lot::MutexGuard;
 use weir_journal::DiskFile;
 
-use crate::{SECTOR, SimDisk, State, stopped};
+use crate::{BLOCK, SECTOR, SimDisk, State, stopped};
 
 /// An open file. It becomes invalid when its process ends.
 #[derive(Clone)]
@@ -34,82 +35,51 @@ impl SimFile {
         }
     }
 
-    /// Writes to a sparse file, in which a range of zeros has no space yet.
+    /// The space that the file takes.
     ///
     /// # Errors
-    /// When the machine has stopped or the disk is full.
-    pub fn write_sparse(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let mut state = self.state()?;
-        let inode = state.inodes.get(&self.inode).ok_or_else(stopped)?;
-        let mut old = inode.current.iter().skip(offset as usize).take(bytes.len());
-        if old.all(|byte| *byte == 0) {
-            state.check_room(bytes.len() as u64)?;
-        }
-        drop(state);
-        self.write_at(bytes, offset)
-    }
-
-    /// Truncates the file, or extends it with zeros.
-    ///
-    /// # Errors
-    /// When the machine has stopped or the disk is full.
-    pub fn set_size(&self, bytes: u64) -> io::Result<()> {
-        let state = &mut *self.state()?;
-        let stops = state.tick()?;
-        let (used, capacity) = (state.used(), state.limit());
-        let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
-        let size = inode.current.len() as u64;
-        if bytes > size && used + (bytes - size) > capacity {
-            state.counters.refused += 1;
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        (state.trace)(state.node, b"size", bytes);
-        let length = usize::try_from(bytes).map_err(|_| io::ErrorKind::FileTooLarge)?;
-        // The space beyond the old end reads as zeros, even if the file was longer before.
-        inode.dirty.retain(|sector| sector * SECTOR < length);
-        let old = inode.current.len();
-        inode.current.resize(length, 0);
-        if length > old {
-            inode.dirty.extend(old / SECTOR..=(length - 1) / SECTOR);
-        }
-        if stops { Err(stopped()) } else { Ok(()) }
-    }
-}
-
-impl DiskFile for SimFile {
-    fn size(&self) -> io::Result<u64> {
+    /// When its process has ended.
+    pub fn allocated_bytes(&self) -> io::Result<u64> {
         let state = self.state()?;
-        let inode = state.inodes.get(&self.inode).ok_or_else(stopped)?;
-        Ok(inode.current.len() as u64)
+        Ok(state.inodes.get(&self.inode).ok_or_else(stopped)?.allocated_bytes())
     }
 
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let mut state = self.state()?;
-        state.tick_read()?;
-        if state.stopped {
-            return Err(stopped());
+    /// Fills a range with zeros, and frees the whole blocks in it.
+    ///
+    /// # Errors
+    /// When the machine has stopped.
+    pub fn punch_hole(&self, bytes: Range<u64>) -> io::Result<()> {
+        let start = bytes.start as usize;
+        let end = bytes.end.min(self.size()?) as usize;
+        if end <= start {
+            return Ok(());
         }
-        let bytes = &state.inodes.get(&self.inode).ok_or_else(stopped)?.current;
-        let start = usize::try_from(offset).map_err(|_| io::ErrorKind::UnexpectedEof)?;
-        let found = bytes.get(start..start.saturating_add(buffer.len()));
-        buffer.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
-        if state.is_stale {
-            buffer.fill(0);
+        self.put(&vec![0; end - start], bytes.start)?;
+        let mut state = self.state()?;
+        let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
+        inode.holes.extend(start.div_ceil(BLOCK)..end / BLOCK);
+        Ok(())
+    }
+
+    /// Allocates the holes that a write is about to fill.
+    fn fill_holes(&self, offset: u64, length: usize) -> io::Result<()> {
+        let mut state = self.state()?;
+        let blocks = offset as usize / BLOCK..(offset as usize + length).div_ceil(BLOCK);
+        let inode = state.inodes.get(&self.inode).ok_or_else(stopped)?;
+        let holes = Vec::from_iter(inode.holes.range(blocks).copied());
+        if holes.is_empty() {
+            return Ok(());
+        }
+        state.check_room((holes.len() * BLOCK) as u64)?;
+        let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
+        for hole in &holes {
+            inode.holes.remove(hole);
         }
         Ok(())
     }
 
-    fn is_at(&self, path: &Path) -> bool {
-        self.disk.lock().names.get(path) == Some(&self.inode)
-    }
-
-    fn forget_cached(&self) {
-        if let Ok(mut state) = self.state() {
-            state.is_stale = false;
-        }
-    }
-
-    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+    /// Changes the content, and extends the file as far as there is space.
+    fn put(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let state = &mut *self.state()?;
         let stops = state.tick()?;
         let (used, capacity) = (state.used(), state.limit());
@@ -143,13 +113,77 @@ impl DiskFile for SimFile {
         }
     }
 
+    /// Truncates the file, or extends it with a hole.
+    ///
+    /// # Errors
+    /// When the machine has stopped.
+    pub fn set_size(&self, bytes: u64) -> io::Result<()> {
+        let state = &mut *self.state()?;
+        let stops = state.tick()?;
+        let inode = state.inodes.get_mut(&self.inode).ok_or_else(stopped)?;
+        (state.trace)(state.node, b"size", bytes);
+        let length = usize::try_from(bytes).map_err(|_| io::ErrorKind::FileTooLarge)?;
+        // The space beyond the old end reads as zeros, even if the file was longer before.
+        inode.dirty.retain(|sector| sector * SECTOR < length);
+        inode.holes.retain(|block| *block < length / BLOCK);
+        let old = inode.current.len();
+        inode.current.resize(length, 0);
+        if length > old {
+            inode.dirty.extend(old / SECTOR..=(length - 1) / SECTOR);
+            inode.holes.extend(old.div_ceil(BLOCK)..length / BLOCK);
+        }
+        if stops { Err(stopped()) } else { Ok(()) }
+    }
+}
+
+impl DiskFile for SimFile {
+    fn size(&self) -> io::Result<u64> {
+        let state = self.state()?;
+        let inode = state.inodes.get(&self.inode).ok_or_else(stopped)?;
+        Ok(inode.current.len() as u64)
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let mut state = self.state()?;
+        state.tick_read()?;
+        if state.stopped {
+            return Err(stopped());
+        }
+        let bytes = &state.inodes.get(&self.inode).ok_or_else(stopped)?.current;
+        let start = usize::try_from(offset).map_err(|_| io::ErrorKind::UnexpectedEof)?;
+        let found = bytes.get(start..start.saturating_add(buffer.len()));
+        buffer.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        if state.is_stale {
+            buffer.fill(0);
+        }
+        state.counters.transferred_bytes += buffer.len() as u64;
+        Ok(())
+    }
+
+    fn is_at(&self, path: &Path) -> bool {
+        self.disk.lock().names.get(path) == Some(&self.inode)
+    }
+
+    fn forget_cached(&self) {
+        if let Ok(mut state) = self.state() {
+            state.is_stale = false;
+        }
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.fill_holes(offset, bytes.len())?;
+        self.put(bytes, offset)?;
+        self.state()?.counters.transferred_bytes += bytes.len() as u64;
+        Ok(())
+    }
+
     fn allocate(&self, bytes: u64) -> io::Result<bool> {
         if !self.state()?.has_direct_io {
             return Ok(false);
         }
         let size = self.size()?;
         if bytes > size {
-            self.write_at(&vec![0; (bytes - size) as usize], size)?;
+            self.put(&vec![0; (bytes - size) as usize], size)?;
         }
         Ok(true)
     }
@@ -195,5 +229,28 @@ impl DiskFile for SimFile {
             }
             (false, false) => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_written_blocks_take_space() {
+        let disk = SimDisk::new(1, 1);
+        disk.set_capacity(2 * 4096);
+        let file = disk.open_or_create(Path::new("/store")).unwrap();
+        file.set_size(1 << 20).unwrap();
+        assert_eq!(disk.used(), 0);
+        file.write_at(&[1; 2], 4095).unwrap();
+        assert_eq!(disk.free(), 0);
+        file.write_at(&[2; 4096], 0).unwrap();
+        let refused = file.write_at(&[3], 1 << 19).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
+        file.punch_hole(0..5000).unwrap();
+        assert_eq!(file.allocated_bytes().unwrap(), 4096);
+        file.write_at(&[3], 1 << 19).unwrap();
+        assert_eq!(disk.counters().transferred_bytes, 2 + 4096 + 1);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Files consist of sectors of 512 bytes. Of the sectors written since the last sync, any subset survives a power loss. Of
 //! the name changes in a directory since its last sync, a prefix or any subset survives. Directories themselves exist as
-//! soon as they are used.
+//! soon as they are used. Files may be sparse: a hole takes no space until it is written.
 
 mod file;
 pub mod rng;
@@ -22,6 +22,9 @@ use crate::rng::Rng;
 
 const SECTOR: usize = 512;
 
+/// The size of a hole in a sparse file.
+const BLOCK: usize = 4096;
+
 /// The disk of one node. Clones share it.
 #[derive(Clone)]
 pub struct SimDisk(Arc<Mutex<State>>);
@@ -37,6 +40,8 @@ struct Inode {
     current: Vec<u8>,
     durable: Vec<u8>,
     dirty: BTreeSet<usize>,
+    /// The blocks that take no space.
+    holes: BTreeSet<usize>,
     /// Space that it takes without having data.
     reserved_bytes: u64,
     created: Option<SystemTime>,
@@ -109,6 +114,8 @@ pub struct Counters {
     pub failed_syncs: u64,
     /// Writes refused because the disk was full.
     pub refused: u64,
+    /// Bytes read and written. There is no page cache that would save any.
+    pub transferred_bytes: u64,
 }
 
 fn stopped() -> io::Error {
@@ -414,6 +421,10 @@ impl Inode {
         self.current.len() as u64 + self.reserved_bytes
     }
 
+    fn allocated_bytes(&self) -> u64 {
+        self.bytes() - (self.holes.len() * BLOCK) as u64
+    }
+
     /// Keeps each unsynced sector with a probability of `keep` per cent. Returns how many are lost.
     fn lose_power(&mut self, rng: &mut Rng, keep: u64) -> u64 {
         let mut after = std::mem::take(&mut self.durable);
@@ -430,6 +441,8 @@ impl Inode {
                 lost += 1;
             }
         }
+        let is_empty = |block: &usize| after.get(block * BLOCK..(block + 1) * BLOCK) == Some(&[0; BLOCK]);
+        self.holes.retain(is_empty);
         self.current.clone_from(&after);
         self.durable = after;
         lost
@@ -481,7 +494,7 @@ impl State {
     fn used(&self) -> u64 {
         // A file without a name frees its space at once, even if a power loss may restore the name.
         let named: BTreeSet<usize> = self.names.values().copied().collect();
-        named.iter().map(|inode| self.inodes[inode].bytes()).sum()
+        named.iter().map(|inode| self.inodes[inode].allocated_bytes()).sum()
     }
 
     /// Counts a change. Returns true if the machine stops in it.
@@ -584,7 +597,7 @@ impl Disk for SimDisk {
             let inode = &state.inodes[&number];
             metadata.is_file = true;
             metadata.bytes = inode.bytes();
-            metadata.allocated_bytes = inode.bytes();
+            metadata.allocated_bytes = inode.allocated_bytes();
             metadata.inode = number as u64;
             metadata.version = inode.version;
             // Nodes ask only for the time of empty files.

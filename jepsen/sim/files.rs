@@ -76,20 +76,17 @@ impl StorageBackend for Backend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_sparse(data, offset)
+        self.0.write_at(data, offset)
     }
 }
 
 impl SparseFile for Backend {
     fn disk_bytes(&self) -> io::Result<u64> {
-        self.0.size()
+        self.0.allocated_bytes()
     }
 
     fn punch_hole(&self, bytes: Range<u64>) -> io::Result<()> {
-        match bytes.end.min(self.0.size()?).checked_sub(bytes.start) {
-            Some(length) => self.0.write_at(&vec![0; length as usize], bytes.start),
-            None => Ok(()),
-        }
+        self.0.punch_hole(bytes)
     }
 
     fn is_at(&self, path: &Path) -> bool {
