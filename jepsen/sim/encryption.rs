@@ -15,11 +15,12 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
-use turmoil::net::{TcpListener, TcpStream};
+use turmoil::net::TcpListener;
 use weir_cluster::{Connection, PeerListener};
 use weir_tls::MembersTls;
 
 use crate::network::{Local, Traced};
+use crate::paced::Paced;
 
 /// From this seed on, nodes encrypt what they send each other.
 pub const FIRST_SEED: u64 = 1_000_000_000;
@@ -63,14 +64,14 @@ pub fn tls() -> Result<MembersTls, Box<dyn std::error::Error>> {
     Ok(MembersTls::fixed(&contents.map(String::into_bytes), NAME)?)
 }
 
-impl Local for TlsStream<TcpStream> {
+impl Local for TlsStream<Paced> {
     fn port(&self) -> u16 {
         self.get_ref().0.port()
     }
 }
 
 /// Does the handshake of a connection to another node.
-pub(crate) async fn connect(tls: &MembersTls, stream: TcpStream) -> io::Result<Box<dyn Connection>> {
+pub(crate) async fn connect(tls: &MembersTls, stream: Paced) -> io::Result<Box<dyn Connection>> {
     let stream = tls.connect(stream).await?;
     Ok(Box::new(Traced(TlsStream::from(stream))))
 }
@@ -79,7 +80,7 @@ pub(crate) async fn connect(tls: &MembersTls, stream: TcpStream) -> io::Result<B
 pub(crate) fn listen(listener: TcpListener, tls: MembersTls) -> PeerListener {
     let (accepted, queue) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
+        while let Ok(stream) = listener.accept().await.and_then(|(stream, _)| Paced::new(stream)) {
             let (tls, accepted) = (tls.clone(), accepted.clone());
             tokio::spawn(async move {
                 if let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {

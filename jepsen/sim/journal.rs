@@ -1,4 +1,7 @@
 //! Runs a node's journal and its blocking calls step by step, because the simulation has no threads.
+//!
+//! The disk does each read and write at once. Their time passes afterwards: before a blocking call's result is delivered, and before
+//! the journal's next step. What else reads the disk, such as the checks of invariants, takes no time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -8,6 +11,8 @@ use parking_lot::Mutex;
 use weir_cluster::StepJournal;
 use weir_journal::{Identity, Journal, Options, Prepared, Step, Stepper};
 
+use crate::bandwidth::Bandwidth;
+use crate::disk::SimDisk;
 use crate::invariant::Durable;
 use crate::node::Machine;
 use crate::rng::Rng;
@@ -36,11 +41,30 @@ pub struct JournalPlan {
     pub scheduling_delay: Duration,
 }
 
+/// A disk with its bandwidth.
+#[derive(Clone)]
+struct Device {
+    disk: SimDisk,
+    bandwidth: Arc<Bandwidth>,
+}
+
+impl Device {
+    /// Runs `work`, and then waits for the time of its reads and writes.
+    async fn run<T>(&self, work: impl FnOnce() -> T) -> T {
+        let before = self.disk.counters().transferred_bytes;
+        let result = work();
+        let bytes = self.disk.counters().transferred_bytes - before;
+        self.bandwidth.transfer(bytes).await;
+        result
+    }
+}
+
 /// Runs the journals of one node's processes, one after the other.
 pub struct Steps {
     node: usize,
     plan: JournalPlan,
     rng: Mutex<Rng>,
+    device: Device,
     journal: Mutex<Weak<Journal>>,
     /// The owner of the last journal.
     owner: Mutex<Option<Identity>>,
@@ -54,9 +78,13 @@ pub struct Steps {
 impl Steps {
     /// Creates the runner of one node.
     #[must_use]
-    pub fn new(node: usize, plan: JournalPlan, rng: Rng, durable: Arc<Durable>) -> Self {
+    pub fn new(node: usize, plan: JournalPlan, rng: Rng, disk: SimDisk, durable: Arc<Durable>) -> Self {
         Self {
             node,
+            device: Device {
+                disk,
+                bandwidth: Arc::default(),
+            },
             sync_ms: Arc::new(AtomicU64::new(plan.sync_ms)),
             stall: Arc::default(),
             plan,
@@ -71,6 +99,11 @@ impl Steps {
     pub fn set_sync_ms(&self, sync_ms: Option<u64>) {
         self.sync_ms
             .store(sync_ms.unwrap_or(self.plan.sync_ms), Ordering::Relaxed);
+    }
+
+    /// Sets how many bytes the disk reads and writes in a second. `None` is unlimited.
+    pub fn set_bandwidth(&self, bytes_per_s: Option<u64>) {
+        self.device.bandwidth.set(bytes_per_s);
     }
 
     /// Sets how long the journal stands still before each step. It also applies to the step that is waiting.
@@ -107,19 +140,28 @@ impl StepJournal for Steps {
         *self.journal.lock() = Arc::downgrade(journal);
         self.durable.recovered(self.node, journal);
         let rng = Rng::new(self.rng.lock().draw());
-        tokio::spawn(run(stepper, rng, Arc::clone(&self.sync_ms), Arc::clone(&self.stall)));
+        let device = self.device.clone();
+        tokio::spawn(run(
+            stepper,
+            device,
+            rng,
+            Arc::clone(&self.sync_ms),
+            Arc::clone(&self.stall),
+        ));
     }
 
-    fn run_blocking(&self, call: Box<dyn FnOnce() + Send>) {
+    fn run_and_deliver(&self, call: Box<dyn FnOnce() -> Box<dyn FnOnce() + Send> + Send>) {
         let mut rng = self.rng.lock();
         let is_slow = rng.chance(SLOW_CALLS);
         let delay = Duration::from_millis(rng.below(self.sync_ms.load(Ordering::Relaxed) + 1));
         drop(rng);
+        let device = self.device.clone();
         tokio::spawn(async move {
             if is_slow {
                 tokio::time::sleep(delay).await;
             }
-            call();
+            let deliver = device.run(call).await;
+            deliver();
         });
     }
 
@@ -129,7 +171,7 @@ impl StepJournal for Steps {
 }
 
 /// Alternates between the journal's writer and its preparer.
-async fn run(mut stepper: Stepper, mut rng: Rng, sync_ms: Arc<AtomicU64>, stall: Arc<Mutex<Duration>>) {
+async fn run(mut stepper: Stepper, device: Device, mut rng: Rng, sync_ms: Arc<AtomicU64>, stall: Arc<Mutex<Duration>>) {
     let mut tidied = tokio::time::Instant::now();
     let mut retry = tokio::time::Instant::now();
     loop {
@@ -138,13 +180,13 @@ async fn run(mut stepper: Stepper, mut rng: Rng, sync_ms: Arc<AtomicU64>, stall:
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         if tokio::time::Instant::now() >= retry {
-            match stepper.prepare() {
+            match device.run(|| stepper.prepare()).await {
                 Prepared::Stopped => return finish(stepper),
                 Prepared::Shortage => retry = tokio::time::Instant::now() + Duration::from_millis(500),
                 Prepared::Worked | Prepared::Idle => {}
             }
         }
-        let pause = match stepper.write() {
+        let pause = match device.run(|| stepper.write()).await {
             Step::Stopped => return finish(stepper),
             Step::Worked => Duration::from_millis(rng.below(sync_ms.load(Ordering::Relaxed) + 1)),
             Step::Starved => POLL_INTERVAL,
@@ -152,7 +194,7 @@ async fn run(mut stepper: Stepper, mut rng: Rng, sync_ms: Arc<AtomicU64>, stall:
             Step::Idle => {
                 if tidied.elapsed() >= TIDY_INTERVAL {
                     tidied = tokio::time::Instant::now();
-                    stepper.tidy();
+                    device.run(|| stepper.tidy()).await;
                 }
                 POLL_INTERVAL
             }

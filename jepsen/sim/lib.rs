@@ -24,7 +24,7 @@
 //! | `alarms` | Fails a simulation whose nodes raise an alarm without a fault |
 //! | `files` | The files of redb, on the disk that loses unsynced data (`../disk`) |
 //! | `network`, `links` | Connections, and the partitions between hosts |
-//! | `narrow` | Links with a limited rate |
+//! | `bandwidth`, `paced` | The bandwidth of a disk or a link, and connections that keep to it |
 //! | `webhook` | Webhooks from the nodes to the clients' host |
 //! | `encryption` | Encrypted connections between nodes |
 //! | `journal` | Runs a journal and blocking calls without threads, step by step |
@@ -40,6 +40,7 @@
 
 mod admin;
 mod alarms;
+pub mod bandwidth;
 pub mod bucket;
 pub mod clock;
 pub mod cost;
@@ -53,10 +54,10 @@ pub mod jobs;
 pub mod journal;
 pub mod judge;
 mod links;
-mod narrow;
 pub mod network;
 pub mod node;
 pub mod one_clock;
+mod paced;
 mod panics;
 pub mod plan;
 pub mod runner;

@@ -13,7 +13,7 @@ use turmoil::net::{TcpListener, TcpStream};
 use weir_cluster::{Connect, Connection, PeerListener};
 use weir_tls::MembersTls;
 
-use crate::narrow::Paced;
+use crate::paced::Paced;
 use crate::{encryption, trace};
 
 /// The port for other nodes.
@@ -53,9 +53,9 @@ impl Connect for SimNetwork {
         let address = self.resolve(address);
         let tls = self.tls.clone();
         Box::pin(async move {
-            let stream = connect(address.ok_or(io::ErrorKind::NotFound)?).await?;
+            let stream = Paced::new(connect(address.ok_or(io::ErrorKind::NotFound)?).await?)?;
             match tls {
-                None => Ok(Box::new(Traced(Paced::new(stream))) as Box<dyn Connection>),
+                None => Ok(Box::new(Traced(stream)) as Box<dyn Connection>),
                 Some(tls) => encryption::connect(&tls, stream).await,
             }
         })
@@ -87,8 +87,8 @@ pub async fn listen_for_peers(tls: Option<MembersTls>) -> io::Result<PeerListene
         return Ok(encryption::listen(listener, tls));
     }
     let incoming = stream::unfold(listener, |listener| async move {
-        let accepted = listener.accept().await;
-        let stream = accepted.map(|(stream, _)| Box::new(Traced(Paced::new(stream))) as Box<dyn Connection>);
+        let accepted = listener.accept().await.and_then(|(stream, _)| Paced::new(stream));
+        let stream = accepted.map(|stream| Box::new(Traced(stream)) as Box<dyn Connection>);
         Some((stream, listener))
     });
     Ok(PeerListener::Other(Box::pin(incoming)))

@@ -9,6 +9,7 @@ use weir_jepsen::history::{Limits, Run};
 use weir_jepsen::sick::Sickness;
 use weir_jepsen::workload::Workload;
 
+use crate::bandwidth::Rates;
 use crate::clock::BEGIN_MS;
 use crate::damage;
 use crate::encryption;
@@ -33,6 +34,8 @@ pub struct Plan {
     pub journal: JournalPlan,
     /// Minimum and maximum latency of a packet, in milliseconds.
     pub latency_ms: (u64, u64),
+    /// The bandwidths of disks and links.
+    pub rates: Rates,
     /// How far each node's clock is ahead at the start, in milliseconds.
     pub skews_ms: Vec<i64>,
     /// When each node starts, in milliseconds.
@@ -104,6 +107,10 @@ impl Plan {
             cluster,
             journal,
             latency_ms: (1, slowest),
+            rates: match has_bandwidths(seed) {
+                true => Rates::draw(&mut Rng::of(seed, "rates")),
+                false => Rates::default(),
+            },
             skews_ms: (0..nodes).map(|_| signed(rng, skew)).collect(),
             starts_ms: (0..nodes).map(|_| rng.below(1500)).collect(),
             workloads: workloads(&mut Rng::of(seed, "workloads"), nodes as u64),
@@ -238,6 +245,11 @@ impl Plan {
         }
         2 * errors_ms.max().unwrap_or(0)
     }
+}
+
+/// Two of eleven seeds have bandwidths. The period has no common divisor with those in which consecutive seeds get other things.
+const fn has_bandwidths(seed: u64) -> bool {
+    matches!(seed % 11, 6 | 7)
 }
 
 /// Two clocks that differ by less count as equal.

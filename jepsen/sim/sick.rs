@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use weir_jepsen::sick::Sickness;
 
+use crate::bandwidth::Rates;
 use crate::plan::Plan;
 
 /// The sickness of a seed.
@@ -60,8 +61,7 @@ pub(crate) fn change(plan: &mut Plan) {
     // The promise is made for the server's defaults.
     plan.cluster.heartbeat = Duration::from_millis(400);
     plan.cluster.election_timeout = Duration::from_millis(1500);
-    // Only plain connections can be narrowed.
-    plan.cluster.encrypted = false;
+    plan.rates = Rates::default();
     if plan.sickness() == Some(Sickness::NarrowLink) {
         // The large write must fit into a segment.
         plan.journal.segment_bytes = 4 << 20;

@@ -20,6 +20,7 @@ use weir_jepsen::history::{Mark, StateHash};
 use self::disaster::Site;
 use self::faults::End;
 use crate::alarms::Alarms;
+use crate::bandwidth::Rates;
 use crate::clock::SimClock;
 use crate::damage::SCRUB_INTERVAL;
 use crate::disk::SimDisk;
@@ -31,6 +32,7 @@ use crate::judge::{Judged, judge};
 use crate::links::Links;
 use crate::network::node_name;
 use crate::node::Machine;
+use crate::paced::Wire;
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::script::{Phase, Script};
@@ -181,6 +183,7 @@ impl World {
 
     /// Runs the simulation to its end.
     pub fn run(mut self) -> Outcome {
+        self.set_rates(self.plan.rates);
         let ended = match self.plan.variant.disaster {
             Some(disaster) => self.disaster(disaster),
             None => self.phases(),
@@ -305,6 +308,20 @@ impl World {
         self.until("dead objects and orphans are deleted", END_LIMIT_MS, |world| {
             world.is_led() && world.tier.as_ref().is_some_and(|tier| tier.is_tidy(&world.machines))
         })
+    }
+
+    /// Sets the bandwidths of all disks, and of all links between nodes.
+    fn set_rates(&self, rates: Rates) {
+        for machine in &self.machines {
+            machine.steps.set_bandwidth(rates.disk);
+            for other in &self.machines {
+                self.wire(machine.number, other.number).bandwidth.set(rates.link);
+            }
+        }
+    }
+
+    fn wire(&self, sender: usize, receiver: usize) -> Arc<Wire> {
+        Wire::between(self.sim.lookup(node_name(sender)), self.sim.lookup(node_name(receiver)))
     }
 
     fn pass(&mut self, time_ms: u64) -> Result<(), Violation> {
@@ -571,11 +588,12 @@ pub(crate) fn machine(
     let clock = SimClock::default();
     clock.set_skew(plan.skews_ms[at]);
     let rng = Rng::new(Rng::of(plan.seed, "journal").draw() ^ number as u64);
+    let steps = Steps::new(number, plan.journal.clone(), rng, disk.clone(), invariants.durable());
     Machine {
         number,
         disk,
         clock,
-        steps: Arc::new(Steps::new(number, plan.journal.clone(), rng, invariants.durable())),
+        steps: Arc::new(steps),
         node: RefCell::new(None),
         ended: RefCell::new(None),
         stop: Notify::new(),

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use weir_jepsen::history::{self, Case, Leader, Stage};
-use weir_jepsen::sick::{META_GROUP, Probe, SLOW_LINK_DELAY, Sickness, is_balanced};
+use weir_jepsen::sick::{META_GROUP, NARROW_BYTES_PER_S, Probe, SLOW_LINK_DELAY, Sickness, is_balanced};
 
 use super::{FORM_LIMIT_MS, World};
 use crate::fault::Fault;
 use crate::invariant::{Violation, violated};
 use crate::network::{hide_refusals, node_name};
 use crate::sick::strikes_meta_leader;
-use crate::{narrow, trace};
+use crate::trace;
 
 /// The time between two writes of a slow disk's journal.
 const SLOW_DISK: Duration = Duration::from_millis(1000);
@@ -134,8 +134,10 @@ impl World {
             // Real connections survive a short cut, but turmoil's do not survive a dropped packet.
             Sickness::Flapping => cut(Fault::Hold(vec![victim], others)),
             Sickness::NarrowLink => {
+                let bytes_per_s = Some(u64::from(NARROW_BYTES_PER_S));
                 for other in others {
-                    narrow::limit(self.sim.lookup(node_name(victim)), self.sim.lookup(node_name(other)));
+                    self.wire(victim, other).bandwidth.set(bytes_per_s);
+                    self.wire(other, victim).bandwidth.set(bytes_per_s);
                 }
             }
             Sickness::AllSlow => self.set_delays(ALL_SLOW_DISKS, SLOW_LINK_DELAY),
@@ -145,7 +147,7 @@ impl World {
     fn cure(&mut self) {
         self.links.mend(&self.sim, self.last_id);
         self.set_delays(Duration::ZERO, Duration::ZERO);
-        narrow::heal();
+        self.set_rates(self.plan.rates);
         hide_refusals(false);
     }
 
