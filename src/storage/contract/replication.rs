@@ -9,6 +9,7 @@ use bytes::Bytes;
 use weir_protocol::{Described, HeadError, Offset, ReadError, ReadFrom, ReadResult, StreamMetadata, StreamName};
 
 use super::{Export, Storage};
+use crate::types::command::Command;
 use crate::types::damage::RowRange;
 use crate::types::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::types::error::StorageError;
@@ -36,6 +37,9 @@ pub trait Replication: Storage + RemoteForks + Caches + Space {
 
     /// Waits for a batch in progress, and shows the store with exactly the slots that it has then. A split needs that.
     fn show_between_batches(&self, viewer: SplitViewer<'_>) -> Result<(), StorageError>;
+
+    /// Runs a command, and discards its changes. Damage that it meets is recorded, but does not fail the store, as it would in a batch.
+    fn rehearse(&self, at: Moment, command: Command) -> Result<(), StorageError>;
 
     /// A view of the whole store that can be read in chunks.
     fn export(&self) -> Result<Box<dyn Export>, StorageError>;

@@ -6,13 +6,14 @@ use std::path::Path;
 
 use bytes::Bytes;
 use weir_protocol::producer::ProducerHeaders;
-use weir_protocol::{Fault, Lifetime, ReadError, ReadFrom};
+use weir_protocol::{Fault, Lifetime, ReadError, ReadFrom, Timestamp};
+use weir_storage::command::Expire;
 use weir_storage::{
     Batch, Command, Damage, ExportVerifier, FileOptions, FileStorage, Moment, Op, RedbOptions, RedbStorage,
-    RulesVersion, ScrubCursor, Storage, StorageError,
+    RulesVersion, ScrubCursor, Storage, StorageError, contract,
 };
 
-use crate::support::{at, fork, name, offset, text, text_stream, texts};
+use crate::support::{CreateWords as _, at, fork, message, name, offset, text, text_stream, texts};
 
 const STREAMS: usize = 120;
 
@@ -29,7 +30,7 @@ fn open(path: &Path) -> RedbStorage {
     RedbStorage::open(&options(path, 0)).unwrap()
 }
 
-fn apply(store: &dyn Storage, ops: impl IntoIterator<Item = Op>) {
+pub(crate) fn apply(store: &dyn Storage, ops: impl IntoIterator<Item = Op>) {
     let commands = ops.into_iter().map(|op| Command {
         at: Moment::default(),
         op,
@@ -436,19 +437,132 @@ fn store_with_gap_has_no_hash() {
     assert_eq!(scrub(&store)[0].stream, Some(name("long")));
 }
 
+/// Makes the page that has `needle` unusable, if it is a leaf with one row.
+fn flip_key(path: &Path, needle: &str) {
+    let bytes = fs::read(path).unwrap();
+    for at in positions(&bytes, needle) {
+        // The page begins with its type, the number of its rows, the end of its only row, and that row's key.
+        let mut pages = (0..=at / 4096).rev().map(|page| page * 4096);
+        let page = pages.find(|page| bytes[*page..].starts_with(&[1, 0, 1, 0]));
+        flip(path, page.unwrap() + 8, 7);
+    }
+}
+
+/// Runs housekeeping, which must come to an end.
+fn settle(store: &dyn Storage) -> Result<(), StorageError> {
+    for _ in 0..500 {
+        if !store.maintain()? {
+            return Ok(());
+        }
+    }
+    panic!("housekeeping does not end");
+}
+
 #[test]
-fn store_that_housekeeping_has_failed_names_the_damage() {
+fn dropping_an_unusable_page_leaves_a_store_that_serves_and_can_be_copied() {
+    let large = |text: &str| text_stream().with(message(&text.repeat(20_000)));
+    let drops = [Op::Delete(name("long")), Op::Trim(name("long"), offset(12 * 50_011))];
+    for (needle, drop_data) in ["message 00", "message 05", "message 11"]
+        .into_iter()
+        .flat_map(|needle| drops.clone().map(|op| (needle, op)))
+    {
+        let case = format!("{needle}, {drop_data:?}");
+        let dir = tempfile::tempdir().unwrap();
+        let [path, twin] = ["store", "twin"].map(|file| dir.path().join(file));
+        let store = open(&path);
+        apply(&store, [Op::Upgrade(RulesVersion::NEWEST)]);
+        apply(&store, [Op::Create(name("before"), large("b"))]);
+        fill_long(&store, 1);
+        for stream in ["after", "deleted", "last"] {
+            apply(&store, [Op::Create(name(stream), large(&stream[..1]))]);
+        }
+        apply(&store, [drop_data, Op::Delete(name("deleted"))]);
+        drop(store);
+        fs::copy(&path, &twin).unwrap();
+        flip_key(&path, needle);
+        let twin = open(&twin);
+        let digest = |store: &RedbStorage| store.replica().unwrap().export().unwrap().digest();
+
+        for is_restarted in [false, true] {
+            let store = open(&path);
+            assert_eq!(settle(&store), Ok(()), "{case}");
+            assert!(store.damage().is_some(), "{case}");
+            let freed_bytes = 2 * store.replica().unwrap().reusable_bytes();
+            assert!(is_restarted || freed_bytes >= 20_000, "{case}: the other stream stays");
+            for store in [&store, &twin] {
+                apply(store, [Op::Append(name("last"), text("more"))]);
+            }
+            for stream in ["before", "after"] {
+                let read = store.read(&name(stream), ReadFrom::Start, 1 << 20, Moment::default());
+                assert_eq!(texts(&read.unwrap()), [stream[..1].repeat(20_000)], "{case}");
+            }
+            assert_eq!(digest(&store), digest(&twin), "{case}");
+            let view = store.replica().unwrap().export().unwrap();
+            view.rows(1, 0..20_000, &mut bytes::BytesMut::new()).unwrap();
+        }
+        let store = open(&path);
+        assert_eq!(store.replica().unwrap().rewrite(), Ok(true), "{case}");
+        assert_eq!((scrub(&store), store.damage()), (vec![], None), "{case}");
+        assert_eq!(digest(&store), digest(&twin), "{case}");
+    }
+}
+
+#[test]
+fn export_does_not_pass_over_an_unusable_page_that_is_needed() {
+    for needle in ["message 00", "message 05", "message 11"] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("store");
+        fill_long(&open(&path), 1);
+        flip_key(&path, needle);
+        assert!(export(&open(&path)).unwrap_err().damage().is_some(), "{needle}");
+    }
+}
+
+/// Removing a key also reads branches, and the neighbours that its page is merged with.
+#[test]
+fn housekeeping_fails_only_a_store_that_can_take_no_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
-    fill_long(&open(&path), 1);
-    let bytes = fs::read(&path).unwrap();
-    for at in positions(&bytes, "message 03") {
-        // The page begins with its type, the number of its rows, the end of its only row, and that row's key.
-        flip(&path, at / 4096 * 4096 + 8, 7);
-    }
     let store = open(&path);
-    apply(&store, [Op::Delete(name("long"))]);
-    while store.maintain().unwrap() {}
-    let error = store.maintain().unwrap_err().to_string();
-    assert!(error.contains("damaged: the page at byte"), "{error}");
+    fill(&store);
+    let numbers = (0..STREAMS).filter(|number| number % 5 > 0);
+    let deletes = numbers.flat_map(|number| ["fork", "stream"].map(|kind| name(&format!("{kind}/{number}"))));
+    apply(&store, deletes.map(Op::Delete));
+    drop(store);
+    let (file, mut survived) = (fs::read(&path).unwrap(), 0);
+    for (offset, bit) in flips(&file).into_iter().step_by(4) {
+        let open_damaged = || {
+            fs::write(&path, &file).unwrap();
+            flip(&path, offset, bit);
+            RedbStorage::open(&options(&path, 1 << 20))
+        };
+        let Ok(store) = open_damaged() else { continue };
+        if settle(&store).and_then(|()| store.checkpoint()).is_ok() {
+            survived += usize::from(store.damage().is_some());
+            continue;
+        }
+        let error = store.maintain().unwrap_err().to_string();
+        assert!(error.contains("damaged: the page at byte"), "byte {offset}: {error}");
+        drop(store);
+        assert!(open_damaged().unwrap().checkpoint().is_err(), "byte {offset}");
+    }
+    assert!(survived > 5, "{survived}");
+}
+
+#[test]
+fn rehearsal_finds_damage_without_failing_the_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let store = open(&path);
+    fill(&store);
+    let intact = export(&store).unwrap();
+    let later = Moment::from(Timestamp::from_millis(10_000_000));
+    let replica = contract::Queries::replica(&store).unwrap();
+    let expire_all = || replica.rehearse(later, Expire::new(later, 1000).into());
+    assert_eq!(expire_all(), Ok(()));
+    assert!(export(&store).unwrap() == intact);
+    flip_text(&path, "fork/77");
+    assert!(expire_all().unwrap_err().damage().is_some());
+    assert!(store.damage().is_some());
+    apply(&store, [Op::Append(name("stream/99"), text("more"))]);
 }

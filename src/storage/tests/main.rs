@@ -10,6 +10,7 @@
 //! | `create`, `append`, `producers`, `deletes`, `expiry`, `writer_timeouts`, `forks`, `imports` | writes, with every backend |
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `trims` | what trims free and keep, and the precision of age limits |
+//! | `freeing` | what a step of freeing costs |
 //! | `tier` | the cold tier's index, compared with a store that has none |
 //! | `tier_loss` | what a store records about its bucket; reading and repairing lost extents |
 //! | `erasure` | removal of dropped bytes from files, exports and objects; compression |
@@ -27,7 +28,7 @@
 //! | `healthy` | no report of damage without a fault |
 //! | `model/` | random operations, compared with a simple model |
 //! | `crash/` | processes that are killed while they write |
-//! | `support` | helpers |
+//! | `support`, `counted` | helpers; files that count reads and writes |
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -36,6 +37,7 @@ mod applications;
 mod batches;
 mod between;
 mod contract;
+mod counted;
 mod crash;
 mod create;
 mod damage;
@@ -45,6 +47,7 @@ mod example;
 mod example_backend;
 mod expiry;
 mod forks;
+mod freeing;
 mod healthy;
 mod imports;
 mod indexed_links;

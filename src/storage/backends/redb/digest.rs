@@ -13,11 +13,12 @@ use super::chunk::{
     ENTRIES_TABLE, EXPIRY_TABLE, FORKS_TABLE, META_TABLE, OUTBOX_TABLE, PRODUCERS_TABLE, ROWS_TABLE, STREAMS_TABLE,
 };
 use super::export::visit;
-use super::fault;
 use super::tables::{
-    FORMAT_KEY, GARBAGE, NEXT_ID_KEY, OWNERSHIP_KEY, ROWS, STREAMS, decode_record, decode_row, encode_format,
+    FORMAT_KEY, GARBAGE, NEXT_ID_KEY, OWNERSHIP_KEY, STREAMS, decode_record, decode_row, encode_format,
 };
+use super::{fault, live_rows};
 use crate::features::subscriptions::key::Kind;
+use crate::types::damage::continue_if;
 use crate::types::error::StorageError;
 use crate::types::ranges;
 use crate::types::row::RowRef;
@@ -53,7 +54,7 @@ pub(super) fn digest(transaction: &ReadTransaction) -> Result<u128, StorageError
             ControlFlow::Continue(())
         })?;
     }
-    rows(transaction, &garbage, &mut hash)?;
+    rows(transaction, &mut hash)?;
     Ok(hash.digest128())
 }
 
@@ -101,39 +102,32 @@ fn put(hash: &mut Xxh3, table: u8, key: &[u8], value: &[u8]) {
     hash.update(value);
 }
 
-fn rows(transaction: &ReadTransaction, garbage: &BTreeSet<u64>, hash: &mut Xxh3) -> Result<(), StorageError> {
-    let table = transaction.open_table(ROWS).map_err(fault)?;
+fn rows(transaction: &ReadTransaction, hash: &mut Xxh3) -> Result<(), StorageError> {
     let expected = expected_rows(transaction)?;
     let mut bytes = 0;
     let mut stream: Option<StreamHasher> = None;
-    for entry in table.range::<&[u8; 16]>(..).map_err(fault)? {
-        let (key, value) = entry.map_err(fault)?;
-        let id = stream_id(key.value());
-        if garbage.contains(&id) {
-            continue;
+    let mut decoded = Ok(());
+    live_rows::visit(transaction, None, &mut |key, value| {
+        let id = stream_id(key);
+        if let Some(previous) = stream.take_if(|stream| stream.id != id) {
+            previous.end(hash);
         }
-        if stream.as_ref().is_none_or(|stream| stream.id != id) {
-            if let Some(previous) = stream.take() {
-                previous.end(hash);
-            }
-            stream = Some(StreamHasher::begin(id));
-        }
-        if let Some(stream) = &mut stream {
-            let row = decode_row(key.value(), value.value())?;
-            let mut add = |row: &RowRef<'_>| {
-                stream.add(row);
-                bytes += row.end() - row.start;
-            };
-            match expected.holes.get(&id).filter(|holes| row.overlaps(holes)) {
-                Some(holes) => {
-                    for part in row.without(holes) {
-                        add(&part.as_ref());
-                    }
+        let stream = stream.get_or_insert_with(|| StreamHasher::begin(id));
+        let mut add = |row: &RowRef<'_>| {
+            stream.add(row);
+            bytes += row.end() - row.start;
+        };
+        decoded = decode_row(key, value).map(|row| match expected.holes.get(&id) {
+            Some(holes) if row.overlaps(holes) => {
+                for part in row.without(holes) {
+                    add(&part.as_ref());
                 }
-                None => add(&row),
             }
-        }
-    }
+            _ => add(&row),
+        });
+        continue_if(decoded.is_ok())
+    })?;
+    decoded?;
     if let Some(last) = stream {
         last.end(hash);
     }

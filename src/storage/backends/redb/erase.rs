@@ -123,7 +123,7 @@ impl RedbStorage {
         if self.store.space()?.headroom() != Headroom::Plenty {
             return Err(StorageError::Full);
         }
-        if open.control.read(|| maintain::has_dead_rows(&open.database))? {
+        if open.control.read(|| maintain::has_dead_rows(&open))? {
             return Ok(Phase::Collecting);
         }
         let temporary = TemporaryFile {

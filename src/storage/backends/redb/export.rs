@@ -14,7 +14,6 @@ use super::chunk::{
     self, ENTRIES_TABLE, EXPIRY_TABLE, FORKS_TABLE, GARBAGE_TABLE, META_TABLE, PRODUCERS_TABLE, ROWS_TABLE,
     STREAMS_TABLE, number, pair, put, put_row,
 };
-use super::fault;
 use super::freed::Freed;
 use super::internals::scrub::stream_name;
 use super::store::OpenFile;
@@ -22,6 +21,7 @@ use super::tables::{
     ENTRIES, EXPIRY, FORKS, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS, decode_entry, decode_record, decode_row,
     row_key, row_start, row_stream,
 };
+use super::{fault, live_rows};
 use crate::contract::{Export, ProducerTable};
 use crate::features::tier::{Key, Object};
 use crate::rules::unmarked;
@@ -148,6 +148,10 @@ impl RedbExport {
             let part = row.slice(at..row.end().min(positions.end));
             put_row(chunk, id, &part);
             at = part.end();
+            // The next page may be a damaged one of a deleted stream.
+            if at == positions.end {
+                break;
+            }
         }
         Ok(())
     }
@@ -296,7 +300,7 @@ pub(super) fn visit(
         }
         ROWS_TABLE => {
             let after: Option<[u8; 16]> = after.map(TryInto::try_into).transpose().map_err(|_| damaged())?;
-            visit_rows(transaction, after, visit)?;
+            live_rows::visit(transaction, after, &mut |key, value| visit(key, value))?;
         }
         PRODUCERS_TABLE => {
             let table = transaction.open_table(PRODUCERS).map_err(fault)?;
@@ -349,38 +353,6 @@ pub(super) fn visit(
         }
     }
     Ok(())
-}
-
-/// Visits the rows after a key, without those of removed streams and most trimmed ones.
-fn visit_rows(
-    transaction: &ReadTransaction,
-    mut after: Option<[u8; 16]>,
-    visit: Visit<'_>,
-) -> Result<(), StorageError> {
-    let rows = transaction.open_table(ROWS).map_err(fault)?;
-    let garbage = transaction.open_table(GARBAGE).map_err(fault)?;
-    let freed = Freed::open(transaction)?;
-    'seek: loop {
-        let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        for entry in rows.range::<&[u8; 16]>((from, Bound::Unbounded)).map_err(fault)? {
-            let (key, value) = entry.map_err(fault)?;
-            let id = row_stream(key.value());
-            // A damaged key can be out of order, and must not move the cursor back.
-            if Some(row_key(id, u64::MAX)) > after && garbage.get(id).map_err(fault)?.is_some() {
-                after = Some(row_key(id, u64::MAX));
-                continue 'seek;
-            }
-            let dead_until = freed.dead_until(&rows, key.value())?;
-            if dead_until > after {
-                after = dead_until;
-                continue 'seek;
-            }
-            if visit(key.value(), value.value()).is_break() {
-                break;
-            }
-        }
-        return Ok(());
-    }
 }
 
 fn pair_bytes((number, text): (u64, &str)) -> Vec<u8> {

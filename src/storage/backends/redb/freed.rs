@@ -3,7 +3,7 @@
 //! Each replica removes them at its own pace, and cuts the rows at their ends. Until then, hashes and imports cut rows by the
 //! stream's record, so replicas agree.
 
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 use ::redb::{
     ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata as _, Table, TableError, WriteTransaction,
@@ -11,6 +11,7 @@ use ::redb::{
 
 use super::commit::insert_rows;
 use super::fault;
+use super::maintain::{Budget, Job};
 use super::memtable::Memtable;
 use super::tables::{FREED, ROWS, decode_row, row_key, row_start, row_stream};
 use crate::types::error::StorageError;
@@ -32,8 +33,15 @@ impl Freed {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_none()
+    /// The ranges of all streams.
+    pub(super) fn jobs(&self) -> Result<impl Iterator<Item = Result<Job, StorageError>>, StorageError> {
+        let entries = self.0.as_ref().map(ReadableTable::iter).transpose().map_err(fault)?;
+        Ok(entries.into_iter().flatten().map(|entry| {
+            let (key, start) = entry.map_err(fault)?;
+            let (id, end) = key.value();
+            let start = start.value();
+            Ok(Job::Range { id, start, end })
+        }))
     }
 
     /// The ranges of a stream that end after `position`, sorted by their start.
@@ -72,7 +80,7 @@ impl Freed {
 }
 
 /// The start of the stream's last row that begins at or before `position`, or else `position`.
-fn last_start(
+pub(super) fn last_start(
     rows: &impl ReadableTable<&'static [u8; 16], &'static [u8]>,
     id: u64,
     position: u64,
@@ -107,7 +115,7 @@ pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Resu
                 }
             }
         }
-        for key in keys(&rows, id, &positions, usize::MAX)? {
+        for key in keys(&rows, id, &positions)? {
             cut(&mut rows, &key, positions.clone())?;
         }
         insert_rows(&mut rows, id, std::slice::from_ref(row))?;
@@ -122,51 +130,43 @@ fn add(freed: &mut Table<'_, (u64, u64), u64>, id: u64, range: Range<u64>) -> Re
     freed.insert((id, range.end), start).map(drop).map_err(fault)
 }
 
-/// The keys of up to `limit` rows at these positions. The first of them may lie before the range.
-fn keys(
+/// The keys of the rows at these positions. The first of them may lie before the range.
+pub(super) fn keys(
     rows: &Table<'_, &[u8; 16], &[u8]>,
     id: u64,
     positions: &Range<u64>,
-    limit: usize,
 ) -> Result<Vec<[u8; 16]>, StorageError> {
     let first = row_key(id, last_start(rows, id, positions.start)?);
     let last = row_key(id, positions.end);
-    let entries = rows.range::<&[u8; 16]>(&first..&last).map_err(fault)?.take(limit);
+    let entries = rows.range::<&[u8; 16]>(&first..&last).map_err(fault)?;
     let keys = entries.map(|entry| entry.map(|(key, _)| *key.value()));
     keys.collect::<Result<_, _>>().map_err(fault)
 }
 
-/// Removes about `max_rows` rows. Returns whether there is more, and how many bytes it removed.
-pub(super) fn collect(transaction: &WriteTransaction, max_rows: usize) -> Result<(bool, u64), StorageError> {
-    let mut freed = transaction.open_table(FREED).map_err(fault)?;
-    let mut rows = transaction.open_table(ROWS).map_err(fault)?;
-    let mut left = max_rows;
-    let mut bytes = 0;
-    while left > 0 {
-        let first = freed
-            .first()
-            .map_err(fault)?
-            .map(|(key, start)| (key.value(), start.value()));
-        let Some(((id, end), start)) = first else {
-            return Ok((false, bytes));
+/// Removes the rows of a freed range until the budget is spent. Returns whether none are left.
+pub(super) fn collect(
+    rows: &mut Table<'_, &[u8; 16], &[u8]>,
+    id: u64,
+    positions: Range<u64>,
+    budget: &mut Budget,
+) -> Result<bool, StorageError> {
+    let mut from = Bound::Included(row_key(id, last_start(rows, id, positions.start)?));
+    let until = row_key(id, positions.end);
+    while !budget.is_spent() {
+        let keys = (from.as_ref(), Bound::Excluded(&until));
+        let next = rows.range::<&[u8; 16]>(keys).map_err(fault)?.next();
+        let Some(key) = next.transpose().map_err(fault)?.map(|(key, _)| *key.value()) else {
+            budget.count(ROWS_PER_CUT, 0);
+            return Ok(true);
         };
-        let keys = keys(&rows, id, &(start..end), left + 1)?;
-        for (index, key) in keys.iter().enumerate() {
-            bytes += if row_start(key) < start || index + 1 == keys.len() {
-                cut(&mut rows, key, start..end)?
-            } else {
-                remove(&mut rows, key)?
-            };
-        }
-        if keys.len() <= left {
-            freed.remove((id, end)).map_err(fault)?;
-        }
-        left = left.saturating_sub(keys.len() + ROWS_PER_CUT);
+        budget.count(1, cut(rows, &key, positions.clone())?);
+        from = Bound::Excluded(key);
     }
-    Ok((true, bytes))
+    Ok(false)
 }
 
-fn remove(rows: &mut Table<'_, &[u8; 16], &[u8]>, key: &[u8; 16]) -> Result<u64, StorageError> {
+/// Removes a row. Returns its size.
+pub(super) fn remove(rows: &mut Table<'_, &[u8; 16], &[u8]>, key: &[u8; 16]) -> Result<u64, StorageError> {
     Ok(rows
         .remove(key)
         .map_err(fault)?

@@ -1,21 +1,29 @@
 //! Housekeeping in bounded steps: removes deleted and trimmed payload, and joins small rows into large ones.
+//!
+//! redb reads a row's page to remove the row, so a step is bounded by what it reads. A step that meets a damaged page is rolled
+//! back, and later steps leave out the job that met it.
 
-use ::redb::{
-    Database, ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _, Table, WriteTransaction,
-};
+use std::collections::BTreeSet;
+
+use ::redb::{ReadTransaction, ReadableTable as _, Table, WriteTransaction};
 
 use super::commit::{self, End};
 use super::fault;
 use super::freed::{self, Freed};
+use super::internals::backend::read_cost;
+use super::internals::containment::contain;
 use super::space::Headroom;
-use super::store::File;
-use super::tables::{GARBAGE, PRODUCERS, ROWS, decode_row, row_key};
+use super::store::{File, OpenFile};
+use super::tables::{FREED, GARBAGE, PRODUCERS, ROWS, decode_row, row_key};
 use crate::types::error::StorageError;
 use crate::types::limits::SMALL_ROW_BYTES;
 use crate::types::row::Packer;
 
 /// How many rows or producers one step removes.
 const REMOVED_PER_STEP: usize = 1000;
+
+/// About how much one step reads, as [`read_cost`] counts it.
+const READ_BYTES_PER_STEP: u64 = 4 << 20;
 
 /// How many streams one step compacts.
 const COMPACTED_STREAMS_PER_STEP: usize = 16;
@@ -26,146 +34,194 @@ const COMPACTED_ROWS: usize = 4096;
 /// About how many bytes one step compacts.
 pub(super) const COMPACTED_BYTES: usize = 16 << 20;
 
+/// Dead data that is still in the file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Job {
+    /// The rows and producers of a removed stream.
+    Stream { id: u64 },
+    /// The rows of a freed range.
+    Range { id: u64, start: u64, end: u64 },
+}
+
+/// What a step may still do.
+pub(super) struct Budget {
+    removals: usize,
+    /// The thread's [`read_cost`] at which the step ends.
+    max_read_cost: u64,
+    /// The bytes of the rows that were removed.
+    freed_bytes: u64,
+}
+
+impl Budget {
+    fn new(headroom: Headroom) -> Self {
+        // On a nearly full disk, only one step runs between two checkpoints, and space matters more than its length.
+        let max_read_cost = match headroom {
+            Headroom::Plenty => read_cost() + READ_BYTES_PER_STEP,
+            Headroom::Little | Headroom::None => u64::MAX,
+        };
+        Self {
+            removals: REMOVED_PER_STEP,
+            max_read_cost,
+            freed_bytes: 0,
+        }
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        self.removals == 0 || read_cost() >= self.max_read_cost
+    }
+
+    pub(super) fn count(&mut self, removals: usize, freed_bytes: u64) {
+        self.removals = self.removals.saturating_sub(removals);
+        self.freed_bytes += freed_bytes;
+    }
+}
+
 /// Runs one step. Its commit is mostly not durable, and need not be, as nothing acknowledged depends on it.
 ///
 /// Returns whether there is more to do, and how many bytes it removed.
-pub(super) fn maintain(database: &Database, file: &mut File, headroom: Headroom) -> Result<(bool, u64), StorageError> {
+pub(super) fn maintain(open: &OpenFile, file: &mut File, headroom: Headroom) -> Result<(bool, u64), StorageError> {
+    // redb can reuse freed pages only after the next durable commit.
+    let end = match headroom {
+        Headroom::Plenty => End::Lazy,
+        // A durable commit would include the dirty one, which only a checkpoint may make durable.
+        Headroom::Little if !file.is_dirty => End::Durable,
+        Headroom::Little | Headroom::None => return Ok((false, 0)),
+    };
     if file.mirror.strong_count() > 0 {
         return Ok((false, 0));
     }
-    let File {
-        candidates, is_dirty, ..
-    } = file;
-    let compacts = headroom == Headroom::Plenty && !candidates.is_empty();
-    let has_freed = !Freed::open(&database.begin_read().map_err(fault)?)?.is_empty();
-    if headroom == Headroom::None {
+    let compacts = headroom == Headroom::Plenty && !file.candidates.is_empty();
+    let jobs = contain(|| next_jobs(&open.begin_read()?, &file.damaged_jobs)).flatten()?;
+    if jobs.is_empty() && !compacts {
         return Ok((false, 0));
     }
-    let has_work = compacts || has_freed || has_garbage(database)?;
-    if !has_work {
-        return Ok((false, 0));
-    }
-    // redb can reuse freed pages only after the next durable commit.
-    let end = if headroom == Headroom::Plenty {
-        End::Lazy
-    } else {
-        End::Durable
-    };
-    if end == End::Durable && *is_dirty {
-        // A durable commit would include the dirty one, which only a checkpoint may make durable.
-        return Ok((false, 0));
-    }
-    let transaction = commit::begin(database, end)?;
-    let (mut more_garbage, mut freed_bytes) = collect(&transaction)?;
-    if has_freed {
-        let (more, bytes) = freed::collect(&transaction, REMOVED_PER_STEP)?;
-        more_garbage |= more;
-        freed_bytes += bytes;
+    let transaction = commit::begin(&open.database, end)?;
+    let mut budget = Budget::new(headroom);
+    for job in jobs {
+        if budget.is_spent() {
+            break;
+        }
+        match run(&transaction, job, &mut budget) {
+            Err(error) if open.control.survives(&error) => {
+                open.control.record_error(&error);
+                file.damaged_jobs.insert(job);
+                return Ok((true, 0));
+            }
+            result => result?,
+        }
     }
     let mut compacted_bytes = 0;
     for _ in 0..COMPACTED_STREAMS_PER_STEP {
-        if !compacts || compacted_bytes >= COMPACTED_BYTES / 2 {
+        if !compacts || budget.is_spent() || compacted_bytes >= COMPACTED_BYTES / 2 {
             break;
         }
-        let Some(id) = candidates.take() else {
+        let Some(id) = file.candidates.take() else {
             break;
         };
-        compacted_bytes += compact(&transaction, id)?;
+        let mut rows = transaction.open_table(ROWS).map_err(fault)?;
+        compacted_bytes += contain(|| compact(&mut rows, id)).flatten()?;
     }
+    let has_more_work = budget.is_spent() || !file.candidates.is_empty();
     transaction.commit().map_err(fault)?;
     file.is_maintained = true;
     // redb can reuse freed pages only after the next durable commit, which this function may not be allowed to make. So
     // with little headroom, only one step runs until then.
-    let has_more_work = more_garbage || (compacts && !candidates.is_empty());
     let more = headroom == Headroom::Plenty && has_more_work;
-    Ok((more, freed_bytes))
+    Ok((more, budget.freed_bytes))
 }
 
 /// Whether the file has rows of removed streams, or of freed ranges.
-pub(super) fn has_dead_rows(database: &Database) -> Result<bool, StorageError> {
-    Ok(has_garbage(database)? || !Freed::open(&database.begin_read().map_err(fault)?)?.is_empty())
+pub(super) fn has_dead_rows(open: &OpenFile) -> Result<bool, StorageError> {
+    Ok(!next_jobs(&open.begin_read()?, &BTreeSet::new())?.is_empty())
 }
 
-fn has_garbage(database: &Database) -> Result<bool, StorageError> {
-    let transaction = database.begin_read().map_err(fault)?;
+/// As many jobs as one step can finish, without the `damaged` ones.
+fn next_jobs(transaction: &ReadTransaction, damaged: &BTreeSet<Job>) -> Result<Vec<Job>, StorageError> {
     let garbage = transaction.open_table(GARBAGE).map_err(fault)?;
-    Ok(!garbage.is_empty().map_err(fault)?)
+    let streams = garbage.iter().map_err(fault)?.map(|entry| {
+        let id = entry.map_err(fault)?.0.value();
+        Ok(Job::Stream { id })
+    });
+    let freed = Freed::open(transaction)?;
+    let jobs = streams.chain(freed.jobs()?);
+    let jobs = jobs.filter(|job| !job.as_ref().is_ok_and(|job| damaged.contains(job)));
+    jobs.take(REMOVED_PER_STEP).collect()
 }
 
-/// Removes garbage: a part of one large stream, or all of many small ones. Returns whether there is more, and the bytes of
-/// the removed rows.
-fn collect(transaction: &WriteTransaction) -> Result<(bool, u64), StorageError> {
-    let mut garbage = transaction.open_table(GARBAGE).map_err(fault)?;
+/// Works on a job until it is done or the budget is spent. After an error, the transaction must be dropped.
+fn run(transaction: &WriteTransaction, job: Job, budget: &mut Budget) -> Result<(), StorageError> {
     let mut rows = transaction.open_table(ROWS).map_err(fault)?;
-    let mut producers = transaction.open_table(PRODUCERS).map_err(fault)?;
-    let mut left = REMOVED_PER_STEP;
-    let mut freed_bytes = 0;
-    loop {
-        let first = garbage.first().map_err(fault)?.map(|(id, _)| id.value());
-        let Some(id) = first else {
-            return Ok((false, freed_bytes));
-        };
-        let (removed, bytes) = remove_rows(&mut rows, id, left)?;
-        left -= removed;
-        freed_bytes += bytes;
-        left -= remove_producers(&mut producers, id, left)?;
-        if left == 0 {
-            return Ok((true, freed_bytes));
+    match job {
+        Job::Stream { id } => {
+            let mut producers = transaction.open_table(PRODUCERS).map_err(fault)?;
+            let mut garbage = transaction.open_table(GARBAGE).map_err(fault)?;
+            contain(|| {
+                if remove_rows(&mut rows, id, budget)? && remove_producers(&mut producers, id, budget)? {
+                    garbage.remove(id).map_err(fault)?;
+                    // A stream that had nothing left counts as well, so that a step stays bounded.
+                    budget.count(1, 0);
+                }
+                Ok(())
+            })?
         }
-        garbage.remove(id).map_err(fault)?;
-        // A stream that had nothing left counts as well, so that a step stays bounded.
-        left -= 1;
-        if left == 0 {
-            return Ok((!garbage.is_empty().map_err(fault)?, freed_bytes));
+        Job::Range { id, start, end } => {
+            let mut freed = transaction.open_table(FREED).map_err(fault)?;
+            contain(|| {
+                if freed::collect(&mut rows, id, start..end, budget)? {
+                    freed.remove((id, end)).map_err(fault)?;
+                }
+                Ok(())
+            })?
         }
     }
 }
 
-fn remove_rows(rows: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, limit: usize) -> Result<(usize, u64), StorageError> {
+/// Returns whether the stream has no rows left.
+fn remove_rows(rows: &mut Table<'_, &[u8; 16], &[u8]>, id: u64, budget: &mut Budget) -> Result<bool, StorageError> {
     let first = row_key(id, 0);
     let last = row_key(id, u64::MAX);
-    let mut keys = Vec::new();
-    let mut bytes = 0;
-    for entry in rows.range::<&[u8; 16]>(&first..=&last).map_err(fault)?.take(limit) {
-        let (key, value) = entry.map_err(fault)?;
-        keys.push(*key.value());
-        bytes += value.value().len() as u64;
+    while !budget.is_spent() {
+        let next = rows.range::<&[u8; 16]>(&first..=&last).map_err(fault)?.next();
+        let Some(key) = next.transpose().map_err(fault)?.map(|(key, _)| *key.value()) else {
+            return Ok(true);
+        };
+        budget.count(1, freed::remove(rows, &key)?);
     }
-    for key in &keys {
-        rows.remove(key).map_err(fault)?;
-    }
-    Ok((keys.len(), bytes))
+    Ok(false)
 }
 
+/// Returns whether the stream has no producers left.
 fn remove_producers(
     producers: &mut Table<'_, (u64, &str), (u64, u64)>,
     id: u64,
-    limit: usize,
-) -> Result<usize, StorageError> {
-    let mut names = Vec::new();
-    for entry in producers.range((id, "")..).map_err(fault)?.take(limit) {
-        let (key, _) = entry.map_err(fault)?;
-        let (owner, name) = key.value();
-        if owner != id {
-            break;
-        }
-        names.push(name.to_owned());
-    }
-    for name in &names {
+    budget: &mut Budget,
+) -> Result<bool, StorageError> {
+    while !budget.is_spent() {
+        let next = producers
+            .range((id, "")..(id.saturating_add(1), ""))
+            .map_err(fault)?
+            .next();
+        let Some(name) = next
+            .transpose()
+            .map_err(fault)?
+            .map(|(key, _)| key.value().1.to_owned())
+        else {
+            return Ok(true);
+        };
         producers.remove((id, name.as_str())).map_err(fault)?;
+        budget.count(1, 0);
     }
-    Ok(names.len())
+    Ok(false)
 }
 
 /// Joins the small rows at the end of a stream, up to half of a step's bytes. Returns their size.
-fn compact(transaction: &WriteTransaction, id: u64) -> Result<usize, StorageError> {
+fn compact(rows: &mut Table<'_, &[u8; 16], &[u8]>, id: u64) -> Result<usize, StorageError> {
     let first = row_key(id, 0);
     let last = row_key(id, u64::MAX);
     let mut old = Vec::new();
     let mut bytes = 0;
     let mut packer = Packer::default();
     {
-        let rows = transaction.open_table(ROWS).map_err(fault)?;
         let mut small = Vec::new();
         for entry in rows
             .range::<&[u8; 16]>(&first..=&last)
@@ -191,12 +247,9 @@ fn compact(transaction: &WriteTransaction, id: u64) -> Result<usize, StorageErro
     if packed.len() >= old.len() {
         return Ok(bytes);
     }
-    {
-        let mut rows = transaction.open_table(ROWS).map_err(fault)?;
-        for key in &old {
-            rows.remove(key).map_err(fault)?;
-        }
+    for key in &old {
+        rows.remove(key).map_err(fault)?;
     }
-    commit::write_rows(transaction, id, &packed)?;
+    commit::insert_rows(rows, id, &packed)?;
     Ok(bytes)
 }

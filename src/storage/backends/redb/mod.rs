@@ -12,6 +12,7 @@
 //! | `tables`, `view` | the file's tables and values; reading them |
 //! | `maintain`, `compaction_candidates` | removing garbage, joining small rows |
 //! | `freed` | trimmed or tiered ranges whose rows are still in the file |
+//! | `live_rows` | reading all rows that streams still need, past dead and damaged ones |
 //! | `shrink` | copying the store into a smaller file |
 //! | `erase` | copying it without dropped data, while writes continue |
 //! | `space` | checking the disk's free space before writes |
@@ -36,6 +37,7 @@ mod files;
 mod freed;
 mod import;
 mod internals;
+mod live_rows;
 mod maintain;
 mod memtable;
 mod merged_view;
@@ -203,11 +205,10 @@ impl RedbStorage {
         Ok(Some(damage))
     }
 
-    /// Runs optional work. If it hits damage, it is rolled back. The store keeps serving, unless the work has written
-    /// and needed an unusable page.
+    /// Runs optional work. If it hits damage, it is rolled back, the damage is recorded, and the store keeps serving.
     fn housekeeping<T: Default>(&self, work: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
         self.store.latch(|| match work() {
-            Err(error) if error.damage().is_some() => {
+            Err(error) if self.store.open().control.survives(&error) => {
                 self.store.open().control.record_error(&error);
                 Ok(T::default())
             }
@@ -359,10 +360,11 @@ impl Maintenance for RedbStorage {
             result => result?,
         }
         let mut file = self.store.lock_file()?;
+        // A checkpoint that has begun goes first, whoever gets the lock.
+        self.store.latch(|| self.store.write_to(&mut file))?;
         self.housekeeping(|| {
             let headroom = self.store.space()?.headroom();
-            let (more, freed_bytes) =
-                maintain::maintain(&self.store.open().database, &mut file, headroom).map_err(latched)?;
+            let (more, freed_bytes) = maintain::maintain(&self.store.open(), &mut file, headroom).map_err(latched)?;
             self.store.record_freed(freed_bytes);
             Ok(more)
         })

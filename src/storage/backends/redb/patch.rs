@@ -3,14 +3,15 @@
 use std::ops::ControlFlow;
 use std::sync::Weak;
 
+use ::redb::Table;
 use bytes::{Bytes, BytesMut};
 
-use super::chunk;
 use super::commit::{self, End};
-use super::fault;
+use super::internals::containment::contain;
 use super::internals::scrub::stream_name;
 use super::store::Store;
-use super::tables::{ROWS, decode_row, row_key};
+use super::tables::{ROWS, decode_row, row_key, row_start};
+use super::{chunk, fault, freed};
 use crate::types::damage::{RowRange, continue_if};
 use crate::types::error::StorageError;
 
@@ -35,7 +36,7 @@ pub(super) fn export_rows(view: &dyn Lookup, range: &RowRange) -> Result<Option<
 
 impl Store {
     /// See [`crate::contract::Replication::patch_rows`].
-    pub(super) fn patch_rows(&self, range: &RowRange, mut chunk: Bytes) -> Result<(), StorageError> {
+    pub(super) fn patch_rows(&self, range: &RowRange, chunk: Bytes) -> Result<(), StorageError> {
         let mut file = self.lock_file()?;
         let open = self.open();
         let id = range.stream_id;
@@ -45,24 +46,36 @@ impl Store {
         }
         let transaction = commit::begin(&open.database, End::Lazy)?;
         let mut rows = transaction.open_table(ROWS).map_err(fault)?;
-        let mut at = range.positions.start;
-        let until = range.positions.end;
-        rows.retain_in::<&[u8; 16], _>(&row_key(id, at)..&row_key(id, until), |_, _| false)
-            .map_err(fault)?;
-        while let Some(record) = chunk::take(&mut chunk)? {
-            // The checksum covers the key, so this also rejects rows of another stream or position.
-            let key = row_key(id, at);
-            at = decode_row(&key, &record.value)?.end();
-            rows.insert(&key, &*record.value).map_err(fault)?;
-        }
-        if at != until {
-            return Err(StorageError::Damaged(
-                "the rows from another replica are incomplete".to_owned(),
-            ));
-        }
+        contain(|| replace_rows(&mut rows, range, chunk))??;
         drop(rows);
         file.is_maintained = true;
         file.mirror = Weak::new();
         transaction.commit().map_err(fault)
     }
+}
+
+fn replace_rows(
+    rows: &mut Table<'_, &[u8; 16], &[u8]>,
+    range: &RowRange,
+    mut chunk: Bytes,
+) -> Result<(), StorageError> {
+    let id = range.stream_id;
+    let mut at = range.positions.start;
+    for key in freed::keys(rows, id, &range.positions)? {
+        if row_start(&key) >= at {
+            freed::remove(rows, &key)?;
+        }
+    }
+    while let Some(record) = chunk::take(&mut chunk)? {
+        // The checksum covers the key, so this also rejects rows of another stream or position.
+        let key = row_key(id, at);
+        at = decode_row(&key, &record.value)?.end();
+        rows.insert(&key, &*record.value).map_err(fault)?;
+    }
+    if at != range.positions.end {
+        return Err(StorageError::Damaged(
+            "the rows from another replica are incomplete".to_owned(),
+        ));
+    }
+    Ok(())
 }

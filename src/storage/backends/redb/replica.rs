@@ -17,6 +17,7 @@ use crate::features::split::{Size, SlotSet};
 use crate::features::tier::Blocks;
 use crate::features::tier::read::WithBlocks;
 use crate::rules;
+use crate::types::command::{Batch, Command};
 use crate::types::damage::RowRange;
 use crate::types::disk_usage::{DiskPressure, DiskUsage, Reclaimed};
 use crate::types::error::StorageError;
@@ -38,6 +39,18 @@ impl Replication for RedbStorage {
         self.store.open().control.read(|| {
             let (view, ownership) = self.store.owned_snapshot()?;
             viewer(&view, &ownership)
+        })
+    }
+
+    fn rehearse(&self, at: Moment, command: Command) -> Result<(), StorageError> {
+        let version = self.committed_rules()?;
+        let batch = Batch {
+            commands: vec![(at, command)],
+            ..Batch::default()
+        };
+        self.store.open().control.read(|| {
+            let (view, ownership) = self.store.owned_snapshot()?;
+            rules::run(&view, version, &ownership, batch).map(drop)
         })
     }
 

@@ -109,6 +109,7 @@ impl Store {
         old.control.abandon();
         file.freed_at_copy = Some(self.freed_bytes());
         file.measurement = None;
+        file.damaged_jobs.clear();
         file.mirror = Weak::new();
         Ok(())
     }

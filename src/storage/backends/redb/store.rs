@@ -6,6 +6,7 @@
 //! Lock order: `writer`, `file`, `layers`. Readers wait only for `layers`, which is never held for longer than it takes to
 //! merge a batch or to take a view.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard, Weak};
@@ -19,6 +20,7 @@ use super::erase::Mirror;
 use super::files::StoreFiles;
 use super::internals::backend::Control;
 use super::internals::cached_read::{CachedReads, CachedView};
+use super::maintain::Job;
 use super::memtable::Memtable;
 use super::merged_view::MergedView;
 use super::shrink::Measurement;
@@ -107,6 +109,8 @@ pub(super) struct File {
     /// The read transaction that all reads and batches share until the file changes.
     view: OnceLock<Arc<FileView>>,
     pub(super) candidates: CompactionCandidates,
+    /// The jobs of `maintain` that need a damaged page. Their data stays until a copy replaces the file.
+    pub(super) damaged_jobs: BTreeSet<Job>,
     /// Whether the last commit was not durable. Its [`crate::command::Batch::applied`] may lack what the owner adds for checkpoints,
     /// so only a checkpoint may make it durable.
     pub(super) is_dirty: bool,
@@ -295,7 +299,7 @@ impl Store {
         if let Some(failure) = self.failure.get() {
             return Err(StorageError::Failed(failure.to_string()));
         }
-        let result = work().map_err(|error| self.with_cause(error));
+        let result = work();
         if let Err(error) = &result
             && *error != StorageError::Full
         {
@@ -303,16 +307,6 @@ impl Store {
             let _ = self.failure.set(error.clone());
         }
         result
-    }
-
-    /// After housekeeping has hit an unusable page, redb refuses all work, and does not say why.
-    fn with_cause(&self, error: StorageError) -> StorageError {
-        match (error, self.open().control.damage()) {
-            (StorageError::Failed(_), Some(damage)) => {
-                StorageError::Failed(StorageError::Damaged(damage.to_string()).to_string())
-            }
-            (error, _) => error,
-        }
     }
 
     /// The free space. There is none while writes wait for it, whatever the file system reports: it may not show a quota.
@@ -467,11 +461,12 @@ impl Store {
         Ok(file)
     }
 
-    /// Makes the active memtable immutable, to be written with this `end`. Needs the writer lock.
+    /// Makes the active memtable immutable, to be written with this `end`. Needs the writer lock. Batches wait meanwhile, so it
+    /// waits for the file only if the previous immutable memtable has not been written yet.
     pub(super) fn freeze(&self, end: End) -> Result<(), StorageError> {
-        let mut file = self.lock_file()?;
-        // The previous immutable memtable may not have been written yet.
-        self.write_to(&mut file)?;
+        if self.layers().immutable.is_some() {
+            self.write_immutable()?;
+        }
         let mut layers = self.layers();
         let memtable = std::mem::take(&mut layers.active);
         if end != End::Lazy || !memtable.is_empty() {
@@ -486,7 +481,8 @@ impl Store {
         self.write_to(&mut file)
     }
 
-    fn write_to(&self, file: &mut File) -> Result<(), StorageError> {
+    /// As [`Self::write_immutable`], for a caller that has the file lock.
+    pub(super) fn write_to(&self, file: &mut File) -> Result<(), StorageError> {
         let Some(ImmutableMemtable { memtable, end }) = self.layers().immutable.clone() else {
             return Ok(());
         };

@@ -7,10 +7,11 @@
 //! - Free pages can become holes (`reclaim`).
 //! - Large transactions are synced in pieces, so that the owner's log never queues behind all of one.
 
+use std::cell::Cell;
 use std::io;
 use std::ops::{Bound, Range};
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use ::redb::{BackendError, Builder, Database, StorageBackend};
@@ -31,6 +32,18 @@ use crate::types::error::StorageError;
 /// The file is synced whenever this much was written to it.
 const BYTES_PER_SYNC: u64 = 2 << 20;
 
+/// A cloud disk takes about as long for a smaller read as for one of this size.
+const MIN_READ_BYTES: u64 = 32 << 10;
+
+thread_local! {
+    static READ_COST: Cell<u64> = const { Cell::new(0) };
+}
+
+/// The bytes that redb has read from files on this thread. Each read counts as at least [`MIN_READ_BYTES`].
+pub(in crate::backends::redb) fn read_cost() -> u64 {
+    READ_COST.get()
+}
+
 /// The state that a store shares with its file.
 #[derive(Debug, Default)]
 pub(in crate::backends::redb) struct Control {
@@ -42,6 +55,8 @@ pub(in crate::backends::redb) struct Control {
     file: OnceLock<Arc<DeferringFile>>,
     pub(super) pages: Pages,
     damage: Mutex<Option<Damage>>,
+    /// Whether redb was told of a damaged page. It refuses all work from then on.
+    has_failed: AtomicBool,
     /// Opened with the store, as the path may name another file later.
     sparse: Option<Box<dyn SparseFile>>,
     marked: Mutex<PageSet>,
@@ -162,6 +177,11 @@ impl Control {
         }
     }
 
+    /// Whether `error` is damage after which the file can still be used.
+    pub(in crate::backends::redb) fn survives(&self, error: &StorageError) -> bool {
+        error.damage().is_some() && !self.has_failed.load(Ordering::Relaxed)
+    }
+
     /// Runs a read of the file, and records the damage that it finds.
     pub(in crate::backends::redb) fn read<T>(
         &self,
@@ -247,6 +267,7 @@ impl StorageBackend for Backend {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         cached_read::abort_attempt();
+        READ_COST.set(read_cost() + MIN_READ_BYTES.max(out.len() as u64));
         let condition = match self.file.read(offset, out) {
             Ok(()) => self.control.pages.verify(&*self.file, offset, out),
             Err(error) if is_unreadable(&error) => Condition::Unusable,
@@ -259,7 +280,9 @@ impl StorageBackend for Backend {
         let page = DamagedPage::at(offset);
         self.control.record_damage(Damage::new(page.to_string()));
         if condition == Condition::Unusable {
-            return Err(reject(page));
+            let error = reject(page);
+            self.control.has_failed.store(true, Ordering::Relaxed);
+            return Err(error);
         }
         Ok(())
     }

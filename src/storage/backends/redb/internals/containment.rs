@@ -1,8 +1,8 @@
-//! Limits the effect of a damaged page to the read that hits it.
+//! Limits the effect of a damaged page to the read or the optional write that hits it.
 //!
-//! After its backend has returned an error, redb refuses every further operation on the file. That is right for a write
-//! transaction, but would let one read take all streams down. So inside [`contain`], the backend unwinds instead of returning.
-//! Read transactions hold no lock of redb's that unwinding could poison.
+//! After its backend has returned an error, redb refuses every further operation on the file. That is right for a write that
+//! must not be lost, but would let one read take all streams down. So inside [`contain`], the backend unwinds instead of
+//! returning. redb holds no lock that unwinding could poison while it reads a committed page of a table.
 
 use std::cell::Cell;
 use std::io;
@@ -15,7 +15,8 @@ thread_local! {
     static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `read`, which must not use a write transaction.
+/// Runs `read`. It may also get, insert and remove keys in tables of a write transaction, if the caller has opened them, and drops
+/// the transaction after an error.
 ///
 /// # Errors
 /// [`StorageError::Damaged`] when it hits a damaged page.

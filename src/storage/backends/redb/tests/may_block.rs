@@ -100,3 +100,22 @@ fn may_block_is_true_before_memtable_flush() {
     }
     assert!(!storage.may_block());
 }
+
+#[test]
+fn checkpoint_begins_during_maintenance_and_precedes_its_next_step() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = &open(&dir);
+    create(storage);
+    let (begun, has_begun) = std::sync::mpsc::channel();
+    let pending = std::thread::scope(|scope| {
+        let _step = storage.store.lock_file().unwrap();
+        // Batches wait for this call.
+        scope.spawn(move || drop(begun.send(storage.replica().unwrap().begin_checkpoint(Bytes::new()))));
+        has_begun.recv_timeout(std::time::Duration::from_secs(60))
+    });
+    let pending = pending.expect("the checkpoint waits for the file").unwrap();
+    assert!(storage.replica().unwrap().memtable_bytes() > 0);
+    storage.maintain().unwrap();
+    assert_eq!(storage.replica().unwrap().memtable_bytes(), 0);
+    pending().unwrap();
+}
