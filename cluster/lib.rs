@@ -77,6 +77,7 @@ pub use admin::{
     Admin, AdminError, ClusterStatus, CurrentSplit, DroppedGroup, ErasureProgress, GroupStatus, Health, LeaseWait,
     LostPage, NodeErasure, NodeHealth, NodeScrub, NodeStatus, NotReady, ProgressReport, RecoveryStatus, RepairReport,
     ReplicaHash, ReplicaLine, ReplicaProblem, ReplicaReport, Report, SplitStatus, SurveyedNode, TierCheck, TierStatus,
+    WorkEntry, WorkSummary,
 };
 pub use background::Supervisor;
 pub use backup::{
@@ -119,3 +120,5 @@ pub use weir_meta as meta;
 pub use weir_storage::features::retention::{
     Limits, Policy, PolicyState, StreamUsage, Totals, Usage, parent_of_pattern, pattern_of,
 };
+#[doc(hidden)]
+pub use work::Pace;

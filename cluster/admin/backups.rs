@@ -53,10 +53,12 @@ impl Admin {
         };
         let origin = backup::Origin {
             folder: group,
+            export_bytes: hosted.host.store_bytes(),
             group: Some((hosted, Hold::FULL_BACKUP)),
             extents: Vec::new(),
             compresses,
             disk: Arc::clone(&self.manager.context().disk),
+            work: Arc::clone(&self.manager.context().work),
         };
         let tier = Arc::clone(&self.tier);
         Ok(backup::stream(&self.cluster_id(), group, origin, export, tier))

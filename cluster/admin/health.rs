@@ -6,7 +6,7 @@ use serde::Serialize;
 use weir_meta::MetaState;
 use weir_proto::control::{self as pb, replica_problem::Kind};
 
-use super::{Admin, NodeHealth, RecoveryStatus};
+use super::{Admin, NodeHealth, RecoveryStatus, WorkSummary};
 use crate::control::in_use;
 
 /// A replica that is not healthy.
@@ -92,6 +92,8 @@ pub struct Health {
     pub tier_warnings: Vec<String>,
     /// Work that waits for other work on the same group.
     pub waits: Vec<LeaseWait>,
+    /// The progress of long work, by kind.
+    pub work: Vec<WorkSummary>,
     /// The settings that should be the same on all nodes and are not, each with its values.
     pub differing_settings: BTreeMap<String, String>,
     /// Whether a node without authentication refuses to serve.
@@ -138,6 +140,8 @@ impl Admin {
                 "node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any"
             ));
         }
+        let work = self.work();
+        warnings.extend(work.iter().flat_map(WorkSummary::warnings));
         warnings.extend(zone_warnings(&state));
         if !self.is_splitting(&state) {
             warnings.extend(size_warning(&state));
@@ -160,6 +164,7 @@ impl Admin {
             warnings,
             tier_warnings,
             waits,
+            work,
             differing_settings,
             requires_auth: self.requires_auth(),
             recovery: RecoveryStatus::of(&state),

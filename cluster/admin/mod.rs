@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `status` | the status of the cluster, its nodes and its groups |
 //! | `health` | unhealthy replicas, warnings, work that waits |
+//! | `work` | the progress of the nodes' long work |
 //! | `report` | this node's measurements, for its metrics |
 //! | `samples` | what the server measures on each node: the last hour of its load, and its warnings |
 //! | `sizes` | the streams and bytes of each group |
@@ -42,6 +43,7 @@ mod status;
 mod survivors;
 mod tier;
 mod tier_repair;
+mod work;
 
 use std::sync::Arc;
 
@@ -80,6 +82,7 @@ pub use split::{CurrentSplit, SplitStatus};
 pub use status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaLine, SurveyedNode};
 pub use tier::TierStatus;
 pub use tier_repair::{LostPage, TierCheck};
+pub use work::{WorkEntry, WorkSummary};
 
 /// The admin interface of a node. Every node reports on the whole cluster.
 #[derive(Clone)]

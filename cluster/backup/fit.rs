@@ -134,12 +134,15 @@ impl Fitter {
             ownership.foreign = foreign;
             last_chunk = ownership.to_chunk();
         }
+        let folder = self.source.replica.map_or(self.group, |replica| replica.group);
         let origin = Origin {
-            folder: self.source.replica.map_or(self.group, |replica| replica.group),
+            folder,
             group: None,
             extents: Vec::new(),
             compresses: store.rules()?.has(Feature::CompressedBackups),
             disk: Arc::clone(&self.manager.context().disk),
+            work: Arc::clone(&self.manager.context().work),
+            export_bytes: self.manager.group(folder).map_or(0, |group| group.host.store_bytes()),
         };
         let export = FittedExport {
             export: store.replica().ok_or(FitError::Backend)?.export()?,

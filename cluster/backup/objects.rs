@@ -23,6 +23,7 @@ use super::frames::{compressed_frame, frame_of};
 use super::stream::Origin;
 use crate::group::Group;
 use crate::tier::Tier;
+use crate::work::WorkProgress;
 
 const MARK: u8 = 0xff;
 
@@ -52,6 +53,21 @@ pub(super) fn parse(body: &Bytes) -> Option<(ObjectId, Bytes)> {
     Some((id, body.slice(1 + ObjectId::DIGITS..)))
 }
 
+/// The parts of an object that are sent. Without any, it is sent whole.
+fn extents_of(origin: &Origin, id: ObjectId) -> &[Extent] {
+    let start = origin.extents.partition_point(|extent| extent.object < id);
+    let end = origin.extents.partition_point(|extent| extent.object <= id);
+    &origin.extents[start..end]
+}
+
+/// How much an object adds to a download, before the download's own compression.
+pub(super) fn sent_bytes(origin: &Origin, object: &Object) -> u64 {
+    match extents_of(origin, object.id) {
+        [] => object.bytes,
+        extents => extents.iter().map(|extent| extent.decoded_bytes()).sum(),
+    }
+}
+
 /// Verifies each object, and sends it as a frame.
 pub(super) async fn send(
     tier: &Tier,
@@ -59,12 +75,11 @@ pub(super) async fn send(
     objects: &[Object],
     began: Instant,
     client: &mpsc::Sender<io::Result<Bytes>>,
+    work: &WorkProgress,
 ) -> io::Result<()> {
     let fetch_frame = |object: Object| async move {
         let id = object.id;
-        let start = origin.extents.partition_point(|extent| extent.object < id);
-        let end = origin.extents.partition_point(|extent| extent.object <= id);
-        let frame = match &origin.extents[start..end] {
+        let frame = match extents_of(origin, id) {
             [] => object_frame(tier, origin, object, began).await?,
             extents => rows_frame(tier, origin, extents, began).await?,
         };
@@ -84,6 +99,7 @@ pub(super) async fn send(
         for frame in try_join_all(pair.iter().copied().map(fetch_frame)).await? {
             client.send(Ok(frame)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         }
+        work.advance(pair.iter().map(|object| sent_bytes(origin, object)).sum());
     }
     Ok(())
 }

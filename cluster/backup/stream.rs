@@ -27,6 +27,7 @@ use super::objects::{self, Hold};
 use crate::disk::DiskSpace;
 use crate::group::Group;
 use crate::tier::Tier;
+use crate::work::{WorkBoard, WorkKind};
 
 /// The approximate size of a chunk.
 pub(super) const CHUNK_BYTES: usize = 1024 * 1024;
@@ -50,6 +51,10 @@ pub(crate) struct Origin {
     pub(crate) extents: Vec<Extent>,
     pub(crate) compresses: bool,
     pub(crate) disk: Arc<DiskSpace>,
+    /// Where the download shows its progress.
+    pub(crate) work: Arc<WorkBoard>,
+    /// About how large the export is. 0 if that is not known.
+    pub(crate) export_bytes: u64,
 }
 
 /// Streams the backup file of the group `id`. Before cluster version 6, `export` must be ready.
@@ -63,6 +68,8 @@ pub(crate) fn stream(
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         let began = Instant::now();
+        let work = origin.work.begin(WorkKind::Backup, Some(id));
+        work.step("preparing");
         let send_file = async {
             let export = loop {
                 match timeout(FILLER_INTERVAL, &mut export).await {
@@ -72,15 +79,22 @@ pub(crate) fn stream(
             };
             let (objects, export) = blocking(move || (export.objects(), export)).await?;
             let objects = objects.map_err(io::Error::other)?;
+            let object_bytes: u64 = objects.iter().map(|object| objects::sent_bytes(&origin, object)).sum();
+            work.step("sending");
+            work.set(0, origin.export_bytes + object_bytes);
             let download = Download {
                 export: Some((export, Bytes::new())),
                 spool: None,
                 compresses: origin.compresses,
                 disk: Arc::clone(&origin.disk),
+                exported_bytes: 0,
+                framed_bytes: 0,
             };
             let mut send_frames = pin!(async {
-                download.run(&sender).await?;
-                objects::send(&tier, &origin, &objects, began, &sender).await
+                let on_sent = |bytes: u64| work.set(bytes, origin.export_bytes.max(bytes) + object_bytes);
+                let sent_bytes = download.run(&sender, on_sent).await?;
+                work.set(sent_bytes, sent_bytes + object_bytes);
+                objects::send(&tier, &origin, &objects, began, &sender, &work).await
             });
             let Some((group, hold)) = &origin.group else {
                 return send_frames.await;
@@ -107,10 +121,14 @@ struct Download {
     spool: Option<(File, Range<u64>)>,
     compresses: bool,
     disk: Arc<DiskSpace>,
+    /// What was read from the export, and its size as frames.
+    exported_bytes: u64,
+    framed_bytes: u64,
 }
 
 impl Download {
-    async fn run(mut self, client: &mpsc::Sender<io::Result<Bytes>>) -> io::Result<()> {
+    /// Returns the size of the export. `on_sent` gets how much of it the client has taken.
+    async fn run(mut self, client: &mpsc::Sender<io::Result<Bytes>>, on_sent: impl Fn(u64)) -> io::Result<u64> {
         while !client.is_closed() {
             let permit = if self.export.as_ref().is_some_and(|(export, _)| export.is_stale()) {
                 self = blocking(move || self.spool_frame().map(|()| self)).await??;
@@ -126,8 +144,16 @@ impl Download {
             (next, self) = blocking(move || (self.next(), self)).await?;
             let Some(bytes) = next? else { break };
             permit.send(Ok(bytes));
+            on_sent(self.sent_bytes());
         }
-        Ok(())
+        Ok(self.sent_bytes())
+    }
+
+    /// How much of the export was sent. What waits in the temporary file is compressed, and counts in proportion.
+    fn sent_bytes(&self) -> u64 {
+        let unsent = self.spool.as_ref().map_or(0, |(_, unsent)| unsent.end - unsent.start);
+        let sent_share = 1.0 - unsent as f64 / self.framed_bytes.max(1) as f64;
+        (self.exported_bytes as f64 * sent_share) as u64
     }
 
     /// The next bytes to send.
@@ -149,6 +175,7 @@ impl Download {
         let max_bytes = if is_first { FIRST_CHUNK_BYTES } else { CHUNK_BYTES };
         let (chunk, next) = export.piece(&cursor, max_bytes).map_err(io::Error::other)?;
         self.export = next.map(|next| (export, next));
+        self.exported_bytes += chunk.len() as u64;
         let bytes = if chunk.is_empty() {
             // No frame is sent, as an empty one would mark the end of the file.
             chunk
@@ -157,6 +184,7 @@ impl Download {
         } else {
             frame(&chunk)
         };
+        self.framed_bytes += bytes.len() as u64;
         Ok(Some(bytes))
     }
 

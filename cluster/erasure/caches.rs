@@ -11,6 +11,7 @@ use weir_storage::contract::Replication;
 
 use super::Eraser;
 use crate::group::Group;
+use crate::work::WorkKind;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -48,7 +49,8 @@ impl Eraser {
                     continue;
                 }
                 let on_bytes = |bytes| self.count_rewritten(bytes);
-                if let Err(error) = self.erase_store(&group, Dropped::default(), &on_bytes).await {
+                let work = group.host.queue_work(WorkKind::Split);
+                if let Err(error) = self.erase_store(&group, Dropped::default(), &on_bytes, &work).await {
                     tracing::debug!(group = id.0, %error, "shrinking a store's cache after a split failed");
                 }
             }

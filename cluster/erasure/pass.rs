@@ -13,6 +13,7 @@ use crate::group::Group;
 use crate::lease::Work;
 use crate::subscription::Service;
 use crate::tier::OnUpload;
+use crate::work::{Wait, WorkKind, WorkProgress};
 
 pub(super) struct Pass<'a> {
     pub(super) eraser: &'a Eraser,
@@ -32,6 +33,7 @@ impl Pass<'_> {
     pub(super) async fn run(mut self) -> pb::EraseReply {
         let mut has_released = false;
         if is_older(self.stamps.prepared_at(), self.now, self.age) {
+            let work = self.queue(None);
             // No part would cover the unopened store of a split's child. One that is begun later has nothing that is dropped now.
             let waiter = self.eraser.leases.waiter(Work::Erasure);
             if waiter.wait_all(SPLIT_TIMEOUT).await.is_err() {
@@ -39,17 +41,29 @@ impl Pass<'_> {
                 self.reply.errors.push(cause.to_owned());
                 return self.reply;
             }
+            work.step("preparing");
             has_released = self.prepare().await;
         }
         self.erase_objects().await;
         let hosted = self.eraser.hosted();
+        let journal_work = self.is_due(self.stamps.journal_at).then(|| self.queue(None));
         self.erase_stores(&hosted).await;
-        self.erase_logs(&hosted).await;
+        if let Some(work) = journal_work {
+            work.step("replacing the journal");
+            self.erase_logs(&hosted).await;
+        }
         if has_released {
             // Other nodes may have erased their stores before the releases. Without these, the request is repeated on all nodes.
             self.reply.replicas.clear();
         }
         self.reply
+    }
+
+    /// Shows a part whose size is not known as waiting for its turn.
+    fn queue(&self, group: Option<u64>) -> WorkProgress {
+        let work = self.eraser.manager.context().work.begin(WorkKind::Erasure, group);
+        work.wait(Wait::Turn);
+        work
     }
 
     /// Whether a part that was last erased then is due. One that was erased after a failed preparation may have kept something.
@@ -79,7 +93,15 @@ impl Pass<'_> {
         for (group, erased_at) in eraser.led_groups().await {
             // A request also covers the groups without objects, which may have orphans.
             if self.age.is_zero() || erased_at.is_some_and(|at| self.is_due(at)) {
-                erasures.push(async move { (group.id(), eraser.erase_objects(&group, on_bytes).await) });
+                let work = self.queue(Some(group.id()));
+                erasures.push(async move {
+                    work.step("rewriting objects");
+                    let on_upload = |bytes| {
+                        on_bytes(bytes);
+                        work.advance(bytes);
+                    };
+                    (group.id(), eraser.erase_objects(&group, &on_upload).await)
+                });
             }
         }
         for (group, result) in concurrently(erasures).await {
@@ -94,14 +116,17 @@ impl Pass<'_> {
         let eraser = self.eraser;
         let on_bytes = self.on_bytes;
         self.stamps.track(hosted);
+        let mut due = Vec::new();
         for (group, replica) in hosted {
+            if self.is_due(self.stamps.stores[&group.id()].at) {
+                due.push((group, replica, group.host.queue_work(WorkKind::Erasure)));
+            }
+        }
+        for (group, replica, work) in due {
             let id = group.id();
             let last = self.stamps.stores[&id];
-            if !self.is_due(last.at) {
-                continue;
-            }
             let _copying = eraser.copying.lock().await;
-            match retried(|| eraser.erase_store(group, last.dropped, on_bytes)).await {
+            match retried(|| eraser.erase_store(group, last.dropped, on_bytes, &work)).await {
                 Ok(dropped) => {
                     let stamp = StoreStamp {
                         replica: *replica,
@@ -118,9 +143,6 @@ impl Pass<'_> {
     }
 
     async fn erase_logs(&mut self, hosted: &[(Arc<Group>, u64)]) {
-        if !self.is_due(self.stamps.journal_at) {
-            return;
-        }
         match self.eraser.erase_logs(self.meta, hosted).await {
             Ok(()) => {
                 self.stamps.journal_at = self.now;

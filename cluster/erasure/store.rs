@@ -12,6 +12,7 @@ use super::{Eraser, catch_up};
 use crate::group::{Group, LocalReplica};
 use crate::repair::scrub_step;
 use crate::tier::OnUpload;
+use crate::work::WorkProgress;
 
 /// A store is copied at most this fast, and for at most half of the time.
 const BYTES_PER_SECOND: u64 = 64 << 20;
@@ -25,7 +26,9 @@ impl Eraser {
         group: &Group,
         erased: Dropped,
         on_bytes: OnUpload<'_>,
+        work: &WorkProgress,
     ) -> Result<Dropped, EraseError> {
+        work.step("rewriting");
         catch_up(group).await?;
         // Neither may be held between steps, as closing a replica waits for that.
         let weak = |local: Arc<LocalReplica>| (Arc::downgrade(&local.machine), Arc::downgrade(&local.machine.store()));
@@ -52,9 +55,10 @@ impl Eraser {
             erasure = step.await??;
             let bytes = erasure.rewritten_bytes() - before;
             on_bytes(bytes);
+            work.set(erasure.rewritten_bytes(), group.host.store_bytes());
             if let Some(dropped) = erasure.result() {
                 if erasure.rewritten_bytes() == 0 {
-                    verify_skipped(group).await?;
+                    verify_skipped(group, work).await?;
                 }
                 return Ok(dropped);
             }
@@ -65,13 +69,16 @@ impl Eraser {
 }
 
 /// A store that was not copied may have been replaced or overwritten, as with a copy from before its last erasure.
-async fn verify_skipped(group: &Group) -> Result<(), EraseError> {
+async fn verify_skipped(group: &Group, work: &WorkProgress) -> Result<(), EraseError> {
+    work.step("verifying");
     let mut cursor = ScrubCursor::default();
     while !cursor.is_done() {
         let step = scrub_step(group, &mut cursor).await?.ok_or(REPLACED)?;
-        if !step.result.map_err(EraseError::Storage)?.damage.is_empty() {
+        let scrubbed = step.result.map_err(EraseError::Storage)?;
+        if !scrubbed.damage.is_empty() {
             return Err(DAMAGED);
         }
+        work.advance(scrubbed.bytes);
         sleep(step.took.max(MIN_PAUSE)).await;
     }
     catch_up(group).await?;

@@ -16,6 +16,7 @@ use super::{RepairError, Repairs};
 use crate::background::{Job, RunResult};
 use crate::group::{Group, HealthIssue};
 use crate::replicas::StorageKind;
+use crate::work::{Wait, WorkKind, WorkProgress};
 
 /// How many bytes one step reads.
 pub(super) const STEP_BYTES: u64 = 512 * 1024;
@@ -32,6 +33,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An empty file in a replica's directory. Its modification time is that of the last scrub that found no damage.
 const STAMP_FILE: &str = "scrubbed";
+
+const JOURNAL_STEP: &str = "verifying the journal";
 
 /// Scrubs the node's own files. It is a job of its own, so that hours of scrubbing stores or objects do not delay it.
 #[derive(Clone)]
@@ -55,7 +58,9 @@ impl Job for NodeFilesJob {
     }
 
     async fn run_all(&mut self) -> RunResult {
-        self.repairs.scrub_node_files(|_| {}).await;
+        let work = self.repairs.queue_journal_scrub();
+        work.step(JOURNAL_STEP);
+        self.repairs.scrub_node_files(|bytes| work.advance(bytes)).await;
         RunResult::Done
     }
 }
@@ -80,9 +85,15 @@ impl Job for ScrubJob {
     async fn run_due(&mut self) -> RunResult {
         let repairs = &self.repairs;
         let interval = repairs.options().scrub_interval;
+        let mut due = Vec::new();
         for group in repairs.manager.groups() {
             if group.host.health_issue().is_none() && repairs.is_due(&group, interval).await {
-                repairs.scrub_and_stamp(&group, |_| {}).await;
+                due.push(group);
+            }
+        }
+        for (group, work) in queue_stores(due) {
+            if group.host.health_issue().is_none() {
+                repairs.scrub_and_stamp(&group, &work, |_| {}).await;
                 repairs.compare(Some(&group), interval / 2).await;
                 repairs.compare(None, interval / 2).await;
             }
@@ -103,16 +114,25 @@ impl Job for ScrubJob {
             progress.stores = groups.len() as u64;
             progress.stores_done = 0;
         });
-        for group in groups {
-            let is_scrubbed = repairs.scrub_and_stamp(&group, |step| count_bytes(step.bytes)).await;
+        let stores = queue_stores(groups);
+        let journal_work = repairs.queue_journal_scrub();
+        let objects = repairs.queue_object_scrubs(with_objects).await;
+        for (group, work) in stores {
+            let is_scrubbed = repairs.scrub_and_stamp(&group, &work, count_bytes).await;
             if is_scrubbed && repairs.compare(Some(&group), began.elapsed()).await {
                 requests.update(|progress| progress.stores_done += 1);
             }
         }
+        journal_work.step(JOURNAL_STEP);
+        let on_journal_bytes = |bytes| {
+            count_bytes(bytes);
+            journal_work.advance(bytes);
+        };
         let has_node_files =
-            repairs.scrub_node_files(count_bytes).await && repairs.compare(None, began.elapsed()).await;
-        for group in with_objects {
-            repairs.scrub_objects(group).await;
+            repairs.scrub_node_files(on_journal_bytes).await && repairs.compare(None, began.elapsed()).await;
+        drop(journal_work);
+        for (group, work) in objects {
+            repairs.scrub_objects(group, &work).await;
         }
         requests.update(|progress| {
             let has_stores = progress.stores_done == progress.stores;
@@ -120,6 +140,14 @@ impl Job for ScrubJob {
         });
         RunResult::Done
     }
+}
+
+fn queue_stores(groups: Vec<Arc<Group>>) -> Vec<(Arc<Group>, WorkProgress)> {
+    let queue = |group: Arc<Group>| {
+        let work = group.host.queue_work(WorkKind::Scrub);
+        (group, work)
+    };
+    groups.into_iter().map(queue).collect()
 }
 
 impl Repairs {
@@ -139,6 +167,16 @@ impl Repairs {
             reply.problems = [self.problems(), reply.problems].concat();
             reply
         })
+    }
+
+    fn queue_journal_scrub(&self) -> WorkProgress {
+        let context = self.manager.context();
+        let stats = context.journal.stats();
+        let segment_bytes = stats.disk_bytes / (stats.segments + stats.spare_segments).max(1);
+        let work = context.work.begin(WorkKind::Scrub, None);
+        work.set(0, stats.segments * segment_bytes);
+        work.wait(Wait::Turn);
+        work
     }
 
     fn stamp_file(&self, group: &Group) -> Option<PathBuf> {
@@ -168,9 +206,17 @@ impl Repairs {
         }
     }
 
-    /// Returns whether the scrub ran to its end.
-    async fn scrub_and_stamp(&self, group: &Group, on_step: impl FnMut(Scrubbed)) -> bool {
+    /// Returns whether the scrub ran to its end. `work` then shows the comparison that follows, whose size is not known.
+    async fn scrub_and_stamp(&self, group: &Group, work: &WorkProgress, on_bytes: impl Fn(u64)) -> bool {
+        work.step("verifying");
+        work.set(0, group.host.store_bytes());
+        let on_step = |step: Scrubbed| {
+            on_bytes(step.bytes);
+            work.advance(step.bytes);
+        };
         let scrubbed = self.scrub_store(group, on_step).await;
+        work.step("comparing");
+        work.set(0, 0);
         if let Some((_, HealthIssue::Damaged(_))) = group.host.health_issue() {
             return true;
         }

@@ -8,6 +8,7 @@ use weir_protocol::Feature;
 use super::Repairs;
 use crate::group::Group;
 use crate::tier::{self, LOSS_ADVICE, LostStream};
+use crate::work::{Wait, WorkKind, WorkProgress};
 
 impl Repairs {
     /// Whether this node scrubs a group's objects. Groups are assigned round-robin to the nodes of their responding replicas. A
@@ -27,16 +28,30 @@ impl Repairs {
         candidates.map(|(_, node)| *node).find(can_scrub) == Some(context.node)
     }
 
+    /// Shows the scrubs of these groups' objects as waiting for their turn.
+    pub(super) async fn queue_object_scrubs(&self, groups: Vec<Arc<Group>>) -> Vec<(Arc<Group>, WorkProgress)> {
+        let mut queue = Vec::new();
+        for group in groups {
+            let state = group.host.peek(weir_storage::features::tier::state).await;
+            let work = group.context().work.begin(WorkKind::Scrub, Some(group.id()));
+            work.set(0, state.map_or(0, |state| state.object_bytes));
+            work.wait(Wait::Turn);
+            queue.push((group, work));
+        }
+        queue
+    }
+
     /// Scrubs a group's objects, and adds the result to the progress.
-    pub(super) async fn scrub_objects(&self, group: Arc<Group>) {
-        let result = self.find_losses(&group).await;
+    pub(super) async fn scrub_objects(&self, group: Arc<Group>, work: &WorkProgress) {
+        work.step("verifying objects");
+        let result = self.find_losses(&group, work).await;
         self.scrub_requests.update(|progress| match result {
             Ok(losses) => progress.problems.extend(self.as_problems(group.id(), losses)),
             Err(cause) => progress.bucket_error = format!("group {}: {cause}", group.id()),
         });
     }
 
-    async fn find_losses(&self, group: &Arc<Group>) -> Result<pb::Losses, String> {
+    async fn find_losses(&self, group: &Arc<Group>, work: &WorkProgress) -> Result<pb::Losses, String> {
         // Reads locally, so that a group without objects needs no majority. The scrub of its store needs none either.
         let state = group.host.read_store(weir_storage::features::tier::state).await;
         let objects = match (state, self.tier.of(Arc::clone(group))) {
@@ -46,6 +61,7 @@ impl Repairs {
             (Err(_), None) => return Ok(pb::Losses::default()),
         };
         let scrubbed = objects.scrub(|bytes| {
+            work.advance(bytes);
             self.scrub_requests.update(|progress| {
                 progress.objects += 1;
                 progress.object_bytes += bytes;

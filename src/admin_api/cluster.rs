@@ -9,6 +9,7 @@ use crate::nodes::{Health, Node};
 use crate::recovery::Recovery;
 use crate::repair::ReplicaProblem;
 use crate::tier::Tier;
+use crate::work::WorkSummary;
 
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Cluster"))]
@@ -46,6 +47,9 @@ pub struct Status {
     /// Work that waits for other work on the same group.
     #[serde(default)]
     pub waits: Vec<LeaseWait>,
+    /// The progress of copies, splits, scrubs, erasures and backups, with one item for each kind that is in progress.
+    #[serde(default)]
+    pub work: Vec<WorkSummary>,
     /// The compared settings in which nodes differ, each with a description of its values.
     #[serde(default)]
     pub differing_settings: BTreeMap<String, String>,

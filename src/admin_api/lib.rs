@@ -6,6 +6,7 @@
 //! | `route` | what a route declares |
 //! | `cluster`, `nodes`, `groups` | the cluster's state, and changes to its layout |
 //! | `repair`, `recovery`, `backup`, `tier` | scrubs and erasures, recoveries, backups, the cold tier |
+//! | `work` | the progress of long work |
 //! | `policies`, `tokens`, `subscriptions` | what concerns clients |
 //! | `openapi`, `openapi.json` | the test that generates the OpenAPI document, and its result |
 //!
@@ -36,6 +37,7 @@ pub mod routes;
 pub mod subscriptions;
 pub mod tier;
 pub mod tokens;
+pub mod work;
 
 use serde::{Deserialize, Serialize};
 

@@ -26,6 +26,9 @@ const HOLD: Hold = Hold {
     longest: Duration::from_secs(10),
 };
 
+/// More than any store has, and little enough that sums of estimates cannot overflow.
+const MAX_EXPORT_BYTES: u64 = 1 << 50;
+
 /// Where a group's log stood at a point. Positions in streams mean the same bytes only while the log continues from there.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogHistory {
@@ -130,12 +133,19 @@ impl PointView {
                 .flat_map(|request| std::mem::take(&mut request.extents)),
         );
         extents.sort_by_key(|extent| (extent.object, extent.offset));
+        let rows = request.iter().flat_map(|request| request.rows.iter());
+        let export_bytes = rows.fold(0, |sum: u64, (_, positions)| {
+            sum.saturating_add(positions.end - positions.start)
+        });
         let origin = Origin {
             folder: id,
             group: Some((Arc::clone(&self.group), HOLD)),
             extents,
             compresses: true,
             disk: Arc::clone(&self.group.context().disk),
+            work: Arc::clone(&self.group.context().work),
+            // A client chooses the ranges, which may reach beyond the streams.
+            export_bytes: export_bytes.min(MAX_EXPORT_BYTES),
         };
         let export = Arc::clone(&self.export);
         let part: Box<dyn Export> = Box::new(Part { export, request });

@@ -11,6 +11,7 @@ use super::Host;
 use super::replica::LocalReplica;
 use crate::group::faults::NOT_SERVING;
 use crate::limits::READ_TIMEOUT;
+use crate::work::{Wait, WorkKind, WorkProgress};
 
 /// Reads a few entries of a store. An idle group must cost next to nothing, so this takes another thread only while the
 /// store is being written. A read may wait for that write, and on a hung disk it would then stop the whole runtime.
@@ -26,6 +27,20 @@ pub(crate) async fn peek<T: Send + 'static>(
 }
 
 impl Host {
+    /// About how much work has to read that goes through the whole local store. It never blocks, and is some seconds old.
+    pub(crate) fn store_bytes(&self) -> u64 {
+        let size = |store: &dyn Replication| store.disk_usage().unwrap_or_default().live_bytes + store.memtable_bytes();
+        self.local().map_or(0, |local| local.machine.with_replica_store(size))
+    }
+
+    /// Shows work on the whole local store as waiting for its turn.
+    pub(crate) fn queue_work(&self, kind: WorkKind) -> WorkProgress {
+        let progress = self.context.work.begin(kind, Some(self.id));
+        progress.set(0, self.store_bytes());
+        progress.wait(Wait::Turn);
+        progress
+    }
+
     /// Reads the local store without a read barrier.
     pub(crate) async fn read_store<T: Send + 'static>(
         &self,

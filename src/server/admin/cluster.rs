@@ -45,6 +45,7 @@ fn overview(cluster: ClusterStatus, health: Health, configured_nodes: usize) -> 
         warnings: health.warnings,
         tier_warnings: health.tier_warnings,
         waits: health.waits.convert(),
+        work: health.work.convert(),
         differing_settings: health.differing_settings,
         requires_auth: health.requires_auth,
         recovery: health.recovery.convert(),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use weir_admin_api::{backup, cluster, groups, nodes, policies, recovery, repair, tier, tokens};
+use weir_admin_api::{backup, cluster, groups, nodes, policies, recovery, repair, tier, tokens, work};
 
 /// Like `Into`, which cannot be implemented for the types of other crates.
 pub(super) trait Convert<T> {
@@ -25,6 +25,10 @@ macro_rules! by_field {
 
 by_field! {
     weir_cluster::LeaseWait => cluster::LeaseWait { node, group, waiter, holder, seconds }
+    weir_cluster::WorkSummary => work::WorkSummary { kind, done_bytes, total_bytes, seconds_left, entries }
+    weir_cluster::WorkEntry => work::WorkEntry {
+        node, group, step, done_bytes, total_bytes, seconds_left, waits_for, missing_bytes, restarts, restart_reason
+    }
     weir_cluster::NodeHealth => nodes::NodeHealth { node, status, cause, detail, may_lead, is_ready }
     weir_cluster::Versions => nodes::Versions { oldest, newest }
     weir_cluster::ReplicaLine => groups::Replica { id, node, answers, lag }

@@ -11,7 +11,7 @@ use axum::extract::{Extension, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use weir_cluster::meta::MetaState;
-use weir_cluster::{JournalStats, RepairReport, ReplicaReport, Report, TierStatus, WRITE_TIME_BOUNDS_US};
+use weir_cluster::{JournalStats, RepairReport, ReplicaReport, Report, TierStatus, WRITE_TIME_BOUNDS_US, WorkSummary};
 
 use super::Admin;
 use super::login::Administrator;
@@ -44,6 +44,7 @@ pub(super) async fn render(State(admin): State<Admin>, administrator: Option<Ext
             }
         }
         lines.repairs(&repairs);
+        lines.work(&node.own_work());
         let state = node.states().borrow().clone();
         lines.object_storage(node.own_tier().as_ref(), state.backed_up_at());
         lines.backup_points(&state);
@@ -142,6 +143,33 @@ impl Lines {
                 problem.group, problem.kind
             ));
         }
+    }
+
+    /// Writes a gauge for each kind of long work that has a value.
+    fn per_kind(&mut self, work: &[WorkSummary], name: &str, help: &str, value_of: fn(&WorkSummary) -> Option<u64>) {
+        self.header(name, "gauge", help);
+        for summary in work {
+            if let Some(value) = value_of(summary) {
+                self.line(format_args!(r#"{name}{{kind="{}"}} {value}"#, summary.kind));
+            }
+        }
+    }
+
+    fn work(&mut self, work: &[WorkSummary]) {
+        let help = "How much of this node's long work in progress is done.";
+        self.per_kind(work, "weir_work_done_bytes", help, |summary| Some(summary.done_bytes));
+        let help = "The estimated size of this node's long work in progress.";
+        self.per_kind(work, "weir_work_total_bytes", help, |summary| Some(summary.total_bytes));
+        let help = "The estimated time until this node's long work ends. Absent without recent progress.";
+        self.per_kind(work, "weir_work_left_seconds", help, |summary| summary.seconds_left);
+        let help = "The most free disk space that a part of this node's long work lacks; 0 if none waits for room.";
+        self.per_kind(work, "weir_work_missing_bytes", help, |summary| {
+            summary.entries.iter().map(|entry| entry.missing_bytes).max()
+        });
+        let help = "The most times that an unfinished part of this node's long work has started over.";
+        self.per_kind(work, "weir_work_restarts", help, |summary| {
+            summary.entries.iter().map(|entry| entry.restarts).max()
+        });
     }
 
     fn history<'a>(&mut self, state: &weir_cluster::meta::MetaState, differing: impl Iterator<Item = &'a String>) {
@@ -401,6 +429,18 @@ fn seconds(micros: u64) -> String {
 mod tests {
     use super::*;
 
+    fn copies() -> WorkSummary {
+        let mut summary = WorkSummary::default();
+        summary.kind = "copy".to_owned();
+        summary.done_bytes = 30;
+        summary.total_bytes = 100;
+        summary.seconds_left = Some(7);
+        summary.entries = vec![Default::default(); 2];
+        summary.entries[0].restarts = 2;
+        summary.entries[1].missing_bytes = 9;
+        summary
+    }
+
     #[test]
     fn report_renders_as_prometheus_text() {
         let replica = |group, leads| ReplicaReport {
@@ -441,6 +481,7 @@ mod tests {
         tier.requests.insert("get", 4);
         lines.object_storage(Some(&tier), 1_798_000_000);
         lines.backup_points(&Default::default());
+        lines.work(&[copies()]);
         let differing = ["stream_roots".to_owned(), "a\"b".to_owned()];
         lines.history(&Default::default(), differing.iter());
         let text = lines.0;
@@ -454,6 +495,11 @@ mod tests {
             "weir_tier_requests_total{kind=\"get\"} 4",
             "weir_cluster_nodes{state=\"active\"} 3",
             "weir_tier_contested 0",
+            "weir_work_done_bytes{kind=\"copy\"} 30",
+            "weir_work_total_bytes{kind=\"copy\"} 100",
+            "weir_work_left_seconds{kind=\"copy\"} 7",
+            "weir_work_missing_bytes{kind=\"copy\"} 9",
+            "weir_work_restarts{kind=\"copy\"} 2",
             "weir_recovering 0",
             "weir_recoveries_total 0",
             "weir_setting_differs{key=\"stream_roots\"} 1",
