@@ -123,9 +123,7 @@ def settled(cluster: Cluster, logs: Path | None) -> Iterator[None]:
 def run_fault(options: argparse.Namespace, name: str) -> list[str]:
     fault = FAULTS[name]
     with Home(options.directory) as home:
-        cluster = SickCluster(options.weir, home)
-        if fault.has_proxies:
-            cluster.links.start()
+        cluster = SickCluster(options.weir, home, fault.has_proxies)
         for node in range(NODES):
             cluster.delay_syncs(node, fault.usual_sync_ms)
         try:

@@ -9,9 +9,8 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from weir_kit import Failure, Process, wait_until
+from weir_kit import Failure, Links, Process, wait_until
 
-from sick_links import Links
 from weir_serve import WeirServe
 
 NODES = 3
@@ -86,16 +85,20 @@ class Cluster(WeirServe):
 
 
 class SickCluster(Cluster):
-    """Its nodes have the preloaded library. They use the proxies if `links` is started before them."""
+    """Its nodes have the preloaded library. With `has_proxies`, they reach each other through `links`."""
 
-    def __init__(self, weir: Path, home: Path) -> None:
+    def __init__(self, weir: Path, home: Path, has_proxies: bool) -> None:
         super().__init__(weir, home)
-        self.links = Links([port - 1 for port in self.ports])
+        self.links = Links([each.peer for each in self.addresses], round_trip_us=0)
+        self._has_proxies = has_proxies
         self._library = home / "preload.so"
         subprocess.run(["cc", "-shared", "-fPIC", "-o", self._library, PRELOAD], check=True)
 
     def launch(self, process: Process) -> Process:
-        process.variables |= self._variables(len(self.processes))
+        node = len(self.processes)
+        process.variables |= {"LD_PRELOAD": str(self._library), "SICK_SYNC_FILE": str(self._sync_file(node))}
+        if self._has_proxies:
+            self.links.attach(node, process)
         return super().launch(process)
 
     def delay_syncs(self, node: int, delay_ms: int) -> None:
@@ -113,10 +116,3 @@ class SickCluster(Cluster):
 
     def _sync_file(self, node: int) -> Path:
         return self.home / f"sync-delay-{node}"
-
-    def _variables(self, node: int) -> dict[str, str]:
-        return {
-            "LD_PRELOAD": str(self._library),
-            "SICK_SYNC_FILE": str(self._sync_file(node)),
-            "SICK_PORT_OFFSET": str(self.links.port_offsets[node]),
-        }

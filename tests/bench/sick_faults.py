@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from figures import say
 from sick_cluster import NODES, SickCluster
-from sick_links import Link
 
 # Longer than the writer timeout.
 FAULT_S = 30
@@ -61,21 +60,23 @@ def delay_syncs(scene: Scene, delay_ms: int) -> None:
 
 
 def break_links(scene: Scene, to_roles: list[int], from_roles: list[int]) -> None:
-    broken = scene.cluster.links.broken
-    broken.update(Link(scene.victim, scene.node(role)) for role in to_roles)
-    broken.update(Link(scene.node(role), scene.victim) for role in from_roles)
+    outgoing = [(scene.victim, scene.node(role)) for role in to_roles]
+    incoming = [(scene.node(role), scene.victim) for role in from_roles]
+    for caller, target in outgoing + incoming:
+        scene.cluster.links.cut(caller, target)
     time.sleep(FAULT_S)
-    broken.clear()
+    for caller, target in outgoing + incoming:
+        scene.cluster.links.mend(caller, target)
 
 
 def narrow(scene: Scene) -> None:
     """The large write is a part of the fault, as the replies alone do not fill the link."""
     cluster = scene.cluster
-    cluster.links.bytes_per_s[scene.victim] = NARROW_BYTES_PER_S
+    cluster.links.limit(scene.victim, NARROW_BYTES_PER_S)
     with ThreadPoolExecutor() as pool:
         write = pool.submit(cluster.request, scene.victim, "PUT", scene.name_at_victim, os.urandom(LARGE_BYTES))
         time.sleep(FAULT_S)
-        cluster.links.bytes_per_s.clear()
+        cluster.links.limit(scene.victim, 0)
     say(f"the large write got {write.result().status}")
 
 

@@ -1,9 +1,7 @@
-// Preloaded into the nodes of sick.py, so that faults of disks and links need no privileges.
+// Preloaded into the nodes of sick.py, so that faults of disks need no privileges.
 // SICK_SYNC_FILE names a file whose length is the delay of each sync, in milliseconds.
-// SICK_PORT_OFFSET is added to the port of each outgoing connection, which so arrives at the proxy of its link.
 #define _GNU_SOURCE
 #include <fcntl.h>
-#include <netinet/in.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -39,13 +37,4 @@ ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
         delay_sync();
     }
     return syscall(SYS_pwrite64, fd, bytes, length, offset);
-}
-
-int connect(int fd, const struct sockaddr *address, socklen_t length) {
-    if (address->sa_family != AF_INET) {
-        return syscall(SYS_connect, fd, address, length);
-    }
-    struct sockaddr_in proxy = *(const struct sockaddr_in *)address;
-    proxy.sin_port = htons(ntohs(proxy.sin_port) + atoi(getenv("SICK_PORT_OFFSET")));
-    return syscall(SYS_connect, fd, &proxy, sizeof proxy);
 }
