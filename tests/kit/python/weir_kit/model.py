@@ -9,11 +9,13 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
-from .process import END_TIMEOUT_S, environment, run
+from .process import environment, run
 from .waiting import Failure
 
 SOURCES = Path(__file__).resolve().parents[2] / "cloud"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", SOURCES.parents[2] / "target")).resolve()
+# Freeing gigabytes of scattered data can take minutes on a busy machine.
+CLEAN_UP_TIMEOUT_S = 900
 
 
 def built(name: str, sources: Sequence[str], flags: Sequence[str] = ()) -> Path:
@@ -67,7 +69,7 @@ class Model:
         """Waits until the program has cleaned up, and fails if it has reported anything."""
         if self._child.returncode is not None:
             return
-        _, errors = self._child.communicate(timeout=END_TIMEOUT_S)
+        _, errors = self._child.communicate(timeout=CLEAN_UP_TIMEOUT_S)
         if self._child.returncode != 0 or errors:
             raise Failure(f"{self._name} ended with {self._child.returncode}: {errors}")
 
