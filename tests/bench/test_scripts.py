@@ -1,5 +1,6 @@
 """Tests what decides the published figures, without servers: `python3 -B -m unittest discover tests/bench`."""
 
+import math
 import sys
 import unittest
 from collections.abc import Callable
@@ -13,10 +14,12 @@ from weir_kit import Failure
 import reply_report
 import report
 from cgroup import own_cgroup
+from cloud_cluster import MAX_LAG_S, CatchUp
 from figures import Run
 from machine import bytes_among
 from readers import Reply
 from reply_figures import Received, figures_of
+from running_replies import TICK_S, Backend, RunningReplies
 from side_by_side import turns
 from tokens import runs_at, search
 from usage import Usage
@@ -123,6 +126,51 @@ class Replies(unittest.TestCase):
         for runs in full[:2], [each | {"seconds": 9} for each in full]:
             with self.assertRaises(Failure):
                 reply_report.check(runs)
+
+
+def group(applied: int, *answers: bool, **more: object) -> dict[str, object]:
+    replicas = [{"answers": each} for each in answers or [True] * 3]
+    return {"id": 1, "leader": 4, "applied": applied, "replicas": replicas} | more
+
+
+class LargeReplicas(unittest.TestCase):
+    def setUp(self) -> None:
+        self.cluster = Mock(nodes=[Mock()] * 3)
+        self.catch_up = CatchUp(self.cluster, 2)
+
+    def is_caught_up(self, now: float, seen: dict[str, object], applied: int) -> bool:
+        self.cluster.groups.return_value = [seen]
+        self.cluster.applied_indexes.return_value = {1: applied}
+        return self.catch_up.is_done(now)
+
+    def test_a_node_may_lag_only_a_little(self) -> None:
+        self.assertFalse(self.is_caught_up(0, group(100), 99))
+        self.assertTrue(self.is_caught_up(MAX_LAG_S, group(200), 100))
+        self.assertFalse(self.is_caught_up(2 * MAX_LAG_S, group(300), 199))
+
+    def test_a_node_must_vote_in_a_group_with_a_leader(self) -> None:
+        for seen in group(0, leader=None), group(9, change="a move"), group(9, True, True), group(9, True, True, False):
+            self.assertFalse(self.is_caught_up(0, seen, 9))
+        self.assertFalse(self.is_caught_up(0, group(9), 8))
+        self.assertTrue(self.is_caught_up(0, group(9), 9))
+
+    def test_a_stall_counts_for_each_batch_and_a_retry_is_the_same_append(self) -> None:
+        load = RunningReplies([0], 0)
+        backend = Backend(load, 0, 0)
+        backend._add(100, "replies/a")
+        first = backend._created.get()
+        backend._running = [first]
+        start = first.tick
+        backend._client = Mock(append=Mock(side_effect=[[], [(0, 200)], [(0, 200)]]))
+        for tick in start, start + 9, start + 9:
+            backend._send(tick)
+        lost, repeated, rest = (call.args[0] for call in backend._client.append.call_args_list)
+        self.assertEqual(lost, repeated)
+        self.assertEqual(rest[0].count("text-delta"), 27)
+        shortest, longest = (
+            load.appends.percentile(percent, backend._due(start + 1), math.inf) for percent in (1, 100)
+        )
+        self.assertAlmostEqual(longest - shortest, 8 * TICK_S)
 
 
 class Scripts(unittest.TestCase):
