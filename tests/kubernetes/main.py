@@ -19,6 +19,7 @@ import page
 import pod_logs
 import steps_backup
 import steps_faults
+import steps_rebuild
 import steps_recovery
 import steps_release
 import steps_security
@@ -44,6 +45,7 @@ STEPS: dict[Callable[[Release], None], list[str]] = {
     steps_recovery.lost_majority: ["Lost majority"],
     steps_release.move: ["Move a cluster"],
     steps_recovery.lost_first_pods: [],
+    steps_rebuild.slow_rebuild: [],
     steps_release.upgrade: [],
     steps_release.one_node: ["Configure"],
     steps_security.kustomize: [],
