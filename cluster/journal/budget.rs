@@ -1,8 +1,14 @@
 //! How much disk space the journal takes: the size of new segments, and which entries are over the budget.
 
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, atomic::Ordering};
 
-use crate::{journal::Journal, limits::Options, replica_log::record_bytes, types::ReplicaKey};
+use crate::{
+    index::INDEX_BYTES_PER_ENTRY,
+    journal::Journal,
+    limits::Options,
+    replica_log::{ReplicaLog, record_bytes},
+    types::ReplicaKey,
+};
 
 /// The budget divided by this is shared among the replicas for their newest entries, however old those are. Without it, a
 /// busy group would force the followers of a quiet one to install a snapshot for a few missing entries.
@@ -10,6 +16,16 @@ const FLOOR_DIVISOR: u64 = 64;
 
 /// The most quiet periods that it takes for segments to become small.
 const MAX_PERIODS_TO_SHRINK: u64 = 60;
+
+/// What the logs of a journal take.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Extent {
+    /// The disk space of the segments in use.
+    pub segment_bytes: u64,
+    /// The memory that locates the entries.
+    pub index_bytes: u64,
+}
 
 /// Chooses the size of new segments by the recent load.
 pub(crate) struct Load {
@@ -101,6 +117,17 @@ impl Journal {
     /// less: only the entries after `replicated`, which is the last index that all of the group's members have.
     /// Entries in a damaged segment are over any budget.
     pub fn over_budget(&self, key: ReplicaKey, budget_bytes: u64, replicated: Option<u64>) -> Option<u64> {
+        self.over_budget_until(key, budget_bytes, replicated, u64::MAX)
+    }
+
+    /// As [`Self::over_budget`], but at most `last`. The time that this takes does not grow with the entries after `last`.
+    pub fn over_budget_until(
+        &self,
+        key: ReplicaKey,
+        budget_bytes: u64,
+        replicated: Option<u64>,
+        last: u64,
+    ) -> Option<u64> {
         let options = &self.context.options;
         let budget_bytes = budget_bytes.max(options.segment_bytes.saturating_mul(options.max_segments as u64 - 1));
         let floor_bytes = budget_bytes / FLOOR_DIVISOR / self.context.logs.read().len().max(1) as u64;
@@ -116,7 +143,8 @@ impl Journal {
         let mut left_bytes = bytes_from(0);
         let recent_bytes = bytes_from(first_kept);
         let mut excess = None;
-        for (index, location, _) in log.disk.index.iter_from(0) {
+        let entries = || log.disk.index.iter_from(0).take_while(|(index, ..)| *index <= last);
+        for (index, location, _) in entries() {
             let is_purgeable = left_bytes > recent_bytes || Some(index) <= replicated;
             if left_bytes <= floor_bytes || !is_purgeable {
                 break;
@@ -127,9 +155,25 @@ impl Journal {
         if log.disk.usage.range(..=retired).next().is_none() {
             return excess;
         }
-        let entries = log.disk.index.iter_from(0);
-        let in_retired = entries.filter(|(_, location, _)| location.segment <= retired);
+        let in_retired = entries().filter(|(_, location, _)| location.segment <= retired);
         excess.max(in_retired.map(|(index, ..)| index).max())
+    }
+
+    /// The size of a replica's synced entries on disk.
+    pub fn log_bytes(&self, key: ReplicaKey) -> u64 {
+        let bytes = |log: Arc<ReplicaLog>| log.lock().disk.usage.values().map(|usage| usage.bytes).sum();
+        self.context.log(key).map_or(0, bytes)
+    }
+
+    /// What the logs of all replicas take.
+    pub fn extent(&self) -> Extent {
+        let segment_bytes = self.context.segments.read().values().map(|segment| segment.bytes).sum();
+        let logs = self.context.all_logs();
+        let entries: u64 = logs.iter().map(|log| log.lock().disk.index.count()).sum();
+        Extent {
+            segment_bytes,
+            index_bytes: entries * INDEX_BYTES_PER_ENTRY,
+        }
     }
 
     fn oldest_segment_within(&self, budget_bytes: u64) -> Option<u32> {

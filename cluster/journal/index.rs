@@ -6,6 +6,8 @@ use crate::types::Leader;
 
 const BLOCK_ENTRIES: u64 = 128;
 
+pub(crate) const INDEX_BYTES_PER_ENTRY: u64 = size_of::<Block>() as u64 / BLOCK_ENTRIES;
+
 /// Location of an entry's record. Segment 0 does not exist, and marks a hole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct RecordLocation {

@@ -1,6 +1,7 @@
 //! The public handle of a journal, its two threads, opening and closing.
 
 use std::{
+    collections::BTreeSet,
     collections::VecDeque,
     path::Path,
     sync::{Arc, atomic::Ordering},
@@ -32,6 +33,8 @@ pub struct Journal {
     pub(crate) context: Arc<Context>,
     /// The writer, shared with its thread. `None` without threads.
     pub(crate) writer: Option<Arc<Mutex<Writer>>>,
+    /// The segments that have a summary, or for which writing one has failed.
+    pub(crate) summarized: Mutex<BTreeSet<u32>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -207,11 +210,13 @@ fn open(
         frames: loaded.frames,
         segments: loaded.segments.len() as u64,
     };
+    let summarized = Mutex::new(loaded.summarized.clone());
     let stepper = resume(&context, loaded, watermark);
     Ok((
         Journal {
             context,
             writer: None,
+            summarized,
             threads: Mutex::default(),
         },
         recovered,

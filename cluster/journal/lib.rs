@@ -12,6 +12,7 @@
 //! | `damage` | retiring damaged segments |
 //! | `erase` | deleting the files that have purged entries |
 //! | `budget` | the size of new segments; which entries are over the budget |
+//! | `summarize` | summaries of old segments, so that a long journal opens quickly |
 //! | `prepare` | creating and recycling segments ahead of need |
 //! | `recover/` | opening existing files: scan, checks, replay |
 //! | `watermark` | the number of the last synced frame, by which recovery detects lost frames at the end |
@@ -57,10 +58,12 @@ mod scrub;
 mod segment;
 mod segment_gc;
 mod submit;
+mod summarize;
 mod types;
 mod watermark;
 mod writer;
 
+pub use budget::Extent;
 pub use disk::{Disk, DiskFile, RealDisk};
 pub use erase::Erasing;
 pub use error::{Damage, Failure, OpenError, ReadError, SubmitError, is_lost_name};

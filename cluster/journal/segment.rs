@@ -44,6 +44,7 @@ impl Segment {
 
 const SUFFIX: &str = ".seg";
 const SPARE_SUFFIX: &str = ".spare";
+const SUMMARY_SUFFIX: &str = ".summary";
 
 /// File name of a segment.
 pub(crate) fn name_of(number: u32) -> String {
@@ -60,9 +61,22 @@ pub(crate) fn spare_path_of(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:010}{SPARE_SUFFIX}"))
 }
 
+/// Path of a segment's summary.
+pub(crate) fn summary_path_of(dir: &Path, number: u32) -> PathBuf {
+    dir.join(format!("{number:010}{SUMMARY_SUFFIX}"))
+}
+
 /// Parses the number in a segment's file name.
 pub(crate) fn parse_name(name: &str) -> Option<u32> {
-    let digits = name.strip_suffix(SUFFIX)?;
+    parse_number(name.strip_suffix(SUFFIX)?)
+}
+
+/// Parses the number in a summary's file name.
+pub(crate) fn parse_summary_name(name: &str) -> Option<u32> {
+    parse_number(name.strip_suffix(SUMMARY_SUFFIX)?)
+}
+
+fn parse_number(digits: &str) -> Option<u32> {
     if digits.len() != 10 {
         return None;
     }

@@ -3,6 +3,7 @@
 pub(crate) mod frame;
 pub(crate) mod header;
 pub(crate) mod record;
+pub(crate) mod summary;
 
 /// Checksum seed for an offset in a segment. Stale bytes in a recycled segment, and bytes copied from elsewhere, fail
 /// their checksum under it.

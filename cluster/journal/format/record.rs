@@ -40,7 +40,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    fn parse(byte: u8) -> Option<Kind> {
+    pub(super) fn parse(byte: u8) -> Option<Kind> {
         [
             Kind::Entry,
             Kind::Moved,

@@ -1,12 +1,12 @@
-//! Opening existing files. Recovery reads all live segments. It writes only the last frame, over itself, so it needs no
-//! space.
+//! Opening existing files. Recovery reads each live segment, or its summary. It writes only the last frame, over itself, so it
+//! needs no space.
 
 mod owner;
 mod replay;
 mod scan;
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -22,7 +22,8 @@ use crate::{
 };
 
 pub use owner::owner;
-use scan::{Scanner, Walk};
+pub(crate) use scan::Scanner;
+use scan::Walk;
 
 /// A torn frame at the end of the journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +52,8 @@ pub(crate) struct Loaded {
     pub(crate) free: Vec<Arc<Segment>>,
     /// Files to delete: incomplete segments, and ones that are not needed.
     pub(crate) leftovers: Vec<String>,
+    /// The segments whose summaries were replayed.
+    pub(crate) summarized: BTreeSet<u32>,
     pub(crate) cut: Option<Cut>,
     pub(crate) frames: u64,
 }
@@ -67,6 +70,7 @@ impl Loaded {
             ready: VecDeque::new(),
             free: Vec::new(),
             leftovers: Vec::new(),
+            summarized: BTreeSet::new(),
             cut: None,
             frames: 0,
             tail,
@@ -86,9 +90,12 @@ type Candidate = Result<Arc<Segment>, OpenError>;
 pub(crate) fn load(dir: &Path, options: &Options, disk: &dyn Disk) -> Result<Option<Loaded>, OpenError> {
     let mut leftovers = Vec::new();
     let mut candidates = BTreeMap::new();
+    let mut summaries = BTreeMap::new();
     for name in disk.list(dir).map_err(OpenError::io("list", dir))? {
         if let Some(number) = segment::parse_name(&name) {
             candidates.insert(number, open_segment(dir, number, options, disk)?);
+        } else if let Some(number) = segment::parse_summary_name(&name) {
+            summaries.insert(number, name);
         } else if segment::is_spare_name(&name) {
             leftovers.push(name);
         }
@@ -105,7 +112,13 @@ pub(crate) fn load(dir: &Path, options: &Options, disk: &dyn Disk) -> Result<Opt
         ..Loaded::new(tail.clone())
     };
     sort_segments(dir, candidates, &mut loaded, options)?;
-    replay::replay(dir, &mut loaded, &mut scanner)?;
+    replay::replay(dir, disk, &mut loaded, &mut scanner)?;
+    for (number, name) in summaries {
+        if !loaded.summarized.contains(&number) {
+            // At once, as the summary may be written again. One that stays is ignored at the next start, too.
+            let _ = disk.remove(&dir.join(name));
+        }
+    }
     loaded.offset = end.offset;
     loaded.next_frame = end.last.map_or(1, |last| last.number + 1);
     loaded.cut = end.torn_bytes.map(|bytes| Cut {

@@ -7,38 +7,53 @@ use std::{
 };
 
 use crate::{
+    disk::Disk,
     error::{Damage, OpenError},
-    format::record::{Kind, Meta, Record},
+    format::{
+        record::{Kind, Meta},
+        summary::{self, Frames, Item},
+    },
     index::RecordLocation,
     recover::{Loaded, scan::Scanner},
     replica_log::LogState,
-    segment::Segment,
+    segment::{Segment, summary_path_of},
     types::ReplicaKey,
 };
 
+type Logs = HashMap<ReplicaKey, LogState>;
+
 /// Replays each live segment into `loaded.logs`.
-pub(crate) fn replay(dir: &Path, loaded: &mut Loaded, scanner: &mut Scanner) -> Result<(), OpenError> {
+pub(crate) fn replay(dir: &Path, disk: &dyn Disk, loaded: &mut Loaded, scanner: &mut Scanner) -> Result<(), OpenError> {
     let segments: Vec<Arc<Segment>> = loaded.segments.values().cloned().collect();
     let mut expected: Option<u64> = None;
     let logs = &mut loaded.logs;
     for segment in &segments {
-        let walk = scanner.walk(segment, expected, |_, records| {
-            records.iter().try_for_each(|record| apply(logs, segment, record))
-        })?;
-        if segment.number < loaded.tail.number && walk.last.is_none() {
+        let is_tail = segment.number == loaded.tail.number;
+        let summary = if is_tail {
+            None
+        } else {
+            read_summary(dir, disk, segment)
+        };
+        let frames = match replay_summary(logs, segment, summary.as_deref(), expected)? {
+            Some(frames) => {
+                loaded.summarized.insert(segment.number);
+                frames
+            }
+            None => replay_segment(logs, segment, scanner, expected)?,
+        };
+        if frames.count > 0 {
+            expected = Some(frames.first + frames.count);
+        } else if !is_tail {
             return Err(Damage {
                 path: segment.path.clone(),
-                offset: walk.offset,
+                offset: frames.end,
                 expected: expected.map_or("a frame".into(), |number| format!("frame {number}")),
                 found: format!("none, although segment {} has frames", segment.number + 1),
             }
             .into());
         }
-        if let Some(last) = walk.last {
-            expected = Some(last.number + 1);
-        }
-        segment.synced_bytes.store(walk.offset, Ordering::Release);
-        loaded.frames += walk.frames;
+        segment.synced_bytes.store(frames.end, Ordering::Release);
+        loaded.frames += frames.count;
     }
     for (key, inner) in logs.iter() {
         check_log(dir, *key, inner)?;
@@ -46,11 +61,56 @@ pub(crate) fn replay(dir: &Path, loaded: &mut Loaded, scanner: &mut Scanner) -> 
     Ok(())
 }
 
-fn apply(logs: &mut HashMap<ReplicaKey, LogState>, segment: &Segment, record: &Record<'_>) -> Result<(), OpenError> {
-    let header = record.header;
+fn replay_segment(
+    logs: &mut Logs,
+    segment: &Segment,
+    scanner: &mut Scanner,
+    expected: Option<u64>,
+) -> Result<Frames, OpenError> {
+    let walk = scanner.walk(segment, expected, |_, records| {
+        records
+            .iter()
+            .try_for_each(|record| apply(logs, segment, record.into()))
+    })?;
+    Ok(Frames {
+        first: walk.last.map_or(0, |last| last.number + 1 - walk.frames),
+        count: walk.frames,
+        end: walk.offset,
+    })
+}
+
+fn read_summary(dir: &Path, disk: &dyn Disk, segment: &Segment) -> Option<Vec<u8>> {
+    let file = disk.open(&summary_path_of(dir, segment.number)).ok()?;
+    let size = file.size().ok()?.min(segment.bytes);
+    let mut bytes = vec![0; size as usize];
+    file.read_at(&mut bytes, 0).ok()?;
+    Some(bytes)
+}
+
+/// Returns `None`, and replays nothing, unless the summary is intact and continues the previous segment.
+fn replay_summary(
+    logs: &mut Logs,
+    segment: &Segment,
+    summary: Option<&[u8]>,
+    expected: Option<u64>,
+) -> Result<Option<Frames>, OpenError> {
+    let Some((frames, items)) = summary.and_then(|bytes| summary::decode(bytes, segment.seed)) else {
+        return Ok(None);
+    };
+    if expected.is_some_and(|number| number != frames.first) {
+        return Ok(None);
+    }
+    for item in items {
+        apply(logs, segment, item)?;
+    }
+    Ok(Some(frames))
+}
+
+fn apply(logs: &mut Logs, segment: &Segment, item: Item<'_>) -> Result<(), OpenError> {
+    let header = item.header;
     let damage = |expected: &str, found: String| Damage {
         path: segment.path.clone(),
-        offset: record.offset,
+        offset: item.offset.into(),
         expected: expected.to_string(),
         found,
     };
@@ -66,25 +126,23 @@ fn apply(logs: &mut HashMap<ReplicaKey, LogState>, segment: &Segment, record: &R
                 let found = format!("entry {} after entry {:?}", header.id.index, disk.index.last());
                 return Err(damage("an entry at the end of the log", found).into());
             }
-            let offset = record.offset as u32;
-            let length = record.payload.len() as u32;
             disk.set_location(
                 header.id,
                 RecordLocation {
                     segment: segment.number,
-                    offset,
-                    length,
+                    offset: item.offset,
+                    length: item.length,
                 },
             );
         }
         Kind::TruncateAfter => disk.truncate(Some(header.id.index)),
         Kind::TruncateAll => disk.truncate(None),
         Kind::State => {
-            let meta = Meta::decode(record.payload).ok_or_else(|| damage("a replica's state", "other bytes".into()))?;
+            let meta = Meta::decode(item.state).ok_or_else(|| damage("a replica's state", "other bytes".into()))?;
             disk.set_meta(meta, segment.number);
         }
         Kind::Committed => {
-            let meta = Meta::decode(record.payload).ok_or_else(|| damage("a position", "other bytes".into()))?;
+            let meta = Meta::decode(item.state).ok_or_else(|| damage("a position", "other bytes".into()))?;
             disk.meta.committed = meta.committed;
         }
         Kind::Removed => {}

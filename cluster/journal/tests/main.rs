@@ -14,5 +14,6 @@ mod segments;
 mod space;
 #[cfg(target_os = "linux")]
 mod sparse;
+mod summaries;
 mod support;
 mod threads;
