@@ -11,11 +11,12 @@
 //! | 10 | `erasure` | erasing deleted data from files and objects |
 //! | 10 | `recovery` | continuing with the surviving nodes |
 //! | 9 | `backup` | backups of a running cluster, and restoring them |
-//! | 9 | `repair` | scrubs, and rebuilding replicas that are damaged or out of space |
+//! | 9 | `repair` | scrubs; gets a new store for each replica that is behind, damaged or out of space |
 //! | 8 | `split` | splitting a group in two |
 //! | 8 | `retention` | policies, sweeps and usage |
 //! | 8 | `subscription` | subscriptions: notifications of appends, wakes, deliveries |
 //! | 7 | `streams` | the trait `StreamApi` across groups |
+//! | 6 | `copy` | copies a replica's store from another node, whatever the reason |
 //! | 6 | `fork` | forks of streams in other groups |
 //! | 6 | `tier` | the cold tier: old payload in object storage |
 //! | 5 | `control` | the control plane: bootstrap, membership, placement of replicas, upgrades |
@@ -51,6 +52,7 @@ mod backup;
 mod codec;
 mod compat;
 mod control;
+mod copy;
 mod disk;
 mod erasure;
 mod fork;

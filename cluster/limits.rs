@@ -308,3 +308,10 @@ pub(crate) const SWEEP_READ_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const REROUTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// See [`REROUTE_TIMEOUT`].
 pub(crate) const REROUTE_PAUSE: Duration = Duration::from_millis(100);
+
+/// The size of a chunk of a store's copy, and the most chunks that one copy may have in flight.
+pub(crate) const COPY_CHUNK_BYTES: usize = 1024 * 1024;
+pub(crate) const MAX_COPY_WINDOW: usize = 8;
+
+/// How long replicas keep their log and their view of the store for a copy whose receiver they do not hear from.
+pub(crate) const COPY_SESSION_TIMEOUT: Duration = Duration::from_secs(5 * 60);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use weir_consensus::raft::ReplicaStatus;
 use weir_consensus::version::Versions;
-use weir_meta::internal::{necessary_moves, optional_moves};
+use weir_meta::internal::{Space, necessary_moves, optional_moves};
 use weir_meta::plan::meta_voters;
 use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 
@@ -151,7 +151,7 @@ impl Admin {
         let unfit_leaders: BTreeSet<u64> = leaders.filter(|node| is_unfit(*node)).collect();
         let replicas = groups.iter().flat_map(|group| &group.replicas);
         let silent_nodes: BTreeSet<u64> = replicas.filter(|line| !line.answers).map(|line| line.node).collect();
-        let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state))
+        let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state), &self.reconciler.space(&state))
             && self.health().problems.is_empty()
             && !self.has_broken_node()
             && has_all_voters
@@ -321,11 +321,11 @@ impl Admin {
     }
 }
 
-/// Whether the planners have nothing left to do.
-fn is_placement_done(state: &MetaState) -> bool {
+/// Whether the planners have nothing left to do. A necessary move that waits for room is left to do.
+fn is_placement_done(state: &MetaState, space: &Space) -> bool {
     state.moves() == 0
-        && necessary_moves(state, 1).is_empty()
-        && optional_moves(state, 1).is_empty()
+        && necessary_moves(state, &Space::default(), 1).is_empty()
+        && optional_moves(state, space, 1).is_empty()
         && meta_voters(state, state.meta_voters()) == *state.meta_voters()
 }
 

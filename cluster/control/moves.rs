@@ -66,7 +66,8 @@ impl Reconciler {
             _ => info.wanted().iter().map(|replica| replica.id.0).collect(),
         };
         if !is_joint {
-            if is_stranded(state, info) && info.incoming().is_some_and(|to| !voters.contains(&to.id.0)) {
+            let is_learner = info.incoming().is_some_and(|to| !voters.contains(&to.id.0));
+            if is_learner && (is_stranded(state, info) || self.lacks_room(state, led)) {
                 return self.abort_move(led).await;
             }
             if voters == goal {
@@ -98,6 +99,15 @@ impl Reconciler {
         }
         let changed = self.change(led, set_voters(&goal)).await;
         tracing::info!(group = %led.group, voters = ?goal, changed, "changing a group's voters");
+    }
+
+    /// Whether the move's target has found that the copy does not fit, and the planner agrees. Such a move would keep the
+    /// replica from going to another node, and other moves from starting.
+    fn lacks_room(&self, state: &MetaState, led: &GroupWithLeader<'_>) -> bool {
+        let reports = self.space_reports();
+        let report = led.info.incoming().and_then(|to| reports.get(&to.node));
+        let has_refused = report.is_some_and(|report| report.groups_without_room.contains(&led.group.0));
+        has_refused && self.space(state).is_overbooked(led.group)
     }
 
     /// Completes a move, once the group has the intended voters.

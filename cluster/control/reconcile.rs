@@ -10,16 +10,16 @@ use std::time::Duration;
 use weir_consensus::limits::CAUGHT_UP_ENTRIES;
 use weir_consensus::peer::Peers;
 use weir_consensus::raft::{ExpectedMembership, ReplicaStatus, rest};
-use weir_meta::internal::{Command, StartMove, optional_moves, startable_moves};
+use weir_meta::internal::{Command, NodeSpace, Space, StartMove, optional_moves, startable_moves};
 use weir_meta::plan::{may_remove, meta_voters};
 use weir_meta::{GroupId, MetaState, NodeId, NodeState, ReplicaId};
-use weir_proto::control::{ReplicaProblem, TierReport};
+use weir_proto::control::{ReplicaProblem, SpaceReport, TierReport};
 use weir_protocol::Feature;
 
 use super::commands::Commands;
 use super::meta_group_state::MetaGroupState;
 use super::splits::Retries;
-use super::survey::Survey;
+use super::survey::{Survey, in_use};
 use crate::health::HealthState;
 use crate::lease::{Leases, Waiter, Work};
 
@@ -44,6 +44,9 @@ pub(crate) trait ReplicaHealth: Send + Sync {
 
     /// This node's replicas that are not healthy.
     fn problems(&self) -> Vec<ReplicaProblem>;
+
+    /// The room on this node's disk, and the sizes of its stores.
+    fn space(&self) -> SpaceReport;
 
     /// This node's part of the cold tier.
     fn tier(&self) -> Option<TierReport>;
@@ -223,7 +226,9 @@ impl Reconciler {
     /// Starts moves and splits. If there are none, and `leaders` has the leaders of all groups, also balances the leaders over the
     /// nodes.
     async fn plan(&self, state: &MetaState, leaders: Option<&BTreeMap<GroupId, NodeId>>, planning: &mut Planning) {
-        let mut commands = startable_moves(state, MAX_MOVES);
+        let mut commands = self
+            .plan_with_room(state, |space| startable_moves(state, space, MAX_MOVES))
+            .await;
         if commands.is_empty() {
             // Splits are planned on the state with its dead nodes, which the other planners leave out.
             let latest = Arc::clone(&self.machine.states().borrow());
@@ -232,7 +237,9 @@ impl Reconciler {
                 .plan_split(&latest, &mut planning.retries, &planning.split_waiter)
                 .await;
             if !is_split_next && state.moves() == 0 {
-                commands = self.balancing_moves(state);
+                commands = self
+                    .plan_with_room(state, |space| self.balancing_moves(state, space))
+                    .await;
             }
             if commands.is_empty() {
                 planning.move_waiter.clear();
@@ -253,8 +260,37 @@ impl Reconciler {
         }
     }
 
-    fn balancing_moves(&self, state: &MetaState) -> Vec<StartMove> {
-        let mut commands = optional_moves(state, MAX_MOVES);
+    /// Plans moves. If there are any, plans them again by the room that the nodes have now.
+    async fn plan_with_room(&self, state: &MetaState, plan: impl Fn(&Space) -> Vec<StartMove>) -> Vec<StartMove> {
+        if plan(&self.space(state)).is_empty() {
+            return Vec::new();
+        }
+        self.survey.round(in_use(state)).await;
+        plan(&self.space(state))
+    }
+
+    /// The room on the nodes, by the last survey.
+    pub(crate) fn space(&self, state: &MetaState) -> Space {
+        let convert = |report: SpaceReport| NodeSpace {
+            room_bytes: report.room_bytes,
+            store_bytes: (report.store_bytes.into_iter())
+                .map(|(group, bytes)| (GroupId(group), bytes))
+                .collect(),
+        };
+        let reports = self.space_reports().into_iter();
+        Space::new(state, &reports.map(|(node, report)| (node, convert(report))).collect())
+    }
+
+    pub(super) fn space_reports(&self) -> BTreeMap<NodeId, SpaceReport> {
+        let mut reports = BTreeMap::from([(NodeId(self.survey.node()), self.replicas.space())]);
+        for (node, response) in self.survey.latest() {
+            reports.extend(response.space.map(|report| (NodeId(node), report)));
+        }
+        reports
+    }
+
+    fn balancing_moves(&self, state: &MetaState, space: &Space) -> Vec<StartMove> {
+        let mut commands = optional_moves(state, space, MAX_MOVES);
         // A dead node has the fewest replicas, and this node may not have observed it for long enough to count it as dead.
         let reachability = self.peers.reachability();
         commands.retain(|command| !command.to.is_some_and(|to| reachability.is_silent(to.0)));

@@ -44,6 +44,8 @@ pub(crate) struct Surveyed {
     pub(crate) waits: Vec<pb::LeaseWait>,
     /// Its long work. An older release reports none.
     pub(crate) work: Vec<pb::WorkBatch>,
+    /// `None` from an older release.
+    pub(crate) space: Option<pb::SpaceReport>,
     /// `None` if it does not report them.
     pub(crate) settings: Option<pb::SharedSettings>,
     /// The directories of replicas that have left it, and that it keeps.
@@ -85,6 +87,7 @@ impl Surveyed {
             erasure: hello.erasure.unwrap_or_default(),
             waits: hello.waits,
             work: hello.work,
+            space: hello.space,
             settings: hello.settings,
             kept_replicas: hello.kept_replicas,
             is_isolated: hello.is_isolated,

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use weir_consensus::blocking::blocking;
-use weir_consensus::raft::rest;
+use weir_consensus::raft::{LogRoom, rest};
 use weir_journal::{Capacity, Disk, DiskFile, Metadata};
 
 /// The fraction of the disk that is reserved for writes accepted earlier, within bounds.
@@ -75,6 +75,8 @@ pub(crate) struct DiskSpace {
     unapplied_bytes: Gauge<u64>,
     /// Returns whether the disk has refused a store's writes.
     has_refused: Gauge<bool>,
+    /// See [`super::log_room`].
+    log_room: Mutex<LogRoom>,
     /// Held while a store is being shrunk, which needs extra space for a moment.
     pub(crate) shrinking: tokio::sync::Mutex<()>,
 }
@@ -95,6 +97,21 @@ impl Room {
             free_bytes,
             reserved_bytes: (total_bytes / RESERVED_PART).clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES),
         })
+    }
+
+    /// With less free space than this, the journal cannot grow.
+    pub(crate) fn journal_limit_bytes(self) -> u64 {
+        self.reserved_bytes + JOURNAL_FILE_BYTES
+    }
+
+    /// With less free space than this, the node counts as full: see [`DiskSpace::has_plenty`].
+    pub(crate) fn plenty_bytes(self) -> u64 {
+        self.journal_limit_bytes() + self.reserved_bytes / 2
+    }
+
+    /// The free space beyond that.
+    pub(crate) fn spare_bytes(self) -> u64 {
+        self.free_bytes.saturating_sub(self.plenty_bytes())
     }
 }
 
@@ -136,6 +153,21 @@ impl DiskSpace {
     /// Free bytes on the disk, if the file system reports them.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
         self.room().map(|room| room.free_bytes)
+    }
+
+    /// The space that a file on this disk takes. 0 if it is missing.
+    pub(crate) fn file_bytes(&self, path: &Path) -> u64 {
+        let file = self.dir.as_ref().and_then(|(disk, _)| disk.metadata(path).ok());
+        file.map_or(0, |file| file.allocated_bytes)
+    }
+
+    /// For whom the replicas may keep more of their logs than usual.
+    pub(crate) fn log_room(&self) -> LogRoom {
+        *self.log_room.lock()
+    }
+
+    pub(crate) fn set_log_room(&self, room: LogRoom) {
+        *self.log_room.lock() = room;
     }
 
     /// See [`SCARCE_BYTES`].
@@ -192,7 +224,7 @@ impl DiskSpace {
     /// stops growing before the stores do.
     pub(crate) fn has_plenty(&self) -> bool {
         self.room()
-            .is_none_or(|room| self.fits(room, room.reserved_bytes / 2 + JOURNAL_FILE_BYTES))
+            .is_none_or(|room| self.fits(room, room.plenty_bytes() - room.reserved_bytes))
     }
 
     /// If the file system does not report free space, writes are accepted, and fail when the disk is full.

@@ -11,17 +11,20 @@ use weir_protocol::Fault;
 
 use super::error::{EraseError, REPLACED, retried};
 use super::{Eraser, POLL_INTERVAL, STEP_TIMEOUT, catch_up};
-use crate::group::Group;
+use crate::group::{Group, LocalReplica};
 use crate::replicas::calls::group_status;
 
 /// How long a log stays for a member that lacks it, and would need a snapshot. A short deadline allows less.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The same for a copy in progress, which would start over.
+const COPY_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// How long the journal takes to delete its own segments, on a busy disk.
 const JOURNAL_TIME: Duration = Duration::from_secs(10);
 
 const LOG_IS_NEEDED: EraseError =
-    EraseError::Prevented("its log cannot be purged: a Raft snapshot or a repair needs it");
+    EraseError::Prevented("its log cannot be purged: it is still being sent to another replica");
 
 impl Eraser {
     /// Tries all steps, and returns the first error.
@@ -29,17 +32,18 @@ impl Eraser {
         if self.repairs.files().is_none() {
             return Ok(());
         }
-        let timeout = match self.erase_within() {
-            Duration::ZERO => FOLLOWER_TIMEOUT,
-            within => FOLLOWER_TIMEOUT.min(within / 16),
+        let deadline = |timeout: Duration| match self.erase_within() {
+            Duration::ZERO => Instant::now() + timeout,
+            within => Instant::now() + timeout.min(within / 16),
         };
-        let kept_until = Instant::now() + timeout;
+        let kept_until = deadline(FOLLOWER_TIMEOUT);
+        let held_until = deadline(COPY_TIMEOUT);
         let mut errors = Vec::new();
         if let Err(error) = retried(|| self.purge_meta_log(meta, kept_until)).await {
             errors.push(format!("the log of the meta group: {error}"));
         }
         for (group, _) in groups {
-            if let Err(error) = retried(|| purge_log(group, kept_until)).await {
+            if let Err(error) = retried(|| purge_log(group, kept_until, held_until)).await {
                 errors.push(format!("the log of group {}: {error}", group.id()));
             }
         }
@@ -102,8 +106,12 @@ impl Eraser {
 }
 
 /// Purges a group's log up to all that is acknowledged now.
-async fn purge_log(group: &Group, kept_until: Instant) -> Result<(), EraseError> {
+async fn purge_log(group: &Group, kept_until: Instant, held_until: Instant) -> Result<(), EraseError> {
     let index = catch_up(group).await?;
+    let is_held = |local: Arc<LocalReplica>| local.replica.checkpointer.is_held(index);
+    while Instant::now() < held_until && group.host.local().is_some_and(is_held) {
+        sleep(POLL_INTERVAL).await;
+    }
     let is_purged = || {
         let local = group.host.local().ok_or(REPLACED)?;
         Ok(try_purge(&local.replica, index, kept_until))

@@ -74,8 +74,10 @@ use crate::codec::Malformed;
 
 pub(crate) use context::{ColdTier, NodeContext};
 pub(crate) use faults::{NOT_SERVING, ONE_GROUP, UNREACHABLE, held_reply, plain_reply};
-pub(crate) use host::copy::MAX_COPIED_ROWS_BYTES;
+#[cfg(test)]
+pub(crate) use host::copy::CopySessions;
 pub(crate) use host::replica::{HealthIssue, LocalReplica, Offline};
+pub(crate) use host::serve_copy::MAX_COPIED_ROWS_BYTES;
 pub(crate) use memory::Bounded;
 pub(crate) use routing::{Routing, RoutingTable};
 pub(crate) use scope::Scope;
@@ -163,7 +165,8 @@ impl Group {
             Method::Propose => self.writer.serve_propose(local, body).await,
             Method::ReadIndex => self.leader.serve_read_index(local, body).await,
             Method::Snapshot => Ok(self.host.serve_snapshot(local, body).await),
-            Method::Copy => local.copies.serve(&local.replica, &local.machine, body).await,
+            Method::CopyNotice => Ok(self.host.serve_copy_notice(local, body).await),
+            Method::Copy => self.host.serve_copy(local, body).await,
             Method::Head => self.reader.serve_head(body).await,
             Method::Ownership => Ok(self.reader.serve_ownership().await),
             Method::Wait => self.reader.serve_wait(body).await,

@@ -67,7 +67,8 @@ pub mod internal {
     pub use crate::command::error::NO_NODE_LEFT_TO_LEAD;
     pub use crate::command::reply::{Outcome, Registered, Reply, Request};
     pub use crate::command::request::{Command, ReplaceNode, StartMove};
+    pub use crate::placement::space::{NodeSpace, Space, copy_bytes};
     pub use crate::plan::dead::startable_moves;
-    pub use crate::plan::moves::necessary_moves;
+    pub use crate::plan::moves::{groups_without_room, necessary_moves};
     pub use crate::plan::rebalance::optional_moves;
 }

@@ -290,7 +290,7 @@ impl Dispatcher {
                 (None, _) => (Status::Unavailable, EMPTY_BODY),
                 (_, Err(_)) => (Status::Malformed, EMPTY_BODY),
             },
-            Method::Copy => self.group_request(method, frame, permit).await,
+            Method::Copy | Method::CopyNotice => self.group_request(method, frame, permit).await,
             Method::Snapshot if frame.group != 0 => self.group_request(method, frame, permit).await,
             Method::Vote
             | Method::PreVote
@@ -436,6 +436,7 @@ impl Dispatcher {
             erasure: reporter.map(|parts| parts.eraser.report()),
             waits: reporter.map_or_else(Vec::new, |parts| parts.leases.waits()),
             work: surveyed.map_or_else(Vec::new, |parts| parts.manager.context().work.report()),
+            space: surveyed.map(|parts| parts.repairs.copier.space_report()),
             settings: surveyed.and_then(|parts| self.settings.report(&parts.cluster)),
             kept_replicas: surveyed.map_or_else(Vec::new, |parts| parts.manager.kept.paths()),
             history: self.standing.history(),

@@ -4,8 +4,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
 use weir_consensus::blocking::blocking;
-use weir_consensus::raft::rest;
+use weir_consensus::raft::{LogRoom, rest};
 use weir_journal::{Disk, Identity as Owner, Journal, Options};
 
 use super::Threads;
@@ -14,7 +15,7 @@ use super::memory::MemoryBudget;
 use super::options::OpenError;
 use crate::background::Supervisor;
 use crate::control::Member;
-use crate::disk::{DiskSpace, JOURNAL_DIR, MemoryDisk, ReserveAwareDisk, has_segments};
+use crate::disk::{DiskSpace, JOURNAL_DIR, LogLimits, MemoryDisk, ReserveAwareDisk, has_segments};
 
 /// With more segments, the journal moves live entries forward. One segment fewer is its smallest budget: 512 MiB.
 const MAX_SEGMENTS: usize = 9;
@@ -23,13 +24,14 @@ const MAX_SEGMENTS: usize = 9;
 const SIZING_INTERVAL: Duration = Duration::from_secs(1);
 const QUIET_ROUNDS: u64 = 60;
 
-/// Opens the journal. Fails if it is missing although the node had one.
+/// Opens the journal. Fails if it is missing although the node had one. `log_room` is the most that the settings allow.
 pub(super) async fn open_journal(
     data_dir: &DataDirectory,
     member: &Member,
     space: &Arc<DiskSpace>,
     threads: Threads,
     memory: MemoryBudget,
+    log_room: LogRoom,
     supervisor: &Supervisor,
 ) -> Result<Arc<Journal>, OpenError> {
     let path = data_dir.dir.join(JOURNAL_DIR);
@@ -82,21 +84,54 @@ pub(super) async fn open_journal(
             "truncated a torn write at the end of the journal, which is normal after a crash"
         );
     }
+    let limits = LogLimits {
+        index_bytes: memory.journal_index_bytes(),
+        most: log_room,
+    };
+    // Before any replica is opened, as that would purge what it has kept for others.
+    fit_to_disk(&journal, space, limits);
     let sized = (Arc::downgrade(&journal), Arc::clone(space));
-    supervisor.spawn("journal-size", sized, |(journal, space)| size_segments(journal, space));
+    supervisor.spawn("journal-size", sized, move |(journal, space)| {
+        keep_fitted(journal, space, limits)
+    });
+    supervisor.spawn("journal-summaries", Arc::downgrade(&journal), summarize);
     Ok(journal)
 }
 
-/// Fits the journal's segments to the load and the disk, until the journal is dropped.
-async fn size_segments(journal: Weak<Journal>, space: Arc<DiskSpace>) {
+/// Fits the journal to the load and the disk, until it is dropped.
+async fn keep_fitted(journal: Weak<Journal>, space: Arc<DiskSpace>, limits: LogLimits) {
     for round in 1_u64.. {
         let Some(journal) = journal.upgrade() else { return };
-        journal.keep_full_segments(space.is_scarce());
+        fit_to_disk(&journal, &space, limits);
         if round.is_multiple_of(QUIET_ROUNDS) {
             journal.rest_if_quiet();
         }
         drop(journal);
         rest(SIZING_INTERVAL).await;
+    }
+}
+
+fn fit_to_disk(journal: &Journal, space: &DiskSpace, limits: LogLimits) {
+    journal.keep_full_segments(space.is_scarce());
+    let extent = journal.extent();
+    space.set_log_room(limits.room(extent.segment_bytes, extent.index_bytes, space.room()));
+}
+
+/// Keeps the time of a start from growing with the journal, until that is dropped.
+async fn summarize(journal: Weak<Journal>) {
+    loop {
+        let Some(journal) = journal.upgrade() else { return };
+        if !journal.needs_summarizing() {
+            drop(journal);
+            rest(SIZING_INTERVAL).await;
+            continue;
+        }
+        let began = Instant::now();
+        if let Err(error) = blocking(move || journal.summarize()).await.flatten() {
+            tracing::debug!(%error, "summarizing a segment of the journal failed");
+        }
+        // Leaves the disk to the appends for half of the time.
+        sleep(began.elapsed()).await;
     }
 }
 

@@ -6,7 +6,7 @@
 
 use weir_consensus::limits::{MAX_RESPONSE_BYTES, MAX_WAITING_FRAME_BYTES};
 
-use crate::limits::{JOURNAL_CACHE_BYTES, READS_IN_FLIGHT};
+use crate::limits::{COPY_CHUNK_BYTES, JOURNAL_CACHE_BYTES, MAX_COPY_WINDOW, READS_IN_FLIGHT};
 
 const MIB: u64 = 1 << 20;
 
@@ -96,6 +96,16 @@ impl MemoryBudget {
 
     pub(super) fn journal_cache_bytes(self) -> u64 {
         self.share(32, JOURNAL_CACHE_BYTES)
+    }
+
+    /// For the locations of the entries that are kept for copies and absent members: ten million at the ceiling.
+    pub(super) fn journal_index_bytes(self) -> u64 {
+        self.share(16, 128 * MIB)
+    }
+
+    /// How many chunks a copy may have in flight.
+    pub(super) fn copy_window(self) -> usize {
+        (self.share(64, u64::MAX) / COPY_CHUNK_BYTES as u64).clamp(1, MAX_COPY_WINDOW as u64) as usize
     }
 
     /// Votes and purges block once twice this much is queued, which one large entry must not cause.

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore, watch as signal};
 use weir_budget::{Kind, Pool};
 use weir_consensus::blocking::blocking;
-use weir_consensus::raft::{RaftSettings, Rounds};
+use weir_consensus::raft::{LogRoom, RaftSettings, Rounds};
 use weir_journal::Journal;
 use weir_meta::MetaState;
 use weir_storage::MemtableBudget;
@@ -30,6 +30,7 @@ use super::tasks::{Tasks, first_failure};
 use super::{Node, Threads, force_new_cluster};
 use crate::background::Supervisor;
 use crate::control::{Discovery, DiskError, Locator, Member, NodeDescription, SplitOptions, Survey, in_use};
+use crate::copy::Copier;
 use crate::disk::DiskSpace;
 use crate::erasure::Eraser;
 use crate::group::{ColdTier, NodeContext, Routing, RoutingTable};
@@ -129,6 +130,8 @@ struct Opening {
     peers: PeerLinks,
     stores: StoreOptions,
     memory: MemoryBudget,
+    /// The most that the settings allow.
+    log_room: LogRoom,
     tier: Option<TierOptions>,
     flush_requested: Arc<Notify>,
     space: Arc<DiskSpace>,
@@ -175,6 +178,7 @@ impl Opening {
             mut splits,
             settings,
             discover,
+            keeps_log_for_absent_members,
         } = setup;
         if options.storage != StorageKind::Redb {
             splits.automatic = None;
@@ -225,6 +229,11 @@ impl Opening {
         }
         endpoint.set_member(&member);
         tracing::info!(cluster = %member.cluster, node = %member.node, "this node belongs to a cluster");
+        let log_room = if keeps_log_for_absent_members {
+            LogRoom::ForMembers
+        } else {
+            LogRoom::ForCopies
+        };
         let peers = PeerLinks::with(&member, &options.platform.network, &node_state, memory);
         Ok(Self {
             data_dir,
@@ -235,6 +244,7 @@ impl Opening {
             peers,
             stores,
             memory,
+            log_room,
             tier,
             flush_requested,
             space,
@@ -289,6 +299,7 @@ impl Opening {
             &self.space,
             self.threads.clone(),
             self.memory,
+            self.log_room,
             &self.supervisor,
         );
         let (checked, journal) = tokio::join!(checked, journal);
@@ -381,7 +392,14 @@ impl Opening {
         self.until_stopped().spawn_critical("flush", flush);
         let streams = Arc::new(ClusterStreams::new(Router::new(routing, Arc::clone(&manager))));
         let survey = Arc::new(Survey::new(Arc::clone(&peers.peers), Arc::clone(time), member.node.0));
+        let copier = Copier::new(
+            Arc::clone(&manager),
+            Arc::clone(&meta.machine),
+            Arc::clone(&survey),
+            self.memory.copy_window(),
+        );
         let repairs = Arc::new(Repairs::new(
+            copier,
             Arc::clone(&manager),
             Arc::clone(&meta.machine),
             Arc::clone(&meta.replica),

@@ -17,6 +17,9 @@ use crate::control::{BootstrapError, DiskError, IdentityError, OwnSettings, Shar
 use crate::replicas::StorageKind;
 use crate::tier::TierOptions;
 
+/// Whoever sets [`NodeOptions::keep_log_bytes`] below this wants a short log, also while a member is away.
+const DEFAULT_KEEP_LOG_BYTES: u64 = 64 << 20;
+
 /// How to open a node.
 pub struct NodeOptions {
     /// The storage backend.
@@ -50,8 +53,9 @@ pub struct NodeOptions {
     pub heartbeat: Duration,
     /// Minimum time without a leader before a replica starts an election.
     pub election_timeout: Duration,
-    /// Payload bytes of each group's log that are kept for lagging replicas. A replica that lacks more gets a snapshot.
-    /// All groups together keep at most eight times as much, or 512 MiB if that is more.
+    /// Payload bytes of each group's log that are always kept for lagging replicas. All groups together keep at most eight
+    /// times as much, or 512 MiB if that is more. A longer log stays for a copy in progress. Unless this is below 64 MiB, it
+    /// also stays for a member that is away, while that is cheaper than a copy.
     pub keep_log_bytes: u64,
     /// How long all nodes must have supported a newer cluster version before it is raised automatically. Zero: never.
     pub upgrade_after: Duration,
@@ -66,6 +70,7 @@ impl NodeOptions {
     #[must_use]
     pub fn with_memory(self, memory: MemoryBudget) -> NodeSetup {
         NodeSetup {
+            keeps_log_for_absent_members: self.keep_log_bytes >= DEFAULT_KEEP_LOG_BYTES,
             options: self,
             memory,
             tier: None,
@@ -86,6 +91,7 @@ pub struct NodeSetup {
     pub(super) splits: SplitOptions,
     pub(super) settings: OwnSettings,
     pub(super) discover: Vec<String>,
+    pub(super) keeps_log_for_absent_members: bool,
 }
 
 /// Fills the data directory for the node with this UUID. It blocks.
@@ -116,6 +122,16 @@ impl NodeSetup {
     #[must_use]
     pub fn with_discover(self, discover: Vec<String>) -> Self {
         Self { discover, ..self }
+    }
+
+    /// Internal: decides this apart from [`NodeOptions::keep_log_bytes`], for tests with small stores.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_log_for_absent_members(self, keeps: bool) -> Self {
+        Self {
+            keeps_log_for_absent_members: keeps,
+            ..self
+        }
     }
 
     /// Runs `restore` where the node would create an empty cluster. It must call [`crate::Restore::run`] with the UUID that it

@@ -7,45 +7,35 @@
 //! | `scrub_bucket` | the cold tier's part of a requested scrub |
 //! | `node_files` | scrubs and repairs the journal, the identity and the meta state |
 //! | `old_files` | keeps a damaged node's files until its successor is rebuilt |
-//! | `supervise` | reacts to a replica's issue: reports it, transfers leadership, schedules repairs |
-//! | `rebuild` | replaces a store with a copy from a healthy replica |
+//! | `supervise` | reacts to a replica's issue: reports it, transfers leadership, or takes it offline |
+//! | `schedule` | gets a new store for each replica that needs one, mostly by a [copy](crate::copy) |
 //! | `patch` | repairs a store in place, when no replica is healthy |
-//! | `source` | requests to the replica that is copied |
-//! | `space` | whether a rebuild fits on the disk, and whether it would free space |
-//!
-//! Invariants:
-//! - A repair replaces the store only. The replica keeps its id, and the journal its vote and its log.
-//! - A damaged store is kept until its replacement has been read back and verified.
 
 mod compare;
 mod node_files;
 mod old_files;
 mod patch;
-mod rebuild;
+mod schedule;
 mod scrub;
 mod scrub_bucket;
-mod source;
-mod space;
 mod supervise;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thiserror::Error;
 use weir_consensus::raft::Replica;
 use weir_journal::Disk;
 use weir_meta::plan::assuming_lost;
 use weir_meta::{MetaState, NodeId};
 use weir_proto::control::{self as pb, replica_problem::Kind};
-use weir_storage::{StorageError, StoreFiles};
 
 use crate::background::{Requests, Supervisor};
 use crate::control::{MetaGroupState, ReplicaHealth, StillNeeded, Survey, check_majorities};
+use crate::copy::Copier;
 use crate::group::HealthIssue;
 use crate::history::{Isolation, RECOVER};
 use crate::replicas::{ReplicaManager, StorageKind, store_file};
@@ -77,25 +67,9 @@ impl Default for RepairOptions {
     }
 }
 
-/// Why an attempt to repair a replica failed.
-#[derive(Debug, Error)]
-enum RepairError {
-    #[error("no reachable replica has an intact copy")]
-    NoIntactCopy,
-    #[error("the disk has no space for a copy")]
-    NoSpace,
-    #[error("node {node} sent no copy: {cause}")]
-    Source { node: u64, cause: String },
-    #[error("{0}")]
-    Interrupted(&'static str),
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
-
 /// The scrubs and repairs of one node.
 pub(crate) struct Repairs {
+    pub(crate) copier: Copier,
     manager: Arc<ReplicaManager>,
     meta: Arc<MetaGroupState>,
     meta_replica: Arc<Replica>,
@@ -105,7 +79,7 @@ pub(crate) struct Repairs {
     files: OnceLock<Arc<NodeFiles>>,
     options: Mutex<RepairOptions>,
     /// The failed repair attempts, by group.
-    failures: Mutex<BTreeMap<u64, supervise::Failures>>,
+    failures: Mutex<BTreeMap<u64, schedule::Failures>>,
     /// By group: the replica and issue that were last logged.
     reported: Mutex<BTreeMap<u64, Option<(u64, HealthIssue)>>>,
     /// The requested scrubs. Their progress does not include the replicas' problems.
@@ -116,6 +90,7 @@ pub(crate) struct Repairs {
 
 impl Repairs {
     pub(crate) fn new(
+        copier: Copier,
         manager: Arc<ReplicaManager>,
         meta: Arc<MetaGroupState>,
         meta_replica: Arc<Replica>,
@@ -123,6 +98,7 @@ impl Repairs {
         tier: Arc<Tier>,
     ) -> Self {
         Self {
+            copier,
             manager,
             meta,
             meta_replica,
@@ -206,10 +182,6 @@ impl Repairs {
         Arc::clone(&self.manager.options().disk)
     }
 
-    fn store_files(&self) -> Arc<dyn StoreFiles> {
-        Arc::clone(&self.manager.options().files)
-    }
-
     fn store_path(&self, group: u64, replica: u64) -> PathBuf {
         let dir = self.manager.replica_dir(group, replica);
         if self.manager.options().kind == StorageKind::Redb {
@@ -247,7 +219,7 @@ impl Repairs {
                     .failures
                     .lock()
                     .get(&group.id())
-                    .and_then(supervise::Failures::lasting_error),
+                    .and_then(schedule::Failures::lasting_error),
             })
         });
         let files = self.files.get().map(|files| files.problems());
@@ -292,6 +264,10 @@ impl Repairs {
 impl ReplicaHealth for Repairs {
     fn problems(&self) -> Vec<pb::ReplicaProblem> {
         Self::problems(self)
+    }
+
+    fn space(&self) -> pb::SpaceReport {
+        self.copier.space_report()
     }
 
     fn tier(&self) -> Option<pb::TierReport> {

@@ -10,17 +10,17 @@ use weir_proto::control::{CopyRows, copy_request::Request};
 use weir_storage::RowRange;
 use weir_storage::contract::Storage;
 
-use super::source::Source;
-use super::{RepairError, Repairs};
+use super::Repairs;
+use crate::copy::{CopyError, Source};
 use crate::group::{Group, MAX_COPIED_ROWS_BYTES};
 
 /// How many damaged ranges one attempt patches at most.
 const MAX_RANGES: usize = 4096;
 
 impl Repairs {
-    pub(super) async fn patch(&self, group: &Group) -> Result<(), RepairError> {
+    pub(super) async fn patch(&self, group: &Group) -> Result<(), CopyError> {
         // Ranges end at the row boundaries of this store. A snapshot may replace it with a store that has other boundaries.
-        let store = group.host.local().ok_or(RepairError::NoIntactCopy)?.machine.store();
+        let store = group.host.local().ok_or(CopyError::NoSource)?.machine.store();
         let mut lost = Vec::new();
         let scrub = self.scrub_store(group, |step| {
             lost.extend(step.damage.into_iter().filter_map(|damage| damage.rows));
@@ -42,8 +42,8 @@ impl Repairs {
     }
 
     /// Copies the open store into a new file.
-    pub(super) async fn rewrite(&self, group: &Group) -> Result<(), RepairError> {
-        let local = group.host.local().ok_or(RepairError::NoIntactCopy)?;
+    pub(super) async fn rewrite(&self, group: &Group) -> Result<(), CopyError> {
+        let local = group.host.local().ok_or(CopyError::NoSource)?;
         // A store is copied as of a checkpoint.
         local
             .replica
@@ -52,16 +52,19 @@ impl Repairs {
             .await
             .map_err(std::io::Error::other)?;
         let disk = Arc::clone(&self.manager.context().disk);
+        let _rewriting = self.manager.context().disk.shrinking.lock().await;
         let rewrite = blocking(move || {
             local.machine.replace_file(|store| {
-                let store = store.replica().ok_or(RepairError::NoIntactCopy)?;
-                if !disk.has_room_for(store.copy_bytes()?) {
-                    return Err(RepairError::NoSpace);
+                let store = store.replica().ok_or(CopyError::NoSource)?;
+                let copy_bytes = store.copy_bytes()?;
+                if let (false, Some(room)) = (disk.has_room_for(copy_bytes), disk.room()) {
+                    let missing_bytes = (copy_bytes + room.reserved_bytes).saturating_sub(room.free_bytes);
+                    return Err(CopyError::NoRoom { missing_bytes });
                 }
                 if store.rewrite()? {
                     Ok(())
                 } else {
-                    Err(RepairError::NoIntactCopy)
+                    Err(CopyError::NoSource)
                 }
             })
         });
@@ -69,12 +72,12 @@ impl Repairs {
     }
 }
 
-async fn patch_range(store: &Arc<dyn Storage>, sources: &[Source<'_>], range: RowRange) -> Result<(), RepairError> {
+async fn patch_range(store: &Arc<dyn Storage>, sources: &[Source], range: RowRange) -> Result<(), CopyError> {
     let RowRange { stream_id, positions } = range;
     'parts: for from in positions.clone().step_by(MAX_COPIED_ROWS_BYTES as usize) {
         let until = positions.end.min(from + MAX_COPIED_ROWS_BYTES);
         for source in sources {
-            if let Ok(reply) = source.copy(Request::Rows(CopyRows { stream_id, from, until })).await {
+            if let Ok(reply) = source.fetch(Request::Rows(CopyRows { stream_id, from, until })).await {
                 let store = Arc::clone(store);
                 let positions = from..until;
                 let range = RowRange { stream_id, positions };
@@ -82,7 +85,7 @@ async fn patch_range(store: &Arc<dyn Storage>, sources: &[Source<'_>], range: Ro
                 continue 'parts;
             }
         }
-        return Err(RepairError::NoIntactCopy);
+        return Err(CopyError::NoSource);
     }
     Ok(())
 }

@@ -12,8 +12,9 @@ use weir_consensus::blocking::blocking;
 use weir_proto::control as pb;
 use weir_storage::{ScrubCursor, Scrubbed, StorageError};
 
-use super::{RepairError, Repairs};
+use super::Repairs;
 use crate::background::{Job, RunResult};
+use crate::copy::CopyError;
 use crate::group::{Group, HealthIssue};
 use crate::replicas::StorageKind;
 use crate::work::{Wait, WorkKind, WorkProgress};
@@ -231,11 +232,7 @@ impl Repairs {
     }
 
     /// Scrubs the group's store at a throttled pace. Ends early if the replica is closed.
-    pub(super) async fn scrub_store(
-        &self,
-        group: &Group,
-        mut on_step: impl FnMut(Scrubbed),
-    ) -> Result<(), RepairError> {
+    pub(super) async fn scrub_store(&self, group: &Group, mut on_step: impl FnMut(Scrubbed)) -> Result<(), CopyError> {
         let mut cursor = ScrubCursor::default();
         while !cursor.is_done()
             && let Some(step) = scrub_step(group, &mut cursor).await?

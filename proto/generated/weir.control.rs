@@ -121,6 +121,22 @@ pub struct HelloReply {
     /// The node's long work. Only members of the cluster are told, and only with the settings.
     #[prost(message, repeated, tag = "32")]
     pub work: ::prost::alloc::vec::Vec<WorkBatch>,
+    /// Only members of the cluster are told, and only with the settings.
+    #[prost(message, optional, tag = "33")]
+    pub space: ::core::option::Option<SpaceReport>,
+}
+/// What decides whether a replica fits on a node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SpaceReport {
+    /// The free space that copies may take. Absent if the file system does not report its size.
+    #[prost(uint64, optional, tag = "1")]
+    pub room_bytes: ::core::option::Option<u64>,
+    /// By group: the size of the node's store, or of the copy that it is receiving.
+    #[prost(map = "uint64, uint64", tag = "2")]
+    pub store_bytes: ::std::collections::HashMap<u64, u64>,
+    /// The groups whose copies did not fit at the last attempt.
+    #[prost(uint64, repeated, tag = "3")]
+    pub groups_without_room: ::prost::alloc::vec::Vec<u64>,
 }
 /// A node's long work of one kind, since it last had none.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -204,6 +220,9 @@ pub struct HealthReport {
     /// Whether its disk is so full that it refuses its leaders' writes.
     #[prost(bool, tag = "8")]
     pub refuses_entries: bool,
+    /// How well it can serve clients, from 0 (not at all) to 3 (with all its replicas). Absent from older programs.
+    #[prost(uint32, optional, tag = "9")]
+    pub service: ::core::option::Option<u32>,
 }
 /// What the asking node needs to judge itself.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -567,10 +586,13 @@ pub mod replica_problem {
         }
     }
 }
-/// A request of a replica that is being repaired.
+/// A request of a node that copies a replica's store, or parts of it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyRequest {
-    #[prost(oneof = "copy_request::Request", tags = "1, 2, 3")]
+    /// Comes with an estimate. Older programs ignore it.
+    #[prost(message, optional, tag = "4")]
+    pub hold: ::core::option::Option<CopyHold>,
+    #[prost(oneof = "copy_request::Request", tags = "1, 2, 3, 5")]
     pub request: ::core::option::Option<copy_request::Request>,
 }
 /// Nested message and enum types in `CopyRequest`.
@@ -584,7 +606,22 @@ pub mod copy_request {
         Chunk(super::CopyChunk),
         #[prost(message, tag = "3")]
         Rows(super::CopyRows),
+        /// Ends the session with this id.
+        #[prost(uint64, tag = "5")]
+        Release(u64),
     }
+}
+/// Begins or renews a session, for which the replica keeps its log.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyHold {
+    #[prost(uint64, tag = "1")]
+    pub session: u64,
+    /// The replica that gets the copy. Its earlier sessions end.
+    #[prost(uint64, tag = "2")]
+    pub receiver: u64,
+    /// The receiver needs no entries up to this index.
+    #[prost(uint64, tag = "3")]
+    pub after: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyChunk {
@@ -594,6 +631,9 @@ pub struct CopyChunk {
     /// Empty for the first chunk.
     #[prost(bytes = "bytes", tag = "2")]
     pub cursor: ::prost::bytes::Bytes,
+    /// Asks for the chunk that comes so many places behind the one at the cursor. Only for replicas that report their view.
+    #[prost(uint32, tag = "3")]
+    pub ahead: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyRows {
@@ -616,6 +656,25 @@ pub struct CopyReply {
     /// The size of a whole copy.
     #[prost(uint64, tag = "4")]
     pub estimated_bytes: u64,
+    /// A random id of the view that a chunk comes from. 0 from older programs.
+    #[prost(fixed64, tag = "5")]
+    pub view: u64,
+    /// The response to a hold. Absent from older programs.
+    #[prost(message, optional, tag = "6")]
+    pub log: ::core::option::Option<HeldLog>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeldLog {
+    /// The replica has the entries after this index.
+    #[prost(uint64, tag = "1")]
+    pub begin: u64,
+    #[prost(uint64, tag = "2")]
+    pub applied: u64,
+    /// About how many bytes the log has after CopyHold.after.
+    #[prost(uint64, tag = "3")]
+    pub bytes_after: u64,
+    #[prost(bool, tag = "4")]
+    pub is_leader: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScrubRequest {

@@ -103,6 +103,9 @@ pub struct AppendRequest {
     pub leader_commit: ::core::option::Option<LogId>,
     #[prost(message, repeated, tag = "4")]
     pub entries: ::prost::alloc::vec::Vec<Entry>,
+    /// Some member still lacks the entries after this index. Followers keep them too, as any of them may lead when it returns.
+    #[prost(uint64, optional, tag = "5")]
+    pub wanted_after: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
@@ -210,6 +213,24 @@ pub struct SnapshotReply {
     /// Whether several parts may be in flight. Older programs drop one that overtakes another.
     #[prost(bool, tag = "4")]
     pub orders_chunks: bool,
+}
+/// Tells a follower that the leader's log does not reach back to its own. From cluster version 10 on.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyNotice {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Vote>,
+    /// The leader has the entries after this index.
+    #[prost(uint64, tag = "2")]
+    pub log_begin: u64,
+    /// See SnapshotChunk.
+    #[prost(message, repeated, tag = "3")]
+    pub term_bounds: ::prost::alloc::vec::Vec<LogId>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyNoticeReply {
+    /// The last entry that the follower knows to be committed. It has all entries up to that one on disk.
+    #[prost(message, optional, tag = "1")]
+    pub committed: ::core::option::Option<LogId>,
 }
 /// From cluster version 7 on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

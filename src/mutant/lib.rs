@@ -100,10 +100,16 @@ pub enum Mutant {
     HeartbeatWithoutConfirming,
     /// Each part of an import becomes visible as soon as it is stored.
     PublishEachPart,
+    /// A replica purges its log although a copy in progress needs it.
+    PurgeDuringCopy,
+    /// Replicas are placed and copied as if every disk had room for them.
+    CopyWithoutRoom,
+    /// A node is not ready while it receives an additional replica.
+    UnreadyWhileReceiving,
 }
 
 /// All bugs with their names.
-pub const MUTANTS: [(Mutant, &str); 35] = [
+pub const MUTANTS: [(Mutant, &str); 38] = [
     (Mutant::AnswerBeforeFsync, "answer-before-fsync"),
     (Mutant::AnswerBeforeQuorum, "answer-before-quorum"),
     (Mutant::ReadWithoutBarrier, "read-without-barrier"),
@@ -139,6 +145,9 @@ pub const MUTANTS: [(Mutant, &str); 35] = [
     (Mutant::IgnoreProgress, "ignore-progress"),
     (Mutant::HeartbeatWithoutConfirming, "heartbeat-without-confirming"),
     (Mutant::PublishEachPart, "publish-each-part"),
+    (Mutant::PurgeDuringCopy, "purge-during-copy"),
+    (Mutant::CopyWithoutRoom, "copy-without-room"),
+    (Mutant::UnreadyWhileReceiving, "unready-while-receiving"),
 ];
 
 impl Mutant {

@@ -4,7 +4,7 @@
 //! apply the log by other rules. The version of a released feature never changes.
 
 /// The newest cluster version that this program supports.
-pub const NEWEST_VERSION: u32 = 9;
+pub const NEWEST_VERSION: u32 = 10;
 
 /// Defines [`Feature`] from a table. A row may give the beginning of its refusal.
 macro_rules! features {
@@ -158,6 +158,10 @@ features! {
         StartTimeouts = "Weir-Start-Timeout needs",
         /// An import into an existing stream holds off writers only while it goes on, and never bypasses their sequence numbers.
         SafeCompletions,
+    }
+    10 => {
+        /// A replica that lacks the log fetches a copy from any other one, instead of getting a snapshot from its leader.
+        PulledCopies,
     }
 }
 

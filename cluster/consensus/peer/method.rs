@@ -45,7 +45,7 @@ pub enum Method {
     Fetch = 18,
     /// Read a subscription. Sent only to nodes that support cluster version 3.
     Subscription = 19,
-    /// Read a replica's store, to repair another one. Releases up to cluster version 4 refuse this and the next method.
+    /// Read a replica's store, to copy it. Releases up to cluster version 4 refuse this and the next method.
     Copy = 20,
     /// Start a scrub, or get its progress.
     Scrub = 21,
@@ -81,6 +81,8 @@ pub enum Method {
     Recover = 46,
     /// The bounds of the terms that a replica knows to be committed.
     CommittedBounds = 47,
+    /// Raft: tell a follower that it needs a copy. Needs cluster version 10.
+    CopyNotice = 48,
     /// List one level of a group's streams. This and the next method need cluster version 5.
     ListLevel = 26,
     /// Get the names of a stream's forks.
@@ -129,6 +131,7 @@ impl Method {
             45 => Self::Compare,
             46 => Self::Recover,
             47 => Self::CommittedBounds,
+            48 => Self::CopyNotice,
             26 => Self::ListLevel,
             27 => Self::ForkNames,
             30 => Self::Rejoin,

@@ -22,11 +22,13 @@ use weir_mutant::{Breach, Mutant};
 use weir_proto::raft as pb;
 
 use super::backlog::Backlog;
+use super::copy_notice::CopyNotices;
 use super::encode;
 use super::history::{self, History};
 use super::invariants::Invariants;
 use super::large_entries::LargeEntries;
 use super::log_damage::LogDamage;
+use super::needs::Needs;
 use super::types::{Entry, LeaderId, LogId, Member, Membership, TypeConfig, Vote};
 use super::vote_and_commit::VoteAndCommit;
 use crate::blocking::blocking;
@@ -61,12 +63,17 @@ pub(super) struct LogStore {
     damage: Arc<LogDamage>,
     history: Arc<History>,
     large_entries: Arc<LargeEntries>,
+    pub(super) needs: Arc<Needs>,
+    pub(super) copy_notices: Arc<CopyNotices>,
 }
 
 impl LogStore {
     pub(super) fn new(journal: Arc<Journal>, key: ReplicaKey) -> Self {
+        let begin = journal.state(key).last_purged.map_or(0, |id| id.index);
         Self {
             history: Arc::new(History::open(Arc::clone(&journal), key)),
+            needs: Arc::new(Needs::new(begin)),
+            copy_notices: Arc::default(),
             journal,
             key,
             omits_commands: Arc::default(),
@@ -182,9 +189,26 @@ impl LogStore {
         self.journal.space() != SpaceStatus::Ok
     }
 
-    /// See [`Journal::over_budget`].
-    pub(super) fn over_budget(&self, budget_bytes: u64, replicated: Option<u64>) -> Option<u64> {
-        self.journal.over_budget(self.key, budget_bytes, replicated)
+    /// Whether a segment of the journal is damaged. It is freed only once its entries are purged.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.journal.is_damaged()
+    }
+
+    /// See [`Journal::over_budget_until`].
+    pub(super) fn over_budget(&self, budget_bytes: u64, replicated: Option<u64>, last: u64) -> Option<u64> {
+        self.journal.over_budget_until(self.key, budget_bytes, replicated, last)
+    }
+
+    /// See [`Journal::log_bytes`].
+    pub(super) fn bytes(&self) -> u64 {
+        self.journal.log_bytes(self.key)
+    }
+
+    /// Whether the log has this entry, or begins right after it.
+    pub(super) fn continues(&self, entry: &LogId) -> bool {
+        let id = journal_id(entry);
+        self.journal.leader_at(self.key, id.index) == Some(id.leader)
+            || self.journal.state(self.key).last_purged == Some(id)
     }
 
     fn log_id(&self, id: weir_journal::LogId) -> LogId {
@@ -482,6 +506,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         upto.index = Breach::PurgeTooMuch.instead(upto.index, || self.bounds().1);
         self.invariants.may_purge(upto.index)?;
         self.history.note_purge(upto);
+        self.needs.note_purge(upto.index);
         self.journal
             .purge(self.key, upto, ignore_result())
             .map_err(submit_error)

@@ -33,6 +33,9 @@
 //! | 2 | `gate` | cuts a replica off from callers and from the network before its shutdown |
 //! | 2 | `snapshot` | receiving a snapshot in chunks |
 //! | 2 | `comparisons` | the views and hashes of the latest comparisons |
+//! | 2 | `needs` | who still needs the old entries of the log |
+//! | 1 | `retention` | decides whether they stay |
+//! | 1 | `copy_notice` | tells a follower that lacks the log to fetch a copy |
 //! | 1 | `history` | notices a leader whose log conflicts with what the replica has applied |
 //! | 1 | `replicated_state` | the trait for what a replica replicates |
 //! | 1 | `settings` | timers and limits of a replica |
@@ -51,6 +54,7 @@ mod backlog;
 mod checkpoint;
 mod compare;
 mod comparisons;
+mod copy_notice;
 mod elections;
 mod encode;
 mod gate;
@@ -62,6 +66,7 @@ mod leader_id;
 mod log_damage;
 mod log_store;
 mod members;
+mod needs;
 mod network;
 mod observer;
 mod pipeline;
@@ -70,6 +75,7 @@ mod recover;
 mod replica;
 mod replicated_state;
 mod responder;
+mod retention;
 mod rounds;
 mod runtime;
 mod settings;
@@ -93,6 +99,7 @@ pub use elections::Elections;
 pub use encode::command_of;
 pub use history::{Guards, has_diverged, last_committed, last_entry};
 pub use members::{ExpectedMembership, Members};
+pub use needs::LogHold;
 pub use observer::{LogProgress, Observer, ReplicaStatus, ReplicaView};
 pub use reader::Reader;
 pub use recover::{RECOVERY_LEADER, Recovery};
@@ -102,10 +109,10 @@ pub use replicated_state::{
     Staged, StateHash,
 };
 pub use responder::{Appends, Responder};
+pub use retention::{Allowance, LogRoom};
 pub use rounds::Rounds;
 pub use runtime::{next_round, rest};
 pub use settings::RaftSettings;
-pub use snapshot::{BYTES_PER_SECOND as SNAPSHOT_BYTES_PER_SECOND, CHUNK_BYTES as SNAPSHOT_CHUNK_BYTES};
 pub use state_machine::{advance, is_full};
 pub use topics::{SharedTopics, Topics};
 pub use write_error::{LeaderHint, WriteError};

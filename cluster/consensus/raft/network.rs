@@ -24,10 +24,11 @@ use super::encode::{self, Malformed};
 use super::gate::Gate;
 use super::log_store::LogStore;
 use super::pipeline::{Responses, Sent};
+use super::replicated_state::SnapshotSource;
 use super::snapshot_sender::{SendError, SnapshotSender};
 use super::state_machine::SnapshotData;
 use super::topics::{SharedTopics, Topics};
-use super::types::{LogId, Member, TypeConfig, Vote};
+use super::types::{LogId, Member, SnapshotMeta, TypeConfig, Vote};
 use crate::limits::FULL_RETRY_PAUSE;
 use crate::peer::{Address, CallError, Method, Peers, Status, TrafficClass};
 
@@ -38,6 +39,10 @@ const APPEND_BYTES_PER_SECOND: usize = 4 * 1024 * 1024;
 
 /// How long a follower may take to store a chunk of a snapshot.
 const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How often a follower that needs a copy is told so, and how long it may take to respond.
+const NOTICE_INTERVAL: Duration = Duration::from_millis(500);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Creates connections from one replica to the others of its group.
 pub(super) struct Network {
@@ -186,6 +191,7 @@ impl Connection {
             prev_log_id: request.prev_log_id.as_ref().map(encode::log_id_to_pb),
             leader_commit: request.leader_commit.as_ref().map(encode::log_id_to_pb),
             entries: request.entries.into_iter().map(encode::entry_to_pb).collect(),
+            wanted_after: self.log.needs.wanted_after(),
         }
     }
 }
@@ -311,19 +317,16 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let SnapshotData::Outgoing(source) = snapshot.snapshot else {
-            let error = std::io::Error::other("a received Raft snapshot cannot be forwarded");
-            return Err(StreamingError::Unreachable(Unreachable::new(&error)));
-        };
-        let head = pb::SnapshotChunk {
-            vote: Some(encode::vote_to_pb(&vote)),
-            last_log_id: snapshot.meta.last_log_id.as_ref().map(encode::log_id_to_pb),
-            membership: Some(encode::stored_to_pb(&snapshot.meta.last_membership)),
-            term_bounds: self.log.history().term_bounds(),
-            ..pb::SnapshotChunk::default()
-        };
-        let sender = SnapshotSender::new(head, source, self.peers.snapshot_budget());
-        let send = std::pin::pin!(self.send_snapshot(sender));
+        let send = std::pin::pin!(async {
+            match snapshot.snapshot {
+                SnapshotData::Outgoing(source) => self.send_snapshot(vote, &snapshot.meta, source).await,
+                SnapshotData::Pulled => self.await_copy(vote, snapshot.meta.last_log_id).await,
+                SnapshotData::Incoming(_) => {
+                    let error = std::io::Error::other("a received Raft snapshot cannot be forwarded");
+                    Err(unreachable(&error))
+                }
+            }
+        });
         let cancel = std::pin::pin!(cancel);
         match futures_util::future::select(send, cancel).await {
             Either::Left((Ok(response), _)) => Ok(response),
@@ -373,7 +376,68 @@ fn transfer_reply(
 }
 
 impl Connection {
-    async fn send_snapshot(&self, sender: SnapshotSender<'_>) -> Rpc<SnapshotResponse<TypeConfig>> {
+    /// Sends [notices](super::copy_notice) until the follower has a copy. Succeeds if openraft has asked for a snapshot at the
+    /// follower's entry. Otherwise openraft asks again at once, and then gets that one.
+    async fn await_copy(&self, vote: Vote, asked_for: Option<LogId>) -> Rpc<SnapshotResponse<TypeConfig>> {
+        let notices = &self.log.copy_notices;
+        let _notified = notices.begin(self.address.to);
+        let committed = loop {
+            if let Some(committed) = self.send_notice(vote).await {
+                break committed;
+            }
+            tokio::time::sleep(NOTICE_INTERVAL).await;
+        };
+        if asked_for != Some(committed) {
+            notices.set_reported(encode::log_id_to_pb(&committed));
+            let error = std::io::Error::other("the follower has a copy at another entry");
+            return Err(RPCError::Network(NetworkError::new(&error)));
+        }
+        // openraft takes the success for an acknowledgement of this leader, which only an append request can get.
+        let request = AppendEntriesRequest {
+            vote,
+            prev_log_id: Some(committed),
+            leader_commit: None,
+            entries: Vec::new(),
+        };
+        match self.start_append(request, APPEND_TIMEOUT).await? {
+            Ok(_) => Ok(SnapshotResponse::new(vote)),
+            Err(AppendError::HigherVote(higher)) => Ok(SnapshotResponse::new(higher)),
+            Err(AppendError::Conflict { .. }) => {
+                let error = std::io::Error::other("the follower lacks the entry that it has reported");
+                Err(unreachable(&error))
+            }
+        }
+    }
+
+    /// Returns the follower's last committed entry, if the log continues it.
+    async fn send_notice(&self, vote: Vote) -> Option<LogId> {
+        let notice = pb::CopyNotice {
+            vote: Some(encode::vote_to_pb(&vote)),
+            log_begin: self.log.needs.begin(),
+            term_bounds: self.log.history().term_bounds(),
+        };
+        let call = self.call(Method::CopyNotice, TrafficClass::Control, &notice, NOTICE_TIMEOUT);
+        let reply: pb::CopyNoticeReply = call.await.ok()?;
+        let committed = encode::log_id_from_pb(&reply.committed?).ok()?;
+        (committed.index >= notice.log_begin && self.log.continues(&committed)).then_some(committed)
+    }
+
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        meta: &SnapshotMeta,
+        source: Arc<dyn SnapshotSource>,
+    ) -> Rpc<SnapshotResponse<TypeConfig>> {
+        let hold = self.log.needs.hold();
+        hold.advance(meta.last_log_id.map_or(0, |id| id.index));
+        let head = pb::SnapshotChunk {
+            vote: Some(encode::vote_to_pb(&vote)),
+            last_log_id: meta.last_log_id.as_ref().map(encode::log_id_to_pb),
+            membership: Some(encode::stored_to_pb(&meta.last_membership)),
+            term_bounds: self.log.history().term_bounds(),
+            ..pb::SnapshotChunk::default()
+        };
+        let sender = SnapshotSender::new(head, source, self.peers.snapshot_budget());
         let send_chunk = |chunk: Bytes| {
             let body = (chunk, Bytes::new());
             let response = self.start(Method::Snapshot, TrafficClass::Snapshot, body, SNAPSHOT_CHUNK_TIMEOUT);

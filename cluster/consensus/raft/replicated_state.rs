@@ -105,6 +105,11 @@ pub trait ReplicatedState: Send + Sync + 'static {
     /// A view of the current state. The caller makes a checkpoint first, so that all of it is durable.
     fn snapshot(&self) -> io::Result<(Position, Arc<dyn SnapshotSource>)>;
 
+    /// Whether a follower that lacks the log fetches a copy of the state itself. Otherwise its leader sends a snapshot.
+    fn is_pulled(&self) -> bool {
+        false
+    }
+
     /// Whether the state came from a snapshot, and the log has not reached it in a checkpoint since. Such a state may
     /// be ahead of its log.
     fn came_by_snapshot(&self) -> bool;

@@ -113,6 +113,7 @@ impl Appends {
             tokio::spawn(reply.send(Status::Failed, Bytes::from_static(b"the replica is closed")));
             return;
         }
+        replica.log.needs.note_wanted(request.wanted_after);
         let key = (replica.group, frame.from);
         if let Some((receiver, _)) = self.queues.get(&key)
             && *receiver != replica.id
@@ -337,9 +338,16 @@ impl Responder {
             Method::CurrentVote => Ok((Status::Done, self.reader.current_vote().encode_to_vec().into())),
             Method::TransferLeader => self.respond_to_transfer(body).await,
             Method::Snapshot => self.respond_to_snapshot(body).await,
+            Method::CopyNotice => self.respond_to_copy_notice(body).await,
             _ => Err(Malformed),
         };
         response.unwrap_or_else(|Malformed| (Status::Malformed, Bytes::new()))
+    }
+
+    /// Whether the leader's log does not reach back to this replica's, so that its node must fetch a copy of the state.
+    pub fn needs_copy(&self) -> bool {
+        let log = &self.handle.log;
+        log.copy_notices.is_too_short(|| log.bounds().1)
     }
 
     /// Deletes a partly received snapshot.
@@ -393,6 +401,33 @@ impl Responder {
         };
         let reply = pb::TransferReply { reply: Some(reply) };
         Ok((Status::Done, reply.encode_to_vec().into()))
+    }
+
+    async fn respond_to_copy_notice(&self, body: Bytes) -> Result<Response, Malformed> {
+        let notice = pb::CopyNotice::decode(body)?;
+        let vote = notice.vote.ok_or(Malformed)?;
+        if !self.may_follow(Some(&vote), notice.term_bounds.iter()) {
+            return Ok(OTHER_HISTORY);
+        }
+        let log = &self.handle.log;
+        let (own_term, _) = log.history().voted_for();
+        if vote.leader.unwrap_or_default().term < own_term {
+            // The leader learns of its successor by its heartbeats, and that one may have a longer log.
+            return Ok((Status::Unavailable, Bytes::new()));
+        }
+        let committed = log.history().committed();
+        match committed {
+            Some(committed) if committed.index >= notice.log_begin => {
+                log.copy_notices.set_too_short(None);
+                log.history().note_snapshot(notice.term_bounds, committed.index);
+                // The leader counts the entries as stored here.
+                if let Err(error) = log.barrier().await {
+                    return Ok(failed(&error));
+                }
+            }
+            _ => log.copy_notices.set_too_short(Some(log.bounds().1)),
+        }
+        Ok((Status::Done, pb::CopyNoticeReply { committed }.encode_to_vec().into()))
     }
 
     async fn respond_to_snapshot(&self, body: Bytes) -> Result<Response, Malformed> {

@@ -17,10 +17,10 @@ use super::replicated_state::{ReplicatedState, SnapshotSink, Staged};
 use crate::blocking::blocking;
 
 /// Approximate size of a chunk.
-pub const CHUNK_BYTES: usize = 1024 * 1024;
+pub(super) const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// Rate limit for one snapshot, in bytes per second. It bounds the load on the connection and on both disks.
-pub const BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
+pub(super) const BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
 
 /// Receives a chunk after those before it. Each has a task of its own, so it may have overtaken them.
 pub(super) async fn receive_in_order(

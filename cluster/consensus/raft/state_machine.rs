@@ -40,6 +40,8 @@ const MAX_INLINE_BYTES: u64 = 80 * 1024;
 pub(super) enum SnapshotData {
     Outgoing(Arc<dyn SnapshotSource>),
     Incoming(Staged),
+    /// None is sent: see [`super::copy_notice`].
+    Pulled,
 }
 
 /// Applies entries to the state, and makes checkpoints.
@@ -314,7 +316,7 @@ impl StateMachine {
     /// A snapshot to be sent to another replica.
     ///
     /// Never waits for disk space: entries are applied only after this returns.
-    async fn snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
+    pub(super) async fn snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
         let is_checkpointed = self.is_checkpointed();
         if !is_checkpointed {
             self.log.barrier().await?;
@@ -350,12 +352,16 @@ pub fn is_full(error: &io::Error) -> bool {
 }
 
 fn outgoing(position: &Position, source: Arc<dyn SnapshotSource>) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
+    snapshot_at(position, SnapshotData::Outgoing(source))
+}
+
+fn snapshot_at(position: &Position, snapshot: SnapshotData) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
     Ok(openraft::storage::Snapshot {
         meta: SnapshotMeta {
             last_log_id: encode::maybe_log_id(position.log_id.as_ref())?,
             last_membership: encode::stored_from_pb(&position.membership)?,
         },
-        snapshot: SnapshotData::Outgoing(source),
+        snapshot,
     })
 }
 
@@ -420,6 +426,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 let copied = blocking(move || copy(&*machine, &*source)).await;
                 copied??
             }
+            SnapshotData::Pulled => return Err(io::Error::other("this Raft snapshot has no data")),
         };
         let position = Position {
             log_id: meta.last_log_id.as_ref().map(encode::log_id_to_pb),
@@ -445,6 +452,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 None => Ok(None),
                 Some(_) => outgoing(stored, Arc::new(NotSent("the replica is being opened"))).map(Some),
             };
+        }
+        if self.machine.is_pulled() {
+            let position = Position {
+                log_id: self.log.copy_notices.reported().or(self.position.log_id),
+                ..self.position.clone()
+            };
+            return snapshot_at(&position, SnapshotData::Pulled).map(Some);
         }
         self.snapshot().await.map(Some)
     }

@@ -9,7 +9,8 @@
 //! | `store` | reads of the local store, without a barrier |
 //! | `time` | the time of reads and commands |
 //! | `health` | whether a failure takes the replica offline |
-//! | `copy` | copies of the store for replicas that are being repaired |
+//! | `copy` | the copies that other nodes are making: their views of the store, and the log that stays for them |
+//! | `serve_copy` | responds to those nodes |
 //! | `reclaim` | returning the store's free space to the disk |
 //! | `housekeeping` | checkpoints, flushes and maintenance of the store |
 
@@ -20,6 +21,7 @@ mod lag;
 mod peers;
 mod reclaim;
 pub(super) mod replica;
+pub(super) mod serve_copy;
 mod space;
 pub(super) mod store;
 mod time;
@@ -124,6 +126,7 @@ impl Host {
             if let Some(last) = local.machine.last_stamp() {
                 self.context.time.advance_steady(last.at);
             }
+            self.update_log_allowance(local);
             // Starts the clock.
             local.now(&self.context.time);
         }

@@ -1,9 +1,9 @@
-//! Whether the disk has space for writes, entries and snapshots.
+//! Whether the disk has space for writes, entries, snapshots and a long log.
 
 use bytes::Bytes;
 use prost::Message as _;
 use weir_consensus::peer::{Method, Status};
-use weir_consensus::raft::command_of;
+use weir_consensus::raft::{Allowance, command_of};
 use weir_journal::SpaceStatus;
 use weir_proto::{entry, raft};
 
@@ -73,6 +73,31 @@ impl Host {
         }
         self.refuse_for_space(&local);
         false
+    }
+
+    /// Tells the replica for whom it may keep more of its log than usual.
+    pub(super) fn update_log_allowance(&self, local: &LocalReplica) {
+        let usage = local.machine.with_replica_store(|store| store.disk_usage());
+        local.replica.checkpointer.set_allowance(Allowance {
+            room: self.context.disk.log_room(),
+            store_bytes: usage.map(|usage| usage.live_bytes),
+        });
+    }
+
+    /// Responds to a leader that lacks the entries which the local replica needs.
+    pub(crate) async fn serve_copy_notice(&self, local: &LocalReplica, notice: Bytes) -> (Status, Bytes) {
+        let responder = &local.replica.responder;
+        let response = responder.respond(Method::CopyNotice, notice).await;
+        if !responder.needs_copy() {
+            return response;
+        }
+        if self.context.disk.has_room_to_follow() {
+            self.fall_behind(local);
+            return response;
+        }
+        // The leader refuses writes if its majority depends on this replica.
+        self.refuse_for_space(local);
+        (Status::StorageFull, Bytes::new())
     }
 
     /// Receives a chunk of a snapshot, or aborts the snapshot if it does not fit on the disk.

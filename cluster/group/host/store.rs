@@ -27,10 +27,20 @@ pub(crate) async fn peek<T: Send + 'static>(
 }
 
 impl Host {
-    /// About how much work has to read that goes through the whole local store. It never blocks, and is some seconds old.
+    /// About the size of the local store, without its free pages. A copy takes as much, and a scrub reads as much.
     pub(crate) fn store_bytes(&self) -> u64 {
-        let size = |store: &dyn Replication| store.disk_usage().unwrap_or_default().live_bytes + store.memtable_bytes();
-        self.local().map_or(0, |local| local.machine.with_replica_store(size))
+        let Some(local) = self.local() else {
+            return 0;
+        };
+        let file_bytes = local
+            .machine
+            .path()
+            .map_or(0, |path| self.context.disk.file_bytes(path));
+        local.machine.with_replica_store(|store: &dyn Replication| {
+            let usage = store.disk_usage().unwrap_or_default();
+            // The file may have grown since its pages were counted.
+            usage.live_bytes.max(file_bytes.saturating_sub(usage.reusable_bytes)) + store.memtable_bytes()
+        })
     }
 
     /// Shows work on the whole local store as waiting for its turn.

@@ -20,7 +20,7 @@ const MAX_FILES: u32 = 4;
 /// Free disk space that receiving a snapshot never uses.
 const MIN_FREE_BYTES: u64 = 32 << 20;
 
-/// The file in which the replacement of a damaged or full store is built.
+/// The file in which a copy of another replica's store is built.
 pub(crate) fn rebuild_file(store: &Path) -> PathBuf {
     store.with_extension("rebuild")
 }

@@ -8,7 +8,7 @@ mod types;
 pub use alone::leave_others;
 pub use types::{Detail, ExtendedCommand, HistoryCommand, LeadershipCommand, MetaCommand, MetaOutcome, SplitCommand};
 
-use crate::internal::{Command, StartMove, necessary_moves, optional_moves, startable_moves};
+use crate::internal::{Command, Space, StartMove, necessary_moves, optional_moves, startable_moves};
 use crate::{MetaError, MetaState};
 
 impl MetaState {
@@ -30,17 +30,17 @@ impl MetaState {
 /// Commands for new moves that bring all replicas onto active nodes, as long as fewer than `max_parallel` moves are in
 /// progress. They succeed when applied in order.
 pub fn next_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaCommand> {
-    as_commands(necessary_moves(state, max_parallel))
+    as_commands(necessary_moves(state, &Space::default(), max_parallel))
 }
 
 /// Like [`next_moves`], without the groups that have lost their majority.
 pub fn feasible_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaCommand> {
-    as_commands(startable_moves(state, max_parallel))
+    as_commands(startable_moves(state, &Space::default(), max_parallel))
 }
 
 /// Like [`next_moves`], for moves that spread groups over more zones and then even out the slots per node.
 pub fn rebalance_moves(state: &MetaState, max_parallel: usize) -> Vec<MetaCommand> {
-    as_commands(optional_moves(state, max_parallel))
+    as_commands(optional_moves(state, &Space::default(), max_parallel))
 }
 
 fn as_commands(moves: Vec<StartMove>) -> Vec<MetaCommand> {

@@ -3,6 +3,7 @@
 
 mod replicas;
 mod slots;
+pub(crate) mod space;
 mod target;
 
 pub use replicas::{Candidate, place};
@@ -10,3 +11,4 @@ pub use slots::assign_slots;
 pub use target::choose_target;
 
 pub(crate) use replicas::pick;
+pub(crate) use target::choose_target_with_room;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::address::Zone;
 use crate::ids::{GroupId, NodeId, ReplicaId};
+use crate::placement::space::Space;
 use crate::placement::{Candidate, pick};
 use crate::state::{MetaState, NodeState};
 
@@ -13,10 +14,20 @@ use crate::state::{MetaState, NodeState};
 /// If the leaving replica's node has a designated successor, that one comes first, before zones and load. Replicas on nodes
 /// that are being emptied do not count for zones, as they will move too.
 pub fn choose_target(state: &MetaState, group: GroupId, leaving: Option<ReplicaId>) -> Option<NodeId> {
+    choose_target_with_room(state, &Space::default(), group, leaving)
+}
+
+/// As [`choose_target`], among the nodes that have room for the replica.
+pub(crate) fn choose_target_with_room(
+    state: &MetaState,
+    space: &Space,
+    group: GroupId,
+    leaving: Option<ReplicaId>,
+) -> Option<NodeId> {
     let info = state.group(group)?;
     let leaving = leaving.and_then(|id| info.replica(id));
-    let is_eligible =
-        |node: NodeId| !info.touches(node) && state.node(node).is_some_and(|info| info.state == NodeState::Active);
+    let is_active = |node: NodeId| state.node(node).is_some_and(|info| info.state == NodeState::Active);
+    let is_eligible = |node: NodeId| !info.touches(node) && is_active(node) && space.fits(group, node);
     let successor = leaving
         .and_then(|replica| state.node(replica.node))
         .and_then(|node| node.replaced_by);

@@ -2,7 +2,8 @@
 
 use crate::command::request::{Command, StartMove};
 use crate::ids::{GroupId, NodeId, ReplicaId};
-use crate::placement::choose_target;
+use crate::placement::choose_target_with_room;
+use crate::placement::space::Space;
 use crate::state::{GroupInfo, MetaState, NodeState};
 
 /// Why a group needs a move. The most urgent reason comes first.
@@ -26,9 +27,11 @@ pub fn is_stranded(state: &MetaState, info: &GroupInfo) -> bool {
 /// progress. They succeed when applied in order. Empty if nothing can be done. Groups with the fewest replicas in use come
 /// first.
 ///
-/// A replica is only removed when another one takes its place. So with too few nodes, a draining node keeps its replicas.
-pub fn necessary_moves(state: &MetaState, max_parallel: usize) -> Vec<StartMove> {
+/// A replica is only removed when another one takes its place. So with too few nodes, or too little room on them, a draining
+/// node keeps its replicas.
+pub fn necessary_moves(state: &MetaState, space: &Space, max_parallel: usize) -> Vec<StartMove> {
     let mut after = state.clone();
+    let mut space = space.clone();
     let mut commands = Vec::new();
     let mut waiting: Vec<_> = after
         .groups
@@ -43,16 +46,32 @@ pub fn necessary_moves(state: &MetaState, max_parallel: usize) -> Vec<StartMove>
             break;
         }
         // Later choices must take its effect on the load into account.
-        if let Some(command) = plan_move(&after, group)
+        if let Some(command) = plan_move(&after, &space, group)
+            && let Some(to) = command.to
             && after.execute(Command::StartMove(command)).is_ok()
         {
+            space.take(group, to);
             commands.push(command);
         }
     }
     commands
 }
 
-fn plan_move(state: &MetaState, group: GroupId) -> Option<StartMove> {
+/// The groups whose necessary moves cannot begin or end, only because the nodes that could take them lack the room.
+pub fn groups_without_room(state: &MetaState, space: &Space) -> Vec<GroupId> {
+    let planned = necessary_moves(state, space, usize::MAX);
+    let unlimited = Space::default();
+    let lacks_room = |group: &GroupId| {
+        let is_moving = state.group(*group).is_some_and(|info| info.change.is_some());
+        if is_moving {
+            return space.is_overbooked(*group);
+        }
+        plan_move(state, &unlimited, *group).is_some() && planned.iter().all(|command| command.group != *group)
+    };
+    state.groups.keys().copied().filter(lacks_room).collect()
+}
+
+fn plan_move(state: &MetaState, space: &Space, group: GroupId) -> Option<StartMove> {
     let info = state.group(group)?;
     needs(state, info).into_iter().find_map(|need| {
         let from = match need {
@@ -60,7 +79,7 @@ fn plan_move(state: &MetaState, group: GroupId) -> Option<StartMove> {
             Need::Add => None,
             Need::ReplaceDraining => replica_on(state, info, |node| node == NodeState::Draining),
         };
-        let to = choose_target(state, group, from)?;
+        let to = choose_target_with_room(state, space, group, from)?;
         Some(StartMove {
             group,
             from,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crate::address::Zone;
 use crate::command::request::{Command, StartMove};
 use crate::ids::{GroupId, NodeId, ReplicaId};
+use crate::placement::space::Space;
 use crate::state::{GroupInfo, MetaState, NodeState};
 
 /// Commands that replace replicas to spread groups over more zones and, once that is done, to even out the
@@ -15,13 +16,19 @@ use crate::state::{GroupInfo, MetaState, NodeState};
 /// Each move makes the zones more even over all groups, or leaves the zones as they are and makes the load more even. So
 /// repeated calls come to an end. Groups that have a move in progress, or a replica on a node that is being emptied, are
 /// left to [`super::moves::necessary_moves`].
-pub fn optional_moves(state: &MetaState, max_parallel: usize) -> Vec<StartMove> {
+pub fn optional_moves(state: &MetaState, space: &Space, max_parallel: usize) -> Vec<StartMove> {
     let mut after = state.clone();
+    let mut space = space.clone();
     let mut commands = Vec::new();
     while after.moves() < max_parallel {
-        let Some(command) = best_move(&after) else { break };
+        let Some(command) = best_move(&after, &space) else {
+            break;
+        };
         if after.execute(Command::StartMove(command)).is_err() {
             break;
+        }
+        if let Some(to) = command.to {
+            space.take(command.group, to);
         }
         commands.push(command);
     }
@@ -31,15 +38,16 @@ pub fn optional_moves(state: &MetaState, max_parallel: usize) -> Vec<StartMove> 
 /// The gain of a move: first in zones, then in load.
 type Gain = (usize, usize);
 
-fn best_move(state: &MetaState) -> Option<StartMove> {
+fn best_move(state: &MetaState, space: &Space) -> Option<StartMove> {
     let loads = state.weighted_loads();
     let weights = state.weights();
     let mut best: Option<(Gain, Reverse<GroupId>, ReplicaId, NodeId)> = None;
     for (group, info) in &state.groups {
         let Some(zones) = zones_of(state, info) else { continue };
         let weight = weights.get(group).copied().unwrap_or(1);
+        let is_eligible = |node: NodeId| !info.touches(node) && space.fits_amply(*group, node);
         for replica in &info.replicas {
-            for (node, target) in state.active_nodes().filter(|(node, _)| !info.touches(*node)) {
+            for (node, target) in state.active_nodes().filter(|(node, _)| is_eligible(*node)) {
                 let Some(from_zone) = state.node(replica.node).map(|node| &node.zone) else {
                     continue;
                 };

@@ -12,5 +12,6 @@ mod placement;
 mod plan;
 mod recovery;
 mod slots;
+mod space;
 mod splits;
 mod support;

@@ -8,7 +8,7 @@ use weir_mutant::{BREACHES, MUTANTS};
 use crate::absent::workspace;
 
 /// Each bug's file, and how often the file names the bug.
-const PLACES: [(&str, &str, usize); 53] = [
+const PLACES: [(&str, &str, usize); 56] = [
     ("AnswerBeforeFsync", "cluster/journal/writer/mod.rs", 1),
     ("AnswerBeforeQuorum", "cluster/consensus/raft/network.rs", 1),
     ("ReadWithoutBarrier", "cluster/group/reader/mod.rs", 1),
@@ -50,6 +50,9 @@ const PLACES: [(&str, &str, usize); 53] = [
     ("HeartbeatWithoutConfirming", "cluster/group/leader/confirm.rs", 2),
     ("PublishEachPart", "src/storage/types/record.rs", 1),
     ("PublishEachPart", "src/storage/rules/import.rs", 1),
+    ("PurgeDuringCopy", "cluster/consensus/raft/retention.rs", 1),
+    ("CopyWithoutRoom", "cluster/copy/mod.rs", 1),
+    ("UnreadyWhileReceiving", "cluster/control/assess.rs", 1),
     ("SkipEntry", "cluster/consensus/raft/state_machine.rs", 1),
     ("TruncateTooMuch", "cluster/consensus/raft/log_store.rs", 1),
     ("ForgetTerm", "cluster/consensus/raft/log_store.rs", 1),

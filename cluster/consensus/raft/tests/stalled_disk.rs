@@ -73,6 +73,7 @@ fn append(entries: std::ops::Range<u64>) -> Bytes {
         prev_log_id: before,
         leader_commit: None,
         entries: entries.map(entry).collect(),
+        wanted_after: None,
     };
     request.encode_to_vec().into()
 }

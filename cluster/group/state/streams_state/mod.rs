@@ -9,6 +9,7 @@ mod apply;
 mod replicated;
 
 use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -183,6 +184,14 @@ impl StreamsState {
         Arc::clone(&self.store.read())
     }
 
+    /// The store's file, if a copy can replace it.
+    pub(crate) fn path(&self) -> Option<&Path> {
+        match &self.kind {
+            StoreKind::Replaceable(file) => Some(&file.path),
+            StoreKind::Fixed => None,
+        }
+    }
+
     /// Calls a method of the current store that does not block. Returns the default if the backend has no [`Replication`].
     pub(crate) fn with_replica_store<T: Default>(&self, call: impl FnOnce(&dyn Replication) -> T) -> T {
         self.store().replica().map(call).unwrap_or_default()
@@ -329,6 +338,10 @@ impl ReplicatedState for StreamsState {
             )),
         };
         Ok((position, source))
+    }
+
+    fn is_pulled(&self) -> bool {
+        Feature::PulledCopies.is_in(self.rules())
     }
 
     fn came_by_snapshot(&self) -> bool {

@@ -1,0 +1,109 @@
+//! The copies that a node is receiving, and the space that they still need.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// The copies in progress.
+#[derive(Default)]
+pub(crate) struct Claims {
+    by_group: Mutex<BTreeMap<u64, Claimed>>,
+    /// The groups whose last attempt did not fit.
+    without_room: Mutex<BTreeSet<u64>>,
+    /// Notified when a copy ends, so that the next one can begin.
+    pub(crate) ended: Notify,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Claimed {
+    source: Option<u64>,
+    total_bytes: u64,
+    written_bytes: u64,
+}
+
+/// One group's turn. It ends when this is dropped.
+pub(crate) struct Claim<'a> {
+    claims: &'a Claims,
+    group: u64,
+}
+
+impl Claims {
+    pub(crate) fn claim(&self, group: u64) -> Claim<'_> {
+        self.by_group.lock().insert(group, Claimed::default());
+        Claim { claims: self, group }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.by_group.lock().len()
+    }
+
+    pub(super) fn written_bytes(&self, group: u64) -> u64 {
+        self.by_group
+            .lock()
+            .get(&group)
+            .map_or(0, |claimed| claimed.written_bytes)
+    }
+
+    /// The space that all copies still need.
+    pub(super) fn claimed_bytes(&self) -> u64 {
+        let by_group = self.by_group.lock();
+        let left = |claimed: &Claimed| claimed.total_bytes.saturating_sub(claimed.written_bytes);
+        by_group.values().map(left).sum()
+    }
+
+    pub(super) fn has_source(&self, node: u64) -> bool {
+        self.by_group
+            .lock()
+            .values()
+            .any(|claimed| claimed.source == Some(node))
+    }
+
+    pub(crate) fn set_lacks_room(&self, group: u64, lacks_room: bool) {
+        if lacks_room {
+            self.without_room.lock().insert(group);
+        } else {
+            self.without_room.lock().remove(&group);
+        }
+    }
+
+    /// Forgets the groups that no longer want a copy.
+    pub(crate) fn retain_without_room(&self, wants_copy: impl Fn(&u64) -> bool) {
+        self.without_room.lock().retain(wants_copy);
+    }
+
+    pub(super) fn groups_without_room(&self) -> Vec<u64> {
+        self.without_room.lock().iter().copied().collect()
+    }
+}
+
+impl Claim<'_> {
+    /// Claims space for a copy from this node.
+    pub(super) fn begin(&self, source: u64, total_bytes: u64) {
+        self.claims.set_lacks_room(self.group, false);
+        self.update(|claimed| {
+            claimed.source = Some(source);
+            claimed.total_bytes = total_bytes;
+        });
+    }
+
+    pub(super) fn set_written(&self, bytes: u64) {
+        self.update(|claimed| claimed.written_bytes = bytes);
+    }
+
+    /// Gives up the space, and keeps the turn.
+    pub(super) fn reset(&self) {
+        self.update(|claimed| *claimed = Claimed::default());
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Claimed)) {
+        change(self.claims.by_group.lock().entry(self.group).or_default());
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.claims.by_group.lock().remove(&self.group);
+        self.claims.ended.notify_one();
+    }
+}
