@@ -29,9 +29,10 @@ pub enum NotReady {
 }
 
 impl Admin {
-    /// Whether this node hosts every replica that it should, and each has caught up with a leader since it was opened. This
-    /// includes replicas that it is about to get for groups that lack one. A rolling restart must wait for this before it
-    /// stops the next node. Later, a node is not ready while others can serve much better: see [`Admin::node_health`].
+    /// Whether this node hosts every replica that it should, and each has caught up with a leader since it was opened. A node
+    /// that replaces a lost one also waits until that one's replicas are rebuilt. A rolling restart must wait for this before it
+    /// stops the next node. Later, a node is not ready while others can serve much better: see [`Admin::node_health`]. If no
+    /// node has all its replicas, one that can forward requests is ready all the same.
     ///
     /// # Errors
     /// The reason why the node is not ready. [`Admin::why_not_ready`] is more precise.

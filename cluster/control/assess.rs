@@ -1,6 +1,7 @@
 //! Collects the facts about this node that need no request, and has it judged.
 
 use weir_meta::{GroupInfo, MetaState, NodeId, NodeState};
+use weir_mutant::Mutant;
 
 use crate::group::{Group, HealthIssue};
 use crate::health::{Diagnosis, LocalFacts, ReplicaState};
@@ -49,10 +50,20 @@ fn worst_replica(state: &MetaState, manager: &ReplicaManager, node: NodeId) -> R
         Some(group.map_or(ReplicaState::Missing, |group| replica_state(&group, replica.id.0)))
     });
     let worst = assigned.max();
-    if expects_replica(state, node, worst.is_some()) {
-        return ReplicaState::Missing;
+    let is_receiving = || {
+        let mut incoming = state.groups().values().filter_map(GroupInfo::incoming);
+        incoming.any(|replica| replica.node == node)
+    };
+    if weir_mutant::is(Mutant::UnreadyWhileReceiving) && is_receiving() {
+        return ReplicaState::Stopped;
     }
-    worst.unwrap_or(ReplicaState::Current)
+    let is_awaited = manager.context().health.is_starting() && is_awaited(state, node, worst.is_some());
+    let least = if is_awaited {
+        ReplicaState::Awaited
+    } else {
+        ReplicaState::Current
+    };
+    worst.map_or(least, |worst| worst.max(least))
 }
 
 fn replica_state(group: &Group, replica: u64) -> ReplicaState {
@@ -63,7 +74,10 @@ fn replica_state(group: &Group, replica: u64) -> ReplicaState {
         (Some(HealthIssue::Diverged(_)), _) => ReplicaState::Diverged,
         (Some(HealthIssue::Stopped(_)), _) => ReplicaState::Stopped,
         (Some(HealthIssue::Damaged(_)), None) => ReplicaState::Rebuilding,
-        (_, None) => ReplicaState::Missing,
+        // It is closed while a copy replaces its store.
+        (Some(HealthIssue::Lagging), None) => ReplicaState::Behind,
+        (None, None) => ReplicaState::Missing,
+        (_, Some(local)) if !local.is_caught_up() && local.lag().is_some() => ReplicaState::Behind,
         (_, Some(local)) if !local.is_caught_up() => ReplicaState::CatchingUp,
         (Some(HealthIssue::Lagging), Some(local)) => local.lag().map_or(ReplicaState::Current, ReplicaState::Lagging),
         // A damaged replica that is open still votes, and serves what is intact. It may be the only one.
@@ -71,17 +85,21 @@ fn replica_state(group: &Group, replica: u64) -> ReplicaState {
     }
 }
 
-/// Whether a group that lacks a replica is about to get it on this node. A node without replicas gets one as soon as any group
-/// lacks one.
-fn expects_replica(state: &MetaState, node: NodeId, has_replicas: bool) -> bool {
-    if state.node(node).is_none_or(|info| info.state != NodeState::Active) {
+/// Whether a node that has just started makes up for replicas that groups still lack. It stays unready meanwhile, in the place of
+/// the node that is missing, so that a rolling restart does not take a second replica from those groups. The other nodes stay
+/// ready, whatever they receive.
+fn is_awaited(state: &MetaState, node: NodeId, has_replicas: bool) -> bool {
+    let Some(own) = state.node(node).filter(|info| info.state == NodeState::Active) else {
         return false;
-    }
-    let is_lost = |replica: &weir_meta::Replica| state.node(replica.node).is_none_or(|info| !info.state.in_use());
+    };
+    let makes_up_for = |replica: &weir_meta::Replica| {
+        let lost = state.node(replica.node).filter(|info| !info.state.in_use());
+        lost.is_some_and(|lost| !has_replicas || lost.addresses.peer == own.addresses.peer)
+    };
     let wanted = state.wanted_replicas();
-    let mut under_replicated = state
-        .groups()
-        .values()
-        .filter(|info| info.replicas.len() < wanted || info.replicas.iter().any(is_lost));
-    under_replicated.any(|info| !has_replicas || info.incoming().is_some_and(|replica| replica.node == node))
+    let awaits_node = |info: &GroupInfo| {
+        let could_join = info.replicas.len() < wanted && info.replica_on(node).is_none();
+        could_join || info.replicas.iter().any(makes_up_for)
+    };
+    state.groups().values().any(awaits_node)
 }

@@ -92,6 +92,32 @@ impl Fitness {
     }
 }
 
+/// How well a node can serve clients, from worst to best. Nodes send each other these numbers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Service {
+    #[default]
+    None = 0,
+    /// Like [`Self::Forwarding`], ever since it was started.
+    Starting = 1,
+    /// Some of its replicas are not up to date, but it can forward their groups' requests.
+    Forwarding = 2,
+    Complete = 3,
+}
+
+impl Service {
+    /// That of another node. An older release reports at most whether it is ready.
+    pub(super) fn of(hello: &pb::HelloReply) -> Self {
+        let is_ready = hello.health.as_ref().map_or(!hello.starting, |health| health.is_ready);
+        match hello.health.as_ref().and_then(|health| health.service) {
+            None if is_ready => Self::Complete,
+            None | Some(0) => Self::None,
+            Some(1) => Self::Starting,
+            Some(2) => Self::Forwarding,
+            Some(_) => Self::Complete,
+        }
+    }
+}
+
 /// Why a node is not simply healthy. Of several causes, the first one is reported, so a cause precedes its symptoms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
@@ -202,6 +228,7 @@ pub(crate) struct Diagnosis {
     findings: Vec<Finding>,
     /// The running nodes to which its link is broken, whoever is to blame.
     pub(super) broken_links: Vec<u64>,
+    pub(super) service: Service,
 }
 
 impl Default for Diagnosis {
@@ -211,9 +238,13 @@ impl Default for Diagnosis {
 }
 
 impl Diagnosis {
-    pub(super) fn new(mut findings: Vec<Finding>, broken_links: Vec<u64>) -> Self {
+    pub(super) fn new(mut findings: Vec<Finding>, broken_links: Vec<u64>, service: Service) -> Self {
         findings.sort_by_key(|finding| finding.cause);
-        Self { findings, broken_links }
+        Self {
+            findings,
+            broken_links,
+            service,
+        }
     }
 
     pub(crate) fn main_finding(&self) -> Option<&Finding> {

@@ -6,13 +6,17 @@ use std::time::Duration;
 use weir_proto::control as pb;
 
 use super::delays::Delays;
-use super::diagnosis::{Cause, Diagnosis};
+use super::diagnosis::{Cause, Diagnosis, Service};
 use super::failures::RecentFailures;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Facts {
     pub(super) local: LocalFacts,
     pub(super) is_stopping: bool,
+    /// Whether it has been ready with all its replicas since it was started.
+    pub(super) has_started: bool,
+    /// Whether that was also so a moment ago.
+    pub(super) was_just_complete: bool,
     /// The last diagnosis. It takes less evidence to keep a finding than to make it, so that the status does not flap.
     pub(super) previous: Option<Diagnosis>,
     /// Its typical delays.
@@ -75,9 +79,14 @@ pub(crate) enum ReplicaState {
     Current,
     /// It has caught up once, and has been behind for this long.
     Lagging(Duration),
-    CatchingUp,
+    /// The node is new, and groups still lack the replicas that it is to make up for.
+    Awaited,
+    /// It has not caught up since it was opened, although its group has a leader.
+    Behind,
     Rebuilding,
     OutOfSpace,
+    /// It has not heard from a leader since it was opened.
+    CatchingUp,
     Diverged,
     Stopped,
     #[default]
@@ -109,12 +118,16 @@ pub(crate) struct PeerReport {
     pub(super) unsteady: Option<BTreeSet<u64>>,
     /// This node's outages, as it has seen them. A node does not remember its own crashes.
     pub(super) outages: RecentFailures,
+    pub(super) service: Service,
 }
 
 impl PeerReport {
     /// Reads the response to a ping from the node `asker`.
     pub(crate) fn new(hello: &pb::HelloReply, asker: u64) -> Self {
-        let mut report = Self::default();
+        let mut report = Self {
+            service: Service::of(hello),
+            ..Self::default()
+        };
         if hello.asker_is_silent {
             report.silent.insert(asker);
         }

@@ -1,11 +1,12 @@
 //! Decides whether a node may lead and serve. It reads no clock, and changes nothing.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use weir_mutant::Mutant;
 
 use super::delays::Stage;
-use super::diagnosis::{Cause, Diagnosis, Finding};
+use super::diagnosis::{Cause, Diagnosis, Finding, Service};
 use super::facts::{Facts, PeerFacts, ReplicaState};
 use super::failures::RecentFailures;
 
@@ -35,7 +36,6 @@ const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 pub(super) fn judge(facts: &Facts) -> Diagnosis {
     let mut findings = Findings::default();
     judge_standing(facts, &mut findings);
-    judge_replicas(facts, &mut findings);
     if !weir_mutant::is(Mutant::IgnoreProgress) {
         judge_progress(facts, &mut findings);
         judge_hang(facts, &mut findings);
@@ -43,7 +43,8 @@ pub(super) fn judge(facts: &Facts) -> Diagnosis {
     let broken = Vec::from_iter(facts.peers.iter().filter(|peer| is_link_broken(facts, peer)));
     judge_links(facts, &broken, &mut findings);
     judge_past(facts, &mut findings);
-    Diagnosis::new(findings.0, broken.iter().map(|peer| peer.node).collect())
+    let service = judge_replicas(facts, &mut findings);
+    Diagnosis::new(findings.0, broken.iter().map(|peer| peer.node).collect(), service)
 }
 
 #[derive(Default)]
@@ -93,17 +94,39 @@ fn judge_standing(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_replicas(facts: &Facts, findings: &mut Findings) {
-    let (cause, detail) = match facts.local.replicas {
+/// A node whose replicas are not all up to date is not ready, as that is what stops a rolling restart. But if no node is better
+/// off, one of them stands in, so that a load balancer has somewhere to go. Must follow all other judgements.
+fn judge_replicas(facts: &Facts, findings: &mut Findings) -> Service {
+    let may_serve = !facts.is_stopping && findings.0.iter().all(|finding| finding.may_serve);
+    let Some((cause, detail)) = replica_cause(facts) else {
+        return if may_serve { Service::Complete } else { Service::None };
+    };
+    let service = if !may_serve || !can_forward(facts) {
+        Service::None
+    } else if facts.has_started {
+        Service::Forwarding
+    } else {
+        Service::Starting
+    };
+    findings.add(cause, detail, stands_in(facts, service));
+    service
+}
+
+fn replica_cause(facts: &Facts) -> Option<(Cause, &'static str)> {
+    Some(match facts.local.replicas {
         ReplicaState::Lagging(lag) if is_outlier(facts, Stage::Lag, lag) => {
             (Cause::Lagging, "a local replica has fallen far behind its group")
         }
-        ReplicaState::Current | ReplicaState::Lagging(_) => return,
-        ReplicaState::CatchingUp if facts.local.is_version_refused => (
+        ReplicaState::Current | ReplicaState::Lagging(_) => return None,
+        // A split gives all of a group's nodes a new replica at once, which needs a moment to open and to elect a leader.
+        ReplicaState::Missing | ReplicaState::CatchingUp | ReplicaState::Behind if facts.was_just_complete => {
+            return None;
+        }
+        ReplicaState::CatchingUp | ReplicaState::Behind if facts.local.is_version_refused => (
             Cause::OtherVersion,
             "other nodes reject this node's version of Weir; see its log",
         ),
-        ReplicaState::CatchingUp => (
+        ReplicaState::CatchingUp | ReplicaState::Behind => (
             Cause::CatchingUp,
             "starting: a local replica has not caught up with its group yet, or the group has no leader",
         ),
@@ -123,9 +146,30 @@ fn judge_replicas(facts: &Facts, findings: &mut Findings) {
             Cause::ReplicaStopped,
             "a local replica has stopped because of a bug in Weir; `weir cluster status` names the invariant",
         ),
+        ReplicaState::Awaited => (
+            Cause::Opening,
+            "starting: groups are still getting the replicas that they lack; `weir cluster status` shows the copies",
+        ),
         ReplicaState::Missing => (Cause::Opening, "starting: this node has not opened all its replicas"),
-    };
-    findings.not_ready(cause, detail);
+    })
+}
+
+/// Whether other nodes are likely to serve the groups whose local replicas cannot.
+fn can_forward(facts: &Facts) -> bool {
+    match facts.local.replicas {
+        ReplicaState::Diverged | ReplicaState::Stopped => false,
+        // At a start, the whole cluster may be without leaders.
+        ReplicaState::CatchingUp | ReplicaState::Missing => facts.has_started,
+        _ => true,
+    }
+}
+
+/// Whether this node can serve, and comes before all others that respond. Among equals, the lowest id does.
+fn stands_in(facts: &Facts, service: Service) -> bool {
+    let own = (service, Reverse(facts.local.node));
+    let rank = |peer: &PeerFacts| Some((peer.report.as_ref()?.service, Reverse(peer.node)));
+    let best_other = facts.peers.iter().filter_map(rank).max();
+    service != Service::None && best_other.is_some_and(|other| other < own)
 }
 
 /// Whether a majority of the responding nodes, this one included, is much faster than `delay`.

@@ -33,9 +33,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use weir_proto::control as pb;
 
 pub(crate) use self::delays::{Delays, Meters};
+use self::diagnosis::Service;
 pub(crate) use self::diagnosis::{Cause, Diagnosis, Fitness, Status};
 use self::facts::Facts;
 pub(crate) use self::facts::{LocalFacts, PeerReport, ReplicaState};
@@ -44,6 +46,9 @@ pub(crate) use self::judge::{ENDING, STALLED_SYNC};
 use self::links::Links;
 pub(crate) use self::links::Ping;
 use self::overload::Overload;
+
+/// How long a running node may take to open a new replica and to catch up, before it counts as not ready.
+const NEW_REPLICA_GRACE: Duration = Duration::from_secs(10);
 
 /// A node's measurements, and the latest diagnosis from them.
 #[derive(Default)]
@@ -63,11 +68,24 @@ struct Inner {
     facts: Facts,
     diagnosis: Diagnosis,
     has_started: bool,
+    /// When it was last ready with all its replicas, unless it has been found wanting since.
+    complete_at: Option<Instant>,
     /// Until its first round of pings, the node knows nothing about its links.
     has_pinged: bool,
 }
 
 impl Inner {
+    fn note_service(&mut self, service: Service) {
+        if service != Service::Complete {
+            self.complete_at = None;
+            return;
+        }
+        self.has_started = true;
+        if self.facts.local.replicas < ReplicaState::Awaited {
+            self.complete_at = Some(Instant::now());
+        }
+    }
+
     fn note_sickness(&mut self) {
         let is_new = !self.diagnosis.is_sick() && !self.sicknesses.has_just_ended();
         self.overload.note(self.facts.delays, is_new);
@@ -96,11 +114,13 @@ impl HealthState {
         change(&mut inner.facts);
         inner.facts.sicknesses = inner.sicknesses.recent();
         inner.facts.previous = Some(inner.diagnosis.clone());
+        inner.facts.has_started = inner.has_started;
+        inner.facts.was_just_complete = inner.complete_at.is_some_and(|at| at.elapsed() < NEW_REPLICA_GRACE);
         let diagnosis = judge::judge(&inner.facts);
         if inner.has_started && diagnosis.is_sick() {
             inner.note_sickness();
         }
-        inner.has_started |= diagnosis.why_not_ready().is_none();
+        inner.note_service(diagnosis.service);
         let status = diagnosis.status();
         self.is_stalled.store(status == Status::Stalled, Ordering::Relaxed);
         self.is_cut_off.store(status == Status::CutOff, Ordering::Relaxed);
@@ -148,7 +168,7 @@ impl HealthState {
         self.inner.lock().diagnosis.clone()
     }
 
-    /// Whether the node has not been ready since it was started.
+    /// Whether the node has not been ready with all its replicas since it was started.
     pub(crate) fn is_starting(&self) -> bool {
         !self.inner.lock().has_started
     }
@@ -205,6 +225,7 @@ impl HealthState {
             fitness: diagnosis.fitness() as u32,
             progress: inner.has_pinged.then(progress),
             refuses_entries: inner.facts.local.refuses_entries,
+            service: Some(diagnosis.service as u32),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::diagnosis::Service;
 use super::facts::{Facts, PeerFacts};
 use super::failures::RecentFailures;
 use super::judge::judge;
@@ -18,6 +19,7 @@ fn healthy(nodes: u64) -> Facts {
         is_back: true,
         report: Some(PeerReport {
             unsteady: Some([].into()),
+            service: Service::Complete,
             ..PeerReport::default()
         }),
         ..PeerFacts::default()
@@ -317,5 +319,62 @@ async fn status_passes_through_named_transitions() {
         let next = health.update(facts.local).status();
         assert_eq!((status.transition_to(next), next), (transition, expected));
         status = next;
+    }
+}
+
+impl Facts {
+    /// This node's replicas are in this state, and nodes 2 and 3 can serve so well.
+    fn among(mut self, replicas: ReplicaState, has_started: bool, others: [Service; 2]) -> Self {
+        self.local.replicas = replicas;
+        self.has_started = has_started;
+        for (node, service) in (2..).zip(others) {
+            self.peer(node).report.as_mut().unwrap().service = service;
+        }
+        self
+    }
+}
+
+#[test]
+fn one_node_stands_in_while_none_has_all_its_replicas() {
+    use ReplicaState::{Awaited, Behind, CatchingUp, Diverged, Rebuilding};
+    use Service::{Complete, Forwarding, None, Starting};
+    for (replicas, has_started, others, expected) in [
+        (Rebuilding, true, [Complete, Forwarding], "rebuilding leads"),
+        (Rebuilding, true, [Forwarding, Forwarding], "rebuilding leads serves"),
+        (Rebuilding, true, [None, None], "rebuilding leads serves"),
+        (Awaited, false, [Complete, Complete], "opening leads"),
+        (Awaited, false, [Starting, Starting], "opening leads serves"),
+        // A node that was just restarted holds up the restart of the next one, if any other can serve.
+        (Behind, false, [Forwarding, None], "catching-up leads"),
+        (Behind, false, [None, Starting], "catching-up leads serves"),
+        (CatchingUp, false, [None, None], "catching-up leads"),
+        (Diverged, true, [None, None], "diverged leads"),
+    ] {
+        assert_diagnosis(healthy(3).among(replicas, has_started, others), expected);
+    }
+    let equal = || healthy(3).among(Rebuilding, true, [Forwarding, Forwarding]);
+    assert_diagnosis(equal().with(|facts| facts.local.node = 4), "rebuilding leads");
+    assert_diagnosis(equal().slow(&[1], |delays| delays.scheduling = ms(300)), "cpu-starved");
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_replica_of_running_node_has_a_moment_to_catch_up() {
+    let health = HealthState::default();
+    for (seconds, replicas, is_ready) in [
+        (0, ReplicaState::Missing, false),
+        (1, ReplicaState::Current, true),
+        (1, ReplicaState::Missing, true),
+        (8, ReplicaState::CatchingUp, true),
+        (1, ReplicaState::Behind, false),
+        (1, ReplicaState::Current, true),
+        (1, ReplicaState::Rebuilding, false),
+        (1, ReplicaState::CatchingUp, false),
+    ] {
+        tokio::time::advance(Duration::from_secs(seconds)).await;
+        let local = LocalFacts {
+            replicas,
+            ..healthy(1).local
+        };
+        assert_eq!(health.update(local).why_not_ready().is_none(), is_ready, "{replicas:?}");
     }
 }
