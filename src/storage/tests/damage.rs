@@ -363,6 +363,24 @@ fn scrub_detects_damage_in_file_backend() {
 }
 
 #[test]
+fn compaction_of_damaged_log_in_file_backend_only_reports_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = FileOptions {
+        dir: dir.path().to_owned(),
+    };
+    let store = FileStorage::open(&options).unwrap();
+    apply(&store, [Op::Upgrade(RulesVersion::NEWEST)]);
+    fill_long(&store, 1);
+    apply(&store, [Op::Trim(name("long"), offset(10 * 50_011))]);
+    let mut logs = fs::read_dir(dir.path().join("streams")).unwrap();
+    flip_text(&logs.next().unwrap().unwrap().path(), "message 11");
+    assert_eq!(settle(&store), Ok(()));
+    assert_eq!(store.damage().unwrap().stream, Some(name("long")));
+    store.delete(&name("long"), Moment::default()).unwrap();
+    assert_eq!((scrub(&store), store.damage()), (vec![], None));
+}
+
+#[test]
 fn shrink_is_not_repeated_if_copy_exceeds_estimate() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir.path().join("store"));

@@ -8,6 +8,7 @@ use super::frame::{self, Kind};
 use super::log::{Frames, Log, damaged};
 use super::writer::{Writer, read, write};
 use super::{FileStorage, disk};
+use crate::types::damage::{Damage, RowRange};
 use crate::types::erasure::{Erasure, Phase};
 use crate::types::error::StorageError;
 use crate::types::record::StreamRecord;
@@ -27,7 +28,23 @@ impl FileStorage {
         let Some((id, name)) = write(&self.tables)?.wasteful.pop_first() else {
             return Ok(more_trash);
         };
+        let is_of_stream = |damage: &Damage| damage.rows.as_ref().is_some_and(|rows| rows.stream_id == id);
+        let damage = || self.damage.lock().map_err(|_| StorageError::panicked());
+        if damage()?.as_ref().is_some_and(is_of_stream) {
+            return Ok(true);
+        }
         match self.copy_log(id, &name) {
+            // The log stays as it is. Which payload it has lost is for a scrub to find.
+            Err(StorageError::Damaged(cause)) => {
+                damage()?.get_or_insert(Damage {
+                    cause,
+                    stream: Some(name),
+                    rows: Some(RowRange {
+                        stream_id: id,
+                        positions: 0..0,
+                    }),
+                });
+            }
             // A copy needs space before it frees any. This log becomes a candidate again when it grows.
             Err(StorageError::Full) => {
                 tracing::warn!(stream = %name, "no space is left to compact a stream's log file")

@@ -64,7 +64,7 @@ pub struct FileStorage {
     maintenance: Mutex<()>,
     /// Locked against other processes.
     _lock: Lock,
-    /// The first damage that a scrub found in a stream that still exists.
+    /// The first damage that a scrub or a compaction found in a stream that still exists.
     damage: Mutex<Option<Damage>>,
 }
 
