@@ -19,6 +19,7 @@ use crate::types::reference::{Fetched, Inherited, Reference, ReferenceCursor, Re
 use crate::types::slots::SlotSet;
 use crate::types::split::{Ownership, Size};
 use crate::types::tier::Blocks;
+use crate::types::tracker::ChangeTracker;
 use crate::types::view::View;
 
 /// Reads a view.
@@ -37,6 +38,9 @@ pub trait Replication: Storage + RemoteForks + Caches + Space {
 
     /// Waits for a batch in progress, and shows the store with exactly the slots that it has then. A split needs that.
     fn show_between_batches(&self, viewer: SplitViewer<'_>) -> Result<(), StorageError>;
+
+    /// Records the changes of all later batches in `tracker`, until that is dropped. Returns whether this store did so before.
+    fn track_changes(&self, tracker: &Arc<ChangeTracker>) -> Result<bool, StorageError>;
 
     /// Runs a command, and discards its changes. Damage that it meets is recorded, but does not fail the store, as it would in a batch.
     fn rehearse(&self, at: Moment, command: Command) -> Result<(), StorageError>;

@@ -22,6 +22,7 @@
 //! | `keeping` | persistence, and concurrent readers |
 //! | `between` | forks between groups |
 //! | `splits` | a store that is split, compared with one that is not |
+//! | `split_rounds` | a child that follows its parent's changes, and what that costs |
 //! | `applications` | snapshots, lists by last update and policies for each child, compared with a model |
 //! | `recovery` | the file backend with damaged files |
 //! | `damage` | the redb backend with flipped bits; scrubs, exports and patches |
@@ -62,6 +63,7 @@ mod reads;
 mod recovery;
 mod released;
 mod released_example;
+mod split_rounds;
 mod splits;
 mod subscription_rules;
 mod subscriptions;

@@ -17,14 +17,14 @@ use crate::support::{
 };
 use crate::tier::Tiered;
 
-const ID: u64 = 7;
+pub(crate) const ID: u64 = 7;
 
 pub(crate) fn leaving() -> SlotSet {
     SlotSet::of(|slot| slot % 2 == 1)
 }
 
 /// The name of a stream that leaves or stays.
-fn named(prefix: &str, leaves: bool) -> String {
+pub(crate) fn named(prefix: &str, leaves: bool) -> String {
     let mut names = (0..).map(|number| format!("q/{prefix}{number}"));
     names
         .find(|name| leaving().contains(slot::of_name(name)) == leaves)
@@ -37,16 +37,16 @@ fn step(parent: &mut Tiered, step: Step) -> Option<Phase> {
 }
 
 /// In the smallest steps, so that every cursor is used.
-fn finish_phase(parent: &mut Tiered, phase: Phase) {
+pub(crate) fn finish_phase(parent: &mut Tiered, phase: Phase) {
     while step(parent, Step::Continue(1)) == Some(phase) {}
 }
 
-fn prepare(parent: &mut Tiered) {
+pub(crate) fn prepare(parent: &mut Tiered) {
     let plan = Plan::new((1, 2), SlotSet::default().complement(), leaving());
     assert_eq!(step(parent, Step::Prepare(plan)), Some(Phase::Converting));
 }
 
-fn fence(parent: &mut Tiered) {
+pub(crate) fn fence(parent: &mut Tiered) {
     assert_eq!(step(parent, Step::Seal(())), Some(Phase::Sealed));
     assert_eq!(step(parent, Step::Fence(())), Some(Phase::Fenced));
 }
@@ -57,10 +57,10 @@ fn create(parent: &mut Tiered, stream: &str, first: &str) {
 }
 
 /// A child that is being built.
-struct Child(Store, ChildStore);
+pub(crate) struct Child(Store, ChildStore);
 
 impl Child {
-    fn begin() -> Self {
+    pub(crate) fn begin() -> Self {
         let mut store = Store::new(Kind::Redb);
         store.close();
         let options = RedbOptions {
@@ -71,16 +71,22 @@ impl Child {
         Self(store, ChildStore::begin(&options, Arc::new(RealFiles), ID).unwrap())
     }
 
-    fn round(&mut self, parent: &Tiered) -> ChildProgress {
-        let steps = std::iter::repeat_with(|| parent.store.replica().build_child(&mut self.1).unwrap());
-        steps
-            .into_iter()
-            .find(|progress| *progress != ChildProgress::Copying)
-            .unwrap()
+    pub(crate) fn step(&mut self, parent: &Tiered) -> ChildProgress {
+        parent.store.replica().build_child(&mut self.1).unwrap()
     }
 
-    fn finish(mut self, parent: &Tiered) -> (Tiered, Built) {
-        let ChildProgress::Complete(built) = self.round(parent) else {
+    fn round(&mut self, parent: &Tiered) -> ChildProgress {
+        let mut steps = std::iter::repeat_with(|| self.step(parent));
+        steps.find(|progress| *progress != ChildProgress::Copying).unwrap()
+    }
+
+    pub(crate) fn finish(mut self, parent: &Tiered) -> (Tiered, Built) {
+        let last_round = match self.round(parent) {
+            // It began before the fence.
+            ChildProgress::Round(_) => self.round(parent),
+            progress => progress,
+        };
+        let ChildProgress::Complete(built) = last_round else {
             panic!("the child is not complete");
         };
         self.1.finish(Bytes::from_static(b"first")).unwrap();
@@ -112,7 +118,7 @@ pub(crate) fn drop_more(parent: &mut Tiered) {
 }
 
 /// Verifies a store as a scrub and a snapshot do, and returns its hash.
-fn verify(store: &Store) -> u128 {
+pub(crate) fn verify(store: &Store) -> u128 {
     assert_healthy(&**store.storage());
     let (export, mut verifier) = (store.replica().export().unwrap(), ExportVerifier::default());
     verifier

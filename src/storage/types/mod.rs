@@ -17,6 +17,7 @@
 //! | `record` | a stream's record |
 //! | `reference` | forks whose source is in another group |
 //! | `row` | payload, cut into rows of consecutive bytes |
+//! | `tracker` | what batches have changed, for a copy that follows the store |
 //! | `version` | the version of the rules, which a command raises |
 //! | `view` | the interface between rules and backend: a coherent view, and a set of changes to commit |
 //! | `retention`, `usage` | policies; what the streams below a prefix store |
@@ -42,6 +43,7 @@ pub(crate) mod row;
 pub(crate) mod slots;
 pub(crate) mod split;
 pub(crate) mod tier;
+pub(crate) mod tracker;
 pub(crate) mod usage;
 pub(crate) mod version;
 pub(crate) mod view;

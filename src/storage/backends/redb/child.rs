@@ -1,10 +1,5 @@
-//! Builds the store of a split's child from a replica of its parent, in bounded steps that each take a new view.
-//!
-//! The bytes at a position of a stream never change, so rows are copied in rounds while the parent still takes writes. After
-//! the fence, one more round adds the last rows and everything else.
+//! The file of a split's child, which is built from a replica of its parent. `features/split/gather` reads what it lacks.
 
-use std::collections::HashMap;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,25 +7,18 @@ use ::redb::Database;
 use bytes::Bytes;
 
 use super::commit::{self, End};
-use super::internals::backend;
+use super::internals::backend::{self, Control};
+use super::internals::containment::contain;
 use super::memtable::Memtable;
+use super::store::OpenFile;
+use super::view::FileView;
 use super::{RedbOptions, StoreFiles, fault, files, tables};
 use crate::contract::Replication;
-use crate::features::split::gather::{ChildState, Members};
-use crate::features::split::{Built, Ownership, Phase, Split};
-use crate::types::damage::continue_if;
+use crate::features::split::gather::{ChildState, Stores};
+use crate::features::split::output::Output;
+use crate::features::split::{Built, ChangeTracker, Ownership, Phase};
 use crate::types::error::StorageError;
-use crate::types::ranges;
-use crate::types::record::StreamRecord;
-use crate::types::row::Row;
 use crate::types::view::{Mutations, View};
-
-/// About how much payload one step copies, and how many records it reads.
-const STEP_BYTES: u64 = 8 << 20;
-const STEP_STREAMS: usize = 8192;
-
-/// A key counts as this much payload.
-const KEY_BYTES: u64 = 256;
 
 /// The result of [`ChildStore::advance`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +26,7 @@ const KEY_BYTES: u64 = 256;
 pub enum ChildProgress {
     /// A round is under way.
     Copying,
-    /// A round before the fence has ended, and has copied this many bytes.
+    /// A round that began before the fence has ended, and has copied this many bytes of payload.
     Round(u64),
     /// The store has everything, and waits for [`ChildStore::finish`].
     Complete(Built),
@@ -48,27 +36,27 @@ pub enum ChildProgress {
 
 /// The store of a split's child. It is unusable before [`ChildStore::finish`], and after an error.
 pub struct ChildStore {
-    database: Database,
+    file: Arc<OpenFile>,
     path: PathBuf,
+    cache_bytes: usize,
     files: Arc<dyn StoreFiles>,
     split_id: u64,
-    /// The ranges already copied, by stream id. The final round removes each stream that it has processed.
-    staged: HashMap<u64, Vec<Range<u64>>>,
-    /// The last stream that the current round has processed.
-    after: Option<String>,
-    round_bytes: u64,
-    copied_bytes: u64,
-    /// Set in the final round.
-    child_state: Option<ChildState>,
-    has_all_streams: bool,
+    /// The parent's changes since the last round began.
+    tracker: Arc<ChangeTracker>,
+    is_tracking: bool,
+    state: ChildState,
+    round: Option<Round>,
+    /// Whether the last commit was not durable.
+    is_dirty: bool,
 }
 
-/// What one step writes.
-#[derive(Default)]
-struct Step {
-    rows: Vec<(u64, Vec<Row>)>,
-    mutations: Mutations,
-    bytes: u64,
+/// A round that is under way.
+#[derive(Clone, Copy)]
+struct Round {
+    /// Whether it began behind the fence.
+    is_last: bool,
+    /// [`ChildStore::copied_bytes`] when it began.
+    copied_before: u64,
 }
 
 impl ChildStore {
@@ -77,193 +65,131 @@ impl ChildStore {
         files::remove_any(&*files, &options.path)?;
         let mut builder = Database::builder();
         builder.set_cache_size(options.cache_bytes);
+        let control = Arc::new(Control::default());
+        let database = backend::open(&builder, files.open(&options.path)?, &control)?;
+        let transaction = commit::begin(&database, End::Lazy)?;
+        tables::create_all(&transaction)?;
+        transaction.commit().map_err(fault)?;
         Ok(Self {
-            database: backend::open(&builder, files.open(&options.path)?, &Arc::default())?,
+            file: Arc::new(OpenFile { database, control }),
             path: options.path.clone(),
+            cache_bytes: options.cache_bytes,
             files,
             split_id,
-            staged: HashMap::new(),
-            after: None,
-            round_bytes: 0,
-            copied_bytes: 0,
-            child_state: None,
-            has_all_streams: false,
+            tracker: Arc::default(),
+            is_tracking: false,
+            state: ChildState::new(split_id),
+            round: None,
+            is_dirty: true,
         })
     }
 
     /// The bytes of payload copied so far.
     #[must_use]
     pub fn copied_bytes(&self) -> u64 {
-        self.copied_bytes
+        self.state.copied_bytes()
     }
 
     /// Makes a complete store durable, with `applied` as its [`crate::command::Batch::applied`].
     pub fn finish(self, applied: Bytes) -> Result<(), StorageError> {
-        let mut step = Step::default();
-        step.mutations.applied = Some(applied);
-        self.write(step, End::Checkpoint)?;
-        drop(self.database);
+        let mutations = Mutations {
+            applied: Some(applied),
+            ..Mutations::default()
+        };
+        write(&self.file, mutations, End::Checkpoint)?;
+        drop(self.file);
         Ok(self.files.sync(&self.path)?)
     }
 
-    /// Does a bounded step of building the child of the parent's split.
+    /// Does a bounded step of building the child of the parent's split. If `parent` is another store than before, as after a
+    /// snapshot, its changes are unknown, and the child begins anew.
     #[doc(hidden)]
     pub fn advance(&mut self, parent: &dyn Replication) -> Result<ChildProgress, StorageError> {
+        if self.is_tracking && !parent.track_changes(&self.tracker)? {
+            self.begin_anew()?;
+        }
+        if !self.is_tracking {
+            parent.track_changes(&self.tracker)?;
+            self.is_tracking = true;
+        }
+        let round = *self.round.get_or_insert_with(|| {
+            // In this order, the last round gets all changes before the fence.
+            let ownership = parent.ownership();
+            self.state.begin_round(self.tracker.take());
+            Round {
+                is_last: ownership.last_split == self.split_id && ownership.phase() == Some(Phase::Fenced),
+                copied_before: self.state.copied_bytes(),
+            }
+        });
         let mut progress = Ok(ChildProgress::Obsolete);
         parent.show_between_batches(&mut |view, ownership| {
-            progress = self.step(view, ownership)?;
-            Ok(())
+            progress = contain(|| self.step(round, view, ownership)).flatten();
+            // The parent records the damage in an error, which must not be that of the child's file.
+            match &progress {
+                Err(error) if self.file.control.damage().is_none() => Err(error.clone()),
+                _ => Ok(()),
+            }
         })?;
         progress
     }
 
-    /// `ownership` must be that of the `view`. The outer error is the parent's, and the inner one the child's.
-    fn step(
-        &mut self,
-        view: &dyn View,
-        ownership: &Ownership,
-    ) -> Result<Result<ChildProgress, StorageError>, StorageError> {
-        if ownership.last_split != self.split_id {
-            return Ok(Ok(ChildProgress::Obsolete));
-        }
-        let Some(split) = ownership.split.as_ref().filter(|split| split.phase() <= Phase::Fenced) else {
-            return Ok(Ok(ChildProgress::Obsolete));
+    fn begin_anew(&mut self) -> Result<(), StorageError> {
+        self.file.control.abandon();
+        let options = RedbOptions {
+            path: self.path.clone(),
+            cache_bytes: self.cache_bytes,
+            waits_for_space: false,
         };
-        if split.phase() == Phase::Fenced && self.child_state.is_none() {
-            self.child_state = Some(ChildState::begin(view, self.split_id)?);
-            self.after = None;
-        }
-        let mut step = Step::default();
-        let progress = match &mut self.child_state {
-            // A snapshot or a repair has replaced the parent's store with an earlier one.
-            Some(_) if split.phase() != Phase::Fenced => return Ok(Ok(ChildProgress::Round(0))),
-            Some(child_state) if self.has_all_streams => {
-                if child_state.add_entries(view, split, &mut step.mutations)? {
-                    ChildProgress::Copying
-                } else {
-                    // These streams were removed after their rows had been copied.
-                    step.mutations.discarded = self.staged.drain().map(|(id, _)| id).collect();
-                    ChildProgress::Complete(child_state.finish(view, self.split_id, split, &mut step.mutations)?)
-                }
-            }
-            _ => self.copy_streams(view, split, &mut step)?,
-        };
-        if let Err(error) = self.copy_members(view, &step)? {
-            return Ok(Err(error));
-        }
-        // Syncing before the fence keeps the pause of writes short.
-        let end = match self.child_state {
-            None if step.rows.is_empty() => return Ok(Ok(progress)),
-            None => End::Durable,
-            Some(_) => End::Lazy,
-        };
-        Ok(self.write(step, end).map(|()| progress))
+        *self = Self::begin(&options, Arc::clone(&self.files), self.split_id)?;
+        Ok(())
     }
 
-    /// Copies the members of the streams that a step adds. The errors are as those of [`Self::step`].
-    fn copy_members(&self, view: &dyn View, step: &Step) -> Result<Result<(), StorageError>, StorageError> {
-        let mut written = Ok(());
-        let mut members = Members::new(|mutations| {
-            if written.is_ok() {
-                let page = Step {
-                    mutations,
-                    ..Step::default()
-                };
-                written = self.write(page, End::Lazy);
-            }
-        });
-        for record in step.mutations.streams.iter().flat_map(|(_, record)| record) {
-            members.add(view, record.id)?;
-        }
-        members.flush();
-        Ok(written)
-    }
-
-    fn copy_streams(&mut self, view: &dyn View, split: &Split, step: &mut Step) -> Result<ChildProgress, StorageError> {
-        let mut streams = Vec::new();
-        view.streams("", self.after.as_deref(), &mut |name, record| {
-            streams.push((name, record));
-            continue_if(streams.len() < STEP_STREAMS)
-        })?;
-        let is_last_page = streams.len() < STEP_STREAMS;
-        for (name, record) in streams {
-            let text = name.to_string();
-            if split.moves_to_child(&name) {
-                if !self.copy_rows(view, &record, step)? {
-                    return Ok(ChildProgress::Copying);
-                }
-                if let Some(child_state) = &mut self.child_state {
-                    let wanted = record.local();
-                    let staged = self.staged.remove(&record.id).unwrap_or_default();
-                    let unwanted = staged.into_iter().flat_map(|range| ranges::without(range, &wanted));
-                    step.mutations.freed.extend(unwanted.map(|range| (record.id, range)));
-                    let keys = child_state.add_stream(view, name, record, &mut step.mutations)?;
-                    step.bytes += KEY_BYTES * keys as u64;
-                }
-            }
-            self.after = Some(text);
-        }
-        if !is_last_page {
-            return Ok(ChildProgress::Copying);
-        }
-        self.after = None;
-        self.has_all_streams = self.child_state.is_some();
-        Ok(if self.has_all_streams {
+    /// `ownership` must be that of the view `parent`.
+    fn step(&mut self, round: Round, parent: &dyn View, ownership: &Ownership) -> Result<ChildProgress, StorageError> {
+        let split = ownership
+            .split
+            .as_ref()
+            .filter(|_| ownership.last_split == self.split_id);
+        let Some(split) = split.filter(|split| split.phase() <= Phase::Fenced) else {
+            return Ok(ChildProgress::Obsolete);
+        };
+        let child = FileView::begin(&self.file)?;
+        let stores = Stores { parent, child: &child };
+        let mut write_lazily = |mutations| {
+            self.is_dirty = true;
+            write(&self.file, mutations, End::Lazy)
+        };
+        let mut output = Output::new(&mut write_lazily);
+        let progress = if self.state.step(stores, split, &mut output)? {
             ChildProgress::Copying
+        } else if round.is_last {
+            ChildProgress::Complete(self.state.finish(parent, split, &mut output)?)
         } else {
-            ChildProgress::Round(std::mem::take(&mut self.round_bytes))
-        })
+            self.round = None;
+            ChildProgress::Round(self.state.copied_bytes() - round.copied_before)
+        };
+        // The view would keep redb from reusing pages.
+        drop(child);
+        output.finish()?;
+        // Syncing before the fence keeps the pause of writes short.
+        if self.round.is_none() && self.is_dirty && split.phase() < Phase::Fenced {
+            write(&self.file, Mutations::default(), End::Durable)?;
+            self.is_dirty = false;
+        }
+        Ok(progress)
     }
+}
 
-    /// Copies the rows that the file lacks. Returns `false` if the step reached its limit before all were copied.
-    fn copy_rows(&mut self, view: &dyn View, record: &StreamRecord, step: &mut Step) -> Result<bool, StorageError> {
-        let mut staged = self.staged.remove(&record.id).unwrap_or_default();
-        let missing = record
-            .local()
-            .into_iter()
-            .flat_map(|wanted| ranges::without(wanted, &staged));
-        let mut rows = Vec::new();
-        let mut is_complete = step.bytes < STEP_BYTES;
-        for Range { start, end } in Vec::from_iter(missing) {
-            let mut at = start;
-            if is_complete {
-                view.rows(record.id, start, &mut |row| {
-                    let continues = row.start <= at;
-                    if continues {
-                        rows.push(row.slice(at..row.end().min(end)));
-                        at = row.end().min(end);
-                    }
-                    continue_if(continues && at < end && step.bytes + (at - start) < STEP_BYTES)
-                })?;
-            }
-            step.bytes += at - start;
-            if is_complete && at < end && step.bytes < STEP_BYTES {
-                return Err(StorageError::Damaged(format!("a stream has no bytes at position {at}")));
-            }
-            is_complete &= at == end;
-            self.round_bytes += at - start;
-            self.copied_bytes += at - start;
-            staged.push(start..at);
-        }
-        let staged = ranges::normalized(staged);
-        if !staged.is_empty() {
-            self.staged.insert(record.id, staged);
-        }
-        if !rows.is_empty() {
-            step.rows.push((record.id, rows));
-        }
-        Ok(is_complete)
+fn write(file: &OpenFile, mut mutations: Mutations, end: End) -> Result<(), StorageError> {
+    let transaction = commit::begin(&file.database, end)?;
+    // A memtable would copy and pack the rows once more, and write them out of order.
+    let mut table = transaction.open_table(tables::ROWS).map_err(fault)?;
+    for (id, rows) in std::mem::take(&mut mutations.rows) {
+        commit::insert_rows(&mut table, id, &rows)?;
     }
-
-    fn write(&self, step: Step, end: End) -> Result<(), StorageError> {
-        let transaction = commit::begin(&self.database, end)?;
-        tables::create_all(&transaction)?;
-        for (id, rows) in &step.rows {
-            commit::write_rows(&transaction, *id, rows)?;
-        }
-        let mut memtable = Memtable::default();
-        memtable.merge(step.mutations);
-        commit::write(&transaction, &memtable)?;
-        transaction.commit().map_err(fault)
-    }
+    drop(table);
+    let mut memtable = Memtable::default();
+    memtable.merge(mutations);
+    commit::write(&transaction, &memtable)?;
+    transaction.commit().map_err(fault)
 }

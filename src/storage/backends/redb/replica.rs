@@ -25,6 +25,7 @@ use crate::types::memtable_budget::MemtableBudget;
 use crate::types::moment::Moment;
 use crate::types::ranges;
 use crate::types::reference::{Fetched, Inherited, Reference, ReferenceCursor, ReferencePage, RemoteRange};
+use crate::types::tracker::ChangeTracker;
 use crate::types::view::{Mutations, View as _};
 
 /// About how much a stream takes besides its name and payload.
@@ -40,6 +41,10 @@ impl Replication for RedbStorage {
             let (view, ownership) = self.store.owned_snapshot()?;
             viewer(&view, &ownership)
         })
+    }
+
+    fn track_changes(&self, tracker: &Arc<ChangeTracker>) -> Result<bool, StorageError> {
+        self.store.track_changes(tracker)
     }
 
     fn rehearse(&self, at: Moment, command: Command) -> Result<(), StorageError> {

@@ -32,6 +32,7 @@ use crate::types::erasure::DropGeneration;
 use crate::types::error::StorageError;
 use crate::types::limits::{MAX_MEMTABLE_BYTES, MAX_REMOVED_FORKS};
 use crate::types::memtable_budget::{BudgetShare, MemtableBudget};
+use crate::types::tracker::ChangeTracker;
 use crate::types::version::RulesVersion;
 use crate::types::view::Mutations;
 
@@ -101,6 +102,7 @@ pub(super) struct Writer {
     pub(super) rules: RulesVersion,
     /// Whether the last batch exceeded the shared budget.
     is_over_budget: bool,
+    trackers: Vec<Weak<ChangeTracker>>,
 }
 
 /// State under the file lock.
@@ -177,6 +179,7 @@ impl Store {
                 is_dirty: false,
                 rules,
                 is_over_budget: false,
+                trackers: Vec::new(),
             }),
             file: RwLock::default(),
             cached_reads: CachedReads::default(),
@@ -217,6 +220,18 @@ impl Store {
     pub(super) fn owned_snapshot(&self) -> Result<(Snapshot, Arc<Ownership>), StorageError> {
         let _no_batch = self.writer.lock().map_err(|_| StorageError::panicked())?;
         Ok((self.snapshot()?, self.ownership()))
+    }
+
+    /// See [`crate::contract::Replication::track_changes`].
+    pub(super) fn track_changes(&self, tracker: &Arc<ChangeTracker>) -> Result<bool, StorageError> {
+        let mut writer = self.writer.lock().map_err(|_| StorageError::panicked())?;
+        let tracker = Arc::downgrade(tracker);
+        let is_known = writer.trackers.iter().any(|known| known.ptr_eq(&tracker));
+        if !is_known {
+            writer.trackers.retain(|known| known.strong_count() > 0);
+            writer.trackers.push(tracker);
+        }
+        Ok(is_known)
     }
 
     /// Records that the removed bytes no longer have disk space.
@@ -386,6 +401,10 @@ impl Store {
             self.drop_generation.advance();
         }
         writer.rules = mutations.rules.unwrap_or(writer.rules);
+        // Whoever sees a fence in the ownership must find all earlier changes in its tracker.
+        for tracker in writer.trackers.iter().filter_map(Weak::upgrade) {
+            tracker.record(&mutations);
+        }
         if let Some(ownership) = &mutations.ownership {
             self.set_ownership(Arc::clone(ownership));
         }

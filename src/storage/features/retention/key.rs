@@ -68,6 +68,11 @@ pub(crate) fn is_of_policy(key: &[u8]) -> bool {
     key.starts_with(Key::Policy("").encode().as_bytes())
 }
 
+/// The source's id in a [`Key::Pin`] or a [`Key::PinStart`].
+pub(crate) fn source_of_pin(key: &str) -> Option<u64> {
+    u64::from_str_radix(key.strip_prefix(['F', 'G'])?.get(..16)?, 16).ok()
+}
+
 /// All keys with a prefix that ends in a letter or digit.
 fn starting_with(prefix: String) -> KeyRange {
     let mut until = prefix.clone();

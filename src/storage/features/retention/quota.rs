@@ -18,7 +18,12 @@ use crate::types::record::StreamRecord;
 
 impl PolicyState {
     pub(super) fn counts(&self, record: &StreamRecord) -> bool {
-        self.policy.has_quota() && !self.each_child && self.quota_since <= record.history.revision
+        self.counts_revision(record.history.revision)
+    }
+
+    /// Whether it counts the streams whose records reflect this revision.
+    pub(super) fn counts_revision(&self, revision: u64) -> bool {
+        self.policy.has_quota() && !self.each_child && self.quota_since <= revision
     }
 
     pub(super) fn save(&self, overlay: &mut Overlay<'_>) {

@@ -32,45 +32,61 @@ pub(crate) fn subtract_from_quotas(
     Ok(())
 }
 
-/// The policies and totals of a split's child, while its streams are added.
+/// The totals of the streams that a split's child has so far.
+#[derive(Default)]
 pub(crate) struct ChildPolicies {
-    /// The parent's policies by prefix, with the totals of the streams that move to the child.
-    states: BTreeMap<String, PolicyState>,
-    /// The totals of the same streams for each [`Key::Child`], by encoded key.
+    /// By the prefix of a quota, and by the revision that the streams reflect. Which revisions a quota counts may change until
+    /// the fence.
+    enrolled: BTreeMap<String, BTreeMap<u64, Totals>>,
+    /// For each [`Key::Child`], by encoded key.
     child_totals: BTreeMap<String, Totals>,
 }
 
 impl ChildPolicies {
-    pub(crate) fn begin(view: &dyn View) -> Result<Self, StorageError> {
-        let (from, until) = Key::policies();
-        let mut states = BTreeMap::new();
-        for state in entry::decode_all::<PolicyState>(&view.entries(&from, &until, usize::MAX)?)? {
-            let used = Totals::default();
-            states.insert(state.policy.prefix.clone(), PolicyState { used, ..state });
+    /// Notes that the child's record of a stream changes from `old` to `new`. Adds the entries that change with it.
+    pub(crate) fn update(
+        &mut self,
+        name: &StreamName,
+        old: Option<&StreamRecord>,
+        new: Option<&StreamRecord>,
+        child: &mut ChangedEntries,
+    ) {
+        if let Some(old) = old {
+            self.change_totals(name, old, child, |used| used.remove_stream(old.stored_bytes()));
         }
-        Ok(Self {
-            states,
-            child_totals: BTreeMap::new(),
-        })
+        if let Some(new) = new {
+            self.change_totals(name, new, child, |used| *used += Totals::of_stream(new.stored_bytes()));
+        }
+        let old_sweep = old.and_then(|old| old.history.sweep_at);
+        let new_sweep = new.and_then(|new| new.history.sweep_at);
+        if old_sweep != new_sweep {
+            let stream = name.as_str();
+            let key = |at| Key::Due { at, stream }.encode();
+            child.extend(old_sweep.map(|at| (key(at), None)));
+            child.extend(new_sweep.map(|at| (key(at), entry::encode(&name.to_string()))));
+        }
     }
 
-    pub(crate) fn add(&mut self, name: &StreamName, record: &StreamRecord, child: &mut ChangedEntries) {
+    fn change_totals(
+        &mut self,
+        name: &StreamName,
+        record: &StreamRecord,
+        child: &mut ChangedEntries,
+        change: impl Fn(&mut Totals),
+    ) {
         for prefix in quota::prefixes(name, record) {
-            if let Some(state) = self.states.get_mut(prefix).filter(|state| state.counts(record)) {
-                state.used += Totals::of_stream(record.stored_bytes());
-            }
+            let revisions = self.enrolled.entry(prefix.to_owned()).or_default();
+            change(revisions.entry(record.history.revision).or_default());
         }
         for path in quota::children(name, record) {
-            let used = self.child_totals.entry(Key::Child(path).encode()).or_default();
-            *used += Totals::of_stream(record.stored_bytes());
-        }
-        if let Some(at) = record.history.sweep_at {
-            let stream = name.as_str();
-            child.insert(Key::Due { at, stream }.encode(), entry::encode(&name.to_string()));
+            let key = Key::Child(path).encode();
+            let used = self.child_totals.entry(key.clone()).or_default();
+            change(used);
+            child.insert(key, entry::encode(used).filter(|_| used.streams > 0));
         }
     }
 
-    /// Adds the policies, the scans and the totals to the child's entries. Returns the totals of the quotas, by prefix.
+    /// Adds the policies and the scans to the child's entries. Returns the totals of the quotas, by prefix.
     pub(crate) fn finish(
         &self,
         view: &dyn View,
@@ -78,14 +94,18 @@ impl ChildPolicies {
     ) -> Result<BTreeMap<String, Totals>, StorageError> {
         entry::copy(view, &entry::only(Key::Revision.encode()), child)?;
         entry::copy(view, &Key::scans(), child)?;
-        for (key, used) in &self.child_totals {
-            child.insert(key.clone(), entry::encode(used));
-        }
+        let (from, until) = Key::policies();
         let mut quotas = BTreeMap::new();
-        for (prefix, state) in &self.states {
-            child.insert(Key::Policy(prefix).encode(), entry::encode(state));
+        for mut state in entry::decode_all::<PolicyState>(&view.entries(&from, &until, usize::MAX)?)? {
+            state.used = Totals::default();
+            for (revision, used) in self.enrolled.get(&state.policy.prefix).into_iter().flatten() {
+                if state.counts_revision(*revision) {
+                    state.used += *used;
+                }
+            }
+            child.insert(Key::Policy(&state.policy.prefix).encode(), entry::encode(&state));
             if state.policy.has_quota() {
-                quotas.insert(prefix.clone(), state.used);
+                quotas.insert(state.policy.prefix, state.used);
             }
         }
         Ok(quotas)

@@ -6,6 +6,7 @@ use super::key::{EntryKey, Kind};
 use crate::overlay::Overlay;
 use crate::types::entry::KeyRange;
 use crate::types::error::StorageError;
+use crate::types::split::Split;
 
 /// All keys but that of the count.
 pub(crate) fn all() -> KeyRange {
@@ -27,6 +28,13 @@ pub(crate) fn slot_of(key: &str) -> Result<Option<u16>, StorageError> {
             Some(slot::of_name(stream))
         }
     })
+}
+
+/// Whether a key is that of an entry of subscriptions that the child gets. Patterns have no slot, and every group has all of them.
+pub(crate) fn is_for_child(key: &str, split: &Split) -> Result<bool, StorageError> {
+    let (from, until) = all();
+    let is_of_subscriptions = (from.as_str()..until.as_str()).contains(&key);
+    Ok(is_of_subscriptions && slot_of(key)?.is_none_or(|slot| split.leaving.contains(slot)))
 }
 
 /// Makes the next create or delete count the subscriptions anew.

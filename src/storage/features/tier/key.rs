@@ -50,6 +50,17 @@ impl Key {
         }
     }
 
+    /// The stream id in a [`Self::Extent`] or a [`Self::DeadRange`].
+    pub(super) fn stream_of(key: &str) -> Option<u64> {
+        let fields = key.strip_prefix(Self::EXTENTS).or_else(|| key.strip_prefix("Tv"))?;
+        u64::from_str_radix(fields.get(..16)?, 16).ok()
+    }
+
+    /// The id in a [`Self::Object`] or a [`Self::Repack`].
+    pub(super) fn object_of(key: &str) -> Option<ObjectId> {
+        ObjectId::parse(key.strip_prefix(Self::OBJECTS).or_else(|| key.strip_prefix("Tw"))?)
+    }
+
     pub(crate) fn objects() -> KeyRange {
         all(Self::OBJECTS)
     }

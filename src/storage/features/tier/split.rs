@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prost::Message as _;
 use weir_mutant::Mutant;
 use weir_protocol::StreamName;
 use xxhash_rust::xxh3::xxh3_64;
@@ -12,11 +11,12 @@ use super::index::{Condition, Contents};
 use super::{BucketState, Extent, Key, Object, ObjectId, State};
 use crate::contract::Replication;
 use crate::features::split::Split;
+use crate::features::split::gather::Stores;
+use crate::features::split::output::Output;
 use crate::overlay::Overlay;
 use crate::types::damage::continue_if;
 use crate::types::entry::{self, ChangedEntries};
 use crate::types::error::StorageError;
-use crate::types::record::StreamRecord;
 use crate::types::view::View;
 
 /// How many records one page of [`leaving_objects`] reads.
@@ -52,11 +52,8 @@ pub(crate) fn is_intact(overlay: &Overlay<'_>) -> Result<bool, StorageError> {
     Ok(bucket.lost_bytes == 0 && bucket.suspects.is_empty())
 }
 
-fn extents(view: &dyn View, record: &StreamRecord) -> Result<Vec<Extent>, StorageError> {
-    if record.history.tiered_until == 0 {
-        return Ok(Vec::new());
-    }
-    let (from, until) = Key::extents(record.id, 0..u64::MAX);
+fn extents(view: &dyn View, stream_id: u64) -> Result<Vec<Extent>, StorageError> {
+    let (from, until) = Key::extents(stream_id, 0..u64::MAX);
     entry::decode_all(&view.entries(&from, &until, usize::MAX)?)
 }
 
@@ -79,73 +76,210 @@ fn leaving_objects(view: &dyn View, split: &Split, after: Option<&StreamName>) -
     let mut leaving = Vec::new();
     view.streams("", after.map(StreamName::as_str), &mut |name, record| {
         visited += 1;
-        if split.moves_to_child(&name) {
-            leaving.push(record);
+        if split.moves_to_child(&name) && record.history.tiered_until > 0 {
+            leaving.push(record.id);
         }
         page.next = (visited == PAGE_STREAMS).then_some(name);
         continue_if(page.next.is_none())
     })?;
-    for record in leaving {
+    for id in leaving {
         page.objects
-            .extend(extents(view, &record)?.iter().map(|extent| extent.object));
+            .extend(extents(view, id)?.iter().map(|extent| extent.object));
     }
     Ok(page)
 }
 
-/// The child's index, while its streams are added.
+/// The child's index, while it follows the parent's.
+#[derive(Default)]
 pub(crate) struct ChildIndex {
     split_id: u64,
-    parent: State,
+    /// The parent's.
+    lineage: u32,
     payload_bytes: u64,
-    /// By the parent's id of the object.
-    blocks: BTreeMap<ObjectId, Vec<Extent>>,
+    /// The ids of the child's streams that have a tiered prefix.
+    tiered: BTreeSet<u64>,
+    /// By the child's id of the object.
+    copies: BTreeMap<ObjectId, ObjectCopy>,
+    /// The streams and the copies whose entries in the child may be out of date.
+    stale_streams: BTreeSet<u64>,
+    stale_copies: BTreeSet<ObjectId>,
+}
+
+/// The child's copy of an object.
+#[derive(Default)]
+struct ObjectCopy {
+    original: ObjectId,
+    /// The sizes of the child's blocks, by offset, stream id and end.
+    blocks: BTreeMap<(u64, u64, u64), u64>,
+    /// The object's size, unless the parent lacked the original.
+    bytes: Option<u64>,
+}
+
+fn block_key(extent: &Extent) -> (u64, u64, u64) {
+    (extent.offset, extent.stream_id, extent.end)
 }
 
 impl ChildIndex {
-    pub(crate) fn begin(view: &dyn View, split_id: u64) -> Result<Self, StorageError> {
-        Ok(Self {
+    pub(crate) fn new(split_id: u64) -> Self {
+        Self {
             split_id,
-            parent: get(view, Key::State)?.unwrap_or_default(),
-            payload_bytes: 0,
-            blocks: BTreeMap::new(),
-        })
+            ..Self::default()
+        }
     }
 
     fn id_of(&self, id: ObjectId) -> ObjectId {
-        let copy_id = id.in_child(self.split_id, self.parent.lineage());
+        let copy_id = id.in_child(self.split_id, self.lineage);
         weir_mutant::instead(Mutant::ShareObjects, copy_id, || id)
     }
 
-    pub(crate) fn add(
-        &mut self,
-        view: &dyn View,
-        record: &StreamRecord,
-        child: &mut ChangedEntries,
-    ) -> Result<(), StorageError> {
-        let extents = extents(view, record)?;
-        if !extents.is_empty() {
-            entry::copy(view, &Key::dead_ranges_of(record.id), child)?;
-        }
-        for extent in extents {
-            let object = self.id_of(extent.object);
-            child.insert(extent.key(), entry::encode(&Extent { object, ..extent }));
-            self.payload_bytes += extent.end - extent.start;
-            self.blocks.entry(extent.object).or_default().push(extent);
+    /// Reads the parent's lineage, on which the ids of all copies depend.
+    pub(crate) fn follow_lineage(&mut self, parent: &dyn View) -> Result<(), StorageError> {
+        let state: State = get(parent, Key::State)?.unwrap_or_default();
+        if state.lineage() != self.lineage {
+            self.lineage = state.lineage();
+            self.stale_streams.extend(&self.tiered);
         }
         Ok(())
     }
 
+    /// Notes whether the child has a stream with this id and a tiered prefix.
+    pub(crate) fn set_tiered(&mut self, stream_id: u64, is_tiered: bool) {
+        let has_changed = if is_tiered {
+            self.tiered.insert(stream_id)
+        } else {
+            self.tiered.remove(&stream_id)
+        };
+        if has_changed {
+            self.stale_streams.insert(stream_id);
+        }
+    }
+
+    /// Notes that the parent's entry with this key has changed.
+    pub(crate) fn note_change(&mut self, key: &str) {
+        let stream_id = Key::stream_of(key).filter(|id| self.tiered.contains(id));
+        self.stale_streams.extend(stream_id);
+        let copy_id = Key::object_of(key).map(|id| self.id_of(id));
+        self.stale_copies.extend(copy_id);
+    }
+
+    /// Brings the extents and dead ranges of the next stream up to date. Returns `false` if all streams are.
+    pub(crate) fn update_next_stream(
+        &mut self,
+        stores: Stores<'_>,
+        output: &mut Output<'_>,
+    ) -> Result<bool, StorageError> {
+        let Some(stream_id) = self.stale_streams.pop_first() else {
+            return Ok(false);
+        };
+        output.count_key();
+        let mut wanted = Vec::new();
+        if self.tiered.contains(&stream_id) {
+            wanted = extents(stores.parent, stream_id)?;
+        }
+        let (from, until) = Key::dead_ranges_of(stream_id);
+        for (key, _) in stores.child.entries(&from, &until, usize::MAX)? {
+            output.put_entry(key, None);
+        }
+        if !wanted.is_empty() {
+            for (key, value) in stores.parent.entries(&from, &until, usize::MAX)? {
+                output.put_entry(key, Some(value));
+            }
+        }
+        let stored = extents(stores.child, stream_id)?.into_iter();
+        let mut stored = BTreeMap::from_iter(stored.map(|extent| (extent.end, extent)));
+        for original in wanted {
+            let object = self.id_of(original.object);
+            let extent = Extent { object, ..original };
+            match stored.remove(&extent.end) {
+                Some(old) if old == extent => continue,
+                Some(old) => self.remove_block(&old),
+                None => {}
+            }
+            self.add_block(&extent, original.object);
+            output.put_entry(extent.key(), entry::encode(&extent));
+        }
+        for old in stored.values() {
+            self.remove_block(old);
+            output.put_entry(old.key(), None);
+        }
+        Ok(true)
+    }
+
+    fn add_block(&mut self, extent: &Extent, original: ObjectId) {
+        let copy = self.copies.entry(extent.object).or_default();
+        copy.original = original;
+        copy.blocks.insert(block_key(extent), extent.bytes);
+        self.stale_copies.insert(extent.object);
+        self.payload_bytes += extent.end - extent.start;
+    }
+
+    fn remove_block(&mut self, extent: &Extent) {
+        if let Some(copy) = self.copies.get_mut(&extent.object) {
+            copy.blocks.remove(&block_key(extent));
+        }
+        self.stale_copies.insert(extent.object);
+        self.payload_bytes -= extent.end - extent.start;
+    }
+
+    /// Brings the entries of the next copy of an object up to date. Returns `false` if those of all copies are.
+    pub(crate) fn update_next_object(
+        &mut self,
+        parent: &dyn View,
+        output: &mut Output<'_>,
+    ) -> Result<bool, StorageError> {
+        let Some(id) = self.stale_copies.pop_first() else {
+            return Ok(false);
+        };
+        let Some(copy) = self.copies.get_mut(&id) else {
+            return Ok(true);
+        };
+        if copy.blocks.is_empty() {
+            self.copies.remove(&id);
+            for key in [Key::Object(id), Key::Contents(id), Key::Repack(id)] {
+                output.put_entry(key.encode(), None);
+            }
+            return Ok(true);
+        }
+        let original: Option<Object> = get(parent, Key::Object(copy.original))?;
+        let condition: Option<Condition> = get(parent, Key::Object(copy.original))?;
+        copy.bytes = original.map(|object| object.bytes);
+        // Before the fence, the parent may have deleted the object since its extents were read. The next round reads them again.
+        let Some((original, Condition { entry_bytes, .. })) = original.zip(condition) else {
+            return Ok(true);
+        };
+        let live_bytes = copy.blocks.values().map(|bytes| bytes + entry_bytes).sum();
+        let object = Object {
+            id,
+            live_bytes,
+            ..original
+        };
+        let condition = Condition {
+            entry_bytes,
+            ..Condition::default()
+        };
+        output.put_entry(Key::Object(id).encode(), Some(condition.after(object).into()));
+        let (stream_ids, ends) = copy.blocks.keys().map(|(_, stream_id, end)| (*stream_id, *end)).unzip();
+        output.put_entry(
+            Key::Contents(id).encode(),
+            entry::encode(&Contents { stream_ids, ends }),
+        );
+        let is_repacked = object.is_sparse() || get::<ObjectId>(parent, Key::Repack(copy.original))?.is_some();
+        output.put_entry(Key::Repack(id).encode(), entry::encode(&id).filter(|_| is_repacked));
+        Ok(true)
+    }
+
+    /// Adds the states of the tier and of its bucket.
     pub(crate) fn finish(&self, view: &dyn View, child: &mut ChangedEntries) -> Result<(), StorageError> {
-        let mut state = State {
-            epoch: (u64::from(self.parent.lineage()) << u32::BITS) + 1,
-            recalls: self.parent.recalls,
+        let parent: State = get(view, Key::State)?.unwrap_or_default();
+        let object_bytes: Option<u64> = self.copies.values().map(|copy| copy.bytes).sum();
+        let state = State {
+            epoch: (u64::from(parent.lineage()) << u32::BITS) + 1,
+            recalls: parent.recalls,
             payload_bytes: self.payload_bytes,
-            objects: self.blocks.len() as u64,
+            objects: self.copies.len() as u64,
+            object_bytes: object_bytes.ok_or_else(|| StorageError::Damaged("an extent has no object".to_owned()))?,
             ..State::default()
         };
-        for (id, extents) in &self.blocks {
-            state.object_bytes += self.add_object(view, *id, extents.clone(), child)?;
-        }
         child.insert(Key::State.encode(), entry::encode(&state));
         if state.objects > 0 {
             let parent: BucketState = get(view, Key::Bucket)?.unwrap_or_default();
@@ -159,41 +293,5 @@ impl ChildIndex {
             child.insert(Key::Bucket.encode(), value);
         }
         Ok(())
-    }
-
-    /// Adds the entries of the child's copy of an object. Returns the object's size.
-    fn add_object(
-        &self,
-        view: &dyn View,
-        original: ObjectId,
-        mut extents: Vec<Extent>,
-        child: &mut ChangedEntries,
-    ) -> Result<u64, StorageError> {
-        let missing = || StorageError::Damaged("an extent has no object".to_owned());
-        let object: Object = get(view, Key::Object(original))?.ok_or_else(missing)?;
-        let Condition { entry_bytes, .. } = get(view, Key::Object(original))?.ok_or_else(missing)?;
-        let id = self.id_of(original);
-        let live_bytes = extents.iter().map(|extent| extent.bytes + entry_bytes);
-        let object = Object {
-            id,
-            live_bytes: live_bytes.sum(),
-            ..object
-        };
-        let condition = Condition {
-            entry_bytes,
-            ..Condition::default()
-        };
-        let value = [object.encode_to_vec(), condition.encode_to_vec()].concat();
-        child.insert(Key::Object(id).encode(), Some(value.into()));
-        extents.sort_by_key(|extent| extent.offset);
-        let (stream_ids, ends) = extents.iter().map(|extent| (extent.stream_id, extent.end)).unzip();
-        child.insert(
-            Key::Contents(id).encode(),
-            entry::encode(&Contents { stream_ids, ends }),
-        );
-        if object.is_sparse() || get::<ObjectId>(view, Key::Repack(original))?.is_some() {
-            child.insert(Key::Repack(id).encode(), entry::encode(&id));
-        }
-        Ok(object.bytes)
     }
 }
