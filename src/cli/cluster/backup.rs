@@ -24,6 +24,7 @@ use weir_server::exit::Exit;
 use crate::client::{ApiClient, ClientError, print_stderr, report};
 
 use super::api;
+use super::backup_bar::BackupBar;
 use super::download::Download;
 use super::points::Job;
 use super::sources::Sources;
@@ -214,14 +215,8 @@ pub(super) trait Destination {
     /// See [`BackupTarget::is_whole`].
     fn is_whole(&self) -> bool;
 
-    /// Copies one of `groups` groups from a node.
-    async fn copy(
-        &self,
-        client: &ApiClient,
-        group: u64,
-        groups: usize,
-        progress: &mut ProgressLine,
-    ) -> Result<(), ClientError>;
+    /// Copies a group from a node.
+    async fn copy(&self, client: &ApiClient, group: u64) -> Result<(), ClientError>;
 }
 
 /// Copies all groups, and then again those that were split meanwhile.
@@ -234,14 +229,16 @@ pub(super) async fn copy_groups(
         let (_, groups) = sources
             .try_nodes(|_| true, async |client, _| api::groups(client).await)
             .await?;
-        for group in &groups {
+        let is_outdated = |group: &&Group| {
             let has_children = groups.iter().any(|child| child.parent == Some(group.id));
-            if !destination.is_outdated(group, has_children) {
-                continue;
-            }
+            destination.is_outdated(group, has_children)
+        };
+        let bar = BackupBar::new(groups.iter().filter(is_outdated).map(|group| (group.id, group.bytes)));
+        for group in groups.iter().filter(is_outdated) {
             let has_replica = |node| group.replicas.iter().any(|replica| replica.node == node);
             let copy = async |client: &ApiClient, progress: &mut ProgressLine| {
-                destination.copy(client, group.id, groups.len(), progress).await
+                bar.during(client, group.id, progress, destination.copy(client, group.id))
+                    .await
             };
             split::retry_during_split(client, Some(group.id), async || {
                 sources.try_nodes(has_replica, &copy).await
@@ -271,22 +268,9 @@ impl Destination for Files<'_> {
         self.target.is_whole()
     }
 
-    async fn copy(
-        &self,
-        client: &ApiClient,
-        group: u64,
-        groups: usize,
-        progress: &mut ProgressLine,
-    ) -> Result<(), ClientError> {
-        let before: u64 = self.written.borrow().values().map(|file| file.bytes).sum();
-        let show = |bytes| {
-            progress.show(format!(
-                "copying group {group} of {groups}, {} so far",
-                size(before + bytes)
-            ))
-        };
+    async fn copy(&self, client: &ApiClient, group: u64) -> Result<(), ClientError> {
         let download = Download::begin(client, group).await?;
-        let file = copy_group(download, self.target, self.cluster, group, show).await?;
+        let file = copy_group(download, self.target, self.cluster, group).await?;
         self.written.borrow_mut().insert(group, file);
         Ok(())
     }
@@ -365,19 +349,13 @@ pub(super) async fn copy_group(
     target: &BackupTarget,
     cluster: &str,
     group: u64,
-    mut progress: impl FnMut(u64),
 ) -> Result<GroupFile, ClientError> {
     let copied = async {
         loop {
             let mut file = target.create_group(group)?;
-            let mut bytes = 0;
             let error = loop {
                 match download.next().await {
-                    Ok(Some(piece)) => {
-                        file.write_all(&piece).map_err(|cause| target.failed(cause))?;
-                        bytes += piece.len() as u64;
-                        progress(bytes);
-                    }
+                    Ok(Some(piece)) => file.write_all(&piece).map_err(|cause| target.failed(cause))?,
                     Ok(None) => return Ok::<_, ClientError>(file),
                     Err(error) => break error,
                 }

@@ -146,7 +146,7 @@ pub(super) async fn transfer(client: &ApiClient, args: &TransferArgs, json: bool
             None => Some(format!("group {group} currently has no leader")),
         }
     };
-    wait::until(poll, missing).await?;
+    wait::until(client, poll, missing).await?;
     let response = last_request.map(|(_, response)| response).unwrap_or_default();
     warn_unless_pinned(pinned);
     report(json, &response, &format!("node {to} leads group {group}"))
@@ -212,7 +212,7 @@ async fn until_group(
         Some(info) => pending(info),
         None => Some(format!("group {group} is not known")),
     };
-    wait::until(poll, missing).await.map(drop)
+    wait::until(client, poll, missing).await.map(drop)
 }
 
 pub(super) async fn decommission(client: &ApiClient, args: &WaitNodeArgs, json: bool) -> Result<(), ClientError> {
@@ -245,7 +245,7 @@ async fn report_leaving(
         Some(info) => removal_blockers(info),
         None => Some(format!("node {node} is not known")),
     };
-    wait::until(poll, missing).await?;
+    wait::until(client, poll, missing).await?;
     report(
         json,
         response,

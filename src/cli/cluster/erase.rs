@@ -79,8 +79,9 @@ pub(super) async fn erase(client: &ApiClient, args: &EraseArgs, json: bool) -> R
         let is_running = erasure.state == "running";
         let is_any_unreachable = nodes_in(&erasure, "unreachable") > 0;
         let summary = summary(&erasure, bytes);
-        if is_running || is_any_unreachable {
-            progress.show(summary.clone());
+        if is_any_unreachable {
+            let nodes = count(nodes_in(&erasure, "unreachable") as u64, "node");
+            progress.show_if_changed(format!("no response from {nodes}"));
         }
         Ok(job::step_of_nodes(
             is_running,
@@ -88,6 +89,6 @@ pub(super) async fn erase(client: &ApiClient, args: &EraseArgs, json: bool) -> R
             (value, erasure, summary),
         ))
     };
-    let (value, erasure, summary) = job::follow(UNREACHABLE_TIMEOUT, poll).await?;
+    let (value, erasure, summary) = job::follow(client, &["erasure", "split"], UNREACHABLE_TIMEOUT, poll).await?;
     job::finish(json, &value, &summary, &failures(&erasure))
 }

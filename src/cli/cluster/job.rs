@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::client::{ClientError, report};
+use super::work::WorkBar;
+use crate::client::{ApiClient, ClientError, report};
 use crate::progress::ProgressLine;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -18,12 +19,23 @@ pub(super) enum Step<T> {
     Done(T),
 }
 
-/// Polls until the job is done, or has stalled for `stall_timeout`.
+/// Polls until the job is done, or has stalled for `stall_timeout`. The bar shows the cluster's work of these `kinds`.
 pub(super) async fn follow<T>(
+    client: &ApiClient,
+    kinds: &'static [&'static str],
+    stall_timeout: Duration,
+    poll: impl AsyncFnMut(&mut ProgressLine) -> Result<Step<T>, ClientError>,
+) -> Result<T, ClientError> {
+    let progress = ProgressLine::new();
+    let bar = WorkBar::new(&progress, kinds);
+    bar.during(client, poll_until_done(progress, stall_timeout, poll)).await
+}
+
+async fn poll_until_done<T>(
+    mut progress: ProgressLine,
     stall_timeout: Duration,
     mut poll: impl AsyncFnMut(&mut ProgressLine) -> Result<Step<T>, ClientError>,
 ) -> Result<T, ClientError> {
-    let mut progress = ProgressLine::new();
     let mut running_at = Instant::now();
     loop {
         match poll(&mut progress).await? {
@@ -68,7 +80,9 @@ mod tests {
             let (step, number) = steps.next().unwrap();
             Ok(step_of_nodes(step == 'r', step == 's', number))
         };
-        follow(3 * POLL_INTERVAL, poll).await.unwrap()
+        poll_until_done(ProgressLine::new(), 3 * POLL_INTERVAL, poll)
+            .await
+            .unwrap()
     }
 
     #[tokio::test(start_paused = true)]

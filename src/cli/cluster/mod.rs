@@ -12,6 +12,7 @@
 //! | `restore_streams/` | bringing streams of a backup back into the running cluster |
 //! | `survivors` | `backup --survivors`: a backup without a majority |
 //! | `backups` | listing backups, and choosing one |
+//! | `backup_bar` | the progress bar of a backup |
 //! | `download` | receiving a group's file from a node |
 //! | `tier` | the cold tier's figures; recalling its data |
 //! | `tier_repair` | `tier lost`, `repair`, `prune`, `claim` and `relocate` |
@@ -23,10 +24,12 @@
 //! | `report` | one file about all nodes, for a bug report |
 //! | `job` | following a scrub, an erasure or a split |
 //! | `wait` | waiting for a state of the cluster |
+//! | `work` | the progress of the cluster's long work, in `status` and as a bar |
 
 mod admin_url;
 pub(crate) mod api;
 mod backup;
+mod backup_bar;
 mod backups;
 mod changes;
 mod cordon;
@@ -49,6 +52,7 @@ mod tier;
 mod tier_repair;
 mod verify;
 mod wait;
+mod work;
 
 use clap::{Args, Subcommand};
 

@@ -1,6 +1,6 @@
 //! Copies what has changed in a cluster to a chain of backup points.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::time::{Duration, SystemTime};
 
 use tokio::time::timeout;
@@ -18,8 +18,7 @@ use super::backup::{self, Destination};
 use super::download::Download;
 use super::sources::Sources;
 use crate::client::{ApiClient, ClientError};
-use crate::format::{duration, size};
-use crate::progress::ProgressLine;
+use crate::format::duration;
 
 /// A node that takes longer for its status is passed over.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,7 +71,6 @@ impl Contact {
         let mut sources = self.sources();
         let destination = PointDestination {
             draft: RefCell::new(chain.draft()),
-            received_bytes: Cell::new(0),
         };
         let copied = async {
             backup::copy_groups(&self.client, &mut sources, &destination).await?;
@@ -110,7 +108,6 @@ pub(super) fn require_points(status: &Status) -> Result<(), ClientError> {
 
 struct PointDestination {
     draft: RefCell<Draft>,
-    received_bytes: Cell<u64>,
 }
 
 impl Destination for PointDestination {
@@ -122,27 +119,15 @@ impl Destination for PointDestination {
         self.draft.borrow().is_whole()
     }
 
-    async fn copy(
-        &self,
-        client: &ApiClient,
-        group: u64,
-        groups: usize,
-        progress: &mut ProgressLine,
-    ) -> Result<(), ClientError> {
+    async fn copy(&self, client: &ApiClient, group: u64) -> Result<(), ClientError> {
         let after = self.draft.borrow().history(group);
         let mut download = Download::begin_catalog(client, group, after).await?;
-        let mut show = |bytes: usize| {
-            self.received_bytes.update(|total| total + bytes as u64);
-            let total = size(self.received_bytes.get());
-            progress.show(format!("copying group {group} of {groups}, {total} so far"));
-        };
         let copied = async {
-            let mut copy = self.receive_catalog(&mut download, group, &mut show).await?;
+            let mut copy = self.receive_catalog(&mut download, group).await?;
             if let Some(request) = copy.request() {
                 download.continue_with_payload(request).await?;
                 while let Some(bytes) = download.next().await? {
                     self.draft.borrow_mut().put_payload(&mut copy, &bytes)?;
-                    show(bytes.len());
                 }
             }
             Ok::<_, ClientError>(copy)
@@ -154,12 +139,7 @@ impl Destination for PointDestination {
 }
 
 impl PointDestination {
-    async fn receive_catalog(
-        &self,
-        download: &mut Download<'_>,
-        group: u64,
-        mut show: impl FnMut(usize),
-    ) -> Result<GroupCopy, ClientError> {
+    async fn receive_catalog(&self, download: &mut Download<'_>, group: u64) -> Result<GroupCopy, ClientError> {
         let Some(history) = download.history else {
             let reason = format!("group {group} was recovered or has gone back in time");
             return Err(PointError::NeedsFullCopy(reason).into());
@@ -167,7 +147,6 @@ impl PointDestination {
         let mut catalog = self.draft.borrow().begin_group(group, history)?;
         while let Some(bytes) = download.next().await? {
             catalog.put(&bytes)?;
-            show(bytes.len());
         }
         Ok(self.draft.borrow_mut().compare(catalog)?)
     }

@@ -175,7 +175,7 @@ pub(super) async fn recover(client: &ApiClient, args: &RecoverArgs, json: bool) 
     };
     let mut stuck_since = None;
     let poll = async || progress(client, applied.count, &mut stuck_since).await;
-    wait::until(poll, pending).await?;
+    wait::until(client, poll, pending).await?;
     let text = "the cluster is recovered, and serves again. Nodes with empty data directories can join it";
     report(json, &value, text)?;
     check_tier(client).await

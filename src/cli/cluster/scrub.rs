@@ -35,19 +35,6 @@ fn is_running(scrub: &Scrub) -> bool {
     nodes_in(scrub, "running").next().is_some() || damage(scrub).any(|problem| problem.repair_error.is_none())
 }
 
-/// Omits the size, so that the line is not mistaken for the result.
-fn describe_progress(scrub: &Scrub) -> String {
-    let done: u64 = scrub.nodes.iter().map(|node| node.stores_done).sum();
-    let stores: u64 = scrub.nodes.iter().map(|node| node.stores).sum();
-    if done < stores {
-        format!("scrubbing: {done} of {stores} stores so far")
-    } else if nodes_in(scrub, "running").next().is_some() {
-        "scrubbing: the journals, and any objects".to_owned()
-    } else {
-        "waiting for repairs".to_owned()
-    }
-}
-
 /// The damage that is left, and the nodes that are not verified. `started` is the response to the request.
 fn failures(scrub: &Scrub, started: &Scrub) -> Vec<String> {
     let mut failures = Vec::from_iter(damage(scrub).map(ReplicaProblem::to_string));
@@ -104,7 +91,9 @@ pub(super) async fn scrub(client: &ApiClient, json: bool) -> Result<(), ClientEr
                 progress.note(&problem.to_string());
             }
         }
-        progress.show(describe_progress(&scrub));
+        if is_running(&scrub) && nodes_in(&scrub, "running").next().is_none() {
+            progress.show_if_changed("waiting for repairs".to_owned());
+        }
         let is_any_unreachable = nodes_in(&scrub, "unreachable").next().is_some();
         Ok(job::step_of_nodes(
             is_running(&scrub),
@@ -112,22 +101,6 @@ pub(super) async fn scrub(client: &ApiClient, json: bool) -> Result<(), ClientEr
             (value, scrub),
         ))
     };
-    let (value, scrub) = job::follow(UNREACHABLE_TIMEOUT, poll).await?;
+    let (value, scrub) = job::follow(client, &["scrub", "copy"], UNREACHABLE_TIMEOUT, poll).await?;
     job::finish(json, &value, &summary(&scrub), &failures(&scrub, &started))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde::Deserialize as _;
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn only_summary_has_total() {
-        let node = json!({"node": 1, "state": "running", "stores": 4, "stores_done": 1, "bytes": 2048, "repaired": 0, "problems": []});
-        let scrub = Scrub::deserialize(json!({"nodes": [node]})).unwrap();
-        assert_eq!(describe_progress(&scrub), "scrubbing: 1 of 4 stores so far");
-        assert!(summary(&scrub).contains(&size(2048)));
-    }
 }

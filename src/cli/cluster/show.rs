@@ -12,7 +12,7 @@ use weir_admin_api::nodes::{Health, Node, NodeHealth, Nodes};
 use weir_admin_api::routes;
 use weir_server::exit::Exit;
 
-use super::{api, recover, split, tier, wait};
+use super::{api, recover, split, tier, wait, work};
 use crate::client::{ApiClient, ClientError, report};
 use crate::format::{count, duration, shell_quote, size, table};
 
@@ -30,6 +30,7 @@ pub(super) struct StatusArgs {
 pub(super) async fn status(client: &ApiClient, args: &StatusArgs, json: bool) -> Result<(), ClientError> {
     let (value, status) = if args.wait {
         wait::until(
+            client,
             || api::get(client, routes::GetCluster),
             |(_, status): &(_, Status)| pending(status, args.nodes.unwrap_or_default()),
         )
@@ -70,6 +71,7 @@ fn optional_lines(status: &Status) -> String {
     if let Some(split) = status.splits.as_ref().and_then(split::describe) {
         lines.push(format!("split         {split}\n"));
     }
+    lines.push(work::lines(&status.work));
     if let Some(tier) = &status.tier {
         lines.push(tier::lines(tier));
     }

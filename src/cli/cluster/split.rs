@@ -12,8 +12,8 @@ use weir_admin_api::{NoArguments, routes};
 use super::api;
 use super::job::{self, Step};
 use crate::client::{ApiClient, ClientError, report};
-use crate::format::{count, size};
-use crate::progress::ProgressLine;
+use crate::format::count;
+use crate::progress::{Figures, ProgressLine};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -68,11 +68,7 @@ pub(super) fn describe(splits: &Splits) -> Option<String> {
             let left = count(current.objects_left, "object");
             format!("splitting group {group}: {left} of the cold tier left to copy for group {child}")
         }
-        "copying" => {
-            let copied = size(current.copied_bytes);
-            let total = size(current.total_bytes);
-            format!("splitting group {group}: {copied} of {total} copied for group {child}")
-        }
+        "copying" => format!("splitting group {group}: copying streams for group {child}"),
         "cleaning" => {
             format!(
                 "splitting group {group}: group {child} serves requests, and its data is being removed from \
@@ -84,6 +80,19 @@ pub(super) fn describe(splits: &Splits) -> Option<String> {
             splits.failure.as_deref().unwrap_or("cancelled")
         ),
     })
+}
+
+/// A line about the slowest replica's copy, which begins with a line break. Empty unless a split is copying.
+fn describe_copy(splits: &Splits) -> String {
+    let Some(current) = splits.current.as_ref().filter(|current| current.stage == "copying") else {
+        return String::new();
+    };
+    let figures = Figures {
+        done_bytes: current.copied_bytes,
+        total_bytes: current.total_bytes,
+        seconds_left: None,
+    };
+    format!("\nthe slowest replica has copied {figures}")
 }
 
 /// The lines about later splits. Each begins with a line break.
@@ -139,7 +148,11 @@ pub(super) async fn split(client: &ApiClient, args: &SplitArgs, json: bool) -> R
     }
     let (value, splits) = follow(client, version, args.wait).await?;
     let text = describe(&splits).unwrap_or_else(|| format!("the cluster has {}", count(splits.groups as u64, "group")));
-    report(json, &value, &(text + &describe_queue(&splits)))?;
+    report(
+        json,
+        &value,
+        &(text + &describe_copy(&splits) + &describe_queue(&splits)),
+    )?;
     if !args.wait {
         return Ok(());
     }
@@ -222,5 +235,5 @@ async fn follow(client: &ApiClient, version: u64, waits: bool) -> Result<(Value,
         furthest = copied;
         Ok(Step::Running)
     };
-    job::follow(STALL_TIMEOUT, poll).await
+    job::follow(client, &["split", "copy"], STALL_TIMEOUT, poll).await
 }

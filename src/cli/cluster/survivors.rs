@@ -11,11 +11,12 @@ use weir_server::exit::Exit;
 
 use super::api;
 use super::backup::{copy_group, describe};
+use super::backup_bar::BackupBar;
 use super::download::Download;
 use super::show::numbers;
 use super::sources::Sources;
 use crate::client::{ApiClient, ClientError, report};
-use crate::format::{size, table};
+use crate::format::table;
 use crate::progress::ProgressLine;
 
 /// A group whose file is written.
@@ -44,14 +45,15 @@ pub(super) async fn backup(
         .with_auth(status.requires_auth)
         .of_survivors();
     let mut copied = Vec::new();
+    let bar = BackupBar::new(plan.groups.iter().map(|group| (group.plan.group, None)));
     let written = async {
         for group in &plan.groups {
             let id = group.plan.group;
             let copy = async |client: &ApiClient, progress: &mut ProgressLine| {
                 let download = Download::begin_survivor(client, id, &group.source).await?;
                 let applied = download.applied;
-                let show = |bytes| progress.show(format!("copying group {id}, {} so far", size(bytes)));
-                let file = copy_group(download, &target, &manifest.cluster, id, show).await?;
+                let copy = copy_group(download, &target, &manifest.cluster, id);
+                let file = bar.during(client, id, progress, copy).await?;
                 Ok((file, applied))
             };
             let sources = Sources::of_node(client, status.answered_by, &status.nodes, group.node);

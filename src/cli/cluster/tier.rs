@@ -143,7 +143,7 @@ async fn wait_for_recall(client: &ApiClient) -> Result<(Value, Status), ClientEr
         }
         Ok((value, status))
     };
-    wait::until(poll, |(_, status)| pending(status)).await
+    wait::until(client, poll, |(_, status)| pending(status)).await
 }
 
 /// What a recall still waits for.

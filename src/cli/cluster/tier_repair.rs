@@ -351,7 +351,7 @@ pub(super) async fn claim(client: &ApiClient, yes: bool, json: bool) -> Result<(
     };
     let text = "the folder is still contested: the other cluster is running, or the ownership marker cannot be written \
      to the bucket";
-    let claimed = timeout(CLAIM_TIMEOUT, wait::until(get_status, pending)).await;
+    let claimed = timeout(CLAIM_TIMEOUT, wait::until(client, get_status, pending)).await;
     claimed.map_err(|_| ClientError::Unhealthy(text.to_owned()))??;
     report(
         json,

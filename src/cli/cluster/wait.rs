@@ -1,10 +1,13 @@
-//! `--wait`: polls until nothing is missing, and reports on stderr whenever what is missing changes.
+//! `--wait`: polls until nothing is missing, and reports on stderr whenever what is missing changes. Copies and splits
+//! get a progress bar meanwhile.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::client::{ClientError, print_stderr};
+use super::work::WorkBar;
+use crate::client::{ApiClient, ClientError};
+use crate::progress::ProgressLine;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -13,6 +16,17 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// # Errors
 /// The first permanent error. Transient errors are reported, and polling goes on.
 pub(super) async fn until<T>(
+    client: &ApiClient,
+    poll: impl AsyncFnMut() -> Result<T, ClientError>,
+    pending: impl FnMut(&T) -> Option<String>,
+) -> Result<T, ClientError> {
+    let progress = ProgressLine::new();
+    let bar = WorkBar::new(&progress, &["copy", "split"]);
+    bar.during(client, poll_until(&progress, poll, pending)).await
+}
+
+async fn poll_until<T>(
+    progress: &ProgressLine,
     mut poll: impl AsyncFnMut() -> Result<T, ClientError>,
     mut pending: impl FnMut(&T) -> Option<String>,
 ) -> Result<T, ClientError> {
@@ -27,7 +41,7 @@ pub(super) async fn until<T>(
             Err(error) => return Err(error),
         };
         if missing != printed {
-            print_stderr(format_args!("weir: {missing}"));
+            progress.note(&missing);
             printed = missing;
         }
         sleep(POLL_INTERVAL).await;
