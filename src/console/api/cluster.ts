@@ -8,6 +8,8 @@ export type ReplicaProblem = Schemas["ReplicaProblem"]
 export type Refused = Schemas["Refused"]
 export type Tier = Schemas["Tier"]
 export type Splits = Schemas["Splits"]
+export type WorkSummary = Schemas["WorkSummary"]
+export type WorkEntry = Schemas["WorkEntry"]
 export type Cluster = Schemas["Cluster"]
 export type Group = Schemas["Group"]
 
@@ -15,8 +17,9 @@ export type Group = Schemas["Group"]
 async function getCluster(signal: AbortSignal): Promise<Cluster> {
   const cluster = jsonOf<Cluster>(await send({ path: "v1/cluster", timeoutMs: 15_000 }, signal))
   // Behind a load balancer, an older node may respond.
-  const { node_health = [], cordoned_nodes = [] } = cluster
-  return { ...cluster, node_health, cordoned_nodes, nodes: cluster.nodes.filter((node) => node.state !== "removed") }
+  const { node_health = [], cordoned_nodes = [], work = [] } = cluster
+  const nodes = cluster.nodes.filter((node) => node.state !== "removed")
+  return { ...cluster, node_health, cordoned_nodes, work, nodes }
 }
 
 async function listGroups(signal: AbortSignal): Promise<Group[]> {

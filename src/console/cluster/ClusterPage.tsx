@@ -16,6 +16,7 @@ import {
   UncordonDialog,
 } from "./dialogs"
 import { GroupMatrix } from "./GroupMatrix"
+import { LongWork } from "./LongWork"
 import { NodeTable } from "./NodeTable"
 
 export function ClusterPage() {
@@ -58,6 +59,7 @@ export function ClusterPage() {
               onCordon={setToCordon}
               onUncordon={setToUncordon}
             />
+            <LongWork work={cluster.work} />
             <GroupMatrix cluster={cluster} groups={groups} onTransfer={setTransfer} onSplit={setSplit} />
             {node?.state === "active" && (
               <DecommissionDialog cluster={cluster} node={node} onClose={() => setNode(null)} />

@@ -2,6 +2,7 @@ import { getLayout, respondingNodes, totalsOf } from "../api/cluster"
 import { getMetrics } from "../api/metrics"
 import { listPolicies } from "../api/retention"
 import { listSubscriptions } from "../api/subscriptions"
+import { LongWork } from "../cluster/LongWork"
 import { formatBytes, formatCount, formatDuration } from "../lib/format"
 import { useQuery } from "../lib/useQuery"
 import { Facts } from "../ui/Facts"
@@ -52,6 +53,7 @@ export function OverviewPage() {
                 [`Free disk on ${node}`]: freeBytes !== undefined && formatBytes(freeBytes),
               }}
             />
+            <LongWork work={cluster.work} />
             <Refusals cluster={cluster} />
             {cluster.tier && <ColdTier tier={cluster.tier} cluster={cluster} />}
           </>

@@ -10,6 +10,7 @@ const HEALTHY: Cluster = {
   requires_auth: false,
   group_sizes: [],
   waits: [],
+  work: [],
   answered_by: 1,
   cluster_version: 7,
   meta_leader: 1,
