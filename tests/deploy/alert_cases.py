@@ -243,6 +243,21 @@ def groups() -> Iterator[Case]:
     case = Case("a split keeps failing").set("weir_split_failed", 1)
     yield case.fires("WeirSplitFails", 40, "a split of a group keeps failing")
 
+    missing, restarts = 'weir_work_missing_bytes{kind="copy"}', 'weir_work_restarts{kind="copy"}'
+    case = Case("a copy does not fit").set(missing, 2 * GB, "weir-1")
+    summary = "a copy on weir-1 waits for 2GB more free space"
+    yield case.fires("WeirWorkWaitsForRoom", 20, summary, instance="weir-1", kind="copy")
+    yield (
+        Case("a copy waits until another has freed its room")
+        .set(missing, 0, "weir-1")
+        .set(missing, GB, "weir-1", 10, 15)
+    )
+
+    case = Case("a copy keeps starting over").set(restarts, 3, "weir-1")
+    summary = "the copy of a replica to weir-1 has started over 3 times"
+    yield case.fires("WeirCopyStartsOver", 15, summary, instance="weir-1", kind="copy")
+    yield Case("a long copy starts over twice").set(restarts, 2, "weir-1")
+
 
 def histories() -> Iterator[Case]:
     no_leader = 'weir_group_has_leader{group="1"}'

@@ -368,6 +368,24 @@ groups:
           action: "weir cluster split gives the cause, such as a disk without room for half of the group."
           runbook_url: src/docs/runbook.md#weirsplitfails
 
+      - alert: WeirWorkWaitsForRoom
+        expr: weir_work_missing_bytes > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "a {{ $labels.kind }} on {{ $labels.instance }} waits for {{ $value | humanize }}B more free space"
+          action: "weir cluster status names the group. Enlarge the volume, add a node, or delete streams."
+          runbook_url: src/docs/runbook.md#weirworkwaitsforroom
+
+      - alert: WeirCopyStartsOver
+        expr: weir_work_restarts{kind="copy"} >= 3
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "the copy of a replica to {{ $labels.instance }} has started over {{ $value }} times"
+          action: "weir cluster status names the group and the last reason."
+          runbook_url: src/docs/runbook.md#weircopystartsover
+
       - alert: WeirColdTierLostData
         expr: sum by (namespace, job) (weir_tier_lost_bytes) > 0
         labels: { severity: critical }
