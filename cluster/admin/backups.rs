@@ -36,6 +36,8 @@ impl Admin {
     pub async fn backup(&self, group: u64) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, AdminError> {
         self.check_intact(group)?;
         let hosted = self.hosted_group(group)?;
+        // An export moves the latest writes into the store's cache, where the estimate misses them until a checkpoint.
+        let export_bytes = hosted.host.store_bytes();
         let settled = self.settle(Arc::clone(&hosted));
         let tier = Arc::clone(&self.tier);
         let exported = Arc::clone(&hosted);
@@ -53,7 +55,7 @@ impl Admin {
         };
         let origin = backup::Origin {
             folder: group,
-            export_bytes: hosted.host.store_bytes(),
+            export_bytes,
             group: Some((hosted, Hold::FULL_BACKUP)),
             extents: Vec::new(),
             compresses,

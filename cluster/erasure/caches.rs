@@ -49,7 +49,7 @@ impl Eraser {
                     continue;
                 }
                 let on_bytes = |bytes| self.count_rewritten(bytes);
-                let work = group.host.queue_work(WorkKind::Split);
+                let work = group.host.queue_work(WorkKind::Split, group.host.store_bytes());
                 if let Err(error) = self.erase_store(&group, Dropped::default(), &on_bytes, &work).await {
                     tracing::debug!(group = id.0, %error, "shrinking a store's cache after a split failed");
                 }

@@ -119,7 +119,8 @@ impl Pass<'_> {
         let mut due = Vec::new();
         for (group, replica) in hosted {
             if self.is_due(self.stamps.stores[&group.id()].at) {
-                due.push((group, replica, group.host.queue_work(WorkKind::Erasure)));
+                let work = group.host.queue_work(WorkKind::Erasure, group.host.store_bytes());
+                due.push((group, replica, work));
             }
         }
         for (group, replica, work) in due {

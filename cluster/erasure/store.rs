@@ -34,6 +34,7 @@ impl Eraser {
         let weak = |local: Arc<LocalReplica>| (Arc::downgrade(&local.machine), Arc::downgrade(&local.machine.store()));
         let (machine, store) = group.host.local().map(weak).ok_or(REPLACED)?;
         let mut erasure = Erasure::after(erased);
+        let store_bytes = group.host.store_bytes();
         let disk = &self.manager.context().disk;
         loop {
             let (machine, store) = machine.upgrade().zip(store.upgrade()).ok_or(REPLACED)?;
@@ -55,7 +56,7 @@ impl Eraser {
             erasure = step.await??;
             let bytes = erasure.rewritten_bytes() - before;
             on_bytes(bytes);
-            work.set(erasure.rewritten_bytes(), group.host.store_bytes());
+            work.set(erasure.rewritten_bytes(), store_bytes);
             if let Some(dropped) = erasure.result() {
                 if erasure.rewritten_bytes() == 0 {
                     verify_skipped(group, work).await?;

@@ -143,9 +143,17 @@ impl Job for ScrubJob {
     }
 }
 
+/// About how much the scrub of a store reads. What it finds in the cache, it reads again from the file.
+fn scrub_bytes(group: &Group) -> u64 {
+    let store_bytes = group.host.store_bytes();
+    let local = group.host.local();
+    let cache_bytes = local.map_or(0, |local| local.machine.with_replica_store(|store| store.cache_bytes()));
+    store_bytes + store_bytes.min(cache_bytes as u64)
+}
+
 fn queue_stores(groups: Vec<Arc<Group>>) -> Vec<(Arc<Group>, WorkProgress)> {
     let queue = |group: Arc<Group>| {
-        let work = group.host.queue_work(WorkKind::Scrub);
+        let work = group.host.queue_work(WorkKind::Scrub, scrub_bytes(&group));
         (group, work)
     };
     groups.into_iter().map(queue).collect()
@@ -210,7 +218,7 @@ impl Repairs {
     /// Returns whether the scrub ran to its end. `work` then shows the comparison that follows, whose size is not known.
     async fn scrub_and_stamp(&self, group: &Group, work: &WorkProgress, on_bytes: impl Fn(u64)) -> bool {
         work.step("verifying");
-        work.set(0, group.host.store_bytes());
+        work.set(0, scrub_bytes(group));
         let on_step = |step: Scrubbed| {
             on_bytes(step.bytes);
             work.advance(step.bytes);

@@ -8,7 +8,7 @@ use weir_protocol::Feature;
 use super::Repairs;
 use crate::group::Group;
 use crate::tier::{self, LOSS_ADVICE, LostStream};
-use crate::work::{Wait, WorkKind, WorkProgress};
+use crate::work::{WorkKind, WorkProgress};
 
 impl Repairs {
     /// Whether this node scrubs a group's objects. Groups are assigned round-robin to the nodes of their responding replicas. A
@@ -33,9 +33,8 @@ impl Repairs {
         let mut queue = Vec::new();
         for group in groups {
             let state = group.host.peek(weir_storage::features::tier::state).await;
-            let work = group.context().work.begin(WorkKind::Scrub, Some(group.id()));
-            work.set(0, state.map_or(0, |state| state.object_bytes));
-            work.wait(Wait::Turn);
+            let object_bytes = state.map_or(0, |state| state.object_bytes);
+            let work = group.host.queue_work(WorkKind::Scrub, object_bytes);
             queue.push((group, work));
         }
         queue

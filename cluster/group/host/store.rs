@@ -43,10 +43,10 @@ impl Host {
         })
     }
 
-    /// Shows work on the whole local store as waiting for its turn.
-    pub(crate) fn queue_work(&self, kind: WorkKind) -> WorkProgress {
+    /// Shows work of about this size on the group as waiting for its turn.
+    pub(crate) fn queue_work(&self, kind: WorkKind, total_bytes: u64) -> WorkProgress {
         let progress = self.context.work.begin(kind, Some(self.id));
-        progress.set(0, self.store_bytes());
+        progress.set(0, total_bytes);
         progress.wait(Wait::Turn);
         progress
     }
