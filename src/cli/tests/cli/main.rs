@@ -39,3 +39,4 @@ mod tail;
 mod tenants;
 mod traces;
 mod typed;
+mod work;
