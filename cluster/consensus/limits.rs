@@ -60,9 +60,6 @@ pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout of the ping itself, which may wait behind a whole flow-control window of data.
 pub(crate) const KEEP_ALIVE_PING_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Bytes of chunks that all snapshots from one node may have in flight, beyond one chunk each.
-pub(crate) const MAX_SNAPSHOT_WINDOW_BYTES: usize = 7 * 1024 * 1024;
-
 /// How often a caller that waits for a leader's response checks whether another replica leads meanwhile.
 pub const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 

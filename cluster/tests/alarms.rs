@@ -27,6 +27,7 @@ struct State {
     raised: Vec<String>,
     /// The lines that openraft has logged, if the test has asked for them.
     raft_lines: Option<Vec<String>>,
+    copies: usize,
 }
 
 impl Alarms {
@@ -69,6 +70,11 @@ impl Alarms {
         state.raft_lines.iter().flatten().filter(|line| is_wanted(line)).count()
     }
 
+    /// How many copies of stores the nodes have begun.
+    pub(crate) fn copies(&self) -> usize {
+        self.0.lock().copies
+    }
+
     /// The false alarms since the last call.
     pub(crate) fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().raised)
@@ -90,6 +96,9 @@ impl<S: Subscriber> Layer<S> for Collector {
             return;
         }
         let line = line_of(event);
+        if target.starts_with("weir_cluster::copy") {
+            for_concerned_tests(|state| state.copies += 1);
+        }
         let Some(alarm) = Alarm::of(&line) else {
             return;
         };

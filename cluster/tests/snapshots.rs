@@ -1,6 +1,7 @@
-//! A replica gets a snapshot if it lacks more than the log still has.
+//! A replica gets the whole store if it lacks more than the log still has.
 
-use weir_protocol::Consistency;
+use weir_cluster::NodeOptions;
+use weir_protocol::{Consistency, Feature};
 use weir_test_kit::raft_log::purges_entry;
 use weir_test_kit::wait::eventually_async;
 
@@ -9,13 +10,30 @@ use crate::support::{append, append_by, create_text, name, places, read_all, rep
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_absent_node_catches_up_by_snapshot() {
+    let (snapshots, copies) = return_after_long_absence(Feature::PulledCopies.version() - 1).await;
+    assert!(snapshots > 0, "the node has caught up without a snapshot");
+    assert_eq!(copies, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_absent_node_catches_up_by_one_copy() {
+    let (_, copies) = return_after_long_absence(Feature::PulledCopies.version()).await;
+    assert_eq!(copies, 1);
+}
+
+/// Returns how many snapshots were installed, and how many copies were begun.
+async fn return_after_long_absence(cluster_version: u32) -> (usize, usize) {
+    let short_log = move |options: &mut NodeOptions| {
+        options.keep_log_bytes = 64 * 1024;
+        options.versions.newest = cluster_version;
+    };
     let (mut places, addresses) = places(3).await;
     let opened = places.iter_mut().map(|place| {
         let addresses = addresses.clone();
         place.open(move |options| {
             options.nodes = addresses;
             options.groups = 1;
-            options.keep_log_bytes = 64 * 1024;
+            short_log(options);
         })
     });
     let opened = futures_util::future::join_all(opened).await;
@@ -47,16 +65,12 @@ async fn long_absent_node_catches_up_by_snapshot() {
     .await;
     append(&nodes[1], "s", "last").await;
     expected.push_str("last");
-    let node = places[2]
-        .open(|options| options.keep_log_bytes = 64 * 1024)
-        .await
-        .unwrap();
+    let node = places[2].open(short_log).await.unwrap();
     eventually_async("the node has everything", || async {
         read_all(&node, "s", Consistency::Eventual).await == expected
     })
     .await;
     let snapshots = alarms.count_raft_lines(|line| line.contains("install complete snapshot"));
-    assert!(snapshots > 0, "the node has caught up without a snapshot");
     nodes.push(node);
     replicas_are_equal(&nodes).await;
     // The snapshot includes the producer's state, so a repeated append stores nothing on any node.
@@ -69,4 +83,5 @@ async fn long_absent_node_catches_up_by_snapshot() {
         .unwrap();
     assert!(repeated.producer.unwrap().duplicate);
     assert_eq!(read_all(&node, "s", Consistency::Linearizable).await, expected);
+    (snapshots, alarms.copies())
 }

@@ -150,7 +150,7 @@ impl Place {
         Node::open_as_new_cluster(self.options(wish).await).await
     }
 
-    async fn options(&mut self, wish: impl FnOnce(&mut NodeOptions)) -> NodeOptions {
+    pub(crate) async fn options(&mut self, wish: impl FnOnce(&mut NodeOptions)) -> NodeOptions {
         let listener = self.listener().await;
         let mut options = options(self.dir.path(), listener, &self.address);
         wish(&mut options);

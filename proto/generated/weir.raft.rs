@@ -210,9 +210,6 @@ pub struct SnapshotReply {
     pub received: u64,
     #[prost(bool, tag = "3")]
     pub installed: bool,
-    /// Whether several parts may be in flight. Older programs drop one that overtakes another.
-    #[prost(bool, tag = "4")]
-    pub orders_chunks: bool,
 }
 /// Tells a follower that the leader's log does not reach back to its own. From cluster version 10 on.
 #[derive(Clone, PartialEq, ::prost::Message)]

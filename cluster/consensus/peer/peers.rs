@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use weir_proto::peer::Frame;
 
 use super::addresses::Addresses;
@@ -17,7 +16,7 @@ use super::link::{Introduction, Link};
 use super::method::{CallError, Method, TrafficClass};
 use super::reachability::Reachability;
 use super::screen::{Screen, no_screen};
-use crate::limits::{MAX_SNAPSHOT_WINDOW_BYTES, MAX_WAITING_FRAME_BYTES};
+use crate::limits::MAX_WAITING_FRAME_BYTES;
 use crate::peer::Network;
 use crate::version::Compatibility;
 
@@ -52,7 +51,6 @@ pub struct Peers {
     addresses: Arc<Addresses>,
     links: Mutex<HashMap<(String, TrafficClass), Arc<Link>>>,
     link_bytes: usize,
-    snapshot_budget: Semaphore,
     reachability: Reachability,
 }
 
@@ -79,7 +77,6 @@ impl Peers {
             addresses,
             links: Mutex::default(),
             link_bytes: MAX_WAITING_FRAME_BYTES,
-            snapshot_budget: Semaphore::new(MAX_SNAPSHOT_WINDOW_BYTES),
             reachability,
         }
     }
@@ -111,17 +108,7 @@ impl Peers {
 
     /// Limits the bytes of unanswered requests on each link.
     pub fn with_link_bytes(self, link_bytes: usize) -> Self {
-        let snapshot_budget = Semaphore::new(MAX_SNAPSHOT_WINDOW_BYTES.min(link_bytes / 4));
-        Self {
-            link_bytes,
-            snapshot_budget,
-            ..self
-        }
-    }
-
-    /// See [`MAX_SNAPSHOT_WINDOW_BYTES`]. A node with little memory has less.
-    pub(crate) fn snapshot_budget(&self) -> &Semaphore {
-        &self.snapshot_budget
+        Self { link_bytes, ..self }
     }
 
     /// See [`Self::with_link_bytes`].

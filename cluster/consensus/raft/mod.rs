@@ -29,7 +29,7 @@
 //! | 4 | `types` | openraft's types with Weir's parameters |
 //! | 3 | `leader_id` | tells apart two runs of a node that lead the same term |
 //! | 3 | `runtime` | openraft's runtime: tokio, with aligned ticks |
-//! | 3 | `snapshot_sender` | sending a snapshot, with several chunks in flight |
+//! | 3 | `snapshot_sender` | sending a snapshot in chunks |
 //! | 2 | `gate` | cuts a replica off from callers and from the network before its shutdown |
 //! | 2 | `snapshot` | receiving a snapshot in chunks |
 //! | 2 | `comparisons` | the views and hashes of the latest comparisons |

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either};
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
@@ -25,7 +25,7 @@ use super::gate::Gate;
 use super::log_store::LogStore;
 use super::pipeline::{Responses, Sent};
 use super::replicated_state::SnapshotSource;
-use super::snapshot_sender::{SendError, SnapshotSender};
+use super::snapshot_sender::{SendError, send_snapshot};
 use super::state_machine::SnapshotData;
 use super::topics::{SharedTopics, Topics};
 use super::types::{LogId, Member, SnapshotMeta, TypeConfig, Vote};
@@ -437,13 +437,11 @@ impl Connection {
             term_bounds: self.log.history().term_bounds(),
             ..pb::SnapshotChunk::default()
         };
-        let sender = SnapshotSender::new(head, source, self.peers.snapshot_budget());
         let send_chunk = |chunk: Bytes| {
             let body = (chunk, Bytes::new());
-            let response = self.start(Method::Snapshot, TrafficClass::Snapshot, body, SNAPSHOT_CHUNK_TIMEOUT);
-            response.boxed()
+            self.start(Method::Snapshot, TrafficClass::Snapshot, body, SNAPSHOT_CHUNK_TIMEOUT)
         };
-        match sender.run(send_chunk).await {
+        match send_snapshot(head, source, send_chunk).await {
             Ok(reply) => {
                 let their_vote = encode::vote_from_pb(reply.vote.as_ref()).map_err(|error| unreachable(&error))?;
                 Ok(SnapshotResponse::new(their_vote))

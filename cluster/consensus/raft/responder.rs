@@ -24,7 +24,7 @@ use super::handle::{Handle, WeirRaft};
 use super::observer::Observer;
 use super::reader::Reader;
 use super::replicated_state::ReplicatedState;
-use super::snapshot::{Received, SnapshotReceiver, receive_in_order};
+use super::snapshot::{Received, SnapshotReceiver};
 use super::state_machine::{SnapshotData, is_full};
 use super::topics::Topics;
 use super::types::{LogId, SnapshotMeta, TypeConfig, Vote};
@@ -444,10 +444,14 @@ impl Responder {
         };
         let mut reply = pb::SnapshotReply {
             vote: Some(encode::vote_to_pb(&vote)),
-            orders_chunks: true,
             ..pb::SnapshotReply::default()
         };
-        match receive_in_order(Arc::clone(&self.receiving), Arc::clone(&self.machine), chunk).await {
+        let receiving = Arc::clone(&self.receiving);
+        let machine = Arc::clone(&self.machine);
+        match blocking(move || receiving.lock().take(&*machine, chunk))
+            .await
+            .flatten()
+        {
             Ok(Received::More(received)) => reply.received = received,
             Ok(Received::Complete(staged)) => {
                 let snapshot = openraft::storage::Snapshot {

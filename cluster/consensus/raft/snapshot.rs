@@ -1,46 +1,17 @@
-//! Receives snapshots in chunks.
+//! Receives the snapshots that a leader sends: of the meta group, and of the other groups until they
+//! [are pulled](super::copy_notice).
 //!
 //! Each chunk has its offset. The receiver takes the chunk that continues what it has, and responds with the number of
-//! bytes received. So a broken connection costs only the chunks in flight. A replica receives one snapshot at a time.
+//! bytes received. So a broken connection costs only one chunk. A replica receives one snapshot at a time.
 //! Another one has to wait until that is complete or given up, unless a later leader sends it.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use weir_proto::raft as pb;
 
 use super::replicated_state::{ReplicatedState, SnapshotSink, Staged};
-use crate::blocking::blocking;
-
-/// Approximate size of a chunk.
-pub(super) const CHUNK_BYTES: usize = 1024 * 1024;
-
-/// Rate limit for one snapshot, in bytes per second. It bounds the load on the connection and on both disks.
-pub(super) const BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
-
-/// Receives a chunk after those before it. Each has a task of its own, so it may have overtaken them.
-pub(super) async fn receive_in_order(
-    receiver: Arc<Mutex<SnapshotReceiver>>,
-    machine: Arc<dyn ReplicatedState>,
-    chunk: pb::SnapshotChunk,
-) -> io::Result<Received> {
-    let watched = Arc::clone(&receiver);
-    let last_log_id = chunk.last_log_id;
-    // The lock is held while a chunk is written.
-    let progress = blocking(move || watched.lock().progress_of(last_log_id)).await?;
-    if let Some(mut progress) = progress {
-        while *progress.borrow_and_update() < chunk.offset {
-            let Ok(Ok(())) = timeout(RECEIVE_TIMEOUT, progress.changed()).await else {
-                break;
-            };
-        }
-    }
-    blocking(move || receiver.lock().take(&*machine, chunk)).await?
-}
 
 /// Receives snapshots for a replica, one at a time.
 #[derive(Default)]
@@ -53,7 +24,7 @@ struct PartialSnapshot {
     /// Term of the leader that sends it, and the time of its last chunk.
     term: u64,
     seen_at: Instant,
-    received: watch::Sender<u64>,
+    received: u64,
     sink: Box<dyn SnapshotSink>,
 }
 
@@ -81,12 +52,6 @@ impl SnapshotReceiver {
             .is_none_or(|partial| term > partial.term || partial.seen_at.elapsed() >= RECEIVE_TIMEOUT)
     }
 
-    /// Watches how many bytes of this snapshot have arrived, if it is being received.
-    fn progress_of(&self, last_log_id: Option<pb::LogId>) -> Option<watch::Receiver<u64>> {
-        let partial = self.partial.as_ref()?;
-        (partial.last_log_id == last_log_id).then(|| partial.received.subscribe())
-    }
-
     /// Receives a chunk. Blocks.
     pub(super) fn take(&mut self, machine: &dyn ReplicatedState, chunk: pb::SnapshotChunk) -> io::Result<Received> {
         if crc32c::crc32c(&chunk.data) != chunk.crc32c {
@@ -104,7 +69,7 @@ impl SnapshotReceiver {
                 last_log_id: chunk.last_log_id,
                 term,
                 seen_at: Instant::now(),
-                received: watch::Sender::new(0),
+                received: 0,
                 sink: machine.receive()?,
             });
         }
@@ -121,12 +86,12 @@ impl SnapshotReceiver {
                 _ => Ok(Received::More(0)),
             };
         };
-        let expected = *partial.received.borrow();
+        let expected = partial.received;
         if expected != chunk.offset {
             return Ok(Received::More(expected));
         }
         let received = expected + chunk.data.len() as u64;
-        partial.received.send_replace(received);
+        partial.received = received;
         partial.seen_at = Instant::now();
         let is_last = chunk.last;
         if let Err(error) = partial.sink.put(chunk.data) {

@@ -64,7 +64,7 @@ fn summaries_give_the_same_logs() {
     let before = logs(&journal);
     drop((journal, stepper));
     power_loss(&disk);
-    let (journal, ..) = open(&disk, small());
+    let (journal, _, _stepper) = open(&disk, small());
     assert_eq!(logs(&journal), before);
     assert!(!journal.needs_summarizing(), "a summary was not used");
 }
@@ -75,7 +75,7 @@ fn summarized_segment_is_read_only_on_demand() {
     drop(long_journal(&disk));
     power_loss(&disk);
     flip_a_byte(&disk, &files(&disk, ".seg")[4], 8000);
-    let (journal, ..) = open(&disk, small());
+    let (journal, _, _stepper) = open(&disk, small());
     let read = journal.read(key(1), 0..ENTRIES, u64::MAX);
     assert!(matches!(read, Err(ReadError::Damaged(_))) && journal.is_damaged());
 }
@@ -89,7 +89,7 @@ fn damaged_summary_is_ignored_and_written_again() {
     power_loss(&disk);
     let summaries = files(&disk, ".summary");
     flip_a_byte(&disk, &summaries[2], 50);
-    let (journal, ..) = open(&disk, small());
+    let (journal, _, _stepper) = open(&disk, small());
     assert_eq!(logs(&journal), before);
     assert!(journal.summarize().unwrap());
     assert_eq!(files(&disk, ".summary"), summaries);

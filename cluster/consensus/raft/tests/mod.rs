@@ -11,7 +11,7 @@ mod read_index;
 mod recover;
 mod rounds;
 mod skipped_snapshot;
-mod snapshot_window;
+mod snapshot_loss;
 mod stalled_disk;
 mod trio;
 mod two_snapshots;

@@ -1,0 +1,245 @@
+//! A short absence costs no copy, and a copy waits until it fits.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use weir_cluster::meta::NodeId;
+use weir_cluster::meta::internal::Command;
+use weir_cluster::{AdminError, Node, NodeSetup, RepairOptions};
+use weir_journal::{Capacity, Disk, DiskFile, RealDisk};
+use weir_protocol::Consistency;
+use weir_test_kit::raft_log::purges_entry;
+use weir_test_kit::wait::eventually_async;
+
+use crate::alarms::Alarms;
+use crate::support::{Place, append, create_text, name, places, read_all, replicas_are_equal};
+
+const MIB: u64 = 1 << 20;
+
+/// A node with less free space counts as full.
+const PLENTY_BYTES: u64 = 448 * MIB;
+
+/// A large disk whose free space the test sets.
+struct Volume(AtomicU64);
+
+impl Volume {
+    fn set_room(&self, bytes: u64) {
+        self.0.store(PLENTY_BYTES + bytes, Ordering::Relaxed);
+    }
+}
+
+impl Disk for Volume {
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        RealDisk.list(dir)
+    }
+
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.create_dir(dir)
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.create(path)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.open(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        RealDisk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        RealDisk.remove(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.sync_dir(dir)
+    }
+
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.remove_dir(dir)
+    }
+
+    fn capacity(&self, dir: &Path) -> io::Result<Capacity> {
+        let mut capacity = RealDisk.capacity(dir)?;
+        capacity.total_bytes = 100 << 30;
+        capacity.free_bytes = self.0.load(Ordering::Relaxed);
+        Ok(capacity)
+    }
+}
+
+/// One group with a short log, on nodes that keep more for an absent member.
+struct Cluster {
+    places: Vec<Place>,
+    addresses: Vec<String>,
+    volumes: Vec<Arc<Volume>>,
+}
+
+async fn open(place: &mut Place, addresses: &[String], volume: &Arc<Volume>) -> Node {
+    let options = place.options(|options| {
+        options.nodes = addresses.to_vec();
+        options.groups = 1;
+        options.keep_log_bytes = 64 * 1024;
+        options.platform.disk = Arc::clone(volume) as Arc<dyn Disk>;
+    });
+    let setup = NodeSetup::from(options.await).with_log_for_absent_members(true);
+    Node::open(setup).await.unwrap()
+}
+
+impl Cluster {
+    /// Stores 8 MiB in the stream `old`.
+    async fn start(count: usize) -> (Self, Vec<Node>) {
+        let (mut places, addresses) = places(count).await;
+        let volumes = Vec::from_iter((0..count).map(|_| Arc::new(Volume(AtomicU64::new(50 << 30)))));
+        let opened = places.iter_mut().zip(&volumes);
+        let nodes = join_all(opened.map(|(place, volume)| open(place, &addresses, volume))).await;
+        until_settled(&nodes[0]).await;
+        nodes[0].streams().create(&name("old"), create_text()).await.unwrap();
+        for _ in 0..16 {
+            append(&nodes[0], "old", &"x".repeat(MIB as usize / 2)).await;
+        }
+        let cluster = Self {
+            places,
+            addresses,
+            volumes,
+        };
+        (cluster, nodes)
+    }
+
+    async fn reopen(&mut self, number: usize) -> Node {
+        open(&mut self.places[number], &self.addresses, &self.volumes[number]).await
+    }
+}
+
+async fn until_settled(node: &Node) {
+    eventually_async("the cluster is settled", || async {
+        node.admin().status().await.settled
+    })
+    .await;
+}
+
+/// The index of the node's last entry, and the size of its store.
+fn extent(node: &Node) -> (u64, u64) {
+    let report = node.admin().report();
+    (report.replicas[1].last_log, report.stores.live_bytes)
+}
+
+/// Appends more than the usual log, and waits until two nodes have made a checkpoint of it.
+async fn append_beyond_usual_log(nodes: &[Node]) -> String {
+    let text = "y".repeat(100_000);
+    for _ in 0..3 {
+        let before = Vec::from_iter(nodes.iter().map(|node| extent(node).1));
+        append(&nodes[0], "new", &text).await;
+        eventually_async("the stores have grown", || async {
+            nodes.iter().zip(&before).all(|(node, bytes)| extent(node).1 != *bytes)
+        })
+        .await;
+    }
+    text.repeat(3)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_absence_costs_no_copy_even_under_a_new_leader() {
+    let (mut cluster, mut nodes) = Cluster::start(3).await;
+    let alarms = Alarms::of_this_test();
+    alarms.record_raft_lines();
+    nodes[0].streams().create(&name("new"), create_text()).await.unwrap();
+    let (last_old, _) = extent(&nodes[0]);
+    eventually_async("all have purged most of what all have", || async {
+        alarms.count_raft_lines(|line| purges_entry(line, last_old - 8)) == 3 && extent(&nodes[2]).0 >= last_old
+    })
+    .await;
+    let leader = nodes[0].admin().groups().await[0].leader_node.unwrap() as usize - 1;
+    nodes.remove(leader).close().await.unwrap();
+    let missed = append_beyond_usual_log(&nodes).await;
+    nodes.push(cluster.reopen(leader).await);
+    eventually_async("the node has everything", || async {
+        read_all(&nodes[2], "new", Consistency::Eventual).await == missed
+    })
+    .await;
+    replicas_are_equal(&nodes).await;
+    assert_eq!(alarms.copies(), 0);
+    eventually_async("nobody keeps the log any longer", || async {
+        alarms.count_raft_lines(|line| purges_entry(line, last_old + 1)) == 3
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
+    let (cluster, mut nodes) = Cluster::start(4).await;
+    let admin = nodes[0].admin();
+    let hosts = |node: &usize| admin.nodes()[*node].replicas > 0;
+    let spare = (0..4).find(|node| !hosts(node)).unwrap();
+    let dead = (1..4).rfind(hosts).unwrap();
+    cluster.volumes[spare].set_room(MIB);
+
+    let refused = admin.execute(Command::SetDraining(NodeId(dead as u64 + 1))).await;
+    let Err(AdminError::Impossible(refusal)) = refused else {
+        panic!("{refused:?}");
+    };
+    assert!(
+        refusal.contains("would not fit") && refusal.contains("group 1"),
+        "{refusal}"
+    );
+    assert_eq!(admin.nodes()[dead].state, "active");
+
+    nodes.remove(dead).close().await.unwrap();
+    let mut options = RepairOptions::default();
+    options.replace_after = Duration::from_secs(3);
+    nodes.iter().for_each(|node| node.configure_repairs(options));
+    eventually_async("the replica waits for room", || async {
+        let is_settled = admin.status().await.settled;
+        let mut warnings = admin.health().warnings.into_iter();
+        !is_settled && warnings.any(|warning| warning.contains("replicas wait for room"))
+    })
+    .await;
+    assert_eq!(admin.repair_report().groups_without_room, 1);
+    append(&nodes[0], "old", "!").await;
+    assert_eq!(admin.nodes()[spare].replicas, 0);
+
+    cluster.volumes[spare].set_room(100 * MIB);
+    eventually_async("the replica has moved", || async {
+        assert!(nodes.iter().all(|node| node.admin().is_ready().is_ok()));
+        admin.nodes()[dead].replicas == 0 && admin.status().await.settled
+    })
+    .await;
+    assert_eq!(admin.repair_report().groups_without_room, 0);
+    assert_eq!(Alarms::of_this_test().copies(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_for_a_lagging_node_waits_for_room() {
+    let (mut cluster, mut nodes) = Cluster::start(3).await;
+    let alarms = Alarms::of_this_test();
+    alarms.record_raft_lines();
+    nodes.pop().unwrap().close().await.unwrap();
+    let (last_old, _) = extent(&nodes[0]);
+    let text = "y".repeat(MIB as usize);
+    eventually_async("a copy is cheaper than the log", || async {
+        append(&nodes[0], "old", &text).await;
+        alarms.count_raft_lines(|line| purges_entry(line, last_old + 2)) == 2
+    })
+    .await;
+    cluster.volumes[2].set_room(MIB);
+    nodes.push(cluster.reopen(2).await);
+    eventually_async("the copy waits for room", || async {
+        let work = nodes[2].admin().own_work();
+        let mut entries = work.iter().flat_map(|summary| &summary.entries);
+        entries.any(|entry| entry.missing_bytes > 0)
+    })
+    .await;
+    assert_eq!(alarms.copies(), 0);
+    assert!(nodes[2].admin().is_ready().is_err());
+    append(&nodes[2], "old", "!").await;
+
+    cluster.volumes[2].set_room(1000 * MIB);
+    until_settled(&nodes[0]).await;
+    replicas_are_equal(&nodes).await;
+    assert_eq!(alarms.copies(), 1);
+}
