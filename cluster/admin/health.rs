@@ -118,6 +118,8 @@ pub struct RepairReport {
     pub erasure_bytes: u64,
     /// Whether it has failed to erase something within `erase_within`.
     pub is_erasure_overdue: bool,
+    /// The groups of the cluster that need a replica for which no node has room.
+    pub groups_without_room: u64,
 }
 
 impl Admin {
@@ -140,6 +142,7 @@ impl Admin {
                 "node {node} has been unreachable for longer than replace_after: its replicas move to spare nodes, if there are any"
             ));
         }
+        warnings.extend(self.room_warning());
         let work = self.work();
         warnings.extend(work.iter().flat_map(WorkSummary::warnings));
         warnings.extend(zone_warnings(&state));
@@ -181,6 +184,7 @@ impl Admin {
             rejoins: self.repairs.has_rejoined().into(),
             erasure_bytes: self.eraser.rewritten_bytes(),
             is_erasure_overdue: !self.eraser.report().overdue.is_empty(),
+            groups_without_room: self.groups_without_room().len() as u64,
         }
     }
 }

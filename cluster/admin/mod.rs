@@ -5,6 +5,7 @@
 //! | `status` | the status of the cluster, its nodes and its groups |
 //! | `health` | unhealthy replicas, warnings, work that waits |
 //! | `work` | the progress of the nodes' long work |
+//! | `placement` | moves that wait for their turn or for room; commands whose moves would not fit |
 //! | `report` | this node's measurements, for its metrics |
 //! | `samples` | what the server measures on each node: the last hour of its load, and its warnings |
 //! | `sizes` | the streams and bytes of each group |
@@ -29,6 +30,7 @@ mod job;
 mod leadership;
 mod lost_majority;
 mod node_health;
+mod placement;
 mod readiness;
 mod recovery;
 mod report;
@@ -261,12 +263,14 @@ impl Admin {
         self.commands.confirm_state().await
     }
 
-    /// Runs a command on the control plane, if the cluster version has it.
+    /// Runs a command on the control plane, if the cluster version has it, and the nodes have room for its moves.
     #[doc(hidden)]
     pub async fn execute<R: Request + Clone>(&self, request: R) -> Result<Outcome<R::Reply>, AdminError> {
-        if let Some(feature) = request.clone().into_command().feature() {
+        let command = request.clone().into_command();
+        if let Some(feature) = command.feature() {
             self.state().require(feature).map_err(CommandError::Refused)?;
         }
+        self.check_room(command).await?;
         Ok(self.commands.run(request).await?)
     }
 

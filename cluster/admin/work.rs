@@ -7,7 +7,8 @@ use serde::Serialize;
 use weir_proto::control as pb;
 
 use super::Admin;
-use crate::work::{Wait, seconds_left};
+use super::placement::QueuedCopy;
+use crate::work::{Wait, WorkKind, seconds_left};
 
 /// Work that has started over this often gets a warning. The alert `WeirCopyStartsOver` has the same limit.
 const MANY_RESTARTS: u64 = 3;
@@ -144,6 +145,28 @@ fn summarize(batches: Vec<(u64, pb::WorkBatch)>) -> Vec<WorkSummary> {
     summaries.collect()
 }
 
+/// A node learns of a move only when it begins.
+fn add_queued(batches: &mut Vec<(u64, pb::WorkBatch)>, copy: &QueuedCopy) {
+    let kind = WorkKind::Copy.name();
+    let entry = pb::WorkEntry {
+        group: Some(copy.group),
+        total_bytes: copy.store_bytes,
+        waits_for: Wait::Turn.name().to_owned(),
+        ..pb::WorkEntry::default()
+    };
+    let is_its_batch = |(node, batch): &&mut (u64, pb::WorkBatch)| *node == copy.node && batch.kind == kind;
+    if let Some((_, batch)) = batches.iter_mut().find(is_its_batch) {
+        batch.entries.push(entry);
+        return;
+    }
+    let batch = pb::WorkBatch {
+        kind: kind.to_owned(),
+        entries: vec![entry],
+        ..pb::WorkBatch::default()
+    };
+    batches.push((copy.node, batch));
+}
+
 impl Admin {
     /// This node's long work, for its metrics. Sends no requests.
     #[must_use]
@@ -156,6 +179,9 @@ impl Admin {
         let mut batches = self.own_batches();
         for (node, response) in self.upgrader.survey.latest() {
             batches.extend(response.work.into_iter().map(|batch| (node, batch)));
+        }
+        for copy in self.queued_copies() {
+            add_queued(&mut batches, &copy);
         }
         summarize(batches)
     }
@@ -171,7 +197,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::work::{WorkBoard, WorkKind};
+    use crate::work::WorkBoard;
 
     /// A node's copies. Each has its done bytes, its total, and what it waits for.
     fn copies(node: u64, bytes_per_second: u64, entries: &[(u64, u64, &str)]) -> (u64, pb::WorkBatch) {

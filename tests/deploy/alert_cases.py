@@ -34,6 +34,7 @@ HEALTHY: dict[str, Value] = {
     'weir_cluster_nodes{state="active"}': 3,
     "weir_cluster_groups": 1,
     "weir_cluster_moves": 0,
+    "weir_cluster_groups_without_room": 0,
     "weir_clock_offset_seconds": 0.002,
     'weir_group_has_leader{group="1"}': 1,
     'weir_group_term{group="1"}': 2,
@@ -252,6 +253,11 @@ def groups() -> Iterator[Case]:
         .set(missing, 0, "weir-1")
         .set(missing, GB, "weir-1", 10, 15)
     )
+
+    without_room = "weir_cluster_groups_without_room"
+    case = Case("the replicas of a dead node fit nowhere").set(without_room, 2)
+    yield case.fires("WeirReplicasFitNowhere", 20, "no node of weir has room for the replicas that 2 of its groups need")
+    yield Case("replicas fit once another move has ended").set(without_room, 1, end=15)
 
     case = Case("a copy keeps starting over").set(restarts, 3, "weir-1")
     summary = "the copy of a replica to weir-1 has started over 3 times"

@@ -1,5 +1,7 @@
 //! Plans necessary moves: away from nodes that are lost or draining, and up to the replication factor.
 
+use std::collections::BTreeSet;
+
 use crate::command::request::{Command, StartMove};
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::placement::choose_target_with_room;
@@ -59,16 +61,15 @@ pub fn necessary_moves(state: &MetaState, space: &Space, max_parallel: usize) ->
 
 /// The groups whose necessary moves cannot begin or end, only because the nodes that could take them lack the room.
 pub fn groups_without_room(state: &MetaState, space: &Space) -> Vec<GroupId> {
-    let planned = necessary_moves(state, space, usize::MAX);
-    let unlimited = Space::default();
-    let lacks_room = |group: &GroupId| {
-        let is_moving = state.group(*group).is_some_and(|info| info.change.is_some());
-        if is_moving {
-            return space.is_overbooked(*group);
-        }
-        plan_move(state, &unlimited, *group).is_some() && planned.iter().all(|command| command.group != *group)
+    let moved_groups = |space: &Space| {
+        let commands = necessary_moves(state, space, usize::MAX);
+        BTreeSet::from_iter(commands.iter().map(|command| command.group))
     };
-    state.groups.keys().copied().filter(lacks_room).collect()
+    let waiting = &moved_groups(&Space::default()) - &moved_groups(space);
+    let groups = state.groups.keys().copied();
+    groups
+        .filter(|group| waiting.contains(group) || space.is_overbooked(*group))
+        .collect()
 }
 
 fn plan_move(state: &MetaState, space: &Space, group: GroupId) -> Option<StartMove> {

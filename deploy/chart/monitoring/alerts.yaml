@@ -377,6 +377,15 @@ groups:
           action: "weir cluster status names the group. Enlarge the volume, add a node, or delete streams."
           runbook_url: src/docs/runbook.md#weirworkwaitsforroom
 
+      - alert: WeirReplicasFitNowhere
+        expr: max by (namespace, job) (weir_cluster_groups_without_room) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "no node of {{ $labels.job }} has room for the replicas that {{ $value }} of its groups need"
+          action: "weir cluster status names the groups and their size. Enlarge the volumes, add a node, or delete streams."
+          runbook_url: src/docs/runbook.md#weirreplicasfitnowhere
+
       - alert: WeirCopyStartsOver
         expr: weir_work_restarts{kind="copy"} >= 3
         for: 5m

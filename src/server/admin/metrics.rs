@@ -128,6 +128,8 @@ impl Lines {
         self.counter("weir_erasure_rewritten_bytes_total", help, report.erasure_bytes);
         let help = "1 if this node has failed to erase deleted data within erase_within.";
         self.gauge("weir_erasure_overdue", help, report.is_erasure_overdue);
+        let help = "Groups that need a replica for which no node has room.";
+        self.gauge("weir_cluster_groups_without_room", help, report.groups_without_room);
         self.header(
             "weir_replica_problem",
             "gauge",
