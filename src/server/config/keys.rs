@@ -359,9 +359,9 @@ pub(crate) const KEYS: &[Key] = &[
         },
         // About a minute of a busy group.
         default: "67108864",
-        help: "How much of each group's Raft log is kept for lagging followers, in bytes; a follower that is \
-         further behind gets a Raft snapshot. A node keeps up to 8 times this size in total, or 512 MiB if \
-         that is more",
+        help: "How much of each group's Raft log is always kept for lagging followers, in bytes. A node keeps up \
+         to 8 times this size in total, or 512 MiB if that is more. It keeps more for a follower that is away, \
+         unless this is below the default",
     },
     Key {
         name: "tier_url",
