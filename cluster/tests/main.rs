@@ -11,6 +11,8 @@ mod blocked_port;
 #[cfg(test)]
 mod clocks;
 #[cfg(test)]
+mod copies;
+#[cfg(test)]
 mod dead_nodes;
 #[cfg(test)]
 mod deliveries;
@@ -67,3 +69,5 @@ mod subscriptions;
 mod support;
 #[cfg(test)]
 mod wire;
+#[cfg(test)]
+mod work;
