@@ -8,7 +8,8 @@ use crate::support::{CreateWords as _, message, name, offset, text_stream};
 
 #[test]
 fn step_reads_a_bounded_part_of_a_cold_store() {
-    let cases: [(usize, usize, fn(&str, usize) -> Op); 3] = [
+    type DropData = fn(&str, usize) -> Op;
+    let cases: [(usize, usize, DropData); 3] = [
         (1, 16 << 20, |stream, _| Op::Delete(name(stream))),
         (1, 16 << 20, |stream, bytes| {
             Op::Trim(name(stream), offset(bytes as u64))

@@ -69,8 +69,10 @@ fn change_stream(parent: &mut Tiered, draws: &mut Draws) {
 }
 
 fn install_policies(parent: &mut Tiered, draws: &mut Draws) {
-    let mut policies = GroupPolicies::default();
-    policies.revision = draws.0;
+    let mut policies = GroupPolicies {
+        revision: draws.0,
+        ..GroupPolicies::default()
+    };
     for prefix in ["q", "q/*"] {
         let mut state = PolicyState::from(Policy {
             prefix: prefix.to_owned(),

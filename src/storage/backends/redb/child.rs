@@ -146,11 +146,10 @@ impl ChildStore {
 
     /// `ownership` must be that of the view `parent`.
     fn step(&mut self, round: Round, parent: &dyn View, ownership: &Ownership) -> Result<ChildProgress, StorageError> {
-        let split = ownership
-            .split
-            .as_ref()
-            .filter(|_| ownership.last_split == self.split_id);
-        let Some(split) = split.filter(|split| split.phase() <= Phase::Fenced) else {
+        if ownership.last_split != self.split_id {
+            return Ok(ChildProgress::Obsolete);
+        }
+        let Some(split) = ownership.split.as_ref().filter(|split| split.phase() <= Phase::Fenced) else {
             return Ok(ChildProgress::Obsolete);
         };
         let child = FileView::begin(&self.file)?;

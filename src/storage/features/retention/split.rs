@@ -82,7 +82,8 @@ impl ChildPolicies {
             let key = Key::Child(path).encode();
             let used = self.child_totals.entry(key.clone()).or_default();
             change(used);
-            child.insert(key, entry::encode(used).filter(|_| used.streams > 0));
+            let value = if used.streams > 0 { entry::encode(used) } else { None };
+            child.insert(key, value);
         }
     }
 

@@ -85,10 +85,12 @@ impl ChildMembers {
             has_forks = true;
             ControlFlow::Break(())
         })?;
-        let source = match has_forks {
-            true if self.pinned.insert(id) => stores.parent,
-            false if self.pinned.remove(&id) => stores.child,
-            _ => return Ok(true),
+        let source = if has_forks && self.pinned.insert(id) {
+            stores.parent
+        } else if !has_forks && self.pinned.remove(&id) {
+            stores.child
+        } else {
+            return Ok(true);
         };
         for (from, until) in retention::split::pins(id) {
             let mut next = Some(from);

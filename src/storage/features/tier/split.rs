@@ -264,7 +264,8 @@ impl ChildIndex {
             entry::encode(&Contents { stream_ids, ends }),
         );
         let is_repacked = object.is_sparse() || get::<ObjectId>(parent, Key::Repack(copy.original))?.is_some();
-        output.put_entry(Key::Repack(id).encode(), entry::encode(&id).filter(|_| is_repacked));
+        let queued = if is_repacked { entry::encode(&id) } else { None };
+        output.put_entry(Key::Repack(id).encode(), queued);
         Ok(true)
     }
 
