@@ -1,7 +1,7 @@
 //! Builds the store of a split's child on this node, from the local replica of its parent.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use weir_consensus::peer::{Address, Method, TrafficClass};
 use weir_meta::{GroupId, Replica, Split, SplitStage};
 use weir_proto::control as pb;
 use weir_protocol::Fault;
+use weir_storage::contract::Storage;
 use weir_storage::features::split::{Built, Phase};
 use weir_storage::{ChildProgress, ChildStore, StorageError};
 
@@ -21,13 +22,14 @@ use crate::disk::StoreFile;
 use crate::group::Group;
 use crate::limits::{MAINTENANCE_PAUSE, SURVEY_TIMEOUT};
 use crate::replicas::{building_file, built_file, first_position};
+use crate::work::WorkKind;
 
 pub(super) const CACHE_BYTES: usize = 8 << 20;
 
-/// A replica is ready for the fence after a round that has copied no more than this.
-const READY_BYTES: u64 = 16 << 20;
+/// A replica is ready for the fence after a round that has taken no longer than this, as the last one will take about as long.
+const READY_ROUND: Duration = Duration::from_millis(250);
 
-/// If writes keep every round larger than that, the replica is ready after this many rounds.
+/// If writes keep every round longer than that, the replica is ready after this many rounds.
 const MAX_ROUNDS: u32 = 8;
 
 /// The shortest pause between two rounds of a replica that is ready.
@@ -163,14 +165,23 @@ impl Splitter {
         id: u64,
         mut child: ChildStore,
     ) -> Result<(ChildStore, Built, u64), BuildError> {
+        let work = self.manager.context().work.begin(WorkKind::Split, Some(parent.id()));
+        work.step("copying");
         let mut rounds = 0;
         let mut began = Instant::now();
+        let mut source: Option<Weak<dyn Storage>> = None;
         loop {
             let phase = self.await_phase(parent, id, Phase::Converting, Duration::ZERO).await?;
             if phase < Phase::Fenced && !self.manager.context().disk.has_plenty() {
                 return Err(BuildError::NoRoom(self.progress.lock().total_bytes));
             }
             let store = parent.host.local().ok_or(BuildError::NoParent)?.machine.store();
+            let last_source = source.replace(Arc::downgrade(&store));
+            if last_source.is_some_and(|last| !last.ptr_eq(&Arc::downgrade(&store))) {
+                work.start_over("a copy from another node has replaced the group's store".to_owned());
+                rounds = 0;
+                self.report(|reported| reported.is_ready = false);
+            }
             let step = blocking(move || {
                 let progress = child.advance(store.require_replica()?)?;
                 let fenced_at = store.ownership().split.as_ref().map_or(0, |split| split.fenced_at);
@@ -179,13 +190,14 @@ impl Splitter {
             let (returned, progress, fenced_at) = step.await??;
             child = returned;
             self.report(|reported| reported.copied_bytes = child.copied_bytes());
+            work.set(child.copied_bytes(), self.progress.lock().total_bytes);
             match progress {
                 ChildProgress::Complete(built) if fenced_at > 0 => return Ok((child, built, fenced_at)),
                 ChildProgress::Copying if phase == Phase::Fenced => {}
                 ChildProgress::Copying => sleep(MAINTENANCE_PAUSE).await,
-                ChildProgress::Round(bytes) => {
+                ChildProgress::Round(_) => {
                     rounds += 1;
-                    if bytes <= READY_BYTES || rounds >= MAX_ROUNDS {
+                    if began.elapsed() <= READY_ROUND || rounds >= MAX_ROUNDS {
                         self.report(|reported| reported.is_ready = true);
                         let pause = ROUND_PAUSE.max(began.elapsed());
                         self.await_phase(parent, id, Phase::Fenced, pause).await?;

@@ -25,6 +25,10 @@ use crate::tier::TierError;
 /// How many streams or entries one command converts or drops.
 pub(crate) const PER_COMMAND: u32 = 512;
 
+/// How many commands drop streams between two checkpoints. Without that limit, they would fill the memtable faster than the disk
+/// takes it, and appends would wait for its flush.
+const DROPS_PER_CHECKPOINT: u32 = 32;
+
 /// How often the replicas are polled before the fence, and after it.
 const COPY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const FENCE_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -61,6 +65,8 @@ struct Driver<'a> {
     since: Instant,
     /// The child's objects that are stored and verified.
     copied: BTreeSet<ObjectId>,
+    /// How many commands have dropped streams.
+    drops: u32,
 }
 
 impl Splitter {
@@ -76,6 +82,7 @@ impl Splitter {
             position: None,
             since: Instant::now(),
             copied: BTreeSet::new(),
+            drops: 0,
         };
         loop {
             let state = self.state();
@@ -125,8 +132,19 @@ impl Driver<'_> {
                 self.propose(Step::Prepare(plan)).await?;
                 return Ok(self.since.elapsed().min(HOUSEKEEPING_INTERVAL));
             }
-            (SplitStage::Planned(_), Some(Phase::Converting)) | (_, Some(Phase::Dropping)) => {
+            (SplitStage::Planned(_), Some(Phase::Converting)) => {
+                match self.propose(Step::Continue(PER_COMMAND)).await {
+                    Err(damage @ Fault::Damaged { .. }) => self.abort(damage.to_string()).await?,
+                    result => result?,
+                }
+                return Ok(MAINTENANCE_PAUSE);
+            }
+            (_, Some(Phase::Dropping)) => {
                 self.propose(Step::Continue(PER_COMMAND)).await?;
+                self.drops += 1;
+                if self.drops.is_multiple_of(DROPS_PER_CHECKPOINT) {
+                    self.group.host.checkpoint().await;
+                }
                 return Ok(MAINTENANCE_PAUSE);
             }
             (SplitStage::Planned(replicas), Some(Phase::Copying)) => return self.seal(split, replicas.len()).await,
