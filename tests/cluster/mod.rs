@@ -11,6 +11,7 @@
 //! | `invariants` | A planted bug that violates an invariant; it needs the feature `mutants` |
 //! | `settings` | Settings that differ between nodes; a node without its cluster's authentication |
 //! | `repair` | Damaged stores in a cluster: failover, scrubs, rebuilds |
+//! | `sole_damage` | Housekeeping that meets damage on a sole node |
 //! | `rejoin` | A damaged journal, identity or meta state in a cluster |
 //! | `displaced` | Files and folders that are replaced, deleted or linked under a running node |
 //! | `full_follower` | One disk that is smaller than the data |
@@ -65,6 +66,7 @@ mod repair;
 mod retention;
 mod series;
 mod settings;
+mod sole_damage;
 mod splits;
 mod successor;
 mod tier;

@@ -5,13 +5,17 @@ use std::sync::{Arc, Weak};
 
 use weir_consensus::blocking::{blocking, blocking_write};
 use weir_consensus::raft::rest;
+use weir_protocol::Fault;
 use weir_storage::StorageError;
+use weir_storage::command::Command;
+use weir_storage::features::split::Phase;
 
 use super::Host;
 use super::reclaim::reclaim;
 use super::replica::LocalReplica;
 use crate::limits::{
     CHECKPOINT_EVERY, HOUSEKEEPING_INTERVAL, IDLE_CHECKPOINT_EVERY, MAINTENANCE_INTERVAL, MAINTENANCE_PAUSE,
+    WRITE_TIMEOUT,
 };
 
 /// Operators name it in `log_filter`, so it does not follow the module's path.
@@ -37,9 +41,8 @@ enum Plan {
     Always,
 }
 
-fn plan(round: u64, last_write: LastWrite, has_space: bool) -> Plan {
-    // When the disk runs out of space, write the stores out while that is still possible.
-    if !has_space || round.is_multiple_of(IDLE_CHECKPOINT_EVERY) {
+fn plan(round: u64, last_write: LastWrite, is_urgent: bool) -> Plan {
+    if is_urgent || round.is_multiple_of(IDLE_CHECKPOINT_EVERY) {
         return Plan::Always;
     }
     match last_write {
@@ -67,6 +70,7 @@ pub(crate) async fn make_checkpoints(host: Weak<Host>) {
             continue;
         };
         local.copies.end_idle();
+        host.update_log_allowance(&local);
         let state = Some((local.replica.id(), local.replica.observer.view().applied));
         let last_write = if state == checkpointed_at {
             LastWrite::BeforeCheckpoint
@@ -76,7 +80,10 @@ pub(crate) async fn make_checkpoints(host: Weak<Host>) {
             LastWrite::InThisRound
         };
         last_state = state;
-        let plan = plan(round, last_write, host.has_space());
+        // When the disk runs out of space, write the stores out while that is still possible. A split's drop fills the memtable
+        // with small entries, and a batch would have to flush it.
+        let is_urgent = !host.has_space() || local.machine.store().ownership().phase() == Some(Phase::Dropping);
+        let plan = plan(round, last_write, is_urgent);
         let checkpointer = &local.replica.checkpointer;
         let _flushing = local.flushing.lock().await;
         let made = match plan {
@@ -155,6 +162,34 @@ impl Host {
         })
     }
 
+    /// Refuses a command of housekeeping that would meet damage in a group's only replica. Once it is in the log, it would stop
+    /// the node at every start. With other replicas, it only takes the damaged one offline for its repair.
+    pub(crate) async fn rehearse(&self, command: &Command) -> Result<(), Fault> {
+        let is_housekeeping = matches!(
+            command,
+            Command::Expire(_)
+                | Command::Retention(_)
+                | Command::Install(_)
+                | Command::Release(_)
+                | Command::Tier(_)
+                | Command::Bucket(_)
+                | Command::Split(_)
+        );
+        if !is_housekeeping || self.may_go_offline() {
+            return Ok(());
+        }
+        // More streams may have expired by the time that the command is applied.
+        let mut at = self.now();
+        at.wall = at.wall.plus_seconds(WRITE_TIMEOUT.as_secs());
+        let command = command.clone();
+        // Boxed, as every write's future would otherwise have its size.
+        match Box::pin(self.read_replica_store(move |store| store.rehearse(at, command))).await {
+            Err(damage @ Fault::Damaged { .. }) => Err(damage),
+            // Applying the command reports any other failure.
+            _ => Ok(()),
+        }
+    }
+
     /// Stops the node because a store failed. Returns `false`, and leaves the node running, if the replica was
     /// removed meanwhile or will be rebuilt.
     pub(crate) fn fail(&self, local: &Arc<LocalReplica>, what: &str, error: &str) -> bool {
@@ -188,15 +223,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checkpoints_wait_only_while_there_is_space_and_not_for_ever() {
+    fn checkpoints_wait_only_unless_urgent_and_not_for_ever() {
         let rounds = [1, CHECKPOINT_EVERY, IDLE_CHECKPOINT_EVERY];
         for (last_write, plans) in [
             (LastWrite::BeforeCheckpoint, [Plan::Never, Plan::Never, Plan::Always]),
             (LastWrite::BeforeThisRound, [Plan::IfLarge, Plan::Always, Plan::Always]),
             (LastWrite::InThisRound, [Plan::IfLarge, Plan::UnlessSmall, Plan::Always]),
         ] {
-            assert_eq!(rounds.map(|round| plan(round, last_write, true)), plans);
-            assert_eq!(rounds.map(|round| plan(round, last_write, false)), [Plan::Always; 3]);
+            assert_eq!(rounds.map(|round| plan(round, last_write, false)), plans);
+            assert_eq!(rounds.map(|round| plan(round, last_write, true)), [Plan::Always; 3]);
         }
     }
 }

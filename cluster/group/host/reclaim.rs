@@ -49,7 +49,8 @@ async fn copy_if(
     is_wanted: impl Fn() -> bool,
     copy: fn(&dyn Storage) -> Result<bool, StorageError>,
 ) -> Result<(), StorageError> {
-    if !is_wanted() {
+    // A copy would read up to the damage in every round. The repair copies a damaged store, with pauses between its attempts.
+    if !is_wanted() || local.machine.store().damage().is_some() {
         return Ok(());
     }
     let _shrinking = host.context.disk.shrinking.lock().await;

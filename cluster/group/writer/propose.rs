@@ -41,6 +41,7 @@ impl Writer {
         command: &Command,
         at: Option<Timestamp>,
     ) -> Result<Reply, Fault> {
+        self.host.rehearse(command).await?;
         let bytes = encoded_bytes(command);
         // A write is copied on its way, also on other nodes. It waits here, where it holds up no small one.
         let (_reservation, window_share) = if is_large(bytes as usize) {
