@@ -14,7 +14,7 @@ use weir_meta::{GroupId, GroupInfo, MetaState, NodeId, Replica, ReplicaId};
 
 use super::reconcile::{Reconciler, all_voters, is_caught_up};
 use crate::replicas::calls::{
-    add_learner, change_members, group_status, leads, remove_learners, set_voters, transfer_leadership,
+    add_learner, change_members, group_status, has_caught_up, leads, remove_learners, set_voters, transfer_leadership,
 };
 
 /// A group with a leader, and the leader's status.
@@ -80,6 +80,13 @@ impl Reconciler {
                 return;
             }
             if goal.iter().any(|id| !voters.contains(id) && !is_caught_up(status, *id)) {
+                return;
+            }
+            // The leader sees only the log. A voter that has yet to apply it would make its node unready.
+            if let Some(new) = info.incoming()
+                && is_learner
+                && !has_caught_up(&self.peers, led.group.0, new.id.0, new.node.0).await
+            {
                 return;
             }
         }

@@ -232,6 +232,14 @@ impl Dispatcher {
         (frame.to == 0 || frame.to == replica.id()).then_some(replica)
     }
 
+    fn is_catching_up(&self, group: u64) -> bool {
+        let local = self
+            .member
+            .get()
+            .and_then(|parts| parts.manager.group(group)?.host.local());
+        local.is_some_and(|local| !local.is_caught_up())
+    }
+
     async fn handle(&self, method: Method, frame: Frame, permit: &mut MemoryPermit) -> Response {
         match method {
             Method::Join => self.join(frame.body).await,
@@ -303,10 +311,10 @@ impl Dispatcher {
                 None => (Status::WrongReplica, EMPTY_BODY),
             },
             Method::GroupStatus => match self.replica(&frame) {
-                Some(replica) => (
-                    Status::Done,
-                    status_to_pb(&replica.observer.status()).encode_to_vec().into(),
-                ),
+                Some(replica) => {
+                    let reply = status_to_pb(&replica.observer.status(), self.is_catching_up(frame.group));
+                    (Status::Done, reply.encode_to_vec().into())
+                }
                 None => (Status::WrongReplica, EMPTY_BODY),
             },
             Method::ChangeMembers => match self.replica(&frame) {

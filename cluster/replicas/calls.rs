@@ -30,7 +30,7 @@ fn set(replicas: &BTreeSet<u64>) -> pb::ReplicaSet {
     }
 }
 
-pub(crate) fn status_to_pb(status: &ReplicaStatus) -> pb::GroupStatusReply {
+pub(crate) fn status_to_pb(status: &ReplicaStatus, is_catching_up: bool) -> pb::GroupStatusReply {
     pb::GroupStatusReply {
         replica: status.replica,
         term: status.term,
@@ -40,6 +40,7 @@ pub(crate) fn status_to_pb(status: &ReplicaStatus) -> pb::GroupStatusReply {
         applied: status.applied,
         membership: status.membership,
         is_settled: status.is_settled,
+        is_catching_up,
         voters: status.voters.iter().map(set).collect(),
         members: status.members.iter().map(|(id, node)| (*id, *node)).collect(),
         matched: status.matched.iter().map(|(id, index)| (*id, *index)).collect(),
@@ -65,6 +66,16 @@ fn status_from_pb(reply: pb::GroupStatusReply) -> ReplicaStatus {
 
 /// The status of a replica. `None` if it does not respond.
 pub(crate) async fn group_status(peers: &Arc<Peers>, group: u64, replica: u64, node: u64) -> Option<ReplicaStatus> {
+    status_reply(peers, group, replica, node).await.map(status_from_pb)
+}
+
+/// Whether a replica responds, and has applied all that its group had committed at some time after it was opened.
+pub(crate) async fn has_caught_up(peers: &Arc<Peers>, group: u64, replica: u64, node: u64) -> bool {
+    let reply = status_reply(peers, group, replica, node).await;
+    reply.is_some_and(|reply| !reply.is_catching_up)
+}
+
+async fn status_reply(peers: &Arc<Peers>, group: u64, replica: u64, node: u64) -> Option<pb::GroupStatusReply> {
     let address = address_of(group, replica, node);
     let call = peers.call(
         address,
@@ -73,8 +84,7 @@ pub(crate) async fn group_status(peers: &Arc<Peers>, group: u64, replica: u64, n
         Bytes::new(),
         STATUS_TIMEOUT,
     );
-    let reply = pb::GroupStatusReply::decode(call.await.ok()?).ok()?;
-    Some(status_from_pb(reply))
+    pb::GroupStatusReply::decode(call.await.ok()?).ok()
 }
 
 /// See [`raft::CommittedBounds`]. `None` if the replica does not respond.

@@ -475,6 +475,9 @@ pub struct GroupStatusReply {
     pub membership: u64,
     #[prost(bool, tag = "12")]
     pub is_settled: bool,
+    /// The replica of a group of streams has not caught up since it was opened. Nodes of cluster version 9 never set it.
+    #[prost(bool, tag = "13")]
+    pub is_catching_up: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaSet {
