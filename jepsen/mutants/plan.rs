@@ -49,6 +49,8 @@ pub(super) fn of(mutant: Mutant) -> Option<MutantPlan> {
         | Mutant::ReassignSlots => return None,
         // Its disasters find these within seconds.
         Mutant::IgnoreDivergence | Mutant::IgnoreRollback | Mutant::IgnoreMarker => return None,
+        // They need copies that take long, which the simulation has on its slow disks.
+        Mutant::PurgeDuringCopy | Mutant::CopyWithoutRoom | Mutant::UnreadyWhileReceiving => return None,
         // A stream must be re-created while one command is in flight, which the simulation delays.
         Mutant::SettleAnyIncarnation => return None,
         // A power loss of all nodes loses writes that were acknowledged but not synced.
@@ -132,6 +134,9 @@ mod tests {
                     "ignore-rollback",
                     "ignore-marker",
                     "settle-any-incarnation",
+                    "purge-during-copy",
+                    "copy-without-room",
+                    "unready-while-receiving",
                 ];
                 assert!(simulated.contains(&name), "no run looks for {name}");
                 continue;

@@ -15,8 +15,12 @@ use crate::node::Machine;
 
 const INVARIANT: &str = "no alarm without a fault";
 
-/// How nodes react to faults of their disks: a name for the report, and words in their logs.
-const REACTIONS: [(&str, &str); 5] = [
+/// The name of the reaction in which a replica that lacks the log begins a copy.
+pub(crate) const BEGAN_COPY: &str = "began-copy";
+
+/// How nodes react to faults: a name for the report, and words in their logs.
+const REACTIONS: [(&str, &str); 6] = [
+    (BEGAN_COPY, "copying a replica"),
     ("waited-for-space", "a store is waiting for disk space"),
     ("released-reserve", "releasing the node's reserved space"),
     ("rebuilt-store", "rebuilding a replica's store"),
@@ -33,6 +37,11 @@ static REACTED: RefCell<BTreeMap<String, u64>> = RefCell::default();
 /// How often nodes have reacted in each way, which shows what a seed has covered.
 pub(crate) fn take_reactions() -> BTreeMap<String, u64> {
     REACTED.take()
+}
+
+/// How often nodes have reacted in one way so far.
+pub(crate) fn reactions(name: &str) -> u64 {
+    REACTED.with_borrow(|reacted| reacted.get(name).copied().unwrap_or_default())
 }
 
 /// Records a line that `host` has logged, if it is an alarm. It begins with its level.

@@ -13,6 +13,7 @@
 //! | `disaster/` | Seeds in which a cluster goes back in time or exists twice: their clients and checks |
 //! | `damage` | Seeds in which a node's files are damaged |
 //! | `sick` | Seeds in which a node is sick but not dead |
+//! | `large/` | Seeds in which a copy of a replica takes long: their load and checks |
 //! | `world` | The simulation step by step: faults, restarts, phases |
 //! | `cost` | What the nodes of a large cluster send each other |
 //! | `node` | One node: its hardware and its process |
@@ -53,6 +54,7 @@ pub mod invariant;
 pub mod jobs;
 pub mod journal;
 pub mod judge;
+pub mod large;
 mod links;
 pub mod network;
 pub mod node;

@@ -31,6 +31,9 @@ use crate::{admin, encryption, split, trace};
 /// Every node's data directory, on its own disk.
 pub(crate) const DATA_DIR: &str = "/data";
 
+/// The time between two probes of a node's readiness.
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Settings that all nodes of a cluster share.
 #[derive(Debug, Clone)]
 pub struct ClusterPlan {
@@ -44,12 +47,16 @@ pub struct ClusterPlan {
     pub election_timeout: Duration,
     /// How much of the log is kept for lagging followers, in bytes.
     pub keep_log_bytes: u64,
+    /// Whether more is kept for an absent member even if that is less than the default.
+    pub keeps_log_for_absent_members: bool,
     /// Maximum wait of a long-poll.
     pub long_poll: Duration,
     /// Whether nodes encrypt what they send each other.
     pub encrypted: bool,
     /// The size of a disk, unless a fault fills it.
     pub disk_bytes: u64,
+    /// Whether nodes are asked all the time whether they are ready.
+    pub is_probed: bool,
     /// When nodes scrub and erase.
     pub repairs: RepairOptions,
 }
@@ -68,6 +75,8 @@ pub struct Machine {
     pub node: RefCell<Option<Arc<Node>>>,
     /// Why the process has ended. It must then be taken down.
     pub ended: RefCell<Option<String>>,
+    /// Why the open process was not ready at the last probe.
+    pub why_not_ready: RefCell<Option<String>>,
     /// Asks the process for a graceful shutdown.
     pub stop: Notify,
     /// The cluster versions that its program supports.
@@ -191,7 +200,11 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
     let offset = (machine.number - 1) / plan.nodes * plan.nodes;
     let options = options(machine, plan, listening, SimNetwork { tls, offset });
     let program = options.versions;
-    let node = Arc::new(Node::open(NodeSetup::from(options).with_tier(machine.tier.clone())).await?);
+    let mut setup = NodeSetup::from(options).with_tier(machine.tier.clone());
+    if plan.keeps_log_for_absent_members {
+        setup = setup.with_log_for_absent_members(true);
+    }
+    let node = Arc::new(Node::open(setup).await?);
     if machine.program.get() != program {
         // The program was replaced while the node was opening, so the node missed the request to stop.
         node.close().await?;
@@ -216,6 +229,7 @@ async fn live(machine: &Rc<Machine>, plan: &ClusterPlan) -> Result<String, Box<d
         },
         _ = join(serve(listener, front_end), admin::serve(admin_listener, &node)) => String::new(),
         _ = join3(run_commands(machine, &node), split::operate(&machine.goal, &node), machine.jobs.serve()) => String::new(),
+        () = probe_readiness(machine, &node), if plan.is_probed => String::new(),
         () = machine.stop.notified() => close(&node).await,
     })
 }
@@ -225,6 +239,14 @@ async fn close(node: &Node) -> String {
     match node.close().await {
         Ok(()) => "asked to".to_owned(),
         Err(error) => error.to_string(),
+    }
+}
+
+/// Runs within the process, as a node judges itself by the clock of its runtime.
+async fn probe_readiness(machine: &Machine, node: &Node) {
+    loop {
+        machine.why_not_ready.replace(node.admin().why_not_ready());
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }
 

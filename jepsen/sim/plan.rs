@@ -87,9 +87,11 @@ impl Plan {
             heartbeat: Duration::from_millis(heartbeat),
             election_timeout: Duration::from_millis(heartbeat * 5),
             keep_log_bytes: *rng.pick(&[2 << 10, 16 << 10, 256 << 10, 64 << 20]),
+            keeps_log_for_absent_members: seed % 11 == 7,
             long_poll: Duration::from_millis(rng.between(500, 3000)),
             encrypted: seed >= encryption::FIRST_SEED,
             disk_bytes: *machine_rng.pick(&[SMALL_DISK_BYTES, LARGE_DISK_BYTES]),
+            is_probed: false,
             repairs: repairs(machine_rng),
         };
         let journal = JournalPlan {
@@ -141,6 +143,9 @@ impl Plan {
         }
         if variant.sick.is_some() {
             sick::change(&mut self);
+        }
+        if let Some(large) = variant.large {
+            large.change(&mut self);
         }
         if variant.damage {
             damage::change(&mut self);
@@ -197,7 +202,7 @@ impl Plan {
                 clock_error_ms: self.clock_error_ms(),
                 // A node collects the renewals from its reads and sends them later, so it may stop or be isolated before
                 // that.
-                renew_lag_ms: match self.faults.is_empty() && !self.variant.splits && self.variant.sick.is_none() {
+                renew_lag_ms: match self.is_undisturbed() {
                     true => Limits::default().renew_lag_ms,
                     false => RENEW_LAG_MS,
                 },
@@ -206,6 +211,13 @@ impl Plan {
             },
             ..Run::default()
         }
+    }
+
+    fn is_undisturbed(&self) -> bool {
+        let Variant {
+            splits, sick, large, ..
+        } = self.variant;
+        self.faults.is_empty() && !splits && sick.is_none() && large.is_none()
     }
 
     /// The sickness, if the seed has one.

@@ -55,7 +55,7 @@ pub struct Script {
     now_ms: Arc<AtomicU64>,
     /// Records all operations.
     pub recorder: Recorder,
-    /// What runs in place of the workloads in a seed with a disaster, or beside them in one with a sick node.
+    /// What runs in place of the workloads in a seed with a disaster, or beside them in one with a sick node or large replicas.
     pub(crate) jobs: Jobs,
 }
 
@@ -154,7 +154,7 @@ pub async fn run(script: Rc<Script>) -> turmoil::Result {
         script.jobs.serve().await;
         return Ok(());
     }
-    if script.plan.variant.sick.is_some() {
+    if script.plan.variant.sick.is_some() || script.plan.variant.large.is_some() {
         let script = Rc::clone(&script);
         tokio::task::spawn_local(async move { script.jobs.serve().await });
     }

@@ -27,6 +27,8 @@ struct Replayed {
     replay: Replay,
     producers: Producers,
     entries: u64,
+    /// The index of the last entry.
+    applied: u64,
     /// The last split whose child was built from it.
     split: u64,
 }
@@ -106,6 +108,7 @@ impl States {
             replay: Replay::streams(files, path, 1 << 20)?,
             producers: parent.producers.inherited(),
             entries: 0,
+            applied: 1,
             split: 0,
         };
         // An aborted split may have had the same child.
@@ -128,6 +131,7 @@ impl States {
                 replay: replay.map_err(failed)?,
                 producers: Producers::default(),
                 entries: 0,
+                applied: 0,
                 split: 0,
             };
             self.groups.insert(group, replayed);
@@ -136,8 +140,12 @@ impl States {
             let done = replayed.replay.apply(id, payload).map_err(failed)?;
             replayed.producers.fold(group, &done)?;
             replayed.entries += 1;
-            self.hashes
-                .insert((group, id.index), replayed.replay.state_hash().map_err(failed)?);
+            replayed.applied = id.index;
+            // A seed that looks only at the end needs only the last hash, and its states may be large.
+            if self.one_of != u64::MAX {
+                let hash = replayed.replay.state_hash().map_err(failed)?;
+                self.hashes.insert((group, id.index), hash);
+            }
             if replayed.entries.is_multiple_of(PRODUCERS_ONE_OF) {
                 let table = replayed.replay.producers().map_err(failed)?;
                 self.producers += replayed.producers.compare(group, &table)?;
@@ -159,6 +167,20 @@ impl States {
     /// Number of producers compared.
     pub(super) const fn producers(&self) -> u64 {
         self.producers
+    }
+
+    /// The hash that a group's log gives at an index, if that is known.
+    fn expected_hash(&mut self, group: u64, index: u64) -> Result<Option<u128>, Violation> {
+        if let Some(hash) = self.hashes.get(&(group, index)) {
+            return Ok(Some(*hash));
+        }
+        let Some(replayed) = self.groups.get(&group).filter(|replayed| replayed.applied == index) else {
+            return Ok(None);
+        };
+        let hash = replayed.replay.state_hash();
+        let hash = hash.map_err(|error| violated("logs can be replayed", format!("group {group}: {error}")))?;
+        self.hashes.insert((group, index), hash);
+        Ok(Some(hash))
     }
 
     /// Compares a replica's state if it is due. Returns whether it was.
@@ -184,8 +206,8 @@ impl States {
             Err(_) if replica.is_damaged() && !self.all => return Ok(false),
             Err(error) => return Err(violated("states can be read", format!("{}: {error}", replica.name()))),
         };
-        match self.hashes.get(&(group, index)) {
-            Some(expected) if *expected != hash => Err(violated(
+        match self.expected_hash(group, index)? {
+            Some(expected) if expected != hash => Err(violated(
                 "the state is the fold of the log",
                 format!(
                     "{} at {index} has {hash:032x}, its log gives {expected:032x}",

@@ -26,6 +26,7 @@ use thiserror::Error;
 use weir_jepsen::workload::Workload;
 
 use crate::disaster::Disaster;
+use crate::large::Large;
 use crate::sick::Sick;
 
 pub use child::Child;
@@ -95,6 +96,9 @@ pub struct Variant {
     /// Make a leader sick, and judge the service meanwhile: a kind such as hung-disk or broken-link, or any
     #[arg(long, value_name = "KIND", conflicts_with_all = ["disaster", "tier", "splits"])]
     pub sick: Option<Sick>,
+    /// Take a node away from large replicas on slow disks, and judge the copies that follow
+    #[arg(long, value_enum, value_name = "CASE", conflicts_with_all = ["disaster", "sick", "damage", "tier", "splits", "workload"])]
+    pub large: Option<Large>,
 }
 
 impl Variant {
@@ -108,7 +112,8 @@ impl Variant {
         let disaster = self.disaster.map(|disaster| format!("--disaster={}", disaster.name()));
         let sick = self.sick.map(|sick| format!("--sick={}", sick.name()));
         let damage = self.damage.then(|| "--damage".to_owned());
-        let arguments = [workload, planted, tier, splits, damage, disaster, sick];
+        let large = self.large.map(|large| format!("--large={}", large.name()));
+        let arguments = [workload, planted, tier, splits, damage, disaster, sick, large];
         arguments.into_iter().flatten().collect()
     }
 }

@@ -169,6 +169,21 @@ fn sick_node_costs_seconds() {
     }
 }
 
+/// Five consecutive seeds have every case, and forty have each with every event during a copy.
+#[test]
+fn large_replicas_catch_up_under_load() {
+    let count = (seeds() / 6).to_string();
+    let text = must_hold(&["many", "--large=any", "--from", "1", "--count", &count]);
+    assert!(text.contains(&format!("{count} seeds, 0 failed")), "{text}");
+    for case in ["short-absence", "long-absence", "lost-disk", "dead-node", "no-room"] {
+        assert!(text.contains(&format!("large-{case} ")), "{case}: {text}");
+    }
+    for event in ["broken-links", "leader-change", "source-killed", "receiver-killed"] {
+        assert!(text.contains(&format!("copy-{event} ")), "{event}: {text}");
+    }
+    assert!(text.contains("began-copy "), "{text}");
+}
+
 #[cfg_attr(feature = "mutants", test)]
 #[cfg_attr(not(feature = "mutants"), allow(dead_code))]
 fn planted_bugs_are_found() {
@@ -245,6 +260,17 @@ fn planted_bugs_are_found() {
         ("append-after-close", "--workload=close", "a close or a delete is final"),
         ("forget-extent", "--tier", "payload is in a row or in a verified object"),
         ("forget-child", "--splits", "the meta state is consistent"),
+        (
+            "purge-during-copy",
+            "--large=lost-disk",
+            "a copy is not made over and over",
+        ),
+        ("copy-without-room", "--large=no-room", "a copy leaves room for appends"),
+        (
+            "unready-while-receiving",
+            "--large=dead-node",
+            "a node that receives replicas stays ready",
+        ),
     ] {
         let _turn = TURN.lock();
         // Any change of the product shifts what a seed does, and some bugs show in only one seed of thirty.

@@ -75,7 +75,7 @@ impl World {
         });
     }
 
-    fn begin(&mut self, fault: &Fault, lasts_ms: u64) {
+    pub(super) fn begin(&mut self, fault: &Fault, lasts_ms: u64) {
         self.alarms.note_fault(fault);
         self.last_id += 1;
         let id = self.last_id;

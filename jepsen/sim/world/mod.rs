@@ -2,6 +2,7 @@
 
 mod disaster;
 mod faults;
+mod large;
 mod operator;
 mod sick;
 mod upgrade;
@@ -29,6 +30,7 @@ use crate::invariant::{Counts, Invariants, Violation};
 use crate::jobs::Jobs;
 use crate::journal::Steps;
 use crate::judge::{Judged, judge};
+use crate::large::watch::Watch;
 use crate::links::Links;
 use crate::network::node_name;
 use crate::node::Machine;
@@ -104,6 +106,8 @@ pub struct World {
     alarms: Alarms,
     tier: Option<Tier>,
     splits: Option<Splits>,
+    /// The checks of a seed with large replicas, while its load goes on.
+    watch: Option<Watch>,
     /// The clusters of a seed with a disaster.
     sites: Vec<Site>,
     /// The bucket must have all objects that this many of the first nodes need. A node that went back may need deleted ones.
@@ -161,6 +165,7 @@ impl World {
             alarms,
             tier,
             splits,
+            watch: None,
             sites: Vec::new(),
             checked_nodes: plan.cluster.nodes,
             rng: Rng::of(plan.seed, "world"),
@@ -252,6 +257,9 @@ impl World {
         }
         if let Some(sickness) = self.plan.sickness() {
             self.sickness(sickness)?;
+        }
+        if let Some(case) = self.plan.variant.large {
+            self.large(case)?;
         }
         self.heal()?;
         trace::line("healed");
@@ -401,6 +409,9 @@ impl World {
         }
         if let Some(tier) = &mut self.tier {
             tier.check(self.now_ms, &self.machines[..self.checked_nodes])?;
+        }
+        if let Some(watch) = &mut self.watch {
+            watch.check()?;
         }
         if self.now_ms.is_multiple_of(1000) {
             trace::line("tick");
@@ -596,6 +607,7 @@ pub(crate) fn machine(
         steps: Arc::new(steps),
         node: RefCell::new(None),
         ended: RefCell::new(None),
+        why_not_ready: RefCell::new(None),
         stop: Notify::new(),
         program: Cell::new(
             plan.upgrade

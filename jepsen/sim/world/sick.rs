@@ -51,7 +51,7 @@ impl World {
     }
 
     /// The replicas that lead, by group.
-    fn leaders(&self) -> Vec<Leader> {
+    pub(super) fn leaders(&self) -> Vec<Leader> {
         let mut leaders = Vec::new();
         for (node, machine) in (1..).zip(&self.machines) {
             let views = machine.looked_at().into_iter().flat_map(|(probe, _)| probe.replicas());
