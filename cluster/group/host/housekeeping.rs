@@ -24,6 +24,10 @@ const LOG_TARGET: &str = "weir_cluster::group::housekeeping";
 /// The groups' rounds are staggered over this many start times within an interval.
 const PHASES: u32 = 4;
 
+/// How many steps of maintenance run between two checkpoints. A step leaves its pages in the cache, and a checkpoint that had too
+/// many to write would outlast the memtable's room.
+const STEPS_PER_CHECKPOINT: u32 = 32;
+
 /// When a replica last applied an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LastWrite {
@@ -51,6 +55,11 @@ fn plan(round: u64, last_write: LastWrite, is_urgent: bool) -> Plan {
         LastWrite::InThisRound => Plan::UnlessSmall,
         LastWrite::BeforeThisRound => Plan::Always,
     }
+}
+
+/// Whether a split is removing the streams that have moved to its child.
+fn is_dropping(local: &LocalReplica) -> bool {
+    local.machine.store().ownership().phase() == Some(Phase::Dropping)
 }
 
 /// Makes checkpoints periodically, until the group is dropped.
@@ -82,7 +91,7 @@ pub(crate) async fn make_checkpoints(host: Weak<Host>) {
         last_state = state;
         // When the disk runs out of space, write the stores out while that is still possible. A split's drop fills the memtable
         // with small entries, and a batch would have to flush it.
-        let is_urgent = !host.has_space() || local.machine.store().ownership().phase() == Some(Phase::Dropping);
+        let is_urgent = !host.has_space() || is_dropping(&local);
         let plan = plan(round, last_write, is_urgent);
         let checkpointer = &local.replica.checkpointer;
         let _flushing = local.flushing.lock().await;
@@ -205,6 +214,11 @@ impl Host {
 }
 
 async fn maintain(host: &Host, local: &Arc<LocalReplica>) -> Result<(), StorageError> {
+    // A split drops streams by name. Freeing them afterwards, by id, rewrites each page only once.
+    if is_dropping(local) && host.context.disk.has_plenty() {
+        return Ok(());
+    }
+    let mut steps = 0_u32;
     while host.is_current(local) {
         let storage = local.machine.store();
         let step = blocking(move || storage.maintain()).await;
@@ -213,6 +227,10 @@ async fn maintain(host: &Host, local: &Arc<LocalReplica>) -> Result<(), StorageE
             // Writers get the error of a full disk; maintenance waits for space.
             Ok(false) | Err(StorageError::Full) => return reclaim(host, local).await,
             Err(error) => return Err(error),
+        }
+        steps += 1;
+        if steps.is_multiple_of(STEPS_PER_CHECKPOINT) {
+            host.checkpoint().await;
         }
     }
     Ok(())
