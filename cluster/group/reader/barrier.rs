@@ -125,6 +125,8 @@ impl ReadBarrier {
                 return Err(NO_READ_INDEX);
             }
             match self.leader.current() {
+                // A replica without a vote is not trusted to know the leader, so the node must look for it.
+                None if !local.replica.observer.is_voter() => self.leader.wait_for_leader().await,
                 None => local.replica.observer.leader_changed(LEADER_PAUSE * 10).await,
                 Some(_) => tokio::time::sleep(LEADER_PAUSE).await,
             }
