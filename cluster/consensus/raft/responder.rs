@@ -63,9 +63,9 @@ const HEARTBEATS: Bounds = Bounds {
 /// Append requests of one stream between two nodes, in order for each replica.
 pub struct Appends {
     bounds: Bounds,
-    /// By group and sending replica: the local replica, and its queue. A node may remove its replica of a group and
-    /// later host another one.
-    queues: BTreeMap<(u64, u64), (u64, Queue)>,
+    /// By group and sending replica: the gate of the local replica, and its queue. A node may close its replica of a group,
+    /// and later open it again, or another one.
+    queues: BTreeMap<(u64, u64), (Gate, Queue)>,
 }
 
 type Queue = mpsc::Sender<(pb::AppendRequest, Reply)>;
@@ -115,9 +115,7 @@ impl Appends {
         }
         replica.log.needs.note_wanted(request.wanted_after);
         let key = (replica.group, frame.from);
-        if let Some((receiver, _)) = self.queues.get(&key)
-            && *receiver != replica.id
-        {
+        if self.queues.get(&key).is_some_and(|(gate, _)| gate.is_closed()) {
             self.queues.remove(&key);
         }
         let mut waiting = (request, reply);
@@ -127,7 +125,7 @@ impl Appends {
             let (_, queue) = self.queues.entry(key).or_insert_with(|| {
                 let machine = Arc::downgrade(&responder.machine);
                 let queue = start(replica.raft.clone(), replica.gate.clone(), machine, self.bounds);
-                (replica.id, queue)
+                (replica.gate.clone(), queue)
             });
             match queue.try_send(waiting) {
                 Ok(()) | Err(mpsc::error::TrySendError::Full(_)) => return,
