@@ -1,21 +1,28 @@
 //! Files that count what is read from them and written to them.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use redb::StorageBackend;
-use weir_storage::{RealFiles, RedbOptions, RedbStorage, StoreFiles};
+use weir_storage::{RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles};
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counts {
     pub(crate) reads: usize,
     pub(crate) read_bytes: usize,
+    /// The reads that a disk would make the store wait for, as their pages were neither read nor announced before.
+    pub(crate) cold_reads: usize,
     pub(crate) written_bytes: usize,
 }
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct CountedFiles(Arc<Mutex<Counts>>);
+pub(crate) struct CountedFiles(Arc<Mutex<Counts>>, Arc<Mutex<BTreeSet<u64>>>);
+
+#[derive(Debug)]
+struct HintedFile(Box<dyn SparseFile>, CountedFiles);
 
 #[derive(Debug)]
 struct CountedFile(Box<dyn StorageBackend>, CountedFiles);
@@ -26,8 +33,14 @@ impl CountedFiles {
         std::mem::take(&mut self.0.lock().unwrap())
     }
 
+    /// Marks the page at this offset as cached. Returns whether it was not.
+    fn warm(&self, offset: u64) -> bool {
+        self.1.lock().unwrap().insert(offset)
+    }
+
     /// Opens a store whose cache holds a small part of it.
     pub(crate) fn open_store(&self, path: &Path) -> RedbStorage {
+        self.1.lock().unwrap().clear();
         let options = RedbOptions {
             path: path.to_owned(),
             cache_bytes: 512 << 10,
@@ -44,6 +57,11 @@ impl StoreFiles for CountedFiles {
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
         Ok(Box::new(CountedFile(RealFiles.open(path)?, self.clone())))
+    }
+
+    fn open_sparse(&self, path: &Path) -> io::Result<Option<Box<dyn SparseFile>>> {
+        let file = RealFiles.open_sparse(path)?.unwrap();
+        Ok(Some(Box::new(HintedFile(file, self.clone()))))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -63,6 +81,20 @@ impl StoreFiles for CountedFiles {
     }
 }
 
+impl SparseFile for HintedFile {
+    fn disk_bytes(&self) -> io::Result<u64> {
+        self.0.disk_bytes()
+    }
+
+    fn punch_hole(&self, bytes: Range<u64>) -> io::Result<()> {
+        self.0.punch_hole(bytes)
+    }
+
+    fn read_ahead(&self, bytes: Range<u64>) {
+        self.1.warm(bytes.start);
+    }
+}
+
 impl StorageBackend for CountedFile {
     fn len(&self) -> io::Result<u64> {
         self.0.len()
@@ -72,6 +104,7 @@ impl StorageBackend for CountedFile {
         let mut counts = self.1.0.lock().unwrap();
         counts.reads += 1;
         counts.read_bytes += out.len();
+        counts.cold_reads += usize::from(self.1.warm(offset));
         self.0.read(offset, out)
     }
 

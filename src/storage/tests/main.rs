@@ -59,6 +59,7 @@ mod many_links;
 mod model;
 mod nesting;
 mod producers;
+mod read_ahead;
 mod reads;
 mod recovery;
 mod released;

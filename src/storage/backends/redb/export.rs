@@ -15,6 +15,7 @@ use super::chunk::{
     STREAMS_TABLE, number, pair, put, put_row,
 };
 use super::freed::Freed;
+use super::internals::read_ahead::ReadAhead;
 use super::internals::scrub::stream_name;
 use super::store::OpenFile;
 use super::tables::{
@@ -84,6 +85,7 @@ impl RedbExport {
         let mut piece = BytesMut::new();
         let mut last = cursor.clone();
         let dead = DeadData::open(&self.transaction)?;
+        let mut read_ahead = ReadAhead::new(&self.file.control);
         let (table, after) = match cursor.split_first() {
             Some((table, key)) => (*table, Some(key)),
             None => (META_TABLE, None),
@@ -102,6 +104,7 @@ impl RedbExport {
                     skips_first = false;
                     return ControlFlow::Continue(());
                 }
+                reach(&mut read_ahead, table, key);
                 if !piece.is_empty() && piece.len() + value.len() > max_bytes {
                     is_full = true;
                     return ControlFlow::Break(());
@@ -273,6 +276,19 @@ pub(super) fn by_text(table: u8) -> TableDefinition<'static, &'static str, &'sta
         META_TABLE => META,
         STREAMS_TABLE => STREAMS,
         _ => ENTRIES,
+    }
+}
+
+/// Reads ahead of an exported key, in the tables that can be large.
+fn reach(read_ahead: &mut ReadAhead<'_>, table: u8, key: &[u8]) {
+    match table {
+        STREAMS_TABLE | ENTRIES_TABLE if let Ok(key) = std::str::from_utf8(key) => {
+            read_ahead.reach(by_text(table), &key)
+        }
+        ROWS_TABLE if let Ok(key) = key.try_into() => read_ahead.reach(ROWS, &key),
+        PRODUCERS_TABLE if let Ok(key) = pair(key) => read_ahead.reach(PRODUCERS, &key),
+        EXPIRY_TABLE if let Ok(key) = pair(key) => read_ahead.reach(EXPIRY, &key),
+        _ => {}
     }
 }
 

@@ -55,6 +55,9 @@ pub trait SparseFile: Debug + Send + Sync {
     fn is_at(&self, _path: &Path) -> bool {
         true
     }
+
+    /// Hints that these bytes will be read soon. Does not wait for them.
+    fn read_ahead(&self, _bytes: Range<u64>) {}
 }
 
 impl SparseFile for File {
@@ -70,6 +73,14 @@ impl SparseFile for File {
             return true;
         };
         (open.dev(), open.ino()) == (at_path.dev(), at_path.ino())
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_ahead(&self, bytes: Range<u64>) {
+        use rustix::fs::{Advice, fadvise};
+        let length = std::num::NonZeroU64::new(bytes.end - bytes.start);
+        // The read itself reports any error.
+        let _ = fadvise(self, bytes.start, length, Advice::WillNeed);
     }
 
     #[cfg(target_os = "linux")]
@@ -134,7 +145,7 @@ impl StoreFiles for RealFiles {
     }
 
     fn open_sparse(&self, path: &Path) -> io::Result<Option<Box<dyn SparseFile>>> {
-        Ok(Some(Box::new(File::options().write(true).open(path)?)))
+        Ok(Some(Box::new(File::options().read(true).write(true).open(path)?)))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {

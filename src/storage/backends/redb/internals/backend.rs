@@ -33,7 +33,7 @@ use crate::types::error::StorageError;
 const BYTES_PER_SYNC: u64 = 2 << 20;
 
 /// A cloud disk takes about as long for a smaller read as for one of this size.
-const MIN_READ_BYTES: u64 = 32 << 10;
+pub(super) const MIN_READ_BYTES: u64 = 32 << 10;
 
 thread_local! {
     static READ_COST: Cell<u64> = const { Cell::new(0) };
@@ -88,6 +88,13 @@ impl Control {
     /// See [`SparseFile::is_at`].
     pub(in crate::backends::redb) fn is_at(&self, path: &Path) -> bool {
         self.sparse.as_ref().is_none_or(|file| file.is_at(path))
+    }
+
+    /// See [`SparseFile::read_ahead`].
+    pub(super) fn read_ahead(&self, bytes: Range<u64>) {
+        if let Some(file) = &self.sparse {
+            file.read_ahead(bytes);
+        }
     }
 
     /// The disk space that the file takes.

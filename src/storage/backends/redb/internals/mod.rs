@@ -8,6 +8,7 @@ mod deferred;
 mod page_format;
 mod page_set;
 mod pages;
+pub(super) mod read_ahead;
 pub(super) mod reclaim;
 pub(super) mod scrub;
 mod walk;

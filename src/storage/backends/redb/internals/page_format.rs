@@ -78,6 +78,11 @@ pub(super) fn offset_at(page: &[u8], at: usize) -> Option<usize> {
     usize::try_from(u32_at(page, at)?).ok()
 }
 
+/// Needs only the page's first byte.
+pub(super) fn is_branch(page: &[u8]) -> bool {
+    page.first() == Some(&BRANCH)
+}
+
 fn key_count(page: &[u8]) -> Option<usize> {
     let count = u16::from_le_bytes(*page.get(2..)?.first_chunk()?);
     (count > 0).then_some(count.into())
@@ -132,7 +137,7 @@ impl Regions {
 
     /// The pages that a verified page refers to.
     pub(super) fn children(self, page: &[u8], tree: Tree) -> Vec<Child> {
-        if page.first() == Some(&BRANCH) {
+        if is_branch(page) {
             let count = key_count(page).map_or(0, |keys| keys + 1);
             let child = |number| self.child(page, 8 + 16 * count + 8 * number, 8 + 16 * number, tree);
             return (0..count).filter_map(child).collect();
@@ -145,16 +150,17 @@ impl Regions {
         roots.flatten().collect()
     }
 
-    /// The child of a verified branch under which `key` is, in a tree whose keys have its width and sort as bytes. `None`
-    /// for a leaf.
-    pub(super) fn child_for(self, page: &[u8], tree: Tree, key: &[u8]) -> Option<Child> {
-        if page.first() != Some(&BRANCH) {
-            return None;
-        }
-        let count = key_count(page)?;
-        let keys = page.get(8 + 24 * (count + 1)..)?.chunks_exact(key.len()).take(count);
-        let number = keys.take_while(|last_of_child| *last_of_child < key).count();
-        self.children(page, tree).get(number).copied()
+    /// The children of a verified branch, from the one under which a key is. `is_before` compares another key with that one.
+    /// `None` for a leaf.
+    pub(super) fn children_from(
+        self,
+        page: &[u8],
+        tree: Tree,
+        is_before: impl Fn(&[u8]) -> bool,
+    ) -> Option<Vec<Child>> {
+        let separators = tree.separators(page)?;
+        let passed = separators.into_iter().take_while(|key| is_before(key)).count();
+        Some(self.children(page, tree).into_iter().skip(passed).collect())
     }
 
     /// `None` for an empty table.
@@ -176,7 +182,7 @@ impl Regions {
 impl Tree {
     /// The low bits of redb's checksum, which covers the used part of a page.
     pub(super) fn checksum(self, page: &[u8]) -> Option<u32> {
-        let end = if page.first() == Some(&BRANCH) {
+        let end = if is_branch(page) {
             let keys = key_count(page)?;
             let children_end = 8 + 24 * (keys + 1);
             match self.key_bytes {
@@ -187,6 +193,26 @@ impl Tree {
             self.values(page)?.last()?.end
         };
         Some(xxh3_128(page.get(..end)?) as u32)
+    }
+
+    /// The keys of a branch. Each is at least as great as all keys under the child of the same number.
+    fn separators(self, page: &[u8]) -> Option<Vec<&[u8]>> {
+        if !is_branch(page) {
+            return None;
+        }
+        let count = key_count(page)?;
+        let ends_at = 8 + 24 * (count + 1);
+        let mut start = ends_at + if self.key_bytes.is_some() { 0 } else { 4 * count };
+        let mut keys = Vec::new();
+        for number in 0..count {
+            let end = match self.key_bytes {
+                Some(width) => start + usize::from(width),
+                None => offset_at(page, ends_at + 4 * number)?,
+            };
+            keys.push(page.get(start..end)?);
+            start = end;
+        }
+        Some(keys)
     }
 
     /// The keys and values of a leaf.
