@@ -61,6 +61,8 @@ struct Planned {
 impl Attempt<'_> {
     /// Replaces the store, and tries each source that could send it. The result keeps the log that the replica needs next.
     pub(crate) async fn run(&self) -> Result<Holds, CopyError> {
+        // A crash may have left a copy behind, which would count as used space.
+        self.remove_copy().await;
         let mut failed = BTreeSet::new();
         let mut last_error = None;
         loop {
@@ -83,6 +85,7 @@ impl Attempt<'_> {
     async fn plan_and_copy(&self, holds: &Holds, failed: &BTreeSet<u64>) -> Result<(), CopyError> {
         let history = self.copier.state().history();
         let planned = self.plan(holds, failed).await?;
+        self.check_history(history)?;
         let group = self.group.id();
         let from_node = planned.source.node();
         match self.cause {
@@ -92,8 +95,7 @@ impl Attempt<'_> {
         let Err(error) = self.copy(holds, &planned, history).await else {
             return Ok(());
         };
-        let copy = self.copy_file();
-        let _ = blocking(move || copy.files.remove(&copy.path)).await;
+        self.remove_copy().await;
         if !matches!(error, CopyError::NotNeeded) {
             self.progress.start_over(error.to_string());
         }
@@ -125,6 +127,7 @@ impl Attempt<'_> {
             source_bytes: chosen.store_bytes,
             own_bytes: host.store_bytes(),
             own_file_bytes: self.group.context().disk.file_bytes(&self.store_path()),
+            is_voter: self.is_voter(),
             is_dispensable: plan::is_dispensable(&candidates, log_begin, host.other_replicas().len()),
             room: self.copier.room(),
             claimed_bytes: self.copier.claims.claimed_bytes(),
@@ -260,7 +263,7 @@ impl Attempt<'_> {
         match self.copier.room() {
             Some(room) if room.free_bytes < planned.min_free_bytes => {
                 let left_bytes = copy_bytes(planned.store_bytes).saturating_sub(written_bytes);
-                let missing_bytes = left_bytes + room.plenty_bytes() - room.free_bytes;
+                let missing_bytes = left_bytes + planned.min_free_bytes - room.free_bytes;
                 Err(CopyError::NoRoom { missing_bytes })
             }
             _ => Ok(()),
@@ -269,14 +272,35 @@ impl Attempt<'_> {
 
     /// Checks that the replica can continue from a copy at this index, which was begun in this history of the cluster.
     fn check_fits(&self, applied: u64, history: u64) -> Result<(), CopyError> {
-        // A recovery has planned with the replica as it was.
-        if self.group.context().standing.is_idle() || self.copier.state().history() != history {
-            return Err(CopyError::Interrupted("the cluster is being recovered"));
-        }
+        self.check_history(history)?;
         if self.log_begin() > applied {
             return Err(CopyError::LogPurged);
         }
         Ok(())
+    }
+
+    /// A recovery plans with the replica as it is. Once it has its plan, its steps may need the vote of a follower that is behind.
+    fn check_history(&self, history: u64) -> Result<(), CopyError> {
+        let context = self.group.context();
+        let must_wait = match self.cause {
+            Cause::Behind => context.peers.is_isolated(),
+            Cause::Damaged | Cause::Full => context.standing.is_idle(),
+        };
+        if must_wait || self.copier.state().history() != history {
+            return Err(CopyError::Interrupted("the cluster is being recovered"));
+        }
+        Ok(())
+    }
+
+    async fn remove_copy(&self) {
+        let copy = self.copy_file();
+        let _ = blocking(move || copy.files.remove(&copy.path)).await;
+    }
+
+    fn is_voter(&self) -> bool {
+        let table = self.group.context().routing.now();
+        let mut voters = table.replicas(self.group.id()).iter();
+        voters.any(|(replica, _)| *replica == self.replica)
     }
 
     fn log_begin(&self) -> u64 {

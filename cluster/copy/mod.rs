@@ -16,7 +16,7 @@
 //! - A copy replaces the store only. The replica keeps its id, and the journal its vote and its log.
 //! - Any applied state is committed. So the source need not lead, and a change of leader does not disturb a copy.
 //! - A damaged store is kept until its replacement has been read back and verified.
-//! - A copy takes space from the reserve only if it makes a full disk emptier.
+//! - A new replica never takes space from the reserve. A voter does so only if its copy fits in no other way.
 
 mod attempt;
 mod claims;

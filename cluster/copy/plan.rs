@@ -10,7 +10,7 @@ use crate::limits::COPY_SESSION_TIMEOUT;
 /// How many copies a node receives at once. A second one uses the disk while the first waits for its source.
 const MAX_COPIES: usize = 2;
 
-/// Free space that even a copy which makes room leaves for the checkpoints of other stores.
+/// Free space that even a copy which uses the reserve leaves for the checkpoints of other stores.
 const SPARED_BYTES: u64 = 8 << 20;
 
 /// After writing a chunk, a copy pauses for the time that this took, divided by this.
@@ -101,6 +101,8 @@ pub(super) struct Space {
     pub(super) own_bytes: u64,
     /// The disk space that deleting the receiver's store would free.
     pub(super) own_file_bytes: u64,
+    /// Whether the replica votes already, so that its group counts on this disk.
+    pub(super) is_voter: bool,
     /// See [`is_dispensable`].
     pub(super) is_dispensable: bool,
     /// `None` if the file system does not report its size.
@@ -146,14 +148,15 @@ pub(super) fn place(space: Space) -> Place {
     };
     // The difference between the two limits is for the writes that arrive during the copy.
     let ordinary = fit(room.plenty_bytes(), room.journal_limit_bytes());
-    let is_full = room.spare_bytes() == 0;
-    let from_reserve = if is_full && makes_room {
-        fit(SPARED_BYTES, SPARED_BYTES)
+    // The reserve is for writes that were accepted, and a voter's copy consists of those. Without it, the group may not even
+    // have the majority to delete streams.
+    let (last_resort, least_left_bytes) = if space.is_voter {
+        (fit(SPARED_BYTES, SPARED_BYTES), SPARED_BYTES)
     } else {
-        None
+        (None, room.plenty_bytes())
     };
-    from_reserve.or(ordinary).unwrap_or_else(|| Place::NoRoom {
-        missing_bytes: needed_bytes + room.plenty_bytes() - room.free_bytes - discarded_bytes,
+    ordinary.or(last_resort).unwrap_or_else(|| Place::NoRoom {
+        missing_bytes: needed_bytes + least_left_bytes - room.free_bytes - discarded_bytes,
     })
 }
 

@@ -177,6 +177,11 @@ impl Repairs {
                 self.patch(group).await?;
                 Ok(None)
             }
+            // If rows cannot mend the store either, it is the lack of room that an operator can do something about.
+            Err(error @ CopyError::NoRoom { .. }) if group.host.local().is_some() => {
+                self.patch(group).await.map_err(|_| error)?;
+                Ok(None)
+            }
             copied => copied.map(Some),
         }
     }

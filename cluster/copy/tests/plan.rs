@@ -86,6 +86,7 @@ fn space(cause: Cause, source: u64, own: u64, free: u64) -> Space {
         source_bytes: source << 20,
         own_bytes: own << 20,
         own_file_bytes: own << 20,
+        is_voter: true,
         is_dispensable: true,
         room: Some(Room {
             total_bytes: u64::MAX,
@@ -114,51 +115,65 @@ const fn no_room(missing: u64) -> Place {
     }
 }
 
+fn new_replica(source: u64, free: u64) -> Space {
+    Space {
+        is_voter: false,
+        ..space(Behind, source, 0, free)
+    }
+}
+
 #[test]
-fn copy_begins_only_where_it_fits_beside_the_reserve_and_other_copies() {
-    assert_eq!(place(space(Behind, 800, 0, 1348)), beside(320));
-    assert_eq!(place(space(Behind, 800, 0, 1347)), no_room(1));
-    assert_eq!(place(space(Behind, 120, 0, 340)), no_room(243));
+fn new_replica_begins_only_where_it_fits_beside_the_reserve_and_other_copies() {
+    assert_eq!(place(new_replica(800, 1348)), beside(320));
+    assert_eq!(place(new_replica(800, 1347)), no_room(1));
+    assert_eq!(place(new_replica(120, 340)), no_room(243));
     let beside_another = |free| Space {
         claimed_bytes: 500 << 20,
-        ..space(Behind, 800, 0, free)
+        ..new_replica(800, free)
     };
     assert_eq!(place(beside_another(1848)), beside(320));
     assert_eq!(place(beside_another(1348)), no_room(500));
     let unknown = Space {
         room: None,
-        ..space(Behind, 800, 0, 0)
+        ..new_replica(800, 0)
     };
     assert_eq!(place(unknown), beside(0));
 }
 
 #[test]
 fn old_store_makes_way_unless_it_is_damaged_or_needed() {
+    assert_eq!(place(space(Behind, 800, 700, 1348)), beside(320));
     assert_eq!(place(space(Behind, 800, 700, 648)), instead(320));
-    assert_eq!(place(space(Behind, 800, 700, 647)), no_room(1));
-    assert_eq!(place(space(Damaged, 800, 700, 648)), no_room(700));
+    assert_eq!(place(space(Damaged, 800, 700, 648)), no_room(260));
     assert_eq!(place(space(Damaged, 800, 700, 1348)), beside(320));
     let needed = Space {
         is_dispensable: false,
         ..space(Behind, 800, 700, 648)
     };
-    assert_eq!(place(needed), no_room(700));
+    assert_eq!(place(needed), no_room(260));
 }
 
 #[test]
-fn reserve_serves_only_a_copy_that_makes_a_full_disk_emptier() {
-    assert_eq!(place(space(Full, 48, 1000, 100)), beside(8));
-    assert_eq!(place(space(Full, 480, 1000, 100)), instead(8));
-    assert_eq!(place(space(Behind, 480, 1000, 100)), instead(8));
-    assert_eq!(place(space(Damaged, 48, 1000, 100)), beside(8));
+fn voter_uses_the_reserve_if_its_copy_fits_in_no_other_way() {
+    assert_eq!(place(space(Behind, 48, 1000, 460)), instead(320));
+    assert_eq!(place(space(Behind, 48, 40, 100)), beside(8));
+    assert_eq!(place(space(Damaged, 48, 48, 100)), beside(8));
+    assert_eq!(place(space(Behind, 800, 700, 208)), instead(8));
+    assert_eq!(place(space(Behind, 800, 700, 207)), no_room(1));
+    // The same node, after the copy was interrupted.
+    assert_eq!(place(space(Behind, 800, 0, 908)), beside(8));
+}
+
+#[test]
+fn full_follower_gets_only_a_copy_that_makes_its_disk_emptier() {
+    assert_eq!(place(space(Full, 48, 1000, 100)), instead(320));
+    assert_eq!(place(space(Full, 800, 1000, 100)), instead(8));
+    assert_eq!(place(space(Full, 48, 200, 100)), beside(8));
     assert_eq!(place(space(Full, 2000, 1000, 100)), Place::NoGain);
     // It would fit, but take more of the reserve.
     assert_eq!(place(space(Full, 48, 40, 100)), Place::NoGain);
-    assert_eq!(place(space(Behind, 48, 40, 100)), no_room(362));
     // The disk has been enlarged, so the log will do.
     assert_eq!(place(space(Full, 2000, 1000, 9000)), Place::NoGain);
-    // The disk is not full, and must not become so.
-    assert_eq!(place(space(Behind, 48, 1000, 460)), instead(320));
 }
 
 #[test]
