@@ -12,6 +12,7 @@ use weir_meta::{GroupId, MetaState, NodeId, NodeState};
 use super::Admin;
 use crate::control::{ReplicaHealth as _, in_use};
 use crate::replicas::calls::group_status;
+use crate::work::WorkKind;
 
 /// Status of the whole cluster.
 #[derive(Debug, Clone, Serialize)]
@@ -153,6 +154,7 @@ impl Admin {
         let silent_nodes: BTreeSet<u64> = replicas.filter(|line| !line.answers).map(|line| line.node).collect();
         let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state), &self.reconciler.space(&state))
             && self.health().problems.is_empty()
+            && !self.work().iter().any(|work| work.kind == WorkKind::Copy.name())
             && !self.has_broken_node()
             && has_all_voters
             && state.recovery_step().is_none()

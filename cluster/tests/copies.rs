@@ -28,7 +28,11 @@ struct Volume(AtomicU64);
 
 impl Volume {
     fn set_room(&self, bytes: u64) {
-        self.0.store(PLENTY_BYTES + bytes, Ordering::Relaxed);
+        self.set_free(PLENTY_BYTES + bytes);
+    }
+
+    fn set_free(&self, bytes: u64) {
+        self.0.store(bytes, Ordering::Relaxed);
     }
 }
 
@@ -150,22 +154,25 @@ async fn short_absence_costs_no_copy_even_under_a_new_leader() {
     alarms.record_raft_lines();
     nodes[0].streams().create(&name("new"), create_text()).await.unwrap();
     let (last_old, _) = extent(&nodes[0]);
-    eventually_async("all have purged most of what all have", || async {
-        alarms.count_raft_lines(|line| purges_entry(line, last_old - 8)) == 3 && extent(&nodes[2]).0 >= last_old
+    // A log is purged only up to a checkpoint, and only once a later one exists.
+    let mut expected = append_beyond_usual_log(&nodes).await;
+    eventually_async("all have purged the old data", || async {
+        alarms.count_raft_lines(|line| purges_entry(line, last_old)) == 3
     })
     .await;
+    let (last_present, _) = extent(&nodes[0]);
     let leader = nodes[0].admin().groups().await[0].leader_node.unwrap() as usize - 1;
     nodes.remove(leader).close().await.unwrap();
-    let missed = append_beyond_usual_log(&nodes).await;
+    expected += &append_beyond_usual_log(&nodes).await;
     nodes.push(cluster.reopen(leader).await);
     eventually_async("the node has everything", || async {
-        read_all(&nodes[2], "new", Consistency::Eventual).await == missed
+        read_all(&nodes[2], "new", Consistency::Eventual).await == expected
     })
     .await;
     replicas_are_equal(&nodes).await;
     assert_eq!(alarms.copies(), 0);
     eventually_async("nobody keeps the log any longer", || async {
-        alarms.count_raft_lines(|line| purges_entry(line, last_old + 1)) == 3
+        alarms.count_raft_lines(|line| purges_entry(line, last_present + 1)) == 3
     })
     .await;
 }
@@ -226,7 +233,7 @@ async fn copy_for_a_lagging_node_waits_for_room() {
         alarms.count_raft_lines(|line| purges_entry(line, last_old + 2)) == 2
     })
     .await;
-    cluster.volumes[2].set_room(MIB);
+    cluster.volumes[2].set_free(40 * MIB);
     nodes.push(cluster.reopen(2).await);
     eventually_async("the copy waits for room", || async {
         let work = nodes[2].admin().own_work();
@@ -236,6 +243,7 @@ async fn copy_for_a_lagging_node_waits_for_room() {
     .await;
     assert_eq!(alarms.copies(), 0);
     assert!(nodes[2].admin().is_ready().is_err());
+    assert!(!nodes[0].admin().status().await.settled);
     append(&nodes[2], "old", "!").await;
 
     cluster.volumes[2].set_room(1000 * MIB);
