@@ -77,7 +77,7 @@ pub(crate) enum ClientError {
     /// Replicas differ, or could not be compared.
     #[error("{0}")]
     NotEqual(String),
-    /// A scrub left replicas damaged or unverified, an erasure left data, or a cordoned node still leads.
+    /// A scrub left replicas damaged or unverified, an erasure left data, a move was aborted, or a cordoned node still leads.
     #[error("{0}")]
     Unhealthy(String),
     /// The input cannot be read.

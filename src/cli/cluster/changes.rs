@@ -175,8 +175,10 @@ pub(super) async fn move_replica(client: &ApiClient, args: &MoveArgs, json: bool
     }
     let to_replica = begun.to_replica.unwrap_or_default();
     let mut has_begun = false;
+    let mut is_member = false;
     until_group(client, group, |info| {
-        has_begun |= info.replicas.iter().any(|replica| replica.id == to_replica);
+        is_member = info.replicas.iter().any(|replica| replica.id == to_replica);
+        has_begun |= is_member;
         let in_progress = info
             .change
             .as_ref()
@@ -190,6 +192,11 @@ pub(super) async fn move_replica(client: &ApiClient, args: &MoveArgs, json: bool
         }
     })
     .await?;
+    if !is_member {
+        return Err(ClientError::Unhealthy(format!(
+            "the move of group {group} was aborted, because node {to} lacks room or is leaving the cluster"
+        )));
+    }
     report(
         json,
         &response,
