@@ -48,6 +48,9 @@ pub(super) async fn open_journal(
     options.max_segments = MAX_SEGMENTS;
     // Entries are appended on the runtime's own threads, which must not block.
     options.waits_for_room = false;
+    if let Threads::None(steps) = &threads {
+        options = steps.options(options);
+    }
     let disk: Arc<dyn Disk> = if data_dir.in_memory {
         // Segments are allocated ahead of use. In memory, that only costs time.
         options.segment_bytes = 32 << 20;
@@ -69,7 +72,7 @@ pub(super) async fn open_journal(
             (journal, recovered)
         }
         Threads::None(steps) => {
-            let (journal, recovered, stepper) = Journal::open_stepped(&path, steps.options(options), disk)?;
+            let (journal, recovered, stepper) = Journal::open_stepped(&path, options, disk)?;
             let journal = Arc::new(journal);
             steps.take(&journal, stepper);
             (journal, recovered)
