@@ -49,7 +49,7 @@ pub enum Large {
     LostDisk,
     /// A node stays dead, and its replacement comes while the others rebuild its replicas
     DeadNode,
-    /// A node stays dead, and the others have no room for its replicas until its replacement comes
+    /// A node stays dead, and the spare nodes have no room for its replicas until its replacement comes
     NoRoom,
 }
 

@@ -71,9 +71,14 @@ impl Sample {
         self.unready.values().all(Option::is_none)
     }
 
-    /// Whether every replica has applied what its group had in an earlier sample.
-    pub(crate) fn has_reached(&self, earlier: &Self) -> bool {
-        self.replicas.values().all(|replica| earlier.is_reached_by(replica))
+    /// Whether every voter has applied what its group had in an earlier sample.
+    pub(crate) fn have_voters_reached(&self, earlier: &Self) -> bool {
+        let mut voters = self.groups.values().flat_map(|group| &group.voters).flatten();
+        voters.all(|voter| {
+            self.replicas
+                .get(voter)
+                .is_some_and(|replica| earlier.is_reached_by(replica))
+        })
     }
 
     /// Whether a replica has applied what its group has in this sample.

@@ -16,6 +16,10 @@ use crate::paced::Wire;
 /// What a node may receive, in per cent of the payload that it needs.
 const PAYLOAD_PERCENT: u64 = 115;
 
+/// How often a node may receive each entry. A leader sends a batch again that is not stored within 2 s and another for each 4 MiB. The
+/// batches of a follower that catches up take longer on disks as slow as these.
+const SENDS_PER_ENTRY: u64 = 2;
+
 /// Pings, heartbeats, and the usual workload.
 const OTHER_BYTES_PER_S: u64 = 8_000;
 
@@ -176,9 +180,7 @@ impl Traffic {
 
     fn limit_bytes(&self, now_ms: u64, receiver: &Receiver, ballast: &Ballast) -> u64 {
         let load_bytes = ballast.sent_bytes() - self.sent_before_bytes;
-        // The entries that follow a copy are lost with it.
-        let attempts = if receiver.copy_bytes > 0 { self.attempts } else { 1 };
-        let payload_bytes = (receiver.copy_bytes + load_bytes) * attempts;
+        let payload_bytes = receiver.copy_bytes * self.attempts + load_bytes * SENDS_PER_ENTRY;
         let other_bytes = (now_ms - self.began_ms).div_ceil(1000) * OTHER_BYTES_PER_S;
         payload_bytes * PAYLOAD_PERCENT / 100 + other_bytes + self.wasted_bytes
     }

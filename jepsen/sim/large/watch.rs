@@ -80,10 +80,6 @@ impl Watch {
         self.traffic.advanced_transfer()
     }
 
-    pub(crate) const fn sample(&self) -> &Sample {
-        &self.sample
-    }
-
     /// Whether all nodes are ready, and all groups have their voters.
     pub(crate) fn is_whole(&self) -> bool {
         self.sample.are_all_ready() && self.readiness.is_whole(&self.sample)

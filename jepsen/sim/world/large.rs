@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use weir_cluster::ErasureProgress;
+use weir_cluster::meta::NodeId;
 
 use super::operator::POLL_MS;
 use super::{FORM_LIMIT_MS, World};
@@ -24,8 +25,8 @@ const COPY_LIMIT_MS: u64 = 180_000;
 /// The load writes several times `keep_log_bytes` in this time, and about a tenth of the stores.
 const SHORT_ABSENCE_MS: u64 = 24_000;
 
-/// After this time, the logs are purged as far as they will be.
-const PURGE_MS: u64 = 10_000;
+/// After this time, nodes have measured their filled stores, and purged their logs as far as they will.
+const AFTER_FILL_MS: u64 = 12_000;
 
 /// How long nodes without room are tempted to rebuild replicas.
 const NO_ROOM_MS: u64 = 20_000;
@@ -39,8 +40,11 @@ const FULL_MS: u64 = 15_000;
 /// A killed process starts again within this time.
 const RESTART_MS: u64 = 2_500;
 
-/// A replica that has caught up is at most this far behind its group.
-const LAG_LIMIT_MS: u64 = 5_000;
+/// A replica that keeps up is at most this far behind its group.
+const MAX_LAG_MS: u64 = 1_000;
+
+/// Time limit for a transfer of leadership to show.
+const TRANSFER_LIMIT_MS: u64 = 5_000;
 
 impl World {
     /// Stages a case, with the event of the seed.
@@ -75,20 +79,21 @@ impl World {
             }
             Large::NoRoom => {
                 let lasts_ms = REPLACE_AFTER.as_millis() as u64 + NO_ROOM_MS;
-                for node in nodes.iter().filter(|node| **node != absent) {
-                    self.begin(&Fault::Full(*node, RESERVE_BYTES + SPARE_BYTES), lasts_ms);
+                for node in self.spare_nodes() {
+                    self.begin(&Fault::Full(node, RESERVE_BYTES + SPARE_BYTES), lasts_ms);
                 }
                 self.pass(lasts_ms)?;
                 self.replace_disk(absent)?;
                 self.disturb_copy(event, &ballast)?;
             }
         }
-        self.await_caught_up(&nodes)?;
+        self.await_caught_up()?;
+        // The moves that balance the nodes, and an erasure of all stores, would take minutes more.
+        self.set_rates(Rates::default());
+        self.await_settled(&nodes)?;
         self.watch.take().map_or(Ok(()), Watch::finish)?;
         ballast.stop();
         self.finish("the steady load ends", load)?;
-        // What is left needs no copy. An erasure rewrites all stores, which would take minutes.
-        self.set_rates(Rates::default());
         if event == Event::Erasure {
             self.erase()?;
         }
@@ -119,7 +124,6 @@ impl World {
         trace::line(&format!("n{absent} leaves: {case:?}; {}", self.describe()));
         if case == Large::LongAbsence {
             self.fill(ballast, STORED_BYTES)?;
-            self.pass(PURGE_MS)?;
         }
         self.set_rates(self.plan.rates);
         let mut wires = BTreeMap::new();
@@ -135,8 +139,18 @@ impl World {
     fn fill(&mut self, ballast: &Rc<Ballast>, bytes: u64) -> Checked {
         let job = self.script.jobs.start(Rc::clone(ballast).fill(bytes));
         self.finish("the stores are filled", job)?;
-        // The followers and the checkpoints catch up.
-        self.pass(1_000)
+        self.pass(AFTER_FILL_MS)
+    }
+
+    /// The nodes that lack a replica of some group, and so could take one.
+    fn spare_nodes(&self) -> Vec<usize> {
+        let state = latest_state(&self.machines);
+        let loads = state.loads();
+        let is_spare = |id: NodeId| loads.get(&id).is_some_and(|load| *load < state.groups().len());
+        let nodes = 1..=self.machines.len();
+        nodes
+            .filter(|node| node_id(&state, *node).is_some_and(is_spare))
+            .collect()
     }
 
     fn tell_watch(&mut self, tell: impl FnOnce(&mut Watch)) {
@@ -236,7 +250,7 @@ impl World {
                 }
             }
         }
-        self.until("a leader changes", LAG_LIMIT_MS, |world| {
+        self.until("a leader changes", TRANSFER_LIMIT_MS, |world| {
             world.leaders().iter().any(|leader| !before.contains(leader))
         })
     }
@@ -293,21 +307,16 @@ impl World {
         Ok(())
     }
 
-    /// Waits until nothing is left to copy or to move, and every replica keeps up with the load.
-    fn await_caught_up(&mut self, nodes: &[usize]) -> Checked {
+    /// Waits until all groups have their voters, and these keep up with the load.
+    fn await_caught_up(&mut self) -> Checked {
         self.until("every replica catches up under load", COPY_LIMIT_MS, |world| {
             world.watch.as_ref().is_some_and(Watch::is_whole)
         })?;
         trace::line("all groups are whole");
-        self.await_settled(nodes)?;
-        let Some(earlier) = self.watch.as_ref().map(|watch| watch.sample().clone()) else {
-            return Ok(());
-        };
-        self.until("every replica keeps up with the load", LAG_LIMIT_MS, |world| {
-            world
-                .watch
-                .as_ref()
-                .is_some_and(|watch| watch.sample().has_reached(&earlier))
+        self.insist("every replica keeps up with the load", |world| {
+            let earlier = Sample::of(&world.machines);
+            world.pass(MAX_LAG_MS)?;
+            Ok(Sample::of(&world.machines).have_voters_reached(&earlier))
         })
     }
 }
