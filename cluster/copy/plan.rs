@@ -14,7 +14,7 @@ const MAX_COPIES: usize = 2;
 const SPARED_BYTES: u64 = 8 << 20;
 
 /// After writing a chunk, a copy pauses for the time that this took, divided by this.
-const PAUSE_DIVISOR: u32 = 3;
+const PAUSE_DIVISOR: u32 = 7;
 
 /// A copy waits at least this long for a source that it cannot reach.
 const MIN_PATIENCE: Duration = Duration::from_secs(10);
@@ -160,7 +160,7 @@ pub(super) fn place(space: Space) -> Place {
     })
 }
 
-/// The pause after a chunk whose writing took this long. It leaves a quarter of the disk's time to appends, however fast that is.
+/// The pause after a chunk whose writing took this long. It leaves an eighth of the disk's time to appends, however fast that is.
 pub(super) fn pause_after(took: Duration) -> Duration {
     took / PAUSE_DIVISOR
 }
