@@ -219,8 +219,9 @@ def rebuild(run: Run) -> list[Figure]:
             before = cluster.links.received_bytes(VICTIM)
             copy = run.time_return(cluster)
             received = cluster.links.received_bytes(VICTIM) - before
-    # What was sent twice does not count, and neither does space in a store that a copy leaves out.
-    share = min(received, lost) / copy.seconds / GP3.bytes_per_s
+            rebuilt = cluster.store_bytes(VICTIM)
+    # What was written twice does not count, and neither does space that only one of the two sets of stores takes.
+    share = min(rebuilt, lost) / copy.seconds / GP3.bytes_per_s
     share_text = f"{share:.0%}" if copy.is_finished else "unfinished"
     is_fast = copy.is_finished and share >= MIN_BANDWIDTH_SHARE
     healthy_s, down_s, copy_s = (load.appends.percentile(99, each.start, each.end) for each in (healthy, down, copy))
@@ -229,7 +230,8 @@ def rebuild(run: Run) -> list[Figure]:
         Figure("Share of the disk's bandwidth", share_text, f"at least {MIN_BANDWIDTH_SHARE:.0%}", is_fast),
         Figure("Appends' p99, as a multiple", f"{ratio:.2f}", f"at most {MAX_P99_RATIO}", ratio <= MAX_P99_RATIO),
         Figure("Rebuilt after", str(copy)),
-        Figure("Payload; lost stores; received", "; ".join(map(mebibytes, (run.store_bytes, lost, received)))),
+        Figure("Payload; received", "; ".join(map(mebibytes, (run.store_bytes, received)))),
+        Figure("Lost stores; rebuilt stores", "; ".join(map(mebibytes, (lost, rebuilt)))),
         Figure("p99 when healthy; node down; rebuilding", "; ".join(map(milliseconds, (healthy_s, down_s, copy_s)))),
     ]
 
