@@ -136,7 +136,11 @@ pub fn on_its_own_thread<T: Send + 'static>(
     let (call, result) = prepare(run);
     match executor() {
         Some(executor) => executor(call),
-        None => drop(std::thread::Builder::new().name(name.to_owned()).spawn(move || call()())?),
+        None => drop(
+            std::thread::Builder::new()
+                .name(name.to_owned())
+                .spawn(move || call()())?,
+        ),
     }
     Ok(result)
 }
