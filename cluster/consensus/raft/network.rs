@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -61,6 +62,7 @@ impl Network {
             peers: Arc::clone(&self.peers),
             class,
             watched: Arc::default(),
+            is_absent: Arc::default(),
             address: Address {
                 node: member.node,
                 group: self.group,
@@ -96,6 +98,8 @@ pub(super) struct Connection {
     address: Address,
     /// What its readers watch, by its last response.
     watched: Arc<SharedTopics>,
+    /// Whether its node has responded last that it has no such replica. A node that has replaced a lost one does so for a whole rebuild.
+    is_absent: Arc<AtomicBool>,
 }
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
@@ -151,11 +155,18 @@ impl Connection {
     }
 
     /// Sends an append request at once. The returned future waits for the response.
+    ///
+    /// An absent replica gets no entries, as every retry would carry a full batch over a link that a copy may need.
     fn start_append(
         &self,
-        request: AppendEntriesRequest<TypeConfig>,
+        mut request: AppendEntriesRequest<TypeConfig>,
         timeout: Duration,
     ) -> impl Future<Output = Rpc<AppendResult<TypeConfig>>> + use<> {
+        let is_absent = Arc::clone(&self.is_absent);
+        let withholds_entries = is_absent.load(Ordering::Relaxed) && !request.entries.is_empty();
+        if withholds_entries {
+            request.entries.clear();
+        }
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let assumes_success = weir_mutant::is(Mutant::AnswerBeforeQuorum) && !request.entries.is_empty();
@@ -170,7 +181,20 @@ impl Connection {
                 tokio::spawn(response);
                 return Ok(Ok(last));
             }
-            let response = response.await.map_err(|error| rpc_error(&peers, node, &error))?;
+            let response = response.await;
+            let is_refused = matches!(
+                response,
+                Err(CallError::Refused {
+                    status: Status::WrongReplica,
+                    ..
+                })
+            );
+            is_absent.store(is_refused, Ordering::Relaxed);
+            let response = response.map_err(|error| rpc_error(&peers, node, &error))?;
+            if withholds_entries {
+                let error = std::io::Error::other("the replica is back, and gets the entries with the next request");
+                return Err(RPCError::Network(NetworkError::new(&error)));
+            }
             let reply = pb::AppendReply::decode(response).map_err(|error| unreachable(&error))?;
             watched.set(Topics(!reply.unwatched));
             append_reply(reply, prev, last).map_err(|error| unreachable(&error))
