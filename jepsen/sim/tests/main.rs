@@ -292,6 +292,10 @@ fn regression_seeds_pass() {
     assert!(text.contains("seeds, 0 failed"), "{text}");
     // A replica that was removed while it waited for disk space went on applying entries.
     must_hold(&["run", "1020", "--splits"]);
+    // Leaders sent batch after batch to the replicas of a lost node, and its replacement refused them.
+    must_hold(&["run", "17", "--large=lost-disk"]);
+    // All nodes were unready while they opened the child of a split.
+    must_hold(&["run", "37", "--large=lost-disk"]);
 }
 
 /// From this seed on, the clock of one node is wrong.
