@@ -63,7 +63,7 @@ def measure(options: argparse.Namespace, line: str) -> float:
         server.start()
         fill = ["--streams", 16, "--stream-bytes", STORE_MIB * MIB // 16]
         bench(options, "catch-up", server, *fill, "--duration", "1s", may_fail=True)
-        speed = server.join()
+        speed: float = server.join()
         server.kill()
         return speed
 
