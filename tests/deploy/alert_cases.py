@@ -257,7 +257,7 @@ def groups() -> Iterator[Case]:
     without_room = "weir_cluster_groups_without_room"
     case = Case("the replicas of a dead node fit nowhere").set(without_room, 2)
     yield case.fires(
-        "WeirReplicasFitNowhere", 20, "no node of weir has room for the replicas that 2 of its groups need"
+        "WeirReplicasFitNowhere", 20, "no node of {job} has room for the replicas that 2 of its groups need"
     )
     yield Case("replicas fit once another move has ended").set(without_room, 1, end=15)
 
