@@ -11,6 +11,7 @@
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `trims` | what trims free and keep, and the precision of age limits |
 //! | `freeing` | what a step of freeing costs |
+//! | `read_ahead` | how many reads an export of a cold store waits for |
 //! | `tier` | the cold tier's index, compared with a store that has none |
 //! | `tier_loss` | what a store records about its bucket; reading and repairing lost extents |
 //! | `erasure` | removal of dropped bytes from files, exports and objects; compression |
