@@ -96,9 +96,11 @@ async fn open(place: &mut Place, addresses: &[String], volume: &Arc<Volume>) -> 
 }
 
 impl Cluster {
-    /// Stores 8 MiB in the stream `old`.
+    /// Stores 8 MiB in the stream `old`, and waits until no log has them any longer.
     async fn start(count: usize) -> (Self, Vec<Node>) {
         let (mut places, addresses) = places(count).await;
+        let alarms = Alarms::of_this_test();
+        alarms.record_raft_lines();
         let volumes = Vec::from_iter((0..count).map(|_| Arc::new(Volume(AtomicU64::new(50 << 30)))));
         let opened = places.iter_mut().zip(&volumes);
         let nodes = join_all(opened.map(|(place, volume)| open(place, &addresses, volume))).await;
@@ -107,6 +109,14 @@ impl Cluster {
         for _ in 0..16 {
             append(&nodes[0], "old", &"x".repeat(MIB as usize / 2)).await;
         }
+        let last_old = hosts(&nodes).map(|node| extent(node).0).max().unwrap();
+        // A log is purged only up to a checkpoint, and only once a later one exists.
+        nodes[0].streams().create(&name("new"), create_text()).await.unwrap();
+        append_beyond_usual_log(&nodes).await;
+        eventually_async("all have purged the old data", || async {
+            alarms.count_raft_lines(|line| purges_entry(line, last_old)) == 3
+        })
+        .await;
         let cluster = Self {
             places,
             addresses,
@@ -133,40 +143,35 @@ fn extent(node: &Node) -> (u64, u64) {
     (report.replicas[1].last_log, report.stores.live_bytes)
 }
 
-/// Appends more than the usual log, and waits until two nodes have made a checkpoint of it.
-async fn append_beyond_usual_log(nodes: &[Node]) -> String {
+/// The nodes that have a replica of the group.
+fn hosts(nodes: &[Node]) -> impl Iterator<Item = &Node> {
+    nodes.iter().filter(|node| node.admin().report().replicas.len() > 1)
+}
+
+/// Appends more than the usual log to the stream `new`, and waits until the replicas have made checkpoints of it.
+async fn append_beyond_usual_log(nodes: &[Node]) {
     let text = "y".repeat(100_000);
     for _ in 0..3 {
-        let before = Vec::from_iter(nodes.iter().map(|node| extent(node).1));
+        let before = Vec::from_iter(hosts(nodes).map(|node| extent(node).1));
         append(&nodes[0], "new", &text).await;
         eventually_async("the stores have grown", || async {
-            nodes.iter().zip(&before).all(|(node, bytes)| extent(node).1 != *bytes)
+            hosts(nodes).zip(&before).all(|(node, bytes)| extent(node).1 != *bytes)
         })
         .await;
     }
-    text.repeat(3)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn short_absence_costs_no_copy_even_under_a_new_leader() {
     let (mut cluster, mut nodes) = Cluster::start(3).await;
     let alarms = Alarms::of_this_test();
-    alarms.record_raft_lines();
-    nodes[0].streams().create(&name("new"), create_text()).await.unwrap();
-    let (last_old, _) = extent(&nodes[0]);
-    // A log is purged only up to a checkpoint, and only once a later one exists.
-    let mut expected = append_beyond_usual_log(&nodes).await;
-    eventually_async("all have purged the old data", || async {
-        alarms.count_raft_lines(|line| purges_entry(line, last_old)) == 3
-    })
-    .await;
     let (last_present, _) = extent(&nodes[0]);
     let leader = nodes[0].admin().groups().await[0].leader_node.unwrap() as usize - 1;
     nodes.remove(leader).close().await.unwrap();
-    expected += &append_beyond_usual_log(&nodes).await;
+    append_beyond_usual_log(&nodes).await;
     nodes.push(cluster.reopen(leader).await);
     eventually_async("the node has everything", || async {
-        read_all(&nodes[2], "new", Consistency::Eventual).await == expected
+        read_all(&nodes[2], "new", Consistency::Eventual).await == "y".repeat(600_000)
     })
     .await;
     replicas_are_equal(&nodes).await;
@@ -181,9 +186,9 @@ async fn short_absence_costs_no_copy_even_under_a_new_leader() {
 async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
     let (cluster, mut nodes) = Cluster::start(4).await;
     let admin = nodes[0].admin();
-    let hosts = |node: &usize| admin.nodes()[*node].replicas > 0;
-    let spare = (0..4).find(|node| !hosts(node)).unwrap();
-    let dead = (1..4).rfind(hosts).unwrap();
+    let is_host = |node: &usize| admin.nodes()[*node].replicas > 0;
+    let spare = (0..4).find(|node| !is_host(node)).unwrap();
+    let dead = (1..4).rfind(is_host).unwrap();
     cluster.volumes[spare].set_room(MIB);
 
     let refused = admin.execute(Command::SetDraining(NodeId(dead as u64 + 1))).await;
@@ -224,7 +229,6 @@ async fn replica_that_fits_nowhere_waits_and_writes_go_on() {
 async fn copy_for_a_lagging_node_waits_for_room() {
     let (mut cluster, mut nodes) = Cluster::start(3).await;
     let alarms = Alarms::of_this_test();
-    alarms.record_raft_lines();
     nodes.pop().unwrap().close().await.unwrap();
     let (last_old, _) = extent(&nodes[0]);
     let text = "y".repeat(MIB as usize);
@@ -233,7 +237,7 @@ async fn copy_for_a_lagging_node_waits_for_room() {
         alarms.count_raft_lines(|line| purges_entry(line, last_old + 2)) == 2
     })
     .await;
-    cluster.volumes[2].set_free(40 * MIB);
+    cluster.volumes[2].set_free(9 * MIB);
     nodes.push(cluster.reopen(2).await);
     eventually_async("the copy waits for room", || async {
         let work = nodes[2].admin().own_work();
