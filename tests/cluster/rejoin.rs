@@ -191,6 +191,7 @@ fn two_damaged_nodes_wait_until_one_is_intact() {
     eventually("the first node is ready", || admin(&cluster, 0, "/readyz").0 == 200);
     assert_returns(&cluster, 0, 1);
     assert_eq!(metric(&cluster, 1, "weir_rejoins_total"), 0);
+    assert_eq!(metric(&cluster, 1, "weir_cluster_groups_without_room"), 0);
 }
 
 #[test]

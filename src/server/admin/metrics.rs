@@ -562,8 +562,9 @@ mod tests {
             "weir_repairs_total",
             // tests/cluster/splits.rs checks this.
             "weir_cluster_groups",
-            // tests/cluster/rejoin.rs checks this.
+            // tests/cluster/rejoin.rs checks these.
             "weir_rejoins_total",
+            "weir_cluster_groups_without_room",
             // tests/cluster/erasure.rs checks this.
             "weir_erasure_overdue",
             // tests/cluster/retention.rs checks this.
