@@ -104,3 +104,18 @@ pub(super) async fn scrub(client: &ApiClient, json: bool) -> Result<(), ClientEr
     let (value, scrub) = job::follow(client, &["scrub", "copy"], UNREACHABLE_TIMEOUT, poll).await?;
     job::finish(json, &value, &summary(&scrub), &failures(&scrub, &started))
 }
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize as _;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn summary_has_total() {
+        let node = json!({"node": 1, "state": "running", "stores": 4, "stores_done": 1, "bytes": 2048, "repaired": 0, "problems": []});
+        let scrub = Scrub::deserialize(json!({"nodes": [node]})).unwrap();
+        assert!(summary(&scrub).contains(&size(2048)));
+    }
+}
