@@ -173,10 +173,10 @@ impl RealFile {
 
 #[cfg(target_os = "linux")]
 fn open_direct(path: &Path) -> io::Result<Option<fs::File>> {
-    use rustix::fs::OFlags;
     use std::os::unix::fs::OpenOptionsExt;
 
-    let flags = (OFlags::DIRECT | OFlags::DSYNC).bits().cast_signed();
+    // Not rustix's `OFlags::DSYNC`, which is `O_SYNC` in its default backend. That also syncs the file's times, in two more writes.
+    let flags = libc::O_DIRECT | libc::O_DSYNC;
     match fs::File::options().write(true).custom_flags(flags).open(path) {
         Ok(file) => Ok(Some(file)),
         Err(error) if is_too_many_open_files(&error) => Err(error),
@@ -240,5 +240,21 @@ impl DiskFile for RealFile {
     fn forget_cached(&self) {
         // Only advice: if the system ignores it, the next read returns the same bytes.
         let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::os::fd::AsRawFd as _;
+
+    #[test]
+    fn direct_file_syncs_its_data_and_not_its_times() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let direct = super::open_direct(file.path()).unwrap().unwrap();
+        let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", direct.as_raw_fd())).unwrap();
+        let flags = info.lines().find_map(|line| line.strip_prefix("flags:")).unwrap();
+        let flags = i32::from_str_radix(flags.trim(), 8).unwrap();
+        // `O_SYNC` is `O_DSYNC` and one more bit.
+        assert_eq!(flags & (libc::O_DIRECT | libc::O_SYNC), libc::O_DIRECT | libc::O_DSYNC);
     }
 }
