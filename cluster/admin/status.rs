@@ -152,9 +152,10 @@ impl Admin {
         let unfit_leaders: BTreeSet<u64> = leaders.filter(|node| is_unfit(*node)).collect();
         let replicas = groups.iter().flat_map(|group| &group.replicas);
         let silent_nodes: BTreeSet<u64> = replicas.filter(|line| !line.answers).map(|line| line.node).collect();
+        let health = self.health();
         let is_complete = is_placement_done(&self.repairs.without_dead_nodes(&state), &self.reconciler.space(&state))
-            && self.health().problems.is_empty()
-            && !self.work().iter().any(|work| work.kind == WorkKind::Copy.name())
+            && health.problems.is_empty()
+            && !health.work.iter().any(|work| work.kind == WorkKind::Copy.name())
             && !self.has_broken_node()
             && has_all_voters
             && state.recovery_step().is_none()

@@ -1,6 +1,6 @@
 //! Collects the facts about this node that need no request, and has it judged.
 
-use weir_meta::{GroupId, GroupInfo, MetaState, NodeId, NodeState};
+use weir_meta::{GroupInfo, MetaState, NodeId, NodeState};
 use weir_mutant::Mutant;
 
 use crate::group::{Group, HealthIssue};
@@ -44,15 +44,10 @@ fn nodes_of(group: &GroupInfo) -> Vec<u64> {
 }
 
 fn worst_replica(state: &MetaState, manager: &ReplicaManager, node: NodeId) -> ReplicaState {
-    let is_starting = manager.context().health.is_starting();
     let assigned = state.groups().iter().filter_map(|(id, info)| {
         let replica = info.replica_on(node)?;
         let group = manager.group(id.0);
-        match group.map_or(ReplicaState::Missing, |group| replica_state(&group, replica.id.0)) {
-            // All nodes of a split open its child at the same moment, and a load balancer must not lose them all.
-            ReplicaState::Missing | ReplicaState::CatchingUp if !is_starting && is_new_child(state, *id) => None,
-            replica_state => Some(replica_state),
-        }
+        Some(group.map_or(ReplicaState::Missing, |group| replica_state(&group, replica.id.0)))
     });
     let worst = assigned.max();
     let is_receiving = || {
@@ -62,19 +57,13 @@ fn worst_replica(state: &MetaState, manager: &ReplicaManager, node: NodeId) -> R
     if weir_mutant::is(Mutant::UnreadyWhileReceiving) && is_receiving() {
         return ReplicaState::Stopped;
     }
-    let is_awaited = is_starting && is_awaited(state, node, worst.is_some());
+    let is_awaited = manager.context().health.is_starting() && is_awaited(state, node, worst.is_some());
     let least = if is_awaited {
         ReplicaState::Awaited
     } else {
         ReplicaState::Current
     };
     worst.map_or(least, |worst| worst.max(least))
-}
-
-/// A split ends only after its child has committed an entry, and its replicas are open.
-fn is_new_child(state: &MetaState, group: GroupId) -> bool {
-    let split = state.splits().current.as_ref();
-    split.is_some_and(|split| split.child == group)
 }
 
 fn replica_state(group: &Group, replica: u64) -> ReplicaState {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    format::summary::{Encoder, Frames},
+    format::summary::Encoder,
     journal::Journal,
     recover::Scanner,
     segment::{Segment, summary_path_of},
@@ -77,13 +77,8 @@ fn summary_of(segment: &Segment) -> io::Result<Vec<u8>> {
     });
     let walk = walk.map_err(io::Error::other)?;
     let is_whole = walk.offset >= segment.synced_bytes.load(Ordering::Acquire);
-    let (Some(last), true) = (walk.last, is_whole) else {
+    if walk.last.is_none() || !is_whole {
         return Err(io::Error::other(format!("{} lacks frames", segment.path.display())));
-    };
-    let frames = Frames {
-        first: last.number + 1 - walk.frames,
-        count: walk.frames,
-        end: walk.offset,
-    };
-    Ok(encoder.finish(frames, segment.seed))
+    }
+    Ok(encoder.finish(walk.found(), segment.seed))
 }

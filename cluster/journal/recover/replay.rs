@@ -72,11 +72,7 @@ fn replay_segment(
             .iter()
             .try_for_each(|record| apply(logs, segment, record.into()))
     })?;
-    Ok(Frames {
-        first: walk.last.map_or(0, |last| last.number + 1 - walk.frames),
-        count: walk.frames,
-        end: walk.offset,
-    })
+    Ok(walk.found())
 }
 
 fn read_summary(dir: &Path, disk: &dyn Disk, segment: &Segment) -> Option<Vec<u8>> {

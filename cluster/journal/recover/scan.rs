@@ -5,6 +5,7 @@ use crate::{
     format::{
         frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader},
         record::{self, Record},
+        summary::Frames,
     },
     limits::{PAGE_BYTES, SEGMENT_HEADER_BYTES},
     segment::Segment,
@@ -25,6 +26,17 @@ pub(crate) struct Walk {
     pub(crate) last_bytes: Vec<u8>,
     /// Length of a torn frame at `offset`, according to its header.
     pub(crate) torn_bytes: Option<u64>,
+}
+
+impl Walk {
+    /// The frames that were found.
+    pub(crate) fn found(&self) -> Frames {
+        Frames {
+            first: self.last.map_or(0, |last| last.number + 1 - self.frames),
+            count: self.frames,
+            end: self.offset,
+        }
+    }
 }
 
 /// Values from a frame's header.

@@ -65,7 +65,10 @@ pub fn groups_without_room(state: &MetaState, space: &Space) -> Vec<GroupId> {
         let commands = necessary_moves(state, space, usize::MAX);
         BTreeSet::from_iter(commands.iter().map(|command| command.group))
     };
-    let waiting = &moved_groups(&Space::default()) - &moved_groups(space);
+    let mut waiting = moved_groups(&Space::default());
+    if !waiting.is_empty() {
+        waiting = &waiting - &moved_groups(space);
+    }
     let groups = state.groups.keys().copied();
     groups
         .filter(|group| waiting.contains(group) || space.is_overbooked(*group))
