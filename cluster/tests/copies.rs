@@ -1,7 +1,7 @@
 //! A short absence costs no copy, and a copy waits until it fits.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,7 +23,7 @@ const MIB: u64 = 1 << 20;
 /// A node with less free space counts as full.
 const PLENTY_BYTES: u64 = 448 * MIB;
 
-/// A large disk whose free space the test sets.
+/// A large disk whose free space the test sets. Only unfinished copies take from it.
 struct Volume(AtomicU64);
 
 impl Volume {
@@ -72,9 +72,17 @@ impl Disk for Volume {
     fn capacity(&self, dir: &Path) -> io::Result<Capacity> {
         let mut capacity = RealDisk.capacity(dir)?;
         capacity.total_bytes = 100 << 30;
-        capacity.free_bytes = self.0.load(Ordering::Relaxed);
+        let copies = copy_path(dir).and_then(|path| path.metadata().ok());
+        let copy_bytes = copies.map_or(0, |copy| copy.len());
+        capacity.free_bytes = self.0.load(Ordering::Relaxed).saturating_sub(copy_bytes);
         Ok(capacity)
     }
+}
+
+/// Where the node with this data directory puts the copy of its one replica.
+fn copy_path(dir: &Path) -> Option<PathBuf> {
+    let replica = dir.join("groups").read_dir().ok()?.next()?.ok()?;
+    Some(replica.path().join("streams.rebuild"))
 }
 
 /// One group with a short log, on nodes that keep more for an absent member.
@@ -254,4 +262,25 @@ async fn copy_for_a_lagging_node_waits_for_room() {
     until_settled(&nodes[0]).await;
     replicas_are_equal(&nodes).await;
     assert_eq!(alarms.copies(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_that_a_crash_has_left_takes_no_room_from_the_next() {
+    let (mut cluster, mut nodes) = Cluster::start(3).await;
+    nodes.pop().unwrap().close().await.unwrap();
+    let place = &cluster.places[2];
+    place.expect_damage();
+    place.expect_errors();
+    let copy = copy_path(place.dir.path()).unwrap();
+    std::fs::write(copy.with_extension("redb"), [0xaa; 4096]).unwrap();
+    let leftover = std::fs::File::create(&copy).unwrap();
+    leftover.set_len(PLENTY_BYTES + 991 * MIB).unwrap();
+    cluster.volumes[2].set_room(1000 * MIB);
+
+    nodes.push(cluster.reopen(2).await);
+    eventually_async("the store is rebuilt", || async {
+        nodes[2].admin().repair_report().repaired == 1
+    })
+    .await;
+    replicas_are_equal(&nodes).await;
 }
