@@ -1,6 +1,8 @@
 """Nodes as in a cloud: each has a modelled disk and a memory limit, and their links have a delay."""
 
+import errno
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -172,7 +174,7 @@ def cloud_cluster(weir: Path, home: Path, fill: Fill, capacity_bytes: int, memor
         cluster = CloudCluster(nodes, disks, links)
         for number, node in enumerate(nodes):
             source = fill.directory / f"node-{number}"
-            subprocess.run(["cp", "--archive", "--sparse=always", source, cluster.data(number)], check=True)
+            shutil.copytree(source, cluster.data(number), copy_function=_copy_with_holes, dirs_exist_ok=True)
             # The copy's pages would not count towards the node's memory.
             disks[number].drop_caches()
             node.arguments[node.arguments.index("--data-dir") + 1] = str(cluster.data(number))
@@ -188,3 +190,23 @@ def cloud_cluster(weir: Path, home: Path, fill: Fill, capacity_bytes: int, memor
         yield cluster
         for node in nodes:
             node.must_live()
+
+
+def _copy_with_holes(source_path: str, target_path: str) -> None:
+    """Keeps a file's holes, and makes no others. `cp` would turn the unused end of each page of a store into a hole."""
+    with open(source_path, "rb") as source, open(target_path, "wb") as target:
+        target.truncate(os.path.getsize(source_path))
+        position = 0
+        while (start := _next_data(source.fileno(), position)) is not None:
+            end = os.lseek(source.fileno(), start, os.SEEK_HOLE)
+            os.lseek(target.fileno(), start, os.SEEK_SET)
+            position = start + os.sendfile(target.fileno(), source.fileno(), start, end - start)
+
+
+def _next_data(file: int, position: int) -> int | None:
+    try:
+        return os.lseek(file, position, os.SEEK_DATA)
+    except OSError as error:
+        if error.errno == errno.ENXIO:
+            return None
+        raise
