@@ -182,16 +182,13 @@ impl Attempt<'_> {
         let began = Instant::now();
         let mut written_bytes = 0;
         while let Some(chunk) = self.next_chunk(&mut download, &planned.source, began).await? {
-            let _writing = self.copier.writing.lock().await;
             self.check_room(planned, written_bytes)?;
-            let began = Instant::now();
             let disk = Arc::clone(&self.group.context().disk);
             let path = path.clone();
             let put = blocking(move || import.put(chunk).map(|()| (import, disk.file_bytes(&path))));
             (import, written_bytes) = put.await??;
             self.claim.set_written(written_bytes);
             self.progress.set(written_bytes, planned.store_bytes);
-            sleep(plan::pause_after(began.elapsed())).await;
         }
         blocking(move || import.finish()).await??;
         self.progress.set(written_bytes, written_bytes);

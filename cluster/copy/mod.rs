@@ -80,8 +80,6 @@ pub(crate) struct Copier {
     /// The most chunks that one copy has in flight.
     max_window: usize,
     pub(crate) claims: Claims,
-    /// Held while a chunk is written, and during the pause that follows. So the disk has at most one in its queue.
-    writing: tokio::sync::Mutex<()>,
 }
 
 /// The group's replica on this node, and why it needs a new store, if it does.
@@ -110,7 +108,6 @@ impl Copier {
             survey,
             max_window,
             claims: Claims::default(),
-            writing: tokio::sync::Mutex::default(),
         }
     }
 

@@ -13,9 +13,6 @@ const MAX_COPIES: usize = 2;
 /// Free space that even a copy which uses the reserve leaves for the checkpoints of other stores.
 const SPARED_BYTES: u64 = 8 << 20;
 
-/// After writing a chunk, a copy pauses for the time that this took, divided by this.
-const PAUSE_DIVISOR: u32 = 7;
-
 /// A copy waits at least this long for a source that it cannot reach.
 const MIN_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -158,11 +155,6 @@ pub(super) fn place(space: Space) -> Place {
     ordinary.or(last_resort).unwrap_or_else(|| Place::NoRoom {
         missing_bytes: needed_bytes + least_left_bytes - room.free_bytes - discarded_bytes,
     })
-}
-
-/// The pause after a chunk whose writing took this long. It leaves an eighth of the disk's time to appends, however fast that is.
-pub(super) fn pause_after(took: Duration) -> Duration {
-    took / PAUSE_DIVISOR
 }
 
 /// How long a copy waits for a source that it cannot reach: as long as starting over would take, if that is possible.

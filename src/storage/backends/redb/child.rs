@@ -3,16 +3,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ::redb::Database;
 use bytes::Bytes;
 
 use super::commit::{self, End};
-use super::internals::backend::{self, Control};
 use super::internals::containment::contain;
 use super::memtable::Memtable;
 use super::store::OpenFile;
 use super::view::FileView;
-use super::{RedbOptions, StoreFiles, fault, files, tables};
+use super::{RedbOptions, StoreFiles, fault, tables};
 use crate::contract::Replication;
 use crate::features::split::gather::{ChildState, Stores};
 use crate::features::split::output::Output;
@@ -62,16 +60,12 @@ struct Round {
 impl ChildStore {
     /// Begins the child of the split with this id. An existing file at the path is removed.
     pub fn begin(options: &RedbOptions, files: Arc<dyn StoreFiles>, split_id: u64) -> Result<Self, StorageError> {
-        files::remove_any(&*files, &options.path)?;
-        let mut builder = Database::builder();
-        builder.set_cache_size(options.cache_bytes);
-        let control = Arc::new(Control::default());
-        let database = backend::open(&builder, files.open(&options.path)?, &control)?;
-        let transaction = commit::begin(&database, End::Lazy)?;
+        let file = OpenFile::create(&*files, &options.path, options.cache_bytes)?;
+        let transaction = commit::begin(&file.database, End::Lazy)?;
         tables::create_all(&transaction)?;
-        transaction.commit().map_err(fault)?;
+        file.commit(transaction)?;
         Ok(Self {
-            file: Arc::new(OpenFile { database, control }),
+            file: Arc::new(file),
             path: options.path.clone(),
             cache_bytes: options.cache_bytes,
             files,
@@ -190,5 +184,5 @@ fn write(file: &OpenFile, mut mutations: Mutations, end: End) -> Result<(), Stor
     let mut memtable = Memtable::default();
     memtable.merge(mutations);
     commit::write(&transaction, &memtable)?;
-    transaction.commit().map_err(fault)
+    file.commit(transaction)
 }

@@ -3,6 +3,7 @@
 use ::redb::{Database, Durability, Table, WriteTransaction};
 
 use super::memtable::Memtable;
+use super::store::OpenFile;
 use super::tables::{
     APPLIED_KEY, ENTRIES, EXPIRY, FORKS, FORMAT_KEY, GARBAGE, META, NEXT_ID_KEY, OUTBOX, OWNERSHIP_KEY, PRODUCERS,
     ROWS, STREAMS, encode_entry, encode_format, encode_record, encode_reference, row_head, row_key,
@@ -36,10 +37,10 @@ pub(super) fn begin(database: &Database, end: End) -> Result<WriteTransaction, S
     Ok(transaction)
 }
 
-pub(super) fn commit(database: &Database, memtable: &Memtable, end: End) -> Result<(), StorageError> {
-    let transaction = begin(database, end)?;
+pub(super) fn commit(file: &OpenFile, memtable: &Memtable, end: End) -> Result<(), StorageError> {
+    let transaction = begin(&file.database, end)?;
     write(&transaction, memtable)?;
-    transaction.commit().map_err(fault)
+    file.commit(transaction)
 }
 
 pub(super) fn write(transaction: &WriteTransaction, memtable: &Memtable) -> Result<(), StorageError> {

@@ -8,14 +8,13 @@ use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use ::redb::{Database, Key, ReadTransaction, TableDefinition, TableError, Value, WriteTransaction};
+use ::redb::{Key, ReadTransaction, TableDefinition, TableError, Value, WriteTransaction};
 
 use super::commit::{self, End};
 use super::files::{self, StoreFiles};
-use super::internals::backend;
 use super::memtable::Memtable;
 use super::space::Headroom;
-use super::store::File;
+use super::store::{File, OpenFile};
 use super::tables::{self, ENTRIES, EXPIRY, FORKS, FREED, GARBAGE, META, OUTBOX, PRODUCERS, ROWS, STREAMS};
 use super::{RedbOptions, RedbStorage, fault, maintain};
 use crate::contract::{Maintenance as _, Replication as _};
@@ -32,8 +31,8 @@ const CACHE_BYTES: usize = 4 << 20;
 
 /// An unfinished copy.
 pub(super) struct Mirror {
-    database: Database,
-    /// Dropped after the database.
+    open: OpenFile,
+    /// Dropped after the file is closed.
     file: TemporaryFile,
 }
 
@@ -77,7 +76,7 @@ impl File {
     /// Writes a memtable that was committed to the file to the copy as well. A failure aborts only the copy.
     pub(super) fn write_to_mirror(&mut self, memtable: &Memtable) {
         let written = match self.mirror.upgrade() {
-            Some(mirror) => commit::commit(&mirror.database, memtable, End::Lazy),
+            Some(mirror) => commit::commit(&mirror.open, memtable, End::Lazy),
             None => return,
         };
         if let Err(error) = written {
@@ -130,11 +129,8 @@ impl RedbStorage {
             path: mirror_path(&self.options),
             files: Arc::clone(&self.files),
         };
-        files::remove_any(&*self.files, &temporary.path)?;
-        let mut builder = Database::builder();
-        builder.set_cache_size(CACHE_BYTES);
         let mirror = Arc::new(Mirror {
-            database: backend::open(&builder, self.files.open(&temporary.path)?, &Arc::default())?,
+            open: OpenFile::create(&*self.files, &temporary.path, CACHE_BYTES)?,
             file: temporary,
         });
         file.mirror = Arc::downgrade(&mirror);
@@ -155,19 +151,20 @@ impl RedbStorage {
             return Err(StorageError::Full);
         }
         let from = open.begin_read()?;
-        let to = commit::begin(&copying.mirror.database, End::Lazy)?;
+        let to = commit::begin(&copying.mirror.open.database, End::Lazy)?;
         let is_complete = open.control.read(|| copying.cursor.advance(&from, &to))?;
-        to.commit().map_err(fault)?;
+        copying.mirror.open.commit(to)?;
         *rewritten_bytes += copying.cursor.bytes;
         // The copy becomes durable as it is, and only the owner's checkpoint may make the file's last commit durable.
         if !is_complete || file.is_dirty {
             return Ok(Phase::Copying(copying));
         }
-        let Mirror { database, file: copy } = Arc::into_inner(copying.mirror).ok_or_else(interrupted)?;
-        let transaction = commit::begin(&database, End::Checkpoint)?;
+        let mirror = Arc::into_inner(copying.mirror).ok_or_else(interrupted)?;
+        let transaction = commit::begin(&mirror.open.database, End::Checkpoint)?;
         tables::create_all(&transaction)?;
-        transaction.commit().map_err(fault)?;
-        drop(database);
+        mirror.open.commit(transaction)?;
+        drop(mirror.open);
+        let copy = mirror.file;
         self.files.sync(&copy.path)?;
         let store = &self.store;
         let files = &*self.files;

@@ -6,9 +6,11 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use ::redb::StorageBackend;
 use ::redb::backends::FileBackend;
+use memmap2::MmapOptions;
 
 /// The file operations of a store.
 pub trait StoreFiles: Debug + Send + Sync + 'static {
@@ -58,7 +60,19 @@ pub trait SparseFile: Debug + Send + Sync {
 
     /// Hints that these bytes will be read soon. Does not wait for them.
     fn read_ahead(&self, _bytes: Range<u64>) {}
+
+    /// Writes the changed pages among these bytes to the disk, and waits for them. A sync of the whole file follows, so this may
+    /// also do nothing.
+    ///
+    /// # Errors
+    /// As for a sync: the pages may be lost.
+    fn sync_range(&self, _bytes: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
 }
+
+/// Held while a range is synced. So the disk's queue stays short, however many stores and copies are being written.
+static DISK_TURN: Mutex<()> = Mutex::new(());
 
 impl SparseFile for File {
     fn disk_bytes(&self) -> io::Result<u64> {
@@ -81,6 +95,23 @@ impl SparseFile for File {
         let length = std::num::NonZeroU64::new(bytes.end - bytes.start);
         // The read itself reports any error.
         let _ = fadvise(self, bytes.start, length, Advice::WillNeed);
+    }
+
+    /// `msync` is the one call for a part of a file that safe Rust offers. The mapping's memory is never touched.
+    fn sync_range(&self, bytes: Range<u64>) -> io::Result<()> {
+        let Ok(length) = usize::try_from(bytes.end - bytes.start) else {
+            return Ok(());
+        };
+        let mapped = MmapOptions::new()
+            .offset(bytes.start)
+            .len(length)
+            .map_raw_read_only(self);
+        // Not every file system can map files.
+        let Ok(mapping) = mapped else {
+            return Ok(());
+        };
+        let _turn = DISK_TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        mapping.flush()
     }
 
     #[cfg(target_os = "linux")]
@@ -353,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn large_transaction_syncs_in_pieces_and_stays_atomic() {
+    fn large_lazy_commit_is_synced_and_stays_atomic() {
         let options = RedbOptions {
             path: PathBuf::from("/streams.redb"),
             cache_bytes: 1 << 20,

@@ -3,29 +3,35 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ::redb::{Database, WriteTransaction};
+use ::redb::WriteTransaction;
 use bytes::Bytes;
 
 use super::chunk::{self, ExportVerifier, Needed, malformed, number, pair};
 use super::commit::{self, End};
 use super::export::by_text;
 use super::fault;
-use super::files::{self, StoreFiles};
+use super::files::StoreFiles;
 use super::internals::backend;
+use super::store::OpenFile;
 use super::tables::{self, EXPIRY, FORKS, GARBAGE, OUTBOX, PRODUCERS, ROWS};
 use crate::contract::Import;
 use crate::types::error::StorageError;
 
-/// redb keeps written pages in up to half of its cache, where they take no disk space yet. Callers check the free space before
-/// each chunk, and would miss all that a large cache holds. The chunks come in the order of their keys, so a small one is enough.
-const MAX_CACHE_BYTES: usize = 2 << 20;
+/// Half of redb's cache holds the pages of a transaction. Those that do not fit are written twice, as their checksums come last.
+const MAX_CACHE_BYTES: usize = 4 << 20;
+
+/// After this many bytes of chunks, a commit is durable. Only that empties redb's cache, whose pages take no disk space yet, so that
+/// a caller who checks the free space would miss them.
+const DURABLE_AFTER_BYTES: usize = 512 << 10;
 
 /// A store that is being imported. It is unusable before [`Import::finish`].
 pub(super) struct RedbImport {
-    /// It comes before the database, so that it is dropped first.
+    /// It comes before the file, so that it is dropped first.
     unfinished: AbandonOnDrop,
-    database: Database,
+    file: OpenFile,
     verifier: ExportVerifier,
+    /// The size of the chunks since the last durable commit.
+    lazy_bytes: usize,
     path: PathBuf,
     files: Arc<dyn StoreFiles>,
 }
@@ -42,14 +48,12 @@ impl Drop for AbandonOnDrop {
 impl RedbImport {
     /// Begins a store at `path`, and removes an existing file there.
     pub(super) fn begin(path: &Path, cache_bytes: usize, files: Arc<dyn StoreFiles>) -> Result<Self, StorageError> {
-        files::remove_any(&*files, path)?;
-        let mut builder = Database::builder();
-        builder.set_cache_size(cache_bytes.min(MAX_CACHE_BYTES));
-        let control = Arc::new(backend::Control::default());
+        let file = OpenFile::create(&*files, path, cache_bytes.min(MAX_CACHE_BYTES))?;
         Ok(Self {
-            database: backend::open(&builder, files.open(path)?, &control)?,
-            unfinished: AbandonOnDrop(control),
+            unfinished: AbandonOnDrop(Arc::clone(&file.control)),
+            file,
             verifier: ExportVerifier::default(),
+            lazy_bytes: 0,
             path: path.to_owned(),
             files,
         })
@@ -58,30 +62,37 @@ impl RedbImport {
 
 impl Import for RedbImport {
     fn put(&mut self, mut piece: Bytes) -> Result<(), StorageError> {
-        let transaction = commit::begin(&self.database, End::Lazy)?;
+        self.lazy_bytes += piece.len();
+        let end = if self.lazy_bytes < DURABLE_AFTER_BYTES {
+            End::Lazy
+        } else {
+            self.lazy_bytes = 0;
+            End::Durable
+        };
+        let transaction = commit::begin(&self.file.database, end)?;
         while let Some(record) = chunk::take(&mut piece)? {
             match self.verifier.admit(&record)? {
                 Needed::All => insert(&transaction, record.table, &record.key, &record.value)?,
                 Needed::Rows(id, rows) => commit::write_rows(&transaction, id, &rows)?,
             }
         }
-        transaction.commit().map_err(fault)
+        self.file.commit(transaction)
     }
 
     fn finish(self: Box<Self>) -> Result<(), StorageError> {
         self.verifier.finish()?;
-        let transaction = commit::begin(&self.database, End::Checkpoint)?;
+        let transaction = commit::begin(&self.file.database, End::Checkpoint)?;
         // Empty tables must exist as well.
         tables::create_all(&transaction)?;
-        transaction.commit().map_err(fault)?;
+        self.file.commit(transaction)?;
         let Self {
             unfinished,
-            database,
+            file,
             path,
             files,
             ..
         } = *self;
-        drop(database);
+        drop(file);
         drop(unfinished);
         Ok(files.sync(&path)?)
     }

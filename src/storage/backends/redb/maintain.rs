@@ -122,7 +122,7 @@ pub(super) fn maintain(open: &OpenFile, file: &mut File, headroom: Headroom) -> 
         compacted_bytes += contain(|| compact(&mut rows, id)).flatten()?;
     }
     let has_more_work = budget.is_spent() || !file.candidates.is_empty();
-    transaction.commit().map_err(fault)?;
+    open.commit(transaction)?;
     file.is_maintained = true;
     // redb can reuse freed pages only after the next durable commit, which this function may not be allowed to make. So
     // with little headroom, only one step runs until then.

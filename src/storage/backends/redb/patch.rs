@@ -50,7 +50,7 @@ impl Store {
         drop(rows);
         file.is_maintained = true;
         file.mirror = Weak::new();
-        transaction.commit().map_err(fault)
+        open.commit(transaction)
     }
 }
 

@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard, Weak};
 use std::time::Duration;
 
-use ::redb::{Database, ReadTransaction, ReadableDatabase as _};
+use ::redb::{Database, ReadTransaction, ReadableDatabase as _, WriteTransaction};
 
 use super::commit::{self, End};
 use super::compaction_candidates::CompactionCandidates;
 use super::erase::Mirror;
-use super::files::StoreFiles;
-use super::internals::backend::Control;
+use super::files::{self, StoreFiles};
+use super::internals::backend::{self, Control};
 use super::internals::cached_read::{CachedReads, CachedView};
 use super::maintain::Job;
 use super::memtable::Memtable;
@@ -60,6 +60,23 @@ pub(super) struct OpenFile {
 }
 
 impl OpenFile {
+    /// Creates a file in which a store is to be built. An existing one is removed.
+    pub(super) fn create(files: &dyn StoreFiles, path: &Path, cache_bytes: usize) -> Result<Self, StorageError> {
+        files::remove_any(files, path)?;
+        let file = files.open(path)?;
+        let control = Control::for_file(files, path, false)?;
+        let mut builder = Database::builder();
+        builder.set_cache_size(cache_bytes);
+        let database = backend::open(&builder, file, &control)?;
+        Ok(Self { database, control })
+    }
+
+    /// Commits a write transaction of this file.
+    pub(super) fn commit(&self, transaction: WriteTransaction) -> Result<(), StorageError> {
+        transaction.commit().map_err(fault)?;
+        Ok(self.control.limit_unsynced()?)
+    }
+
     /// Begins a read transaction, which reads the root of redb's catalog.
     pub(super) fn begin_read(&self) -> Result<ReadTransaction, StorageError> {
         self.control.read(|| self.database.begin_read().map_err(fault))
@@ -505,7 +522,7 @@ impl Store {
         let Some(ImmutableMemtable { memtable, end }) = self.layers().immutable.clone() else {
             return Ok(());
         };
-        commit::commit(&self.open().database, &memtable, end).map_err(latched)?;
+        commit::commit(&self.open(), &memtable, end).map_err(latched)?;
         file.write_to_mirror(&memtable);
         file.candidates.record(&memtable);
         let written = memtable.payload_bytes();

@@ -5,7 +5,7 @@
 //! - If the owner chooses so, writes that find no space wait in memory (`deferred`).
 //! - Each page is verified when it is read (`pages`).
 //! - Free pages can become holes (`reclaim`).
-//! - Large transactions are synced in pieces, so that the owner's log never queues behind all of one.
+//! - A sync gives the disk a few pages at a time (`pieces`).
 
 use std::cell::Cell;
 use std::io;
@@ -22,6 +22,7 @@ use super::deferred::DeferringFile;
 use super::page_format::{HEADER_BYTES, Header, PAGE_BYTES};
 use super::page_set::PageSet;
 use super::pages::{Condition, DamagedPage, Pages, ScrubbedPages};
+use super::pieces::Unsynced;
 use super::reclaim::ReclaimProgress;
 use crate::backends::redb::fault;
 use crate::backends::redb::files::{SparseFile, StoreFiles};
@@ -29,8 +30,8 @@ use crate::types::damage::{Damage, PageCursor};
 use crate::types::disk_usage::DiskUsage;
 use crate::types::error::StorageError;
 
-/// The file is synced whenever this much was written to it.
-const BYTES_PER_SYNC: u64 = 2 << 20;
+/// Lazy commits may leave this much unsynced. The operating system would write out more by itself, and all at once.
+const MAX_UNSYNCED_BYTES: u64 = 2 << 20;
 
 /// A cloud disk takes about as long for a smaller read as for one of this size.
 pub(super) const MIN_READ_BYTES: u64 = 32 << 10;
@@ -52,6 +53,7 @@ pub(in crate::backends::redb) struct Control {
     waits_for_space: bool,
     file_bytes: AtomicU64,
     written_bytes: AtomicU64,
+    unsynced: Mutex<Unsynced>,
     file: OnceLock<Arc<DeferringFile>>,
     pub(super) pages: Pages,
     damage: Mutex<Option<Damage>>,
@@ -137,6 +139,32 @@ impl Control {
             file.punch_hole(bytes)?;
         }
         Ok(pages)
+    }
+
+    fn unsynced(&self) -> MutexGuard<'_, Unsynced> {
+        self.unsynced.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Syncs the file if much of it is not synced. It is called between transactions, as redb holds locks that readers need
+    /// while it writes a page.
+    pub(in crate::backends::redb) fn limit_unsynced(&self) -> io::Result<()> {
+        let is_due = self.unsynced().bytes() >= MAX_UNSYNCED_BYTES;
+        match self.file.get() {
+            Some(file) if is_due => self.sync(file),
+            _ => Ok(()),
+        }
+    }
+
+    fn sync(&self, file: &DeferringFile) -> io::Result<()> {
+        let mut pieces = std::mem::take(&mut *self.unsynced()).into_pieces();
+        // The sync of the whole file covers the last one.
+        pieces.pop();
+        if let Some(sparse) = &self.sparse {
+            for piece in pieces {
+                file.sync_part(|| sparse.sync_range(piece))?;
+            }
+        }
+        file.sync_data()
     }
 
     /// Fails all later writes and syncs.
@@ -234,7 +262,6 @@ pub(in crate::backends::redb) fn open(
     let backend = Backend {
         file: Arc::clone(file),
         control: Arc::clone(control),
-        unsynced_bytes: AtomicU64::default(),
     };
     let database = builder.create_with_backend(backend).map_err(fault)?;
     if needs_recovery && let Some(header) = read_header(&**file)? {
@@ -259,7 +286,6 @@ pub(super) fn read_header(file: &dyn StorageBackend) -> io::Result<Option<Header
 struct Backend {
     file: Arc<DeferringFile>,
     control: Arc<Control>,
-    unsynced_bytes: AtomicU64,
 }
 
 /// Whether the error is that of a bad sector or a truncated file.
@@ -302,8 +328,7 @@ impl StorageBackend for Backend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.unsynced_bytes.store(0, Ordering::Relaxed);
-        self.file.sync_data()
+        self.control.sync(&self.file)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
@@ -314,10 +339,7 @@ impl StorageBackend for Backend {
         self.file.write(offset, data)?;
         self.control.pages.record(offset, data);
         self.control.written_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let unsynced_bytes = self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if unsynced_bytes >= BYTES_PER_SYNC {
-            self.sync_data()?;
-        }
+        self.control.unsynced().add(offset..offset + bytes);
         Ok(())
     }
 

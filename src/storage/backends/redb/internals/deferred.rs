@@ -89,7 +89,7 @@ impl DeferringFile {
                 Some(Change::Sync) => {
                     // Reads need not wait for a sync.
                     drop(deferred);
-                    self.sync(&syncing)?;
+                    self.sync(&syncing, || self.inner.sync_data())?;
                     deferred = self.deferred_mut();
                 }
                 None => {}
@@ -102,12 +102,17 @@ impl DeferringFile {
 
     /// Never repeated, whatever the error: after a failed sync, pages in the page cache may look clean without being on disk.
     /// redb ignores the errors of some writes, so the failure is recorded here.
-    fn sync(&self, _syncing: &MutexGuard<'_, ()>) -> io::Result<()> {
+    fn sync(&self, _syncing: &MutexGuard<'_, ()>, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.check_usable()?;
-        self.inner.sync_data().map_err(|error| {
+        sync().map_err(|error| {
             self.abandon();
             io::Error::other(error)
         })
+    }
+
+    /// Runs a sync of a part of the file, ahead of one of the whole file. Its failure counts as that of any sync.
+    pub(super) fn sync_part(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.sync(&self.syncing(), sync)
     }
 
     fn make_or_defer(&self, make: impl FnOnce() -> io::Result<()>, change: impl FnOnce() -> Change) -> io::Result<()> {
@@ -175,7 +180,8 @@ impl StorageBackend for DeferringFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.make_or_defer(|| self.sync(&self.syncing()), || Change::Sync)
+        let sync = || self.sync(&self.syncing(), || self.inner.sync_data());
+        self.make_or_defer(sync, || Change::Sync)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {

@@ -8,6 +8,7 @@ mod deferred;
 mod page_format;
 mod page_set;
 mod pages;
+mod pieces;
 pub(super) mod read_ahead;
 pub(super) mod reclaim;
 pub(super) mod scrub;

@@ -2,15 +2,17 @@
 //!
 //! redb reads one page at a time, and neighbouring leaves lie anywhere in the file. On a cloud disk, a scan would so spend its time
 //! waiting for single reads, and use a fraction of the bandwidth. The hints follow the last durable commit, which is nearly the
-//! scan's. A wrong one only wastes a read.
+//! scan's. A wrong one only wastes a read. Each step adds as much as one piece of a sync, as the owner's log may have to wait for
+//! all of it.
 
 use ::redb::{Key, TableDefinition, TableHandle as _, Value};
 
 use super::backend::{Control, MIN_READ_BYTES, read_cost};
+use super::pieces::{PIECE_BYTES, join};
 use super::walk;
 
-/// How far the hints reach. A journal's sync on the same disk may have to wait for all of them.
-const WINDOW_BYTES: u64 = 1 << 20;
+/// Linux cuts a longer hint short, unless the disk is configured otherwise.
+const MAX_HINT_BYTES: u64 = 128 << 10;
 
 /// The hints of one scan, which must stay on one thread.
 pub(in crate::backends::redb) struct ReadAhead<'a> {
@@ -36,18 +38,24 @@ impl<'a> ReadAhead<'a> {
         if read_cost() <= self.due_after {
             return;
         }
-        self.due_after = read_cost() + WINDOW_BYTES / 2;
+        self.due_after = read_cost() + PIECE_BYTES;
         let Ok(file) = self.control.file() else {
             return;
         };
         let key = K::as_bytes(key);
         let is_before = |other: &[u8]| K::compare(other, key.as_ref()).is_lt();
-        let mut hinted_bytes = 0;
-        for leaf in walk::leaves_after(file, table.name(), is_before).into_iter().flatten() {
-            hinted_bytes += MIN_READ_BYTES.max(leaf.end - leaf.start);
-            self.control.read_ahead(leaf);
-            if hinted_bytes >= WINDOW_BYTES {
-                break;
+        let mut cost = 0;
+        let leaves = walk::leaves_after(file, table.name(), is_before).into_iter().flatten();
+        // The previous step has hinted at the first half.
+        let leaves = leaves.take_while(|leaf| {
+            let is_within_reach = cost < 2 * PIECE_BYTES;
+            cost += MIN_READ_BYTES.max(leaf.end - leaf.start);
+            is_within_reach
+        });
+        // Leaves of one commit lie close together, and a small gap costs less than another request.
+        for run in join(leaves.collect(), MIN_READ_BYTES) {
+            for start in (run.start..run.end).step_by(MAX_HINT_BYTES as usize) {
+                self.control.read_ahead(start..run.end.min(start + MAX_HINT_BYTES));
             }
         }
     }
