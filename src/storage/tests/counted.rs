@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex};
 use redb::StorageBackend;
 use weir_storage::{RealFiles, RedbOptions, RedbStorage, SparseFile, StoreFiles};
 
+const PAGE_BYTES: usize = 4096;
+
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counts {
     pub(crate) reads: usize,
@@ -16,6 +18,8 @@ pub(crate) struct Counts {
     /// The reads that a disk would make the store wait for, as their pages were neither read nor announced before.
     pub(crate) cold_reads: usize,
     pub(crate) written_bytes: usize,
+    pub(crate) synced_pieces: usize,
+    fails_pieces: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -31,6 +35,11 @@ impl CountedFiles {
     /// The counts since the last call.
     pub(crate) fn take(&self) -> Counts {
         std::mem::take(&mut self.0.lock().unwrap())
+    }
+
+    /// Fails the syncs of pieces until the next [`Self::take`].
+    pub(crate) fn fail_pieces(&self) {
+        self.0.lock().unwrap().fails_pieces = true;
     }
 
     /// Marks the page at this offset as cached. Returns whether it was not.
@@ -91,7 +100,18 @@ impl SparseFile for HintedFile {
     }
 
     fn read_ahead(&self, bytes: Range<u64>) {
-        self.1.warm(bytes.start);
+        for offset in bytes.step_by(PAGE_BYTES) {
+            self.1.warm(offset);
+        }
+    }
+
+    fn sync_range(&self, bytes: Range<u64>) -> io::Result<()> {
+        let mut counts = self.1.0.lock().unwrap();
+        counts.synced_pieces += 1;
+        if counts.fails_pieces {
+            return Err(io::Error::other("the disk has failed"));
+        }
+        self.0.sync_range(bytes)
     }
 }
 

@@ -11,7 +11,7 @@
 //! | `reads`, `lists`, `batches`, `versions` | reads, batches and versions of the rules, with every backend |
 //! | `trims` | what trims free and keep, and the precision of age limits |
 //! | `freeing` | what a step of freeing costs |
-//! | `read_ahead` | how many reads an export of a cold store waits for |
+//! | `read_ahead`, `pieces` | how many reads an export of a cold store waits for; how a checkpoint is synced |
 //! | `tier` | the cold tier's index, compared with a store that has none |
 //! | `tier_loss` | what a store records about its bucket; reading and repairing lost extents |
 //! | `erasure` | removal of dropped bytes from files, exports and objects; compression |
@@ -59,6 +59,7 @@ mod lost_wakes;
 mod many_links;
 mod model;
 mod nesting;
+mod pieces;
 mod producers;
 mod read_ahead;
 mod reads;
